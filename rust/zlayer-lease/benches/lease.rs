@@ -1,6 +1,6 @@
-//! The lease table at a million leases, beside what one would write with the standard library.
+//! Benchmarks of the lease table with a million leases, compared with the standard library's collections.
 //!
-//! `cargo bench -p zlayer-lease --bench lease`. Ratios within one run are what to quote.
+//! Run with `cargo bench -p zlayer-lease --bench lease`. Quote only ratios within one run.
 
 #![allow(missing_docs)] // `criterion_group!` makes a function without one.
 #![allow(clippy::unwrap_used)] // A failed unwrap is a failed benchmark.
@@ -40,8 +40,8 @@ fn granted(count: usize) -> (LeaseTable, Vec<u64>) {
     (table, handles.into_iter().map(LeaseHandle::as_u64).collect())
 }
 
-/// Measures `renew` with one handle after the other, at a time that always goes on: a renewal that
-/// finds a later deadline would not write.
+/// Measures `renew` over all handles. The clock keeps advancing, because a renewal that finds a later deadline does not
+/// write.
 fn renewals(
     group: &mut BenchmarkGroup<'_, WallTime>,
     name: &str,
@@ -71,7 +71,7 @@ fn lease_renew(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("lease_renew");
     group.throughput(Throughput::Elements(1));
     renewals(&mut group, "random", &random, renew);
-    // From a later time than the random ones reach.
+    // Start after the latest deadline of the random renewals.
     renewals(&mut group, "sequential", &sequential, |handle, now| renew(handle, now + (1 << 38)));
 
     let mut leases: HashMap<u64, u64> = sequential.iter().map(|&id| (id, WINDOW_MS)).collect();
@@ -80,7 +80,7 @@ fn lease_renew(criterion: &mut Criterion) {
         let deadline = now + WINDOW_MS;
         *leases.get_mut(&id).unwrap() = deadline;
         heap.push(Reverse((deadline, id)));
-        // One stale entry out for each one in, or the heap would grow for ever.
+        // Pop one stale entry for each push, or the heap would grow without bound.
         heap.pop().map_or(0, |oldest| oldest.0.0)
     });
 
@@ -169,7 +169,7 @@ fn lease_expire(criterion: &mut Criterion) {
     group.finish();
 }
 
-/// A tick of 100 ms with a million leases that are renewed in time: what the wheel costs.
+/// Measures the wheel's cost in a 100 ms tick, with a million leases that are renewed on time.
 fn lease_tick(criterion: &mut Criterion) {
     let mut table = LeaseTable::new(LEASES as u32);
     let mut handles = Vec::new();

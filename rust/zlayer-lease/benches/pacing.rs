@@ -1,4 +1,4 @@
-//! What one beat costs in the pacer, and a whole fleet that reconnects at once.
+//! Benchmarks of the pacer: one heartbeat, and a whole fleet that reconnects at once.
 //!
 //! `cargo bench -p zlayer-lease --bench pacing`.
 
@@ -36,7 +36,7 @@ fn pacing(criterion: &mut Criterion) {
         let mut coming: BinaryHeap<_> = slots.into_iter().map(Reverse).collect();
         group.bench_function(format!("steady_beat_of_{workers}"), |bencher| {
             bencher.iter(|| {
-                // The heap is part of the figure: some tens of nanoseconds.
+                // The measurement includes the heap, which takes tens of nanoseconds.
                 if let Some(mut next) = coming.peek_mut() {
                     let (slot, now) = (next.0, next.0.plus(7));
                     next.0 = pacer.next_beat(now, Some(slot), ttl_ms, workers, false);

@@ -1,7 +1,6 @@
 //! The adaptive TTL: how long a worker may stay silent, as a function of the number of workers.
 //!
-//! The more workers, the longer each one's TTL, so that all of them together send about
-//! `max_heartbeats_per_second`. Source: the `AdaptiveTtlConfig` contract; compare Nomad's
+//! The TTL grows with the fleet, so that all workers together send about `max_heartbeats_per_second`. Compare Nomad's
 //! `RateScaledInterval` in `nomad/heartbeat.go`.
 
 use serde::{Deserialize, Serialize};
@@ -9,8 +8,8 @@ use thiserror::Error;
 
 /// Bounds of the TTL. All durations in whole seconds.
 ///
-/// The fields are open, so a value may exist that [`AdaptiveTtlConfig::new`] would refuse; every
-/// method still answers without a panic, and a TTL is never 0.
+/// The fields are public, so a value can violate the rules of [`AdaptiveTtlConfig::new`]. Even then no method panics,
+/// and the TTL is never 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "TtlOptions"))]
 #[serde(try_from = "Fields")]
@@ -19,11 +18,11 @@ pub struct AdaptiveTtlConfig {
     pub min_ttl_secs: u32,
     /// Longest TTL.
     pub max_ttl_secs: u32,
-    /// Time that a lease lasts beyond the TTL that its worker was handed.
+    /// How long a lease outlasts the worker's TTL.
     pub grace_secs: u32,
-    /// Beats a second that the whole fleet may send; 0 sets no limit and gives the longest TTL.
+    /// Target heartbeat rate of the whole fleet; 0 selects the longest TTL.
     pub max_heartbeats_per_second: u32,
-    /// Shortest lease that a new leader gives, whatever the TTL.
+    /// Minimum lease that a new leader grants, regardless of the TTL.
     pub failover_ttl_secs: u32,
 }
 
@@ -39,7 +38,7 @@ struct Fields {
     failover_ttl_secs: u32,
 }
 
-/// Why a TTL configuration is refused.
+/// An invalid TTL configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum TtlConfigError {
     /// A TTL of 0 would expire every worker at once.
@@ -56,7 +55,7 @@ pub enum TtlConfigError {
 }
 
 impl AdaptiveTtlConfig {
-    /// Checks and builds a configuration. All durations in seconds.
+    /// Creates a validated configuration. All durations are in seconds.
     ///
     /// # Errors
     /// [`TtlConfigError`] when the shortest TTL is 0 or above the longest.
@@ -84,14 +83,14 @@ impl AdaptiveTtlConfig {
 
     /// TTL for a fleet of `n_workers`, in seconds.
     ///
-    /// `clamp(ceil(n_workers / max_heartbeats_per_second), min_ttl_secs, max_ttl_secs)`; a cap of 0
-    /// gives `max_ttl_secs`. Never falls as `n_workers` grows.
+    /// This is `clamp(ceil(n_workers / max_heartbeats_per_second), min_ttl_secs, max_ttl_secs)`, or `max_ttl_secs` if
+    /// the rate is 0. It never decreases as `n_workers` grows.
     #[must_use]
     pub fn compute_ttl(&self, n_workers: u64) -> u32 {
         let cap = u64::from(self.max_heartbeats_per_second);
         let wanted = if cap == 0 { u64::MAX } else { n_workers.div_ceil(cap) };
         let wanted = u32::try_from(wanted).unwrap_or(u32::MAX);
-        // Not `clamp`: that panics when the open fields hold min > max.
+        // `clamp` would panic if the public fields were set to min > max.
         wanted.max(self.min_ttl_secs).min(self.max_ttl_secs).max(1)
     }
 
@@ -107,8 +106,8 @@ impl AdaptiveTtlConfig {
         self.grace_secs as u64 * 1000
     }
 
-    /// Lease window, in milliseconds, that a new leader gives to a worker which was last handed a
-    /// TTL of `ttl_handed_out_ms`: the failover TTL, or that TTL and grace if it is longer.
+    /// Returns the lease window in milliseconds that a new leader grants to a worker: the failover TTL, or the worker's
+    /// last TTL plus grace if that is longer.
     #[must_use]
     pub fn failover_window_ms(&self, ttl_handed_out_ms: u64) -> u64 {
         let failover = u64::from(self.failover_ttl_secs) * 1000;
@@ -117,8 +116,8 @@ impl AdaptiveTtlConfig {
 }
 
 impl Default for AdaptiveTtlConfig {
-    /// 10 s to 600 s, 10 s of grace, 50 beats a second, 300 s after a failover: Nomad's figures,
-    /// with an upper bound of ours.
+    /// A TTL of 10 s to 600 s, 10 s of grace, 50 heartbeats per second, and 300 s after a failover. Except for the
+    /// upper bound, these are Nomad's defaults.
     fn default() -> Self {
         Self {
             min_ttl_secs: 10,

@@ -1,4 +1,4 @@
-//! Functions on backup files and on the log of a stopped server. Twin of `_bridge/backup.py`.
+//! Reads and restores backups, and recovers a stopped server, for `_bridge/backup.py`.
 
 use std::path::Path;
 
@@ -24,7 +24,7 @@ pub(crate) fn backup_header(py: Python<'_>, path: &str) -> PyResult<Vec<u8>> {
     serde_json::to_vec(&header).map_err(|error| CoreError::new_err(error.to_string()))
 }
 
-/// Make the control directory of a new cluster's first server out of a backup.
+/// Create the control directory of a new cluster's first server from a backup.
 #[pyfunction]
 #[pyo3(signature = (path, control_dir, cluster_id, node_id, secrets_json = None))]
 pub(crate) fn restore_backup(
@@ -51,7 +51,7 @@ pub(crate) fn backup_secrets(py: Python<'_>, path: &str) -> PyResult<Vec<u8>> {
     serde_json::to_vec(&secrets).map_err(|error| CoreError::new_err(error.to_string()))
 }
 
-/// Return what the services and jobs of a backup need, and what a restore may repeat or leave out, as JSON.
+/// Return as JSON what a backup's services and jobs depend on, and which work a restore may repeat or skip.
 #[pyfunction]
 pub(crate) fn backup_work(py: Python<'_>, path: &str) -> PyResult<Vec<u8>> {
     let read = py.detach(|| backup::read(Path::new(path)).map(|(_, state)| BackupWork::of(&state)));
@@ -78,7 +78,7 @@ pub(crate) fn backup_trust(py: Python<'_>, path: &str) -> PyResult<Vec<u8>> {
     serde_json::to_vec(&trust).map_err(|error| CoreError::new_err(error.to_string()))
 }
 
-/// Make the control directory with which the cluster of a backup goes on, on one of its servers.
+/// Create a control directory from a backup, so that the same cluster resumes on one of its servers.
 #[pyfunction]
 pub(crate) fn resume_backup(
     py: Python<'_>,
@@ -103,7 +103,7 @@ pub(crate) fn stopped_members(
     serde_json::to_vec(&members).map_err(|error| CoreError::new_err(error.to_string()))
 }
 
-/// Make a stopped server the only one of its cluster; return where the former control directory is kept.
+/// Make a stopped server the only member of its cluster. Return the new path of the old control directory.
 #[pyfunction]
 #[pyo3(signature = (control_dir, cluster_id, node_id, is_copy = false))]
 pub(crate) fn recover_alone(

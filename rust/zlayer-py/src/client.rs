@@ -1,4 +1,4 @@
-//! Class of a client for locks, values and watches. Twin of `_bridge/client.py`.
+//! The client for locks, values and watches, which `_bridge/client.py` wraps.
 
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
@@ -10,7 +10,7 @@ use crate::errors::CoreError;
 use crate::owner_process::OwnerProcess;
 use crate::values::send_writes;
 
-/// Asks the cluster for locks, values and nodes, from a process that is no server.
+/// A connection to the cluster for locks, values and nodes, in a process that is not a server.
 #[pyclass(frozen, module = "zlayer_native._native")]
 pub(crate) struct ClusterClient {
     pub(crate) owner: OwnerProcess,

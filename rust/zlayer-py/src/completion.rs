@@ -1,4 +1,4 @@
-//! Answers of the core as tuples. Twin of `_bridge/completions.py`.
+//! Converts completed requests to tuples, for `_bridge/completions.py`.
 
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
@@ -8,10 +8,11 @@ use zlayer_node::{AdminError, AdminResponse, Completion};
 use crate::errors::{CoreError, request_error};
 use crate::values;
 
-/// Ticket with the outcome or the error as JSON; the other is `None`. An outcome is JSON in `bytes`, or a [`values::answer`].
+/// `(ticket, outcome, error)`, where either the outcome or the error is `None`. An outcome is JSON in `bytes`, or the
+/// result of [`values::answer`]. An error is JSON text.
 pub(crate) type CompletionTuple<'py> = (u64, Option<Bound<'py, PyAny>>, Option<String>);
 
-/// Convert answers.
+/// Converts completed requests.
 pub(crate) fn completion_tuples(
     py: Python<'_>,
     completions: Vec<Completion>,

@@ -1,5 +1,5 @@
-//! Map of the crates' errors to the classes of `zlayer_native.errors`. Twin of `_bridge/errors.py`. Exhaustive: without
-//! a `_ =>` arm a new error does not compile until its Python class is chosen.
+//! Maps the core's errors to the classes of `zlayer_native.errors`. The matches have no wildcard arm, so a new error
+//! does not compile until it has a Python class.
 
 use std::path::Path;
 

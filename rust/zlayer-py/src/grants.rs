@@ -1,11 +1,11 @@
-//! Grants, as the API checks them. Twin of `_bridge/grants.py`.
+//! Checks grants for the HTTP API, through `_bridge/grants.py`.
 
 use pyo3::prelude::*;
 use zlayer_core::access::grant::{Grant, GrantError, allows};
 
 use crate::errors::CoreError;
 
-/// Return whether one of the grants covers what an operation needs.
+/// Return whether one of `grants` covers the grant `needed`.
 #[pyfunction]
 #[allow(clippy::needless_pass_by_value)] // PyO3 makes the list.
 pub(crate) fn grants_allow(grants: Vec<String>, needed: &str) -> PyResult<bool> {

@@ -5,7 +5,7 @@
 //!
 //! The doc comments of the public classes are their `help()` text. `tools/gen_stub.py` copies them into `_native.pyi`.
 
-// PyO3's generated code, the buffer protocol and Python's descriptors are the `unsafe` of this crate.
+// Needed for PyO3's generated code, calls into Python's C API, fork handlers and raw file descriptors.
 #![allow(unsafe_code)]
 #![allow(clippy::doc_markdown, reason = "many doc comments are Python docstrings")]
 
@@ -72,7 +72,8 @@ mod _native {
     #[pymodule_export]
     use crate::ttl::AdaptiveTtlConfig;
 
-    /// Return the JSON schemas of what crosses the bridge, for `tools/gen_bridge.py`. Only in development builds.
+    /// Return the JSON schemas of the types that cross to Python, for `tools/gen_bridge.py`. Only in development
+    /// builds.
     #[cfg(feature = "as-in-tests")]
     #[pyo3::pyfunction]
     fn bridge_schemas() -> String {
@@ -81,13 +82,13 @@ mod _native {
         all.to_json().to_string()
     }
 
-    /// Return the lowest and the highest feature level that this version speaks.
+    /// Return the lowest and the highest feature level that this version supports.
     #[pyo3::pyfunction]
     fn feature_levels() -> (u32, u32) {
         (zlayer_core::feature_level::MIN, zlayer_core::feature_level::MAX)
     }
 
-    /// Return the limits that every way into the cluster goes by, with their names.
+    /// Return the names and values of the limits that all of the cluster's interfaces enforce.
     #[pyo3::pyfunction]
     fn limits() -> Vec<(&'static str, usize)> {
         zlayer_core::state::limits_by_name().into()

@@ -1,7 +1,7 @@
-//! Log of the core: a bounded queue of `tracing` events. Twin of `_bridge/logs.py`.
+//! Passes the core's `tracing` events to `_bridge/logs.py` through a bounded queue.
 //!
-//! Nothing is collected before [`start_logs`]. An event that finds the queue full is counted, and the reader reports the
-//! count. Readers poll a descriptor, so that a busy event loop delays no line.
+//! Nothing is collected before [`start_logs`]. Events that don't fit into the queue are dropped and counted. The reader
+//! polls a file descriptor, so it does not depend on an event loop.
 
 use std::collections::VecDeque;
 use std::fmt::{self, Write as _};
@@ -20,9 +20,9 @@ use zlayer_node::wake_fd::WakeFd;
 
 use crate::errors::CoreError;
 
-/// Events that wait for the reader. Chosen: some seconds of the busiest log.
+/// Maximum number of queued events: a few seconds of the busiest logging.
 const QUEUE_MAX: usize = 4096;
-/// Bytes of one field's text; what is longer is cut.
+/// Maximum bytes of one field's text. Longer text is truncated.
 const TEXT_MAX: usize = 2048;
 
 /// One event: seconds since 1970, level of Python's `logging`, target, message, and fields.
@@ -38,14 +38,14 @@ struct Pending {
 struct LogQueue {
     pending: Mutex<Pending>,
     wake: WakeFd,
-    /// The process that made it: a forked child shares its descriptor, and may find its mutex locked for ever.
+    /// The process that created the queue. A forked child would share its descriptor, and could inherit a locked mutex.
     process: u32,
 }
 
 /// The queue of this process, or of the parent until [`start_logs`] is called here.
 static QUEUE: ArcSwapOption<LogQueue> = ArcSwapOption::const_empty();
 
-/// The installed filter; `tracing` takes one subscriber for the life of a process.
+/// The installed filter. It is reloaded, because `tracing` allows only one global subscriber per process.
 static FILTER: Mutex<Option<reload::Handle<Targets, Registry>>> = Mutex::new(None);
 
 /// Layer that puts events into the queue.
@@ -85,7 +85,7 @@ impl LogQueue {
     }
 }
 
-/// Texts of an event's fields.
+/// An event's message and fields, formatted as text.
 #[derive(Default)]
 struct Texts {
     message: String,
@@ -105,7 +105,7 @@ impl Texts {
 impl Visit for Texts {
     fn record_str(&mut self, field: &Field, value: &str) {
         let mut text = String::new();
-        // Fails when the text has been cut.
+        // An error only means that the text was truncated.
         let _ = Bounded(&mut text).write_str(value);
         self.put(field, text);
     }
@@ -117,7 +117,7 @@ impl Visit for Texts {
     }
 }
 
-/// Writer that refuses what would make its text longer than [`TEXT_MAX`].
+/// A writer that truncates its text at [`TEXT_MAX`].
 struct Bounded<'a>(&'a mut String);
 
 impl fmt::Write for Bounded<'_> {
@@ -139,7 +139,7 @@ fn python_level(level: Level) -> u8 {
     }
 }
 
-/// Collect the core's events from now on, or change which are; return the descriptor to poll.
+/// Start collecting the core's events, or change the filter. Return the descriptor to poll.
 ///
 /// `filter` lists `level` and `target=level`, separated by commas.
 #[pyfunction]
@@ -184,7 +184,7 @@ pub(crate) fn drain_logs(max: usize) -> (Vec<LogEvent>, u64) {
     (events, dropped)
 }
 
-/// Put an event into the log as the core does, for tests of the way to Python's `logging`.
+/// Emit a `tracing` event, so that tests can check that it reaches Python's `logging`.
 #[pyfunction]
 pub(crate) fn log_test_event(message: &str, value: u64) {
     tracing::info!(target: "zlayer_node::test", value, "{message}");

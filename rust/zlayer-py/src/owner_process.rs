@@ -1,11 +1,11 @@
-//! Check that a handle is used in the process that made it, and long calls without the GIL.
+//! Rejects the use of a handle in a forked child.
 
 use pyo3::prelude::*;
 
 use crate::errors::ForkedProcess;
 
-/// Id of the process that made a handle. A fork keeps the calling thread alone, so a handle in a forked child would
-/// wait for threads that do not exist.
+/// Id of the process that created a handle. `fork` copies only the calling thread, so a handle in the child would wait
+/// for threads that do not exist.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct OwnerProcess(u32);
 

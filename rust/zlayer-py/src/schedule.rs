@@ -1,13 +1,13 @@
-//! The instants of a job's schedule.
+//! Computes the run times of a job's cron schedule.
 
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use zlayer_core::schedule::Schedule;
 
-/// Most instants of one call.
+/// Maximum number of run times in one call.
 const COUNT_MAX: usize = 10_000;
 
-/// Return the next instants of a cron line in a zone, in Unix milliseconds.
+/// Return the next run times of a cron expression in a time zone, in Unix milliseconds.
 #[pyfunction]
 pub(crate) fn schedule_instants(
     py: Python<'_>,

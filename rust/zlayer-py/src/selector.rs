@@ -1,4 +1,4 @@
-//! Selectors of labels. Twin of `_bridge/selector.py`.
+//! Label selectors, for `_bridge/selector.py`.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use zlayer_core::selector::Selector as Core;
 
 use crate::errors::config_error;
 
-/// Test of labels, such as `gpu=a100,zone in (eu-1,eu-2),!spot`. An empty one selects everything.
+/// A label selector, such as `gpu=a100,zone in (eu-1,eu-2),!spot`. An empty selector matches everything.
 #[pyclass(frozen, eq, hash, str = "{0}", module = "zlayer_native._bridge.selector")]
 #[derive(PartialEq, Eq, Hash)]
 pub(crate) struct Selector(Core);

@@ -1,5 +1,4 @@
-//! Class of the server's core. Twin of `_bridge/server.py`; the JSON that crosses has its types in
-//! `model/generated/`.
+//! The server's core, which `_bridge/server.py` wraps. `model/generated/` has the types of its JSON documents.
 
 use std::os::fd::IntoRawFd;
 
@@ -27,7 +26,7 @@ pub(crate) struct ServerNode {
 }
 
 impl ServerNode {
-    /// The server as a project sees it, or without one as the whole cluster does.
+    /// Returns the server's view for one project, or for the whole cluster if `project` is `None`.
     fn within(&self, project: Option<&str>) -> Within<'_> {
         self.node.within(Scope::of(project))
     }
@@ -145,7 +144,7 @@ impl ServerNode {
     }
 
     fn close_watch(&self, watch: u64) {
-        // The watches of a forked child are its parent's.
+        // In a forked child, the watches belong to the parent.
         if self.owner.check().is_ok() {
             self.node.close_watch(watch);
         }

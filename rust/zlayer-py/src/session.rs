@@ -1,4 +1,4 @@
-//! Class of the worker's session. Twin of `_bridge/session.py`.
+//! The worker's session, which `_bridge/session.py` wraps.
 
 use std::os::fd::IntoRawFd;
 use std::path::PathBuf;
@@ -168,7 +168,7 @@ impl WorkerSession {
     }
 }
 
-/// A running fetch of an artifact.
+/// An artifact transfer in progress.
 #[pyclass(frozen, module = "zlayer_native._native")]
 pub(crate) struct ArtifactFetch(zlayer_node::ArtifactFetch);
 
@@ -193,7 +193,7 @@ pub(crate) fn inherited_sockets() -> Vec<i32> {
     zlayer_node::inherited_sockets()
 }
 
-/// Convert Python's seconds.
+/// Converts a timeout in seconds.
 pub(crate) fn duration(seconds: f64) -> PyResult<Duration> {
     Duration::try_from_secs_f64(seconds)
         .map_err(|error| pyo3::exceptions::PyValueError::new_err(format!("timeout_s: {error}")))

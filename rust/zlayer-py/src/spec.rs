@@ -1,4 +1,4 @@
-//! What the core says of declarations: their defaults and limits, and what follows from one. Twin of `_bridge/spec.py`.
+//! Defaults, limits and derived values of service and job specs, for `_bridge/spec.py`.
 
 use pyo3::prelude::*;
 use zlayer_core::job::JobSpec;
@@ -6,7 +6,7 @@ use zlayer_core::service::{Disconnect, Fencing, Run, Spec};
 
 use crate::errors::CoreError;
 
-/// Return a job's spec with every default, and the limits of its numbers, as JSON.
+/// Return the defaults of a job's spec and the ranges of its numeric fields, as JSON.
 #[pyfunction]
 pub(crate) fn spec_keys() -> String {
     let numbers = JobSpec::default().numbers().into_iter();

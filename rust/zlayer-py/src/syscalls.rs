@@ -1,6 +1,6 @@
-//! System calls that some builds of Python lack. Twin of `_bridge/syscalls.py`.
+//! System calls that some builds of Python lack, for `_bridge/syscalls.py`.
 //!
-//! They go straight to the kernel, so the age and the kind of the C library do not matter.
+//! They don't depend on the version of the C library.
 
 use std::os::fd::{BorrowedFd, IntoRawFd, RawFd};
 
@@ -20,7 +20,7 @@ pub(crate) enum FileArgument {
     Path(Vec<u8>),
 }
 
-/// Python chooses the subclass by the number.
+/// Creates an `OSError`. Python selects its subclass from the errno.
 fn os_error(errno: Errno) -> PyErr {
     let text = errno.to_string();
     let reason = text.split(" (os error").next().unwrap_or_default().to_owned();
@@ -95,7 +95,7 @@ pub(crate) fn setxattr(
     written.map_err(os_error)
 }
 
-/// Return what `call` writes into a buffer. It runs without the GIL: a file system may hang.
+/// Returns the bytes that `call` writes into a buffer. Releases the GIL, because a file system may hang.
 fn read(
     py: Python<'_>,
     call: impl FnOnce(&mut [u8]) -> Result<usize, Errno> + Send,

@@ -1,4 +1,4 @@
-//! Writes and values as tuples, with their contents as `bytes`. Twin of `model/values.py`.
+//! Converts key-value writes and results between Rust and the tuples of `model/values.py`.
 
 use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::PyTypeError;
@@ -12,8 +12,8 @@ use zlayer_node::{ChangedValue, StoredValue, ValueAnswer, ValueWrite};
 /// Key, value, revision, and the revision that created the key.
 pub(crate) type ValueTuple<'py> = (String, Bound<'py, PyBytes>, u64, u64);
 
-/// Convert writes by ticket, and pass them to `send`. Returns the tickets of those that can't be converted, each with the reason:
-/// they are of other callers than the rest.
+/// Converts writes and passes the valid ones to `send`. Returns the ticket and error of each invalid write, so that it
+/// does not fail other callers' writes.
 pub(crate) fn send_writes(
     writes: Vec<(u64, Bound<'_, PyTuple>)>,
     send: impl FnOnce(Vec<(u64, ValueWrite)>),
@@ -71,12 +71,12 @@ fn revision(revision: &Bound<'_, PyAny>) -> PyResult<u64> {
     })
 }
 
-/// Convert a value.
+/// Converts a stored value.
 pub(crate) fn value_tuple(py: Python<'_>, stored: StoredValue) -> ValueTuple<'_> {
     (stored.key, PyBytes::new(py, &stored.value.0), stored.revision, stored.created_revision)
 }
 
-/// Convert an answer. It never becomes `bytes`, which stand for JSON in a completion.
+/// Converts a response. The result is never `bytes`, because those mean JSON in a completion.
 pub(crate) fn answer(py: Python<'_>, answer: ValueAnswer) -> PyResult<Bound<'_, PyAny>> {
     match answer {
         ValueAnswer::Revision(revision) => revision.into_bound_py_any(py),

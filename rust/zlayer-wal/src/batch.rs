@@ -6,28 +6,27 @@
 //! to a multiple of 8
 //! ```
 //!
-//! A crash can tear one batch at most: the next batch is written only when the one before is durable. So a torn batch
-//! is never followed by a whole one, and a whole batch behind a broken one proves damage. Each batch carries the
-//! checksum of the batch before it, across segments, too; the segment's number keeps the remains of another file from
-//! being taken for a batch of this one.
+//! A crash can tear at most one batch, because a batch is only written once the previous one is durable. So a valid
+//! batch after an invalid one proves damage. Each batch carries the checksum of the previous batch, also across
+//! segments. It also carries its segment's number, so that stale blocks of another file are not mistaken for a batch.
 
 use crate::file_head::field;
 
-/// Bytes of a batch before its payload.
+/// Length of a batch's header, in bytes.
 pub(crate) const BATCH_HEAD: usize = 32;
 
-/// Alignment of batches, bytes.
+/// Alignment of batches, in bytes.
 const ALIGN: usize = 8;
 
-/// First bytes of a batch. None of them is zero, as all bytes of an unwritten block are.
+/// First bytes of a batch. None is zero, so they differ from an unwritten block.
 pub(crate) const MAGIC: [u8; 4] = *b"ZLB1";
 
-/// Link of the chain of batches: what the next batch must carry.
+/// The values that connect a batch to the previous one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ChainLink {
     /// Index of the next record.
     pub(crate) index: u64,
-    /// Checksum of the batch before it.
+    /// Checksum of the previous batch.
     pub(crate) crc: u32,
 }
 
@@ -37,11 +36,11 @@ pub(crate) struct Batch<'a> {
     pub(crate) before: ChainLink,
     pub(crate) after: ChainLink,
     payload: &'a [u8],
-    /// Length with head and padding, bytes.
+    /// Length in bytes, including header and padding.
     pub(crate) len: usize,
 }
 
-/// Returns the length of a batch with a payload of this length, bytes.
+/// Returns the length of a batch, including header and padding, for a payload of this length.
 pub(crate) fn padded_len(payload: usize) -> usize {
     (BATCH_HEAD + payload).next_multiple_of(ALIGN)
 }
@@ -75,12 +74,12 @@ pub(crate) fn encode<'a>(
     ChainLink { index: link.index + u64::from(count), crc }
 }
 
-/// Returns the checksum of a batch without its padding: of all bytes but the checksum itself.
+/// Returns the checksum of an unpadded batch. It covers all bytes except the checksum field.
 fn checksum(batch: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&batch[..28]), &batch[BATCH_HEAD..])
 }
 
-/// Reads the batch at the start of `bytes`, if a whole batch of this segment is there. Does not check its link.
+/// Decodes the batch at the start of `bytes`, if it is complete and belongs to this segment. Does not check its link.
 pub(crate) fn decode(bytes: &[u8], segment: u64) -> Option<Batch<'_>> {
     if bytes.len() < BATCH_HEAD || bytes[..4] != MAGIC {
         return None;
@@ -112,8 +111,8 @@ pub(crate) fn find_valid(bytes: &[u8], segment: u64) -> Option<(usize, Batch<'_>
 }
 
 impl<'a> Batch<'a> {
-    /// Returns the records with their indexes; `None` in place of a record that the batch does not hold whole, which
-    /// a matching checksum all but rules out.
+    /// Returns the records with their indexes. An item is `None` if its record is truncated, which a matching checksum
+    /// makes very unlikely.
     pub(crate) fn records(&self) -> impl Iterator<Item = Option<(u64, &'a [u8])>> + use<'a> {
         let mut rest = self.payload;
         (self.before.index..self.after.index).map(move |index| {

@@ -7,25 +7,26 @@ use std::sync::Arc;
 
 use thiserror::Error;
 
-/// Error that kept the log from opening, or that ended it. Cheap to clone: every waiting callback gets a copy.
+/// An error that prevented the log from opening, or stopped it. Cheap to clone, since every waiting callback gets a
+/// copy.
 #[derive(Debug, Clone, Error)]
 pub enum WalError {
-    /// The file system failed. Once the log is open, the first such error ends it for good: what a failed sync left
-    /// on the disk can't be known.
+    /// The file system failed. This stops an open log permanently, because the state of the disk after a failed sync is
+    /// unknown.
     #[error("{doing} {path}: {source}")]
     Io {
         /// Operation that failed, such as `write`.
         doing: &'static str,
         /// The file or directory.
         path: PathBuf,
-        /// Error of the system.
+        /// The operating system's error.
         source: Arc<io::Error>,
     },
     /// A write failed and was undone. Nothing was stored, and the log can still be used.
     #[error(transparent)]
     NotWritten(Box<WalError>),
-    /// The directory is open already, in another process or in this one. It stays locked if its log ended by an
-    /// error: a process that saw one can't trust what it reads back.
+    /// The directory is already open, in this process or another. It stays locked after its log has failed, because
+    /// that process could read back cached data that is not on disk.
     #[error("{dir} is in use by {holder}")]
     Locked {
         /// The directory.
@@ -38,9 +39,9 @@ pub enum WalError {
     WrongOwner {
         /// The file that names another owner.
         file: PathBuf,
-        /// Owner that opens the log.
+        /// The owner that is opening the log.
         expected: String,
-        /// Owner that the file names.
+        /// The owner recorded in the file.
         found: String,
     },
     /// The directory has no log, and is not empty.
@@ -62,22 +63,22 @@ pub enum WalError {
     Unsupported {
         /// The file.
         file: PathBuf,
-        /// Format of the file.
+        /// The file's format version.
         found: u32,
-        /// Format that this version reads.
+        /// The format version that this release reads.
         known: u32,
     },
-    /// Data that was acknowledged is damaged. Nothing is repaired or skipped.
+    /// Acknowledged data is damaged. Opening neither repairs nor skips it.
     #[error("{file} is damaged at offset {offset}: {why}")]
     Corrupt {
         /// The file.
         file: PathBuf,
-        /// Offset from the start of the file, bytes.
+        /// Offset in the file, in bytes.
         offset: u64,
-        /// What does not match.
+        /// The check that failed.
         why: String,
     },
-    /// Records between the snapshot and the log, or between two segments, are not there.
+    /// Records are missing between the snapshot and the log, or between two segments.
     #[error("{dir}: {why}")]
     Missing {
         /// The directory.
@@ -85,17 +86,17 @@ pub enum WalError {
         /// Which records are missing.
         why: String,
     },
-    /// The caller that the records were replayed to refused one.
+    /// The replay callback rejected a record.
     #[error("record {index} in {file}: {why}")]
     Unreadable {
         /// The file.
         file: PathBuf,
         /// Index of the record.
         index: u64,
-        /// What was wrong.
+        /// The callback's reason.
         why: String,
     },
-    /// The log's thread ended by a panic, its own or that of a callback.
+    /// The log's thread or a callback panicked.
     #[error("the log's thread panicked: {0}")]
     Panicked(String),
     /// The log was shut down.
@@ -140,13 +141,13 @@ impl WalError {
     }
 }
 
-/// Error of an append: the record was not taken, and its callback will never be called.
+/// An append was rejected. Its callback will never be called.
 #[derive(Debug, Clone, Error)]
 pub enum AppendError {
     /// The queue is full. Nothing was done.
     #[error("{records} records are already waiting to be written")]
     Overloaded {
-        /// Number of records that wait.
+        /// Number of queued records.
         records: usize,
     },
     /// The record is longer than the limit. Nothing was done.
@@ -154,10 +155,10 @@ pub enum AppendError {
     TooLarge {
         /// Length of the record.
         bytes: usize,
-        /// Longest record that is taken.
+        /// Maximum length of a record.
         max: usize,
     },
-    /// The log has ended.
+    /// The log has stopped.
     #[error("{0}")]
     Stopped(WalError),
 }

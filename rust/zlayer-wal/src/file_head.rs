@@ -1,20 +1,20 @@
-//! The head of every file of the log: kind, format, owner and three numbers, in one block.
+//! The header block of every file: the file's kind, format version and owner, and three numbers.
 //!
 //! ```text
 //! 0 magic 8 │ 8 format 4 │ 12 three numbers 8 each │ 36 node id 8 │ 44 length of the cluster id 2, its bytes │
 //! zeros │ 4092 crc32c of all before 4
 //! ```
-//! Numbers are little-endian here and everywhere in these files.
+//! All numbers in the log's files are little-endian.
 
 use std::path::Path;
 
 use crate::error::WalError;
 use crate::owner::{CLUSTER_ID_MAX, LogOwner};
 
-/// Length of the head, bytes. One page, so that batches begin at a page.
+/// Length of the head in bytes. It is one page, so that the batches start at a page boundary.
 pub(crate) const HEAD_LEN: usize = 4096;
 
-/// Format of segments and snapshots.
+/// Format version of all files.
 const FORMAT: u32 = 1;
 
 const CRC_AT: usize = HEAD_LEN - 4;
@@ -22,13 +22,13 @@ const CRC_AT: usize = HEAD_LEN - 4;
 /// The head of a file, without format and owner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FileHead {
-    /// Magic bytes of the kind of file.
+    /// Magic bytes that identify the kind of file.
     pub(crate) magic: [u8; 8],
     /// Three numbers whose meaning depends on the kind.
     pub(crate) numbers: [u64; 3],
 }
 
-/// Returns the `N` bytes at `offset`, or zeros if `bytes` ends before.
+/// Returns the `N` bytes at `offset`, or zeros if `bytes` is too short.
 pub(crate) fn field<const N: usize>(bytes: &[u8], offset: usize) -> [u8; N] {
     bytes.get(offset..offset + N).and_then(|part| part.try_into().ok()).unwrap_or([0; N])
 }

@@ -1,7 +1,7 @@
-//! The log's thread: takes all waiting records, commits them as one batch, calls back in order.
+//! The log's thread: commits all queued records as one batch, and calls their callbacks in order.
 //!
-//! The thread never waits for more records: while one batch is synced the next one gathers, so a slower disk gets
-//! larger batches.
+//! The thread never waits for more records. The next batch accumulates during a sync, so a slower disk gets larger
+//! batches.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -11,8 +11,8 @@ use crate::fs::Lock;
 use crate::queue::{Completion, Job, Queue};
 use crate::writer::Writer;
 
-/// Runs until the queue is closed or until the first error. Keeps the directory locked; after an error for as long as
-/// the process lives, since it can't trust what it would read back.
+/// Runs until the queue is closed or an operation fails. After a failure the directory stays locked until the process
+/// exits, because the process could read back cached data that is not on disk.
 pub(crate) fn run(writer: Writer, queue: &Queue, lock: Box<dyn Lock>, batch_bytes_max: usize) {
     let worked = catch_unwind(AssertUnwindSafe(|| work(writer, queue, batch_bytes_max)));
     let error = match worked {
@@ -35,7 +35,7 @@ fn work(mut writer: Writer, queue: &Queue, batch_bytes_max: usize) -> Result<(),
                 }
             };
             if let Err(error) = result {
-                // In order: first what was taken from the queue, then what came since.
+                // Keeps the callbacks in order: these jobs are older than those still in the queue.
                 for job in jobs {
                     if let Job::Append { done, .. } = job {
                         done.finish(Err(error.clone()));
@@ -51,7 +51,7 @@ fn work(mut writer: Writer, queue: &Queue, batch_bytes_max: usize) -> Result<(),
 
 type Group = (Vec<Vec<u8>>, Vec<Completion>);
 
-/// Gathers as many of the next records as one batch may hold.
+/// Takes as many of the next records as fit into one batch.
 fn gather(record: Vec<u8>, done: Completion, jobs: &mut VecDeque<Job>, bytes_max: usize) -> Group {
     let mut bytes = record.len();
     let (mut records, mut completions) = (vec![record], vec![done]);

@@ -1,34 +1,34 @@
-//! A histogram of durations that any thread may add to and read.
+//! A lock-free histogram of durations.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Buckets for each power of two: a quantile is at most an eighth too high.
+/// Buckets per power of two. With 8, a quantile is overestimated by at most an eighth.
 const STEPS: usize = 8;
 const STEP_BITS: u32 = STEPS.trailing_zeros();
 
 /// Number of buckets: enough for any u64 of microseconds.
 const BUCKETS: usize = (64 - STEP_BITS as usize + 1) * STEPS;
 
-/// Bounds of a [`Histogram`], microseconds. Chosen: from a fast disk's sync to a commit that is given up.
+/// Upper bounds of a [`Histogram`], in microseconds. They range from a fast disk's sync to a commit that times out.
 const BOUNDS_US: [u64; 14] = [
     100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000,
     1_000_000, 2_500_000,
 ];
 
-/// Counts of durations by a few bounds, for a monitoring system, which adds and subtracts them.
+/// Cumulative counts of durations at a few bounds, as Prometheus expects them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Histogram {
-    /// Durations that are not above each bound.
+    /// Number of durations at or below each bound.
     up_to: [u64; BOUNDS_US.len()],
-    /// All durations.
+    /// Total number of durations.
     pub count: u64,
-    /// Sum of all durations, microseconds.
+    /// Sum of all durations, in microseconds.
     pub sum_us: u64,
 }
 
 impl Histogram {
-    /// Returns the bounds in microseconds, each with the number of durations that are not above it.
+    /// Returns each bound in microseconds, with the number of durations at or below it.
     pub fn up_to(&self) -> impl Iterator<Item = (u64, u64)> {
         BOUNDS_US.into_iter().zip(self.up_to)
     }
@@ -47,7 +47,7 @@ impl Default for Latency {
     }
 }
 
-/// Returns the bucket of a value. Small values have a bucket each; above, each power of two has [`STEPS`].
+/// Returns the bucket of a value. Each small value has its own bucket; above those, each power of two has [`STEPS`].
 fn bucket(us: u64) -> usize {
     let shift = (u64::BITS - us.leading_zeros()).saturating_sub(STEP_BITS + 1);
     (us >> shift) as usize + shift as usize * STEPS
@@ -68,7 +68,7 @@ impl Latency {
         self.sum_us.fetch_add(us, Ordering::Relaxed);
     }
 
-    /// Returns the counts by a few bounds. A duration up to an eighth below a bound may count as above it.
+    /// Returns the cumulative counts. A duration up to an eighth below a bound may be counted as above it.
     pub fn histogram(&self) -> Histogram {
         let sum_us = self.sum_us.load(Ordering::Relaxed);
         let mut all = Histogram { sum_us, ..Histogram::default() };
@@ -84,7 +84,7 @@ impl Latency {
         all
     }
 
-    /// Returns the time that `percent` of the durations do not exceed, microseconds; 0 if there are none.
+    /// Returns a percentile in microseconds; 0 if the histogram is empty.
     pub fn quantile_us(&self, percent: u64) -> u64 {
         let counts: Vec<u64> = self.buckets.iter().map(|n| n.load(Ordering::Relaxed)).collect();
         let total: u64 = counts.iter().sum();

@@ -1,25 +1,25 @@
-//! Sizes of a log: segments, records, batches, and the queue of the writer.
+//! Size limits of segments, records, batches and the write queue.
 
-/// Sizes of a log.
+/// Size limits of a log.
 #[derive(Debug, Clone, Copy)]
 pub struct WalLimits {
-    /// Bytes of a segment; a batch that is longer gets a segment of its own.
+    /// Target size of a segment in bytes. A longer batch gets its own segment.
     pub segment_bytes: usize,
-    /// Bytes that are written ahead as zeros: a sync that changes a file's length costs a second write, of the file
-    /// system's own journal.
+    /// Bytes that are preallocated as zeros. A sync that changes the file's length costs a second write, to the file
+    /// system's journal.
     pub prepare_bytes: usize,
-    /// Longest record, bytes.
+    /// Maximum bytes of a record.
     pub record_bytes_max: usize,
-    /// Most bytes of records in one batch.
+    /// Maximum bytes of the records in one batch.
     pub batch_bytes_max: usize,
-    /// Most records that may wait for the writer.
+    /// Maximum number of queued records.
     pub queue_records_max: usize,
-    /// Most bytes that may wait for the writer.
+    /// Maximum bytes of queued records.
     pub queue_bytes_max: usize,
 }
 
 impl Default for WalLimits {
-    /// Chosen for a control log: some KiB a second, a thousand records at once in a storm.
+    /// Sized for a control log: usually a few KiB per second, with bursts of a thousand records.
     fn default() -> Self {
         Self {
             segment_bytes: 8 << 20,

@@ -1,4 +1,4 @@
-//! The directory of a log, locked by one process and cleared of half-made files.
+//! Opens a log's directory: checks its owner, locks it, and removes unfinished files.
 
 use std::io;
 use std::path::PathBuf;
@@ -24,17 +24,17 @@ pub struct LogDir {
 }
 
 impl LogDir {
-    /// Locks the directory; creates it with mode 0700 if there is none.
+    /// Locks the directory. A missing directory is created with mode 0700.
     ///
     /// # Errors
-    /// [`WalError::Locked`] while another holder has it; [`WalError::Io`].
+    /// [`WalError::Locked`] if it is already locked; [`WalError::Io`].
     pub fn open(fs: Arc<dyn Fs>, dir: PathBuf, owner: LogOwner) -> Result<Self, WalError> {
         Self::lock(LogFiles::new(fs, dir, owner))?
             .remove_unfinished(|name| name.ends_with(UNFINISHED))
     }
 
-    /// As [`LogDir::open`], for a directory that may be anybody's, and a log without snapshots. Changes nothing unless
-    /// the directory is empty or holds a log of this owner, and never removes a file that is not the log's.
+    /// As [`LogDir::open`], for a log without snapshots in a directory that may hold unrelated files. Changes nothing
+    /// unless the directory is empty or holds a log of this owner, and removes only the log's own files.
     ///
     /// # Errors
     /// [`WalError::NotEmpty`], [`WalError::WrongOwner`] and the other errors of a file's head; as [`LogDir::open`].
@@ -69,8 +69,8 @@ impl LogDir {
         Ok(self)
     }
 
-    /// Begins a log in a new directory whose first record has the index `index + 1`. For a snapshot that comes from
-    /// elsewhere, reaches `index` and is saved next; if the process ends before that, opening the log is refused.
+    /// Starts a log in a new directory, with `index + 1` as its first index. The caller saves a snapshot up to `index`
+    /// next; without that snapshot, the log does not open.
     ///
     /// # Errors
     /// [`WalError::Missing`] if the directory holds a log; [`WalError::Io`].

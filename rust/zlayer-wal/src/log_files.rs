@@ -10,13 +10,13 @@ use crate::fs::Fs;
 use crate::owner::LogOwner;
 use crate::planted::PlantedWalBug;
 
-/// Suffix of a file that is not finished.
+/// Suffix of a file that is still being written.
 pub(crate) const UNFINISHED: &str = ".tmp";
 
 /// The root of an ext4 file system has this directory, and still counts as empty.
 pub(crate) const LOST_AND_FOUND: &str = "lost+found";
 
-/// The directory of a log, the file system that it is reached through, and its owner.
+/// A log's directory, with its file system and its owner.
 #[derive(Clone)]
 pub(crate) struct LogFiles {
     pub(crate) fs: Arc<dyn Fs>,
@@ -35,7 +35,7 @@ impl LogFiles {
         self.dir.join(name)
     }
 
-    /// Lists the names in the directory, in no order.
+    /// Lists the directory's entries, unsorted.
     pub(crate) fn list(&self) -> Result<Vec<String>, WalError> {
         self.fs.list(&self.dir).map_err(|error| WalError::io("list", &self.dir, error))
     }
@@ -53,7 +53,7 @@ impl LogFiles {
         self.fs.remove(path).map_err(|error| WalError::io("remove", path, error))
     }
 
-    /// Makes the names in the directory durable.
+    /// Syncs the directory, which makes creations, renames and removals durable.
     pub(crate) fn sync_names(&self) -> Result<(), WalError> {
         self.fs.sync_dir(&self.dir).map_err(|error| WalError::io("sync", &self.dir, error))
     }

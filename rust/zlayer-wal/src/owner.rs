@@ -1,11 +1,11 @@
-//! The owner of a log: the cluster and the node that every file of it names.
+//! The cluster and node that a log belongs to.
 
 use std::fmt::{self, Display};
 
-/// Longest cluster id that a file's head has room for, bytes.
+/// Maximum bytes of a cluster id in a file's head.
 pub(crate) const CLUSTER_ID_MAX: usize = 255;
 
-/// Cluster and node that a log belongs to. Written into every file of it.
+/// The cluster and node that a log belongs to. Every file of the log records them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogOwner {
     /// The cluster's id, at most 255 bytes.

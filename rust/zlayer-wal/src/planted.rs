@@ -1,7 +1,7 @@
 //! Bugs that tests plant on purpose, to prove that the crash matrix finds them.
 //!
-//! A place in the code that a bug changes asks [`PlantedWalBug::has`]. Outside of this crate's tests the answer is a
-//! constant, so that the branch is compiled away.
+//! The affected code checks [`PlantedWalBug::has`]. Outside this crate's tests, that is always false, so the branch is
+//! compiled away.
 
 /// A bug of the log that a test can plant.
 #[allow(dead_code, reason = "only tests plant them")]
@@ -13,15 +13,15 @@ pub(crate) enum WalBug {
     SegmentNameNotSynced,
     /// Purges the log up to the newest snapshot, without syncing the directory after it was saved.
     PurgeToUnsynced,
-    /// Repeats a failed sync, and believes the second answer.
+    /// Retries a failed sync, and trusts the second result.
     SyncTriedAgain,
-    /// Serves what a killed process wrote without syncing it first.
+    /// Serves the records of a killed process without syncing them first.
     RecoveredNotSynced,
-    /// Leaves a torn tail in place and writes behind it.
+    /// Leaves a torn tail in place, and appends after it.
     TailNotCut,
-    /// Takes damage for a torn tail.
+    /// Mistakes damage for a torn tail.
     DamageCut,
-    /// Accepts every whole batch of a segment, whatever batch comes before it.
+    /// Accepts every valid batch without checking its link to the previous one.
     ChainNotChecked,
 }
 

@@ -1,4 +1,4 @@
-//! The bounded queue of the log's thread, which takes all of it at once.
+//! The bounded queue between appending threads and the log's thread.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -8,7 +8,7 @@ use crate::error::{AppendError, WalError};
 
 type Callback = Box<dyn FnOnce(Result<u64, WalError>) + Send>;
 
-/// A record's callback, called exactly once whatever becomes of the log's thread.
+/// A record's callback. It is called exactly once, even if the log's thread panics.
 pub(crate) struct Completion(Option<Callback>);
 
 impl Completion {
@@ -22,7 +22,7 @@ impl Completion {
         }
     }
 
-    /// Drops the callback uncalled: the record was not taken.
+    /// Drops the callback without calling it, because the record was rejected.
     fn disarm(mut self) {
         self.0 = None;
     }
@@ -31,14 +31,14 @@ impl Completion {
 impl Drop for Completion {
     fn drop(&mut self) {
         if let Some(callback) = self.0.take() {
-            // Happens only while the thread unwinds; a second panic would end the process.
+            // Only reached while the thread unwinds, where a second panic would abort the process.
             let lost = Err(WalError::Panicked("before this record was done".into()));
             let _ = catch_unwind(AssertUnwindSafe(|| callback(lost)));
         }
     }
 }
 
-/// A piece of work for the log's thread.
+/// A job for the log's thread.
 pub(crate) enum Job {
     Append { record: Vec<u8>, done: Completion },
     Purge { upto: u64 },
@@ -86,7 +86,7 @@ impl Queue {
         waiting.bytes += record.len();
         waiting.jobs.push_back(Job::Append { record, done });
         let is_first = waiting.jobs.len() == 1;
-        // Unlocked first: the log's thread would wake only to wait for the lock, and need a second wake-up.
+        // Unlock before notifying, or the log's thread would wake up only to block on the mutex.
         drop(waiting);
         if is_first {
             self.arrived.notify_one();
@@ -98,13 +98,13 @@ impl Queue {
         waiting.records < self.records_max && waiting.bytes + bytes <= self.bytes_max
     }
 
-    /// Returns whether waiting for room is of no use: there is room, or the log has ended.
+    /// Returns false if an append would be rejected only because the queue is full.
     pub(crate) fn has_room(&self, bytes: usize) -> bool {
         let waiting = self.lock();
         waiting.closing || waiting.ended.is_some() || self.is_room(&waiting, bytes)
     }
 
-    /// Queues a purge. Needs no limit: there is one purge for each snapshot.
+    /// Queues a purge. Purges need no limit, because there is only one per snapshot.
     pub(crate) fn purge(&self, upto: u64) {
         let mut waiting = self.lock();
         if !waiting.closing && waiting.ended.is_none() {
@@ -113,7 +113,7 @@ impl Queue {
         }
     }
 
-    /// Waits for work and takes all of it. `None` when the queue was closed and is empty.
+    /// Waits for jobs and takes all of them. Returns `None` once the queue is closed and empty.
     pub(crate) fn take(&self) -> Option<VecDeque<Job>> {
         let mut waiting = self.lock();
         loop {
@@ -128,13 +128,13 @@ impl Queue {
         }
     }
 
-    /// Closes the queue: it takes no more work, and what waits is still done.
+    /// Closes the queue. New jobs are rejected, and queued ones are still processed.
     pub(crate) fn close(&self) {
         self.lock().closing = true;
         self.arrived.notify_one();
     }
 
-    /// Ends the queue for good: all work that waits or comes later gets `error`. The first error stays.
+    /// Fails all queued and future appends with `error`. If called again, the first error is kept.
     pub(crate) fn end(&self, error: WalError) {
         let (jobs, error) = {
             let mut waiting = self.lock();
@@ -148,7 +148,7 @@ impl Queue {
         }
     }
 
-    /// Returns the number of records that wait.
+    /// Returns the number of queued records.
     pub(crate) fn waiting(&self) -> u64 {
         self.lock().records as u64
     }

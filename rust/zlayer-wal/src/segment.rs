@@ -1,4 +1,4 @@
-//! A segment: one file of the log, by its name and head.
+//! The names and heads of segments, the files that hold the log's records.
 
 use std::path::{Path, PathBuf};
 
@@ -10,10 +10,10 @@ use crate::owner::LogOwner;
 
 const MAGIC: [u8; 8] = *b"ZLWAL\r\n\x1a";
 
-/// Ending of a segment's name.
+/// File extension of a segment.
 const ENDING: &str = ".wal";
 
-/// A segment, named `<number>-<first index>.wal`. No number is used twice.
+/// A segment, named `<number>-<first index>.wal`. Numbers are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Segment {
     pub(crate) number: u64,
@@ -35,7 +35,7 @@ impl Segment {
         Ok(segments)
     }
 
-    /// Returns whether this is the name of a segment that is being made.
+    /// Returns whether this is the temporary name of a segment that is being created.
     pub(crate) fn is_unfinished(name: &str) -> bool {
         let stem = name.strip_suffix(UNFINISHED);
         stem.is_some_and(|stem| Self::parse(&format!("{stem}{ENDING}")).is_some())
@@ -49,7 +49,7 @@ impl Segment {
         files.path(&self.name())
     }
 
-    /// Encodes the head of this segment; `before` is the checksum of the last batch before it.
+    /// Encodes this segment's head. `before` is the checksum of the previous segment's last batch.
     pub(crate) fn head(self, before: u32, owner: &LogOwner) -> Vec<u8> {
         let numbers = [self.number, self.first_index, u64::from(before)];
         FileHead { magic: MAGIC, numbers }.encode(owner)

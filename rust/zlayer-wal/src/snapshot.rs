@@ -1,8 +1,7 @@
-//! Snapshots: each is one body of bytes that replaces all records up to an index.
+//! Snapshot files. Each holds an opaque body that replaces all records up to an index.
 //!
-//! The two newest intact ones are kept: if the newest turns out to be damaged, the one before it and the log since
-//! replace it. So the log may be purged only up to the older one ([`Saved::purge_to`]), which is read through before
-//! anything that it replaces is removed.
+//! The two newest intact snapshots are kept. If the newest is damaged, the older one and the log replace it. So the log
+//! may only be purged up to the older one ([`Saved::purge_to`]), whose checksum is verified before anything is removed.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -30,7 +29,7 @@ pub struct Snapshot {
     pub index: u64,
     /// The body, as it was saved.
     pub body: Vec<u8>,
-    /// Newer snapshots that were skipped as damaged: file and reason of each.
+    /// The errors of newer snapshots that were skipped as damaged.
     pub damaged: Vec<String>,
 }
 
@@ -41,12 +40,11 @@ pub struct Saved {
     pub bytes: u64,
     /// Records up to this index are no longer needed: two intact snapshots cover them.
     pub purge_to: u64,
-    /// Older snapshots that are damaged, can't be read, or can't be removed: file and reason of each.
+    /// The errors of older snapshots that are damaged, or can't be read or removed.
     pub complaints: Vec<String>,
 }
 
-/// A snapshot that is open for reading piece by piece, also after newer ones replace it: a large file is not removed while
-/// it is open.
+/// A snapshot that is open for reading in chunks. It stays readable after newer snapshots have replaced it.
 pub struct SnapshotReader {
     file: Box<dyn ReadFile>,
     path: PathBuf,
@@ -60,12 +58,12 @@ impl SnapshotReader {
         self.length
     }
 
-    /// Returns the crc32c of the body, as it was when the snapshot was saved.
+    /// Returns the stored crc32c of the body.
     pub fn crc(&self) -> u32 {
         self.crc
     }
 
-    /// Reads up to `len` bytes of the body at an offset: fewer only at its end. Checks no checksum.
+    /// Reads `len` bytes of the body at an offset, or fewer at its end. Does not verify the checksum.
     ///
     /// # Errors
     /// [`WalError::Io`]; [`WalError::Corrupt`] if the file has become shorter.
@@ -79,7 +77,7 @@ impl SnapshotReader {
         Ok(bytes)
     }
 
-    /// Reads the body through, in pieces.
+    /// Verifies the body's checksum, reading it in chunks.
     ///
     /// # Errors
     /// [`WalError::Corrupt`] if it does not match its checksum; [`WalError::Io`], also with the error of `pace`.
@@ -127,7 +125,7 @@ impl Snapshots {
         Ok(indexes)
     }
 
-    /// Saves a snapshot durably, as [`Snapshots::save_with`] does, without a pause.
+    /// As [`Snapshots::save_with`], for a body in memory and without pauses.
     ///
     /// # Errors
     /// As [`Snapshots::save_with`].
@@ -135,13 +133,12 @@ impl Snapshots {
         self.save_with(index, &|_| Ok(()), |writer| writer.write_all(body))
     }
 
-    /// Saves a snapshot durably, whose body `write` writes, then removes all but the two newest intact ones. Nothing is
-    /// removed before there are two; what can't be removed is tried again with the next snapshot. The body goes to the
-    /// disk in pieces, and `pace` is called between them.
+    /// Saves a snapshot durably, then removes all but the two newest intact ones. A failed removal is retried with the
+    /// next snapshot. `write` produces the body, which goes to disk in chunks; `pace` is called between chunks.
     ///
     /// # Errors
-    /// [`WalError::Io`], also with the errors of `write` and `pace`. The older snapshots are still there then, and the
-    /// call may be repeated: the file is written from the start, under another name, so that nothing is left half made.
+    /// [`WalError::Io`], which also wraps the errors of `write` and `pace`. The older snapshots are kept, and the call
+    /// may be repeated, because the file is written under a temporary name.
     pub fn save_with(
         &self,
         index: u64,
@@ -168,7 +165,7 @@ impl Snapshots {
         let bytes = match published {
             Ok(bytes) => bytes,
             Err(error) => {
-                // Frees what a full disk holds of it; the next opening would, too.
+                // Frees the space now; otherwise the next open would.
                 let _ = self.files.remove(&unfinished);
                 return Err(error);
             }
@@ -180,7 +177,7 @@ impl Snapshots {
         Ok(Saved { bytes, ..self.tidy(index, pace)? })
     }
 
-    /// Removes what the two newest intact snapshots replace. `saved` is known to be intact.
+    /// Removes damaged snapshots, and those older than the two newest intact ones. `saved` is known to be intact.
     fn tidy(&self, saved: u64, pace: &Pace<'_>) -> Result<Saved, WalError> {
         let mut result = Saved::default();
         let (mut intact, mut replaced) = (Vec::new(), Vec::new());
@@ -217,7 +214,7 @@ impl Snapshots {
         self.open(index)?.check(pace)
     }
 
-    /// Opens the snapshot with this index, and checks its head and its length. Reads nothing of its body.
+    /// Opens the snapshot with this index, and checks its head and length. Does not read its body.
     ///
     /// # Errors
     /// As [`Snapshots::load`].
@@ -243,8 +240,8 @@ impl Snapshots {
     /// Reads the newest intact snapshot. `None` if there is no snapshot at all.
     ///
     /// # Errors
-    /// [`WalError::Corrupt`] if there are snapshots and none is intact; [`WalError::WrongOwner`],
-    /// [`WalError::Unsupported`], [`WalError::Io`] at the first one that has it.
+    /// [`WalError::Corrupt`] if no snapshot is intact. [`WalError::WrongOwner`], [`WalError::Unsupported`] and
+    /// [`WalError::Io`] are returned without trying an older snapshot.
     pub fn newest(&self) -> Result<Option<Snapshot>, WalError> {
         let mut damaged = Vec::new();
         let mut first = None;

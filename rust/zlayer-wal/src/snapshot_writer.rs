@@ -1,5 +1,5 @@
-//! Writes the body of a snapshot in pieces, each synced before the next, so that a sync of the log waits behind one
-//! piece at most, and no more than a piece is in memory.
+//! Writes a snapshot's body in chunks, and syncs each. This bounds memory, and a sync of the log waits for at most one
+//! chunk.
 
 use std::io::{self, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -8,23 +8,23 @@ use std::time::{Duration, Instant};
 use crate::file_head::HEAD_LEN;
 use crate::fs::{File, write_all};
 
-/// Bytes of a piece. Chosen: a disk takes some milliseconds for it, and a sync of the log waits no longer.
+/// Bytes of a chunk. A disk writes this much in a few milliseconds.
 pub(crate) const PIECE: usize = 1 << 20;
 
-/// A function that is called between two pieces with the time that it took to make the last one and to write it: to leave the disk to others for
-/// a while, or to give up by an error.
+/// Called between chunks with the time spent on the last one. It can sleep to leave the disk to other writers, or
+/// return an error to cancel.
 pub type Pace<'a> = dyn Fn(Duration) -> io::Result<()> + 'a;
 
-/// Writer of a snapshot's body, behind the room for its head.
+/// Writes a snapshot's body, leaving space for the head.
 pub(crate) struct SnapshotWriter<'a> {
     file: Box<dyn File>,
     pace: &'a Pace<'a>,
     piece: Vec<u8>,
-    /// When the piece was begun.
+    /// When the current chunk was started.
     began: Instant,
     length: u64,
     crc: u32,
-    /// The first error. An encoder that writes here may have none of its own to carry it.
+    /// The first I/O error. It is kept here because an encoder may not pass it on.
     failed: Option<io::Error>,
 }
 
@@ -41,7 +41,7 @@ impl<'a> SnapshotWriter<'a> {
         }
     }
 
-    /// Writes the body with `write`. Its panic is an error like any other, so that the thread that saves snapshots goes on.
+    /// Writes the body with `write`. A panic becomes an error, so that the snapshot thread survives it.
     pub(crate) fn write_body(
         &mut self,
         write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
@@ -54,7 +54,7 @@ impl<'a> SnapshotWriter<'a> {
         }
     }
 
-    /// Writes what is left, the checksum and the head, and syncs the file. Returns the length of the body.
+    /// Writes the last chunk, the checksum and the head, and syncs the file. Returns the length of the body.
     pub(crate) fn finish(mut self, head: impl FnOnce(u64) -> Vec<u8>) -> io::Result<u64> {
         let end = HEAD_LEN as u64 + self.length;
         let crc = crc32c::crc32c_append(self.crc, &self.piece).to_le_bytes();
@@ -85,7 +85,7 @@ impl Write for SnapshotWriter<'_> {
             self.failed = self.write_piece().err();
         }
         if self.failed.is_some() {
-            // Of no kind after which a caller tries again.
+            // Not `Interrupted`, which the caller would retry.
             return Err(io::Error::other("an earlier chunk of the snapshot was not written"));
         }
         let taken = bytes.len().min(PIECE - self.piece.len());
@@ -93,7 +93,7 @@ impl Write for SnapshotWriter<'_> {
         Ok(taken)
     }
 
-    /// Does nothing: what is written counts only as a whole.
+    /// Does nothing, because only a complete snapshot is of use.
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }

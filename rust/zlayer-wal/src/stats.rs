@@ -11,17 +11,17 @@ use crate::latency::{Histogram, Latency};
 pub struct WalStats {
     /// Records made durable.
     pub appended: u64,
-    /// Records that wait for the writer.
+    /// Number of queued records.
     pub waiting: u64,
-    /// Bytes of all segments on disk, without the zeros that the newest has written ahead.
+    /// Bytes of all segments on disk, without preallocated zeros.
     pub log_bytes: u64,
-    /// Attempts to remove a segment that failed. Each is repeated with the next purge.
+    /// Failed attempts to remove a segment. The next purge retries.
     pub purges_failed: u64,
-    /// Times of all syncs of record data.
+    /// Durations of all syncs of records.
     pub fsync: Histogram,
-    /// Median time of a sync, microseconds.
+    /// Median duration of a sync, in microseconds.
     pub fsync_p50_us: u64,
-    /// 99th percentile of the time of a sync, microseconds.
+    /// 99th percentile of a sync's duration, in microseconds.
     pub fsync_p99_us: u64,
 }
 
@@ -32,17 +32,16 @@ pub(crate) struct Meters {
     pub(crate) log_bytes: AtomicU64,
     pub(crate) purges_failed: AtomicU64,
     pub(crate) fsync: Latency,
-    /// When the writer began what it does now.
+    /// When the writer's current operation started; `None` while it is idle.
     pub(crate) working_since: Mutex<Option<Instant>>,
 }
 
 impl Meters {
-    /// Notes that the writer begins to work, or has ended that.
     pub(crate) fn set_working_since(&self, since: Option<Instant>) {
         *self.working_since.lock().unwrap_or_else(PoisonError::into_inner) = since;
     }
 
-    /// Returns how long the writer has been at what it does now; zero if it waits for work.
+    /// Returns how long the writer's current operation has been running; zero while it is idle.
     pub(crate) fn working_for(&self) -> Duration {
         let since = *self.working_since.lock().unwrap_or_else(PoisonError::into_inner);
         since.map_or(Duration::ZERO, |since| since.elapsed())

@@ -1,4 +1,4 @@
-//! Tests of the whole log, at every operation of a simulated disk.
+//! Tests of the complete log on a simulated disk.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed unwrap is a failed test")]
 
 mod blocking;
@@ -15,7 +15,7 @@ fn owner() -> LogOwner {
     LogOwner { cluster_id: "zl-test".into(), node_id: 1 }
 }
 
-/// Segments of a few batches, so that a short run has many.
+/// Limits with tiny segments, so that a short test creates many.
 const SMALL: WalLimits = WalLimits {
     segment_bytes: 4096 + 1024,
     prepare_bytes: 512,
@@ -25,7 +25,7 @@ const SMALL: WalLimits = WalLimits {
     queue_bytes_max: 1 << 20,
 };
 
-/// Returns the record at an index. Its length and bytes vary, and follow from the index.
+/// Returns the test record for an index. Its length and contents are derived from the index.
 fn record(index: u64) -> Vec<u8> {
     let length = (index * 37 % 191) as usize;
     let mut record = format!("record {index}:").into_bytes();

@@ -1,21 +1,21 @@
-//! Telling a batch that a crash tore from one that was damaged later.
+//! Distinguishes a batch that a crash has torn from one that was damaged later.
 //!
-//! A disk writes a sector of 512 bytes whole or not at all, and what was not written reads as zeros: the space behind the
-//! last batch was written ahead as zeros, or is behind the end of the file. So of a torn batch each sector is either as
-//! it was written or missing, and at least one is missing. A batch that contradicts this is damaged.
+//! A disk writes each sector of 512 bytes atomically. An unwritten sector reads as zeros, because the space after the
+//! last batch is preallocated, or lies beyond the end of the file. So in a torn batch, every sector is either correct
+//! or missing, and at least one is missing. Any other invalid batch is damaged.
 //!
-//! A file system may lose the new length of a file whose new bytes it has written: the file then ends where it ended
-//! before the write, within a sector. What is behind the end is missing.
+//! A file system may persist new bytes but lose the file's new length. The file then ends at its old length, possibly
+//! within a sector, and the bytes after that count as missing.
 //!
-//! A batch of which a sector holds nothing but zeros can't be told from a torn one if another part of it is damaged.
+//! A damaged batch that contains a sector of zeros can't be distinguished from a torn one.
 
 use crate::batch::{BATCH_HEAD, ChainLink, MAGIC};
 use crate::file_head::field;
 
-/// Bytes that a disk writes whole or not at all.
+/// Bytes that a disk writes atomically.
 const SECTOR: usize = 512;
 
-/// What is found at the end of the chain of batches: not a whole batch, and not only zeros.
+/// The bytes after the last valid batch, which are not all zero.
 struct Tail<'a> {
     bytes: &'a [u8],
     /// Offset of the tail within its first sector.
@@ -23,7 +23,7 @@ struct Tail<'a> {
 }
 
 impl Tail<'_> {
-    /// Returns whether this byte is missing: by its sector, or as it lies behind the end of the file.
+    /// Returns whether this byte is in a sector of zeros, or beyond the end of the file.
     fn is_missing(&self, at: usize) -> bool {
         if at >= self.bytes.len() {
             return true;
@@ -40,17 +40,17 @@ impl Tail<'_> {
         is_there.then(|| field(self.bytes, at))
     }
 
-    /// Returns the four bytes at this place as a number; `None` if a part of them is missing.
+    /// Returns the `u32` at this offset; `None` if a part of it is missing.
     fn number(&self, at: usize) -> Option<usize> {
         Some(u32::from_le_bytes(self.field(at)?) as usize)
     }
 
-    /// Returns whether a field, as far as it is there, holds these bytes.
+    /// Returns whether a field is missing or has this value.
     fn may_hold<const N: usize>(&self, at: usize, bytes: [u8; N]) -> bool {
         self.field(at).is_none_or(|found| found == bytes)
     }
 
-    /// Checks the fields of the head whose value is known.
+    /// Checks the header fields whose expected value is known.
     fn check_head(&self, link: ChainLink, segment: u64) -> Result<(), &'static str> {
         if !self.may_hold(0, MAGIC) {
             return Err("it does not begin with a batch header");
@@ -67,7 +67,7 @@ impl Tail<'_> {
         Ok(())
     }
 
-    /// Checks that the lengths of the records, as far as they are there, add up to that of the payload.
+    /// Checks that the record lengths add up to the payload's length, unless one of them is missing.
     fn check_lengths(&self, records: usize, end: usize) -> Result<(), &'static str> {
         let mut at = BATCH_HEAD;
         for _ in 0..records {
@@ -81,10 +81,10 @@ impl Tail<'_> {
     }
 }
 
-/// Checks that a crash can have left `bytes`, which begin at `offset` of a segment, where the next batch would begin.
+/// Checks that `bytes` can be a torn batch. They start at `offset` in the segment, after the last valid batch.
 ///
 /// # Errors
-/// Why no crash can have left them.
+/// The reason why they can't.
 pub(crate) fn check(
     bytes: &[u8],
     offset: usize,
@@ -106,7 +106,7 @@ pub(crate) fn check(
         return Err("it holds no record");
     }
     tail.check_lengths(records, end)?;
-    // Sectors behind the end of the bytes are missing, too.
+    // Sectors beyond the end of the file count as missing too.
     let is_torn = end > bytes.len()
         || (0..end).step_by(SECTOR).chain([end - 1]).any(|at| tail.is_missing(at));
     if is_torn {

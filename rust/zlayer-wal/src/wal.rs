@@ -1,4 +1,4 @@
-//! The open log: appending, purging, stopping.
+//! The open log with its own writer thread.
 
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -25,11 +25,11 @@ pub struct Wal {
 }
 
 impl LogDir {
-    /// Opens the log: passes `replay` each record behind the index `after`, in order, then starts the log's thread. If
-    /// `replay` refuses a record, opening fails.
+    /// Passes each record after the index `after` to `replay`, in order, and then starts the log's thread. Fails if
+    /// `replay` rejects a record.
     ///
     /// # Errors
-    /// [`WalError`], naming the file. The directory is unlocked then.
+    /// A [`WalError`] that names the file. The directory is then unlocked.
     pub fn recover(
         self,
         limits: WalLimits,
@@ -39,8 +39,8 @@ impl LogDir {
         self.open_log(limits, ReplayFrom::After(after), replay)
     }
 
-    /// As [`LogDir::recover`], but passes `replay` every record that is there, from the oldest on: for a log whose own
-    /// records tell where it begins.
+    /// As [`LogDir::recover`], but replays all stored records. Use this if the records themselves say where the log
+    /// starts.
     ///
     /// # Errors
     /// As [`LogDir::recover`].
@@ -79,12 +79,12 @@ impl LogDir {
 }
 
 impl Wal {
-    /// Appends a record. `done` is called once, on the log's thread, in the order of the appends: with the record's
-    /// index when it is durable, or with the error that ended the log. `done` must not block, nor wait for another
-    /// append. Indexes count from 1, without holes. Never blocks; may be called from any thread.
+    /// Queues a record without blocking; any thread may call this. `done` is called once on the log's thread, in the
+    /// order of the appends. It receives the record's index once the record is durable, or the error that stopped the
+    /// log. `done` must not block or wait for another append. Indexes count from 1, without gaps.
     ///
     /// # Errors
-    /// [`AppendError`]: the record was not taken, and `done` is not called.
+    /// [`AppendError`] if the record was rejected. `done` is then not called.
     pub fn append(
         &self,
         record: Vec<u8>,
@@ -97,24 +97,24 @@ impl Wal {
         self.queue.append(record, Completion::new(done))
     }
 
-    /// Returns whether waiting for room for a record of so many bytes is of no use: there is room now, or the record
-    /// will be refused in any case, for its length or because the log has ended.
+    /// Returns false if a record of this length would be rejected only because the queue is full, so that waiting can
+    /// help.
     pub fn has_room(&self, bytes: usize) -> bool {
         bytes > self.record_bytes_max || self.queue.has_room(bytes)
     }
 
-    /// Purges the records up to `upto`, after the appends before this call. Only whole segments are removed, so some
-    /// of the records may stay. A durable snapshot must cover them.
+    /// Purges the records up to `upto`, once all earlier appends are written. A durable snapshot must cover them. Only
+    /// complete segments are removed, so some of the records may remain.
     pub fn purge(&self, upto: u64) {
         self.queue.purge(upto);
     }
 
-    /// Returns the index that the first record appended after opening gets.
+    /// Returns the index of the first record that is appended after opening.
     pub fn first_index(&self) -> u64 {
         self.first_index
     }
 
-    /// Returns how long the write and sync that go on now have taken so far; zero if there are none.
+    /// Returns how long the current write and sync have been running; zero if the log is idle.
     pub fn writing_for(&self) -> Duration {
         self.meters.working_for()
     }
@@ -124,19 +124,19 @@ impl Wal {
         WalStats { waiting: self.queue.waiting(), ..self.meters.read() }
     }
 
-    /// Returns why the log ended; `None` while it runs.
+    /// Returns the error that stopped the log; `None` while it runs.
     pub fn failure(&self) -> Option<WalError> {
         self.queue.failure()
     }
 
-    /// Writes what waits, then ends the log and unlocks the directory. Blocks until then, unless a callback calls it.
-    /// May be called again.
+    /// Writes the queued records, then stops the log and unlocks the directory. Blocks until that is done, unless
+    /// called from a callback. Idempotent.
     pub fn stop(&self) {
         self.queue.close();
         if current().id() == self.thread_id {
             return;
         }
-        // Locked until the thread has ended, so that other callers wait, too.
+        // The mutex is held during the join, so that concurrent callers wait too.
         let mut thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(thread) = thread.take() {
             // The thread catches its panics and reports them to the callbacks.

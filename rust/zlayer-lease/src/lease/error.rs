@@ -4,16 +4,16 @@ use thiserror::Error;
 
 use super::handle::LeaseHandle;
 
-/// Why a lease call is refused.
+/// The reason why a lease call failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum LeaseError {
     /// Every slot holds a lease.
     #[error("the lease table is full: all {capacity} leases are taken")]
     Full {
-        /// Leases that the table can hold.
+        /// The table's maximum number of leases.
         capacity: u32,
     },
-    /// The lease expired, was revoked, or never was.
+    /// The lease has expired, was revoked, or never existed.
     #[error("lease {}/{} is no longer held", .0.slot(), .0.generation())]
     Stale(LeaseHandle),
 }

@@ -1,15 +1,14 @@
 //! Handles of leases.
 
-/// Most leases that one table can hold, whatever capacity it is asked for: 2^30.
+/// Upper limit of a table's capacity.
 ///
-/// Chosen: the links of the wheel keep two bits of a slot number for themselves.
+/// The timing wheel uses the top two bits of a slot number as flags.
 pub const LEASES_MAX: u32 = 1 << 30;
 
-/// Handle of one lease: its slot, and which of the slot's leases it is.
+/// Identifies a lease by its slot in the table and that slot's generation.
 ///
-/// A slot's generation has 24 bits and skips 0. After 16,777,215 leases in one slot it starts over,
-/// and a handle of exactly that age would be taken for the present one. Vacated slots wait in a
-/// queue, so that reuse is spread over all of them. A handle made from 0 is never valid.
+/// A generation has 24 bits and skips 0, so the handle 0 is never valid. It wraps after 16,777,215 leases in one slot,
+/// and a handle of exactly that age would match again. Free slots are reused in FIFO order to make that rare.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LeaseHandle {
     slot: u32,
@@ -21,25 +20,25 @@ impl LeaseHandle {
         Self { slot, generation }
     }
 
-    /// Return the slot: dense, from 0, below the table's capacity; reused after the lease ends.
+    /// Returns the slot. Slots are dense, start at 0, and are reused after their lease ends.
     #[must_use]
     pub const fn slot(self) -> u32 {
         self.slot
     }
 
-    /// Return the generation: which of the slot's leases this is.
+    /// Returns the generation, which changes each time the slot is reused.
     #[must_use]
     pub const fn generation(self) -> u32 {
         self.generation
     }
 
-    /// Return `generation << 32 | slot`, the form of a handle in other languages.
+    /// Returns `generation << 32 | slot`, the handle's representation in Python.
     #[must_use]
     pub const fn as_u64(self) -> u64 {
         (self.generation as u64) << 32 | self.slot as u64
     }
 
-    /// Make a handle from [`Self::as_u64`]. Any number is accepted; one that names no lease is stale.
+    /// The inverse of [`Self::as_u64`]. Any number is accepted; an invalid one gives a stale handle.
     #[must_use]
     pub const fn from_u64(handle: u64) -> Self {
         Self { slot: handle as u32, generation: (handle >> 32) as u32 }

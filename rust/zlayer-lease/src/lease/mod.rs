@@ -1,4 +1,4 @@
-//! Table of leases with their deadlines. Knows nothing of workers.
+//! A table of leases and their deadlines. It is independent of what the leases stand for.
 //!
 //! ```text
 //!   renew ──CAS──> LeaseSlots  one word a slot: generation:24 | deadline:40   lock-free, shared
@@ -6,9 +6,9 @@
 //!   grant, expire ─> LeaseTable ─> Wheel   when each slot is checked next   one owner
 //! ```
 //!
-//! A renewal writes one word and never touches the wheel. When a wheel slot fires, leases whose
-//! deadline has moved are re-armed (at most once in a window), the rest are due. A deadline never
-//! moves backwards within one lease, so the wheel may check too early but never too late.
+//! A renewal writes one atomic word, and never touches the timing wheel. When a bucket of the wheel fires, its renewed
+//! leases are re-armed (at most once per window), and the others are due. A lease's deadline never decreases, so the
+//! wheel may check a lease too early, but never too late.
 //!
 //! Source: hashed and hierarchical timing wheels, Varghese and Lauck 1987, scheme 7.
 

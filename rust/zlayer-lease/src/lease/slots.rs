@@ -1,10 +1,9 @@
-//! The words that renewals write: lock-free, shared by every thread that renews.
+//! The lock-free array of deadlines, shared by all threads that renew leases.
 //!
-//! A word is `generation:24 | key:40`. The key is the deadline in milliseconds, counted so that the
-//! table's origin has key `KEY_ORIGIN`; shifts move the origin and with it every deadline. Key 0
-//! marks a vacant slot, whose generation is the next lease's. Every change is
-//! one compare-and-swap of the whole word, so a renewal either comes before the expiry and saves
-//! the lease, or finds another generation: there is no third outcome.
+//! Each slot is one atomic word, `generation:24 | key:40`. The key is the deadline in milliseconds, offset so that the
+//! table's origin has the key `KEY_ORIGIN`. Moving the origin therefore shifts all deadlines at once. Key 0 marks a
+//! vacant slot, which stores the generation of its next lease. Every change is a compare-and-swap of the whole word, so
+//! a renewal that races with expiry either saves the lease or finds it stale.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,19 +14,19 @@ use crate::time::MonoMs;
 
 /// Width of the key in a word.
 const KEY_BITS: u32 = 40;
-/// Largest key: a deadline 26.1 years after the origin. Later ones are held at it.
+/// Largest key: a deadline 26.1 years after the origin. Later deadlines are clamped to it.
 const KEY_MAX: u64 = (1 << KEY_BITS) - 1;
-/// Key of a deadline at the origin. Chosen: 8.7 years by which shifts may run ahead of the clock;
-/// deadlines before that are held there.
+/// Key of a deadline at the origin. It lets shifts move the origin up to 8.7 years past the clock; earlier deadlines
+/// are clamped.
 pub(super) const KEY_ORIGIN: u64 = 1 << (KEY_BITS - 2);
 /// Largest generation.
 const GENERATION_MAX: u32 = (1 << (64 - KEY_BITS)) - 1;
-/// Slots of the first chunk, as a power of two; each further chunk doubles. Chosen: 32 KiB.
+/// log2 of the first chunk's slots, which take 32 KiB. Each further chunk is twice as large.
 const FIRST_CHUNK_BITS: u32 = 12;
 /// Enough doubling chunks for `LEASES_MAX` slots.
 const CHUNKS: usize = 19;
 
-/// The renewable half of a lease table. Chunks are added as the table grows and never move.
+/// The part of a lease table that renewals use. Chunks are added as the table grows, and never move.
 pub struct LeaseSlots {
     /// Time of `KEY_ORIGIN`. Set at the first grant, later only raised by shifts.
     origin: AtomicU64,
@@ -48,17 +47,16 @@ impl LeaseSlots {
         }
     }
 
-    /// Move a lease's deadline to `now + window_ms` and returns the deadline it now has.
+    /// Moves a lease's deadline to `now + window_ms`, and returns the resulting deadline.
     ///
-    /// A deadline never moves backwards: when the lease already holds a later one, that stays and
-    /// is returned, since it was granted to its holder. A lease that is overdue but not yet expired
-    /// is saved. A renewal that races a shift is moved by it as well: later, never earlier.
-    /// Deadlines are held at 26 years after the table's first grant.
+    /// A deadline never decreases: if the holder was already promised a later one, that is kept and returned. A lease
+    /// that is overdue but not yet expired can be renewed. A renewal that races with a shift may be shifted too.
+    /// Deadlines are clamped to 26 years after the table's first grant.
     ///
     /// Lock-free: one load and one compare-and-swap unless other threads renew the same lease.
     ///
     /// # Errors
-    /// [`LeaseError::Stale`] when the lease expired, was revoked, or never was.
+    /// [`LeaseError::Stale`] if the lease has expired, was revoked, or never existed.
     #[inline]
     pub fn renew(
         &self,
@@ -90,8 +88,8 @@ impl LeaseSlots {
         }
     }
 
-    /// Renew every handle of a batch, each one as [`Self::renew`] would; appends those that are
-    /// stale to `failed` and returns how many were renewed.
+    /// Renews each handle as [`Self::renew`] does. Appends the stale handles to `failed`, and returns the number of
+    /// renewed leases.
     pub fn renew_many(
         &self,
         handles: &[u64],
@@ -108,7 +106,7 @@ impl LeaseSlots {
         handles.len() - (failed.len() - failed_before)
     }
 
-    /// Return when the lease is due, or `None` if it is stale.
+    /// Returns the lease's deadline, or `None` if the handle is stale.
     #[must_use]
     pub fn deadline(&self, handle: LeaseHandle) -> Option<MonoMs> {
         let (origin, word) = self.look(self.cell(handle.slot())?);
@@ -116,21 +114,21 @@ impl LeaseSlots {
         live.then(|| time_at(origin, key_of(word)))
     }
 
-    /// Return the number of leases that the table can hold.
+    /// Returns the maximum number of leases.
     #[must_use]
     pub fn capacity(&self) -> u32 {
         self.capacity
     }
 }
 
-// Calls that only the table, the one owner, may make.
+// Only the `LeaseTable` that owns the slots calls these methods.
 impl LeaseSlots {
-    /// Fixes the time of `KEY_ORIGIN`, before the first grant.
+    /// Sets the time of `KEY_ORIGIN`. Called before the first grant.
     pub(super) fn set_origin(&self, origin: MonoMs) {
         self.origin.store(origin.0, Ordering::Release);
     }
 
-    /// Makes every deadline later by `ms`, and every later renewal's key earlier by as much.
+    /// Postpones every deadline by `ms`, by moving the origin.
     pub(super) fn shift(&self, ms: u64) {
         let shifted = self.origin.load(Ordering::Acquire).saturating_add(ms);
         self.origin.store(shifted, Ordering::Release);
@@ -162,7 +160,7 @@ impl LeaseSlots {
         (key_of(word) != 0).then(|| LeaseHandle::new(slot, generation_of(word)))
     }
 
-    /// Puts a lease into a vacant slot, adding a chunk if it is the first one there.
+    /// Stores a lease in a vacant slot, and allocates the slot's chunk if necessary.
     pub(super) fn occupy(&self, slot: u32, key: u64) -> LeaseHandle {
         let (chunk, offset) = place_of(slot);
         let cells = self.chunks[chunk].get_or_init(|| {
@@ -188,7 +186,7 @@ impl LeaseSlots {
             .then(|| LeaseHandle::new(slot, generation))
     }
 
-    /// Ends a lease whatever its deadline; false if it is stale.
+    /// Ends a lease regardless of its deadline. Returns false if the handle is stale.
     pub(super) fn vacate(&self, handle: LeaseHandle) -> bool {
         while self.handle(handle.slot()) == Some(handle) {
             let key = self.key(handle.slot());
@@ -199,15 +197,14 @@ impl LeaseSlots {
         false
     }
 
-    /// Read a word together with the origin of that moment. With an older origin, a renewal would be
-    /// too long; with a newer one, it would return a deadline that a lease that ended before the shift
-    /// never had.
+    /// Reads a consistent pair of origin and word. An older origin would make a renewal too long. A newer one could
+    /// report a shifted deadline for a lease that ended before the shift.
     #[inline]
     fn look(&self, cell: &AtomicU64) -> (u64, u64) {
         let mut origin = self.origin.load(Ordering::Acquire);
         loop {
             let word = cell.load(Ordering::Acquire);
-            // Origins only rise, so an equal one was there all the time.
+            // The origin only increases, so equal values mean that it did not change in between.
             let after = self.origin.load(Ordering::Acquire);
             if after == origin {
                 return (origin, word);
@@ -216,7 +213,7 @@ impl LeaseSlots {
         }
     }
 
-    /// Return the word of a slot; a vacant one where there is none.
+    /// Returns a slot's word. An unallocated slot reads as vacant.
     #[inline]
     fn word(&self, slot: u32) -> u64 {
         self.cell(slot).map_or(0, |cell| cell.load(Ordering::Acquire))
@@ -258,7 +255,7 @@ fn key_at(origin: u64, time: MonoMs) -> u64 {
     unheld_key_at(origin, time).clamp(1, KEY_MAX)
 }
 
-/// Key of `time` before it is held within the span.
+/// Returns the key of `time`, without clamping it to the valid range.
 #[inline]
 const fn unheld_key_at(origin: u64, time: MonoMs) -> u64 {
     if time.0 >= origin {
@@ -375,7 +372,7 @@ mod tests {
         let (slots, handle) = held(50);
         slots.shift(1_000);
         assert_eq!(slots.deadline(handle), Some(MonoMs(1_050)));
-        // Also where the shifted origin lies ahead of the clock.
+        // This also holds while the shifted origin is ahead of the clock.
         assert_eq!(slots.renew(handle, MonoMs(60), 900), Ok(MonoMs(1_050)));
         assert_eq!(slots.renew(handle, MonoMs(60), 1_000), Ok(MonoMs(1_060)));
         assert_eq!(slots.key_due(MonoMs(1_060)), slots.key(0));

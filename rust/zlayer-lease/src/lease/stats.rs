@@ -1,9 +1,9 @@
 //! Counters of a lease table.
 
-/// Counters since the table was made; `live` is a level.
+/// Counters since the table was created, and the gauge `live`.
 ///
-/// `live == granted - expired - revoked`. Renewals are not counted: the counter would be the one
-/// cache line that every renewing thread writes.
+/// `live == granted - expired - revoked`. Renewals are not counted, because all renewing threads would contend for that
+/// counter's cache line.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LeaseStats {
     /// Leases held now.
@@ -14,7 +14,7 @@ pub struct LeaseStats {
     pub expired: u64,
     /// Leases ended by [`revoke`](super::LeaseTable::revoke).
     pub revoked: u64,
-    /// Times a lease was found renewed and put to a later place in the wheel.
+    /// Number of times that a renewed lease was moved to a later bucket of the wheel.
     pub rearmed: u64,
     /// Sum of all shifts, in milliseconds, thaws included.
     pub shifted_ms: u64,

@@ -10,35 +10,33 @@ use super::stats::LeaseStats;
 use super::wheel::Wheel;
 use crate::time::MonoMs;
 
-/// Slots that `next_deadline` checks before it returns a bucket's start. Chosen: some
-/// microseconds.
+/// Maximum number of slots that `next_deadline` inspects, which takes a few microseconds.
 const LOOKS_MAX: usize = 128;
 
 /// A lease that ended because its deadline passed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Expired {
-    /// The lease; stale from now on.
+    /// The lease's handle, which is now stale.
     pub handle: LeaseHandle,
-    /// When it was due.
+    /// The lease's deadline.
     pub deadline: MonoMs,
-    /// How much later than that it was expired, in milliseconds.
+    /// Milliseconds between the deadline and the expiry.
     pub overdue_ms: u64,
 }
 
 /// Leases with O(1) grant, renewal and revocation, and an exact expiry order.
 ///
-/// Exact means: `expire` ends the leases whose deadline is at or before `now` and no others, in
-/// order of (deadline, slot), to the millisecond. The table spans 26 years from its first grant;
-/// later deadlines are held at that end. `now` comes from one monotonic clock; a `now` that is
-/// earlier than one seen before is harmless and expires nothing new.
+/// `expire` ends exactly the leases whose deadline is at or before `now`, in order of (deadline, slot). Deadlines are
+/// clamped to 26 years after the first grant. `now` must come from one monotonic clock; a value below an earlier one is
+/// harmless, and expires nothing new.
 ///
-/// Memory: 16 bytes a lease. One owner; renewals go through [`LeaseSlots`] from any thread.
+/// A lease takes 16 bytes. The table has one owner, but any thread can renew through [`LeaseSlots`].
 pub struct LeaseTable {
     slots: Arc<LeaseSlots>,
     wheel: Wheel,
-    /// Slots that had a lease before, longest vacant first.
+    /// Slots that can be reused, in the order in which they were freed.
     vacant: VecDeque<u32>,
-    /// Slots ever used; the next one is new.
+    /// Number of slots that were ever used, which is also the next new slot.
     used: u32,
     /// While frozen: the time up to which the deadlines have already been postponed.
     frozen_at: Option<MonoMs>,
@@ -46,8 +44,8 @@ pub struct LeaseTable {
 }
 
 impl LeaseTable {
-    /// An empty table for at most `capacity_max` leases (no more than [`LEASES_MAX`]). Memory is
-    /// taken as leases are granted.
+    /// Creates a table for at most `capacity_max` leases, capped at [`LEASES_MAX`]. Memory is allocated as leases are
+    /// granted.
     #[must_use]
     pub fn new(capacity_max: u32) -> Self {
         Self::with_seed(capacity_max, 0)
@@ -67,7 +65,7 @@ impl LeaseTable {
         }
     }
 
-    /// Return the part that renews, for other threads.
+    /// Returns the shared slots, through which other threads can renew.
     #[must_use]
     pub fn slots(&self) -> Arc<LeaseSlots> {
         Arc::clone(&self.slots)
@@ -94,7 +92,7 @@ impl LeaseTable {
     /// none.
     ///
     /// # Errors
-    /// [`LeaseError::Full`] when fewer slots than that are left.
+    /// [`LeaseError::Full`] if fewer than `count` slots are free.
     pub fn grant_many(
         &mut self,
         count: usize,
@@ -145,7 +143,7 @@ impl LeaseTable {
         self.slots.deadline(handle)
     }
 
-    /// Ends a lease before its time.
+    /// Ends a lease before its deadline.
     ///
     /// # Errors
     /// [`LeaseError::Stale`] when the lease is no longer held.
@@ -159,8 +157,8 @@ impl LeaseTable {
         Ok(())
     }
 
-    /// Ends at most `max` leases that are due at `now`, in order of (deadline, slot), and appends
-    /// them to `out`. Returns whether more are due. Frozen: none, false.
+    /// Ends at most `max` leases that are due at `now`, in order of (deadline, slot), and appends them to `out`.
+    /// Returns whether more are due. A frozen table expires nothing.
     pub fn expire(&mut self, now: MonoMs, max: usize, out: &mut Vec<Expired>) -> bool {
         self.expire_each(now, max, &mut |lease| out.push(lease))
     }
@@ -171,9 +169,9 @@ impl LeaseTable {
             return false;
         }
         let key_due = self.slots.key_due(now);
-        // What the wheel has reached before is due before all that it reaches now.
+        // Leases that an earlier call left in the wheel's ordered set are due first.
         let mut left = max - self.expire_reached(now, max, each);
-        // Sorting once costs a fraction of entering and leaving the wheel's ordered set.
+        // Sorting the new batch once is much cheaper than passing it through the ordered set.
         let slots = &self.slots;
         let (reached, rearmed) = self.wheel.take_until(key_due, |slot| slots.key(slot));
         self.stats.rearmed += rearmed;
@@ -192,7 +190,7 @@ impl LeaseTable {
         self.next_due(key_due).is_some()
     }
 
-    /// Ends at most `max` due leases of those that the wheel has reached. Returns how many.
+    /// Ends at most `max` due leases from the wheel's ordered set, and returns their number.
     fn expire_reached(&mut self, now: MonoMs, max: usize, each: &mut dyn FnMut(Expired)) -> usize {
         let key_due = self.slots.key_due(now);
         let mut ended = 0;
@@ -207,7 +205,7 @@ impl LeaseTable {
         ended
     }
 
-    /// Expires the lease in `slot`; false if it is renewed at this very moment. Does not change the wheel.
+    /// Expires the lease in `slot`, without updating the wheel. Returns false if a concurrent renewal won.
     #[inline]
     fn end(&mut self, slot: u32, key: u64, now: MonoMs, each: &mut dyn FnMut(Expired)) -> bool {
         let Some(handle) = self.slots.vacate_at(slot, key) else { return false };
@@ -218,7 +216,7 @@ impl LeaseTable {
         true
     }
 
-    /// How many leases are due at `now`, counting no further than `max`. Frozen: 0.
+    /// Returns the number of leases that are due at `now`, up to `max`; 0 while frozen.
     pub fn peek_due(&mut self, now: MonoMs, max: usize) -> usize {
         let Some(key_due) = self.advance(now) else { return 0 };
         let mut count = 0;
@@ -241,11 +239,10 @@ impl LeaseTable {
         count
     }
 
-    /// A time before which no lease is due: when to call [`Self::expire`] next.
+    /// Returns a time before which no lease is due, which is when to call [`Self::expire`] next.
     ///
-    /// Exact while the next leases are few; with more than 128 in the wheel's next bucket it is the
-    /// bucket's start: up to 256 ms early, or, when none is due before the wheel's next turn, that
-    /// turn (every 65 s; 4.7 h). `None` when there are no leases, or while frozen.
+    /// The time is exact unless the wheel's next bucket has more than 128 leases. Then it is the start of that bucket,
+    /// whose width is 256 ms, 65 s or 4.7 h, depending on its level. Returns `None` if the table is empty or frozen.
     pub fn next_deadline(&mut self) -> Option<MonoMs> {
         if self.frozen_at.is_some() {
             return None;
@@ -257,14 +254,14 @@ impl LeaseTable {
             .map(|key| slots.time_at(key))
     }
 
-    /// Move every deadline later by `ms`, in O(1), for time in which no beat could be received.
+    /// Postpones every deadline by `ms` in O(1). Use it for time in which no heartbeat could be received.
     pub fn shift_by(&mut self, ms: u64) {
         self.slots.shift(ms);
         self.stats.shifted_ms = self.stats.shifted_ms.saturating_add(ms);
     }
 
-    /// Extend every lease to at least `now + window(handle)`, in milliseconds, and a share of
-    /// `spread_ms`: the shares are even, rising with the slot. No deadline gets earlier. O(slots).
+    /// Extends every lease to at least `now + window(handle)` milliseconds, plus an offset below `spread_ms` that grows
+    /// evenly in slot order. No deadline decreases. O(slots).
     pub fn promote(&mut self, now: MonoMs, window: impl Fn(LeaseHandle) -> u64, spread_ms: u64) {
         self.postpone_while_frozen(now);
         let live = self.stats().live.max(1);
@@ -305,25 +302,25 @@ impl LeaseTable {
         self.frozen_at.is_some()
     }
 
-    /// Leases held now, the overdue ones included.
+    /// Returns the number of live leases, including overdue ones.
     #[must_use]
     pub fn len(&self) -> usize {
         self.wheel.len()
     }
 
-    /// Whether no lease is held.
+    /// Returns whether the table has no live lease.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Counters.
+    /// Returns the table's counters.
     #[must_use]
     pub fn stats(&self) -> LeaseStats {
         LeaseStats { live: self.len() as u64, ..self.stats }
     }
 
-    /// Panic if the table's parts disagree. O(slots).
+    /// Panics if the slots, the wheel and the counters are inconsistent. O(slots).
     pub fn check_invariants(&self) {
         self.wheel.check_invariants(|slot| self.slots.key(slot));
         let held = (0..self.used).filter(|&slot| self.slots.handle(slot).is_some()).count();
@@ -336,7 +333,7 @@ impl LeaseTable {
         assert_eq!(live, granted - expired - revoked, "every lease that was granted is somewhere");
     }
 
-    /// Return the next lease up to `key_due`, as (key, slot). Slots found renewed are re-armed.
+    /// Returns the (key, slot) of the next lease up to `key_due`. Re-arms the renewed slots that it passes.
     fn next_due(&mut self, key_due: u64) -> Option<(u64, u32)> {
         loop {
             let (armed, slot) = self.wheel.first_due().filter(|due| due.0 <= key_due)?;

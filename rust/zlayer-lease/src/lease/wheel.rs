@@ -1,12 +1,11 @@
-//! A hierarchical timing wheel with intrusive lists: when each live slot is checked next.
+//! A hierarchical timing wheel with intrusive lists. It schedules the next check of each live slot.
 //!
-//! Four levels of 256 buckets count 256 ms ticks and so cover every key of 40 bits. A slot at level
-//! `l` has the same tick digits (base 256) as the wheel's position above `l`, and a later one at
-//! `l`; so all of level 0 comes before all of level 1, and so on. What the position has reached
-//! sits in `due`, an ordered set, which is what makes the order exact inside a tick.
+//! Four levels of 256 buckets count ticks of 256 ms, and so cover all 40-bit keys. Read a tick as four base-256 digits:
+//! a slot is at the level of the highest digit in which its tick differs from the wheel's position. So all of level 0
+//! comes before level 1, and so on. Slots whose tick has been reached move to the ordered set `due`, which makes the
+//! order exact within a tick.
 //!
-//! Tick chosen: 256 ms makes 4 levels span a 40-bit key, and puts leases of the usual windows (20 s
-//! to 10 min) into the two lowest levels. It bounds nothing else: expiry is exact to 1 ms.
+//! With this tick, the usual windows (20 s to 10 min) fall into the two lowest levels. Expiry is still exact to 1 ms.
 
 use std::collections::BTreeSet;
 
@@ -17,11 +16,11 @@ const DIGIT_BITS: u32 = 8;
 const TICK_BITS: u32 = 8;
 /// End of a list.
 const NIL: u32 = u32::MAX;
-/// `prev` of the first slot in a bucket, with the bucket's number.
+/// Flag in `prev` of a bucket's first slot. The other bits are the bucket's number.
 const FIRST: u32 = 1 << 30;
-/// `prev` of a slot in `due`, with the upper bits of its key; `next` has the lower 32.
+/// Flag in `prev` of a slot in `due`. The other bits are the key's upper bits, and `next` has its lower 32.
 const DUE: u32 = 1 << 31;
-/// `prev` of a slot that is nowhere.
+/// `prev` of a slot that is not armed.
 const IDLE: u32 = u32::MAX;
 
 /// List links of one slot. Eight bytes, so that a million leases cost 8 MB.
@@ -31,9 +30,9 @@ struct SlotLinks {
     prev: u32,
 }
 
-/// Slots by the time at which they must be checked. Knows no words and no generations.
+/// Slot numbers, ordered by the time of their next check.
 pub(super) struct Wheel {
-    /// Tick that has been reached: every slot armed at or before it is in `due`.
+    /// The current tick. Every slot that is armed at or before it is in `due`.
     at: u32,
     heads: Box<[u32]>,
     /// One bit for each bucket: set if it is not empty.
@@ -44,7 +43,7 @@ pub(super) struct Wheel {
 }
 
 impl Wheel {
-    /// A wheel that has reached `key`.
+    /// Creates an empty wheel that is positioned at `key`.
     pub(super) fn new(key: u64) -> Self {
         Self {
             at: tick_of(key),
@@ -56,7 +55,7 @@ impl Wheel {
         }
     }
 
-    /// Slots that are armed.
+    /// Returns the number of armed slots.
     pub(super) fn len(&self) -> usize {
         self.len
     }
@@ -71,7 +70,7 @@ impl Wheel {
         self.place(slot, key);
     }
 
-    /// Takes a slot out, wherever it is. Nothing happens to an idle one.
+    /// Removes a slot from its bucket or from `due`. Does nothing for an idle slot.
     pub(super) fn disarm(&mut self, slot: u32) {
         let Some(&SlotLinks { next, prev }) = self.links.get(slot as usize) else { return };
         if prev == IDLE {
@@ -103,9 +102,9 @@ impl Wheel {
         self.arm(slot, key);
     }
 
-    /// Advances to `key`: afterwards every slot whose key is at or below it is in `due`, as long as
-    /// nobody renewed it meanwhile. `key_of` gives a slot's present key; a slot found renewed goes
-    /// to its new place. Returns how many of those there were. Never goes back.
+    /// Advances to `key`, and moves every slot whose key is at or below it to `due`. `key_of` returns a slot's current
+    /// key; a slot that was renewed moves to its new bucket instead. Returns the number of those slots. The wheel never
+    /// moves backwards.
     pub(super) fn advance(&mut self, key: u64, key_of: impl Fn(u32) -> u64) -> u64 {
         let (reached, rearmed) = self.take_until(key, key_of);
         for (key, slot) in reached {
@@ -114,7 +113,7 @@ impl Wheel {
         rearmed
     }
 
-    /// As [`Self::advance`], but the slots that it reaches become idle. Returns them too, in order of (key, slot).
+    /// As [`Self::advance`], but disarms the slots that it reaches, and also returns them in order of (key, slot).
     pub(super) fn take_until(
         &mut self,
         key: u64,
@@ -150,20 +149,20 @@ impl Wheel {
         (reached, rearmed)
     }
 
-    /// First of the slots that the wheel has reached, as it was armed.
+    /// Returns the first slot in `due`, with the key at which it was armed.
     pub(super) fn first_due(&self) -> Option<(u64, u32)> {
         self.due.first().copied()
     }
 
-    /// Slots that the wheel has reached and whose armed key is at or below `key`, in order.
+    /// Returns the slots in `due` whose armed key is at or below `key`, in order.
     pub(super) fn due_until(&self, key: u64) -> impl Iterator<Item = (u64, u32)> + '_ {
         self.due.range(..=(key, u32::MAX)).copied()
     }
 
-    /// A key that no slot's present key is below, `due` aside; `None` when all else is empty.
+    /// Returns a lower bound of the current keys of all slots outside `due`; `None` if there are no such slots.
     ///
-    /// Exact as long as it is found by looking at no more than `looks_max` slots; otherwise the
-    /// start of the first bucket that has slots, and that is at most one bucket's width early.
+    /// The bound is exact if at most `looks_max` slots must be inspected. Otherwise it is the start of the first
+    /// non-empty bucket, which is at most one bucket's width too early.
     pub(super) fn lower_bound(&self, looks_max: usize, key_of: impl Fn(u32) -> u64) -> Option<u64> {
         let mut best: Option<u64> = None;
         let mut looks = 0;
@@ -227,7 +226,7 @@ impl Wheel {
         seen
     }
 
-    /// Puts a slot that is in no list where its key belongs.
+    /// Inserts an unlinked slot into the bucket for its key, or into `due`.
     fn place(&mut self, slot: u32, key: u64) {
         let tick = tick_of(key);
         if tick <= self.at {
@@ -249,8 +248,7 @@ impl Wheel {
         self.links[slot as usize] = SlotLinks { next, prev };
     }
 
-    /// First bucket with slots in it, in order of time, not before the given one; with its level,
-    /// its number and its first tick.
+    /// Returns the level, number and first tick of the earliest non-empty bucket at or after the given one.
     fn first_bucket_from(&self, level: usize, bucket: usize) -> Option<(usize, usize, u32)> {
         let mut from = bucket;
         for level in level..LEVELS {
@@ -296,7 +294,7 @@ mod tests {
         |slot| keys[slot as usize]
     }
 
-    /// Keys at both sides of every level's edges.
+    /// Returns keys on both sides of every power of two.
     fn edges() -> Vec<u64> {
         let powers = (0..40).map(|power| 1_u64 << power);
         let around = powers.flat_map(|power| [power - 1, power, power + 1]);
@@ -355,7 +353,7 @@ mod tests {
         assert_eq!(wheel.advance(1_000, at(&keys)), 1);
         assert_eq!(wheel.first_due(), Some((1_000, 0)));
         assert_eq!(wheel.due_until(u64::MAX).count(), 1);
-        // Found in the same bucket: not moved, but due at the key that it has now.
+        // A slot that was renewed within its bucket is not re-armed, but is due at its new key.
         assert_eq!(wheel.advance(90_001, at(&keys)), 0);
         assert_eq!(
             wheel.due_until(u64::MAX).collect::<Vec<_>>(),

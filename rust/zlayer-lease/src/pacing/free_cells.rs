@@ -1,7 +1,7 @@
 //! A two-level bitmap over a ring of cells that finds the nearest cell with free capacity.
 
-/// Bitmap with one bit for each cell, and one bit for each word of those. A search touches at most
-/// two words and the upper level, which is 16 words for the longest schedule.
+/// A bitmap with one bit per cell, and a summary with one bit per word. A search reads at most two words and the
+/// summary, which has 16 words for the longest schedule.
 pub(super) struct FreeCells {
     words: Box<[u64]>,
     summary: Box<[u64]>,
@@ -99,7 +99,7 @@ mod tests {
             seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963);
             let (a, b) = ((seed >> 33) as usize % LEN, (seed >> 45) as usize % LEN);
             let (low, high) = (a.min(b), a.max(b));
-            // Whole stretches, so that words and upper words empty and fill again.
+            // Set whole ranges, so that words and summary words become empty and fill again.
             for (position, is_free) in plain.iter_mut().enumerate().take(high + 1).skip(low) {
                 map.set(position, round % 3 == 0);
                 *is_free = round % 3 == 0;

@@ -1,24 +1,24 @@
-//! The pacer: plans each worker's next beat, so that all beats together stay below the cap and come evenly.
+//! The pacer schedules each worker's next heartbeat, so that the fleet's heartbeats are evenly spread and stay below
+//! the rate cap.
 //!
-//! The schedule divides the coming `max_ttl` into cells that hold at most as many beats as the cap
-//! allows. Every worker holds at most one reservation: its next beat. The one after that goes
+//! The schedule divides the next `max_ttl` into cells, each of which holds as many heartbeats as the cap allows. A
+//! worker holds at most one reservation, called its slot. The target time of its next slot is:
 //!
-//! * for a steady worker, one TTL after the *previous slot* rather than after the arrival. So its
-//!   phase is kept whatever the network's delay, its mean interval is the TTL exactly, and a fleet
-//!   of `cap * ttl` workers comes at the cap and not above;
-//! * for a fresh session, to the next point of a low-discrepancy sequence over (0, TTL], so that
-//!   a fleet that reconnects in one instant is spread at once;
+//! * for a steady worker, one TTL after its *previous slot*, not after the heartbeat's arrival. The worker then keeps
+//!   its phase despite network delays, its mean interval is exactly the TTL, and `cap * ttl` workers exactly meet the cap.
+//! * for a new session, the next point of a low-discrepancy sequence over (0, TTL]. A fleet that reconnects all at once
+//!   is then spread out immediately.
 //!
-//! and from there to the nearest cell that has less than its even share, earlier ones first, or
-//! else to the nearest cell with free capacity. A beat that comes well before its slot (a repetition,
-//! an extra report) keeps the slot that it has.
+//! The slot goes to the cell nearest to that target that is below its even share, preferring earlier cells, or else to
+//! the nearest cell with free capacity. A heartbeat that arrives well before its slot, such as a retry or an extra
+//! report, keeps that slot.
 //!
-//! The bound holds for the *plan*: in no second are more beats due than the cap. Arrivals follow it
-//! as closely as workers and the network do; extra beats come on top.
+//! The cap applies to the schedule: no second has more slots than the cap. Actual arrivals also depend on the workers
+//! and the network, and extra reports are not counted.
 //!
-//! A new leader begins with an empty schedule, while workers still hold slots of the one before. It is told of
-//! those and counts them ([`Pacer::adopt`]): it fills only what they leave free, so the bound holds for the slots
-//! of both leaders together, and a worker's next slot is one TTL after the one that it held.
+//! A new leader starts with an empty schedule, while workers still hold slots from its predecessor. It adds those to
+//! its schedule ([`Pacer::adopt`]), so that the cap holds for both leaders' slots together, and each worker keeps its
+//! phase.
 
 mod free_cells;
 mod schedule;
@@ -28,21 +28,21 @@ use schedule::{BeatSchedule, Share};
 use crate::time::MonoMs;
 use crate::ttl::AdaptiveTtlConfig;
 
-/// Reciprocal of the golden ratio, times 2^64: multiples of it, modulo 1, are spread most evenly.
+/// 2^64 divided by the golden ratio. Its multiples modulo 2^64 form a low-discrepancy sequence.
 const GOLDEN: u64 = 0x9E37_79B9_7F4A_7C15;
 
 /// Plans the time of each worker's next beat.
 ///
-/// Cost of a call: at most 128 groups of cells looked at and four searches in a bitmap, whatever
-/// the number of workers. As a rule one group is, in some tens of nanoseconds.
+/// A call inspects at most 128 groups of cells and makes four bitmap searches, regardless of the number of workers.
+/// Usually it inspects one group, in tens of nanoseconds.
 pub struct Pacer {
     schedule: BeatSchedule,
     horizon_ms: u64,
-    /// Fresh sessions so far: the place in the low-discrepancy sequence.
+    /// Number of new sessions so far, which is the position in the low-discrepancy sequence.
     opened: u64,
 }
 
-/// Where a beat should be.
+/// The target time of a heartbeat.
 struct Aim {
     time: MonoMs,
     kind: AimKind,
@@ -50,11 +50,11 @@ struct Aim {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum AimKind {
-    /// Anywhere in the TTL: a fresh session.
+    /// Any time within the TTL, for a new session.
     Anywhere,
-    /// The worker's own phase.
+    /// One TTL after the worker's previous slot.
     Phase,
-    /// As late as possible: a worker that has lost its phase.
+    /// As late as possible, for a worker that has lost its phase.
     Latest,
 }
 
@@ -70,9 +70,8 @@ impl Pacer {
     /// Reserve a worker's next beat: after `now`, no later than `now + ttl_ms`, and no later than
     /// the longest TTL of the configuration.
     ///
-    /// `previous` is the slot that this worker was given before, released here whether it lies
-    /// ahead or behind; `None` if it holds none. `n_workers` counts all workers that hold slots,
-    /// this one included. `fresh` marks the first report of a session.
+    /// `previous` is the worker's last slot, past or future, which this call releases; `None` if it has none.
+    /// `n_workers` counts all workers with a slot, including this one. `fresh` marks the first report of a session.
     ///
     /// When the cap is 0 or can't be met (`n_workers > cap * ttl`), beats are still spread evenly
     /// over the TTL.
@@ -87,7 +86,7 @@ impl Pacer {
         let ttl_ms = ttl_ms.clamp(1, self.horizon_ms);
         let limit = now.plus(ttl_ms);
         self.schedule.advance(now);
-        // A slot whose time has come has been used: it goes on to count.
+        // A slot that is already due was used, so it still counts against the cap.
         if let Some(slot) = previous.filter(|slot| *slot > now) {
             self.schedule.release(slot);
         }
@@ -108,11 +107,10 @@ impl Pacer {
         self.schedule.reserve(cell, now, limit)
     }
 
-    /// Count a slot that a worker holds from an earlier leader: in its cell, or in the nearest one that is free, since the
-    /// cells of two schedules don't end at the same times.
+    /// Adds a slot that an earlier leader assigned. It goes into its own cell or the nearest free one, because the cell
+    /// boundaries of two schedules differ.
     ///
-    /// Returns the slot that is counted, which the worker's next call gives as `previous`: where the nearest free cell is
-    /// another one, `slot` itself is the place of another worker.
+    /// Returns the slot to pass as `previous` in the worker's next call. It differs from `slot` if that cell was full.
     #[must_use]
     pub fn adopt(&mut self, now: MonoMs, slot: MonoMs) -> MonoMs {
         self.schedule.advance(now);
@@ -128,13 +126,13 @@ impl Pacer {
         if self.schedule.cell_of(slot) == cell { slot } else { reserved }
     }
 
-    /// Give a slot back without taking another. A slot in the past is no longer held: nothing happens.
+    /// Releases a slot without reserving another. Does nothing for a slot in the past.
     pub fn release(&mut self, slot: MonoMs) {
         self.schedule.release(slot);
     }
 
-    /// Return the number of reservations after the newest `now`. Where a TTL is shorter than a cell,
-    /// those used within the current cell count as well.
+    /// Returns the number of reservations after the latest `now`. If the TTL is shorter than a cell, this includes
+    /// those already used in the current cell.
     #[must_use]
     pub fn reserved(&self) -> usize {
         self.schedule.reserved()
@@ -154,7 +152,7 @@ impl Pacer {
     }
 }
 
-/// Return where the next beat of a worker with an open session should be.
+/// Returns the target of the next heartbeat for a worker whose session is already open.
 fn steady(now: MonoMs, previous: Option<MonoMs>, ttl_ms: u64) -> Aim {
     let limit = now.plus(ttl_ms);
     match previous {

@@ -1,36 +1,36 @@
-//! Schedule of the coming beats: a ring of cells, each with the number of beats that are due in it.
+//! The schedule of upcoming heartbeats: a ring of time cells, each with the number of heartbeats that are due in it.
 //!
-//! A cell is as wide as `capacity` beats at the cap, so a schedule that is full everywhere is exactly
-//! the cap. Cells form groups of 8. A group's fair share of the fleet's beats is its quota, which
-//! keeps beats even where the cap alone would let them bunch.
+//! A cell is as wide as `capacity` heartbeats at the rate cap, so a full schedule runs exactly at the cap. Cells form
+//! groups of 8. Each group has an even share of the fleet's heartbeats as its quota, which prevents bursts in a fleet
+//! that is below the cap.
 
 use std::ops::RangeInclusive;
 
 use super::free_cells::FreeCells;
 use crate::time::MonoMs;
 
-/// Most cells in a ring. Chosen: 4.7 MiB. The defaults take 32,768 (150 KiB); only where the cap
-/// allows more than a million beats within the longest TTL are cells wider, with a larger capacity.
+/// Maximum number of cells, which take 4.7 MiB. The defaults need 32,768 (150 KiB). If the cap allows more than a
+/// million heartbeats per longest TTL, cells become wider and hold more.
 const CELLS_MAX: u64 = 1 << 20;
-/// Width of a cell where no cap gives it, in milliseconds. Chosen: that of the default cap.
+/// Width of a cell in milliseconds if there is no cap. It equals the width at the default cap.
 const CELL_MS_UNCAPPED: u64 = 20;
-/// Cells in a group. Chosen: 160 ms at the default cap, so that no second is off by much.
+/// Cells per group: 160 ms at the default cap, short enough to keep each second close to its share.
 const GROUP: u64 = 8;
-/// Most groups that a search for a fair place looks at. Bounds its cost; 10 s at the default cap.
+/// Maximum number of groups that one search inspects: 10 s at the default cap.
 const GROUPS_MAX: u64 = 64;
 
 /// A range of cells by their number since time 0. Cell `i` is `(time(i - 1), time(i)]`; its beats are
 /// due at its end, so that the cells that end within any TTL hold as many beats as the cap allows.
 pub(super) type Span = RangeInclusive<u64>;
 
-/// Share of the fleet's beats that an even spread gives to each stretch of time.
+/// The fleet's average heartbeat rate, from which each group's quota follows.
 #[derive(Clone, Copy)]
 pub(super) struct Share {
-    /// Beats of the fleet…
+    /// Number of heartbeats per `per_ms`.
     pub(super) beats: u64,
-    /// …in this many milliseconds.
+    /// The period, in milliseconds.
     pub(super) per_ms: u64,
-    /// Whether a fair place may be in a cell that is full under the cap.
+    /// Whether the fleet exceeds the cap, so that full cells may be used.
     pub(super) above_cap: bool,
 }
 
@@ -40,9 +40,9 @@ pub(super) struct BeatSchedule {
     width_parts: u64,
     /// Beats that a cell may hold under the cap.
     capacity: u32,
-    /// First cell whose end is still to come.
+    /// The first cell that has not ended yet.
     base: u64,
-    /// Ring, by cell number modulo its length, a power of two.
+    /// Heartbeats per cell, indexed by cell number modulo the length, which is a power of two.
     counts: Box<[u32]>,
     groups: Box<[u32]>,
     free: FreeCells,
@@ -50,7 +50,7 @@ pub(super) struct BeatSchedule {
 }
 
 impl BeatSchedule {
-    /// An empty schedule over `horizon_ms` for `cap` beats a second; 0 is no cap.
+    /// Creates an empty schedule over `horizon_ms` for `cap` heartbeats per second; 0 means no cap.
     pub(super) fn new(horizon_ms: u64, cap: u64) -> Self {
         let (width_ms, width_parts, capacity) = if cap == 0 {
             (CELL_MS_UNCAPPED.max(horizon_ms.div_ceil(CELLS_MAX - 2)), 1, u32::MAX)
@@ -61,7 +61,7 @@ impl BeatSchedule {
             (capacity * 1000, cap, capacity.min(u64::from(u32::MAX) - 1) as u32)
         };
         let cells = u128::from(horizon_ms) * u128::from(width_parts) / u128::from(width_ms);
-        // One more, for where a horizon that is not whole cells ends.
+        // One extra cell, because the horizon may end within a cell.
         let len = (cells as usize + 1).next_power_of_two().max(64);
         Self {
             width_ms,
@@ -98,8 +98,8 @@ impl BeatSchedule {
         self.base = to;
     }
 
-    /// The cells that end after the newest `now` and no later than `limit`; if there is none since
-    /// they are wider than that, the first one.
+    /// Returns the cells that end after the latest `now` and no later than `limit`. If the interval is shorter than a
+    /// cell, returns the first cell.
     pub(super) fn span(&self, limit: MonoMs) -> Span {
         let low = self.base;
         let last = self.cell_of(limit);
@@ -107,7 +107,7 @@ impl BeatSchedule {
         low..=high.max(low)
     }
 
-    /// The cell that `time` lies in, or the end of `span` that is nearer.
+    /// Returns the cell that contains `time`, clamped to `span`.
     pub(super) fn cell_near(&self, time: MonoMs, span: &Span) -> u64 {
         self.cell_of(time).clamp(*span.start(), *span.end())
     }
@@ -116,7 +116,7 @@ impl BeatSchedule {
     pub(super) fn free_near(&self, aim: u64, span: &Span) -> Option<u64> {
         let len = self.counts.len() as u64;
         let (low, high) = (*span.start(), *span.end());
-        // The ring's end may lie within either part; each is then searched in two pieces.
+        // Either direction may wrap around the end of the ring, and is then searched in two parts.
         let seam = |from: u64| from - self.position(from) as u64;
         let earlier = {
             let seam = seam(aim);
@@ -130,11 +130,11 @@ impl BeatSchedule {
         })
     }
 
-    /// Find the latest cell at or before `aim` in a group that has less than its share and `more`.
-    /// Looks back over a quarter of the span at most, so that a TTL is never cut by more.
+    /// Finds the latest cell at or before `aim` whose group is below its quota plus `more`. Searches at most a quarter
+    /// of the span, so that a TTL is never shortened by more than that.
     ///
-    /// A beat in its own phase is allowed one more: TTLs are not whole groups, so that from TTL to
-    /// TTL the share of a group differs by one, and that must not move a fleet in phase.
+    /// A worker that is in phase passes `more = 1`. A TTL is not a whole number of groups, so a group's quota varies by
+    /// one between TTLs, and that must not move the worker.
     pub(super) fn fair_before(
         &self,
         aim: u64,
@@ -148,7 +148,7 @@ impl BeatSchedule {
         groups.find_map(|group| self.fair_in(group, low, aim, share, more))
     }
 
-    /// Find the cell nearest to `aim`, earlier ones first, in a group that has less than its share.
+    /// Finds the cell nearest to `aim` whose group is below its quota, preferring earlier cells.
     pub(super) fn fair_around(&self, aim: u64, span: &Span, share: Share) -> Option<u64> {
         let (low, high) = (*span.start(), *span.end());
         let group = aim / GROUP;
@@ -159,7 +159,7 @@ impl BeatSchedule {
             .or_else(|| later.find_map(|group| self.fair_in(group, aim, high, share, 0)))
     }
 
-    /// The cell with the fewest beats among those shortly before `aim`, the latest of them.
+    /// Returns the least loaded cell shortly before `aim`; the latest one in a tie.
     pub(super) fn least_before(&self, aim: u64, span: &Span) -> u64 {
         let low = aim.saturating_sub(GROUPS_MAX - 1).max(*span.start());
         (low..=aim).rev().min_by_key(|&cell| self.counts[self.position(cell)]).unwrap_or(aim)
@@ -177,7 +177,7 @@ impl BeatSchedule {
         self.time_of(cell).min(limit).max(now.plus(1))
     }
 
-    /// Takes one beat out of the cell that `slot` lies in, unless that has ended.
+    /// Removes one heartbeat from the cell that contains `slot`, unless that cell has ended.
     pub(super) fn release(&mut self, slot: MonoMs) {
         let cell = self.cell_of(slot);
         let position = self.position(cell);
@@ -190,13 +190,13 @@ impl BeatSchedule {
         }
     }
 
-    /// Return how many beats the cap allows in any stretch of `ms`; `None` without a cap.
+    /// Returns the number of heartbeats that the cap allows in `ms`; `None` without a cap.
     pub(super) fn capacity_in(&self, ms: u64) -> Option<u128> {
         let cells = u128::from(ms) * u128::from(self.width_parts) / u128::from(self.width_ms);
         (self.capacity != u32::MAX).then(|| cells * u128::from(self.capacity))
     }
 
-    /// Beats in all cells.
+    /// Returns the number of heartbeats in all cells.
     pub(super) fn reserved(&self) -> usize {
         self.reserved
     }
@@ -213,10 +213,10 @@ impl BeatSchedule {
         }
     }
 
-    /// Return the latest of the least filled cells of `group` in `low..=high`, if the group has less
-    /// than its share and `more`.
+    /// Returns the least loaded cell of `group` within `low..=high`, if the group is below its quota plus `more`. The
+    /// latest cell wins a tie.
     fn fair_in(&self, group: u64, low: u64, high: u64, share: Share, more: u64) -> Option<u64> {
-        // Differences of one rising sum, so that the shares of any stretch add up.
+        // A quota is the difference of two cumulative totals, so that rounding errors don't accumulate.
         let sum_until = |group: u64| {
             let ms = u128::from(group) * u128::from(GROUP * self.width_ms);
             ms * u128::from(share.beats.min(1 << 40))
@@ -309,7 +309,7 @@ mod tests {
 
     #[test]
     fn the_nearest_free_cell_is_found_across_the_seam_of_the_ring() {
-        // Every place of the seam within the span, and holes on both sides of the aim.
+        // Try every position of the ring's end within the span, with free cells on both sides of the target.
         for start in (0..512).step_by(5) {
             let mut schedule = schedule(MonoMs((10_240 + start) * 20));
             let span = schedule.span(MonoMs((10_240 + start) * 20 + 10_000));
@@ -340,7 +340,7 @@ mod tests {
         schedule.reserve(9 + 512, MonoMs(5_000), MonoMs(15_000));
         schedule.release(passed);
         assert_eq!(schedule.reserved(), 1);
-        // As little one that nobody has, within the ring and beyond it.
+        // Releasing a slot that was never reserved also does nothing, inside the ring or beyond it.
         schedule.release(MonoMs(6_000));
         schedule.release(MonoMs((9 + 1_024) * 20));
         assert_eq!(schedule.reserved(), 1);
@@ -352,7 +352,7 @@ mod tests {
         let mut schedule = schedule(MonoMs(0));
         let span = schedule.span(MonoMs(10_000));
         let aim = *span.end();
-        // One beat in each group is its share, to within one; the last quarter has it.
+        // The quota is about one heartbeat per group, and the last quarter of the span has reached it.
         let share = Share { beats: 62, per_ms: 10_000, above_cap: false };
         fill(&mut schedule, (aim - 125..=aim).filter(|cell| cell % GROUP == 0));
         assert_eq!(schedule.fair_before(aim, &span, share, 0), None);
@@ -371,7 +371,7 @@ mod tests {
     fn a_full_cell_is_fair_only_above_the_cap() {
         let mut schedule = schedule(MonoMs(0));
         let span = schedule.span(MonoMs(10_000));
-        // The only cell of its group that may be looked at.
+        // The target is the first cell of its group, so the search sees no other cell of that group.
         let aim = 160;
         fill(&mut schedule, 160..=160);
         let many = Share { beats: 10_000, per_ms: 10_000, above_cap: true };

@@ -10,7 +10,7 @@ use zlayer_lease::time::MonoMs;
 
 const CAPACITY: u32 = 3_000;
 
-/// One call on the table. Numbers that pick a lease are taken modulo what there is.
+/// One call on the table. `pick` selects one of the existing leases.
 #[derive(Debug, Clone)]
 enum Op {
     Advance { ms: u64 },
@@ -66,14 +66,14 @@ impl Model {
     }
 
     fn pick(&self, pick: usize) -> Option<LeaseHandle> {
-        // Around a number that is spread over the slots, so that old and new leases are picked.
+        // Start at an arbitrary slot, so that both old and new leases are picked.
         let from = LeaseHandle::from_u64(pick as u64 % u64::from(CAPACITY));
         let mut all = self.deadlines.range(from..).chain(&self.deadlines);
         all.next().map(|(&handle, _)| handle)
     }
 }
 
-/// The table and the model, in step.
+/// A table and its model, which receive the same calls.
 struct Pair {
     table: LeaseTable,
     model: Model,
@@ -170,7 +170,7 @@ impl Pair {
         let Some(first) = self.model.pick(pick) else { return };
         let live: Vec<LeaseHandle> =
             self.model.deadlines.range(first..).take(count).map(|(&handle, _)| handle).collect();
-        // Stale ones between the live ones: those at even places fail, and in that order.
+        // Interleave stale handles with live ones. The stale ones must be reported in order.
         let stale = self.model.stale.iter().take(live.len());
         let mixed: Vec<u64> = live
             .iter()
@@ -197,7 +197,7 @@ impl Pair {
         assert_eq!(self.table.renew(handle, self.now(), 9), Err(LeaseError::Stale(handle)));
         self.postpone_while_frozen();
         assert_eq!(self.table.revoke(handle), Err(LeaseError::Stale(handle)));
-        // The slot's next generation is as unknown, until it is granted.
+        // The slot's next generation is stale too, until it is granted.
         let next = LeaseHandle::from_u64(handle.as_u64() + (1 << 32));
         if !self.model.deadlines.contains_key(&next) {
             assert_eq!(self.table.renew(next, self.now(), 9), Err(LeaseError::Stale(next)));
@@ -264,7 +264,7 @@ impl Pair {
             (None, first) => assert!(first.is_none() || self.model.frozen_at.is_some()),
             (Some(bound), Some(first)) => {
                 assert!(bound <= first, "{bound} is later than {first}");
-                // Few leases: all of them can be looked at.
+                // With few leases, the bound is exact.
                 assert!(bound == first || self.model.deadlines.len() > 128);
             }
             (Some(bound), None) => panic!("{bound} without a lease"),
@@ -272,7 +272,7 @@ impl Pair {
     }
 }
 
-/// Windows and steps of every size that the wheel's levels tell apart.
+/// Durations that fall into each level of the wheel.
 fn span() -> impl Strategy<Value = u64> {
     prop_oneof![
         Just(0),
@@ -338,7 +338,7 @@ impl Seeded {
         self.next() % end
     }
 
-    /// Mostly what a fleet does, now and then something extreme.
+    /// Returns a typical call of a fleet, and occasionally an extreme one.
     fn op(&mut self) -> Op {
         let pick = self.next() as usize;
         let window_ms = match self.below(100) {
@@ -380,7 +380,7 @@ fn a_million_seeded_calls_agree_with_the_model() {
         }
     }
     let stats = pair.table.stats();
-    // The run has reached what it is for.
+    // Check that the run has exercised every path.
     assert!(stats.granted > 100_000, "{stats:?}");
     assert!(stats.expired > 50_000, "{stats:?}");
     assert!(stats.revoked > 10_000, "{stats:?}");

@@ -10,24 +10,24 @@ use zlayer_lease::lease::{Expired, LeaseError, LeaseHandle, LeaseSlots, LeaseTab
 use zlayer_lease::time::MonoMs;
 
 const RENEWERS: usize = 3;
-/// Leases at any time. Few, so that renewals and expiries meet at the same words.
+/// Number of live leases. It is small, so that renewals and expiries contend for the same slots.
 const LEASES: usize = 48;
-/// Renewals, and ended leases, after which the race may stop.
+/// The race stops after this many renewals and expiries.
 const RENEWALS: u64 = 500_000;
 const ENDINGS: usize = 20_000;
-/// Simulated milliseconds after which it stops in any case. Far more than it takes.
+/// Upper limit of the simulated time, in milliseconds. A normal run needs far less.
 const CLOCK_END: u64 = 100_000_000;
-/// Short against the clock's steps, so that most leases end while somebody renews them.
+/// The window is short relative to the clock's steps, so that most leases expire during a renewal.
 const WINDOW_MS: u64 = 40;
 
-/// What one renewer was promised: the newest deadline of each lease, and which were refused.
+/// The results that one renewing thread saw: each lease's newest deadline, and the stale handles.
 #[derive(Default)]
 struct Promises {
     deadlines: HashMap<LeaseHandle, MonoMs>,
     refused: Vec<LeaseHandle>,
 }
 
-/// Renews what lies in `mailbox` until the clock stops; some leases seldom, some all the time.
+/// Renews the handles in `mailbox` until the clock stops: some rarely, others constantly.
 fn renewer(
     slots: &LeaseSlots,
     clock: &AtomicU64,
@@ -68,7 +68,7 @@ fn renewer(
     promises
 }
 
-/// Runs the race and returns what expired, with the time at which it was, and the promises.
+/// Runs the race. Returns the expired leases with their expiry times, and each thread's results.
 fn race(shift_every: Option<u64>) -> (Vec<(Expired, u64)>, Vec<Promises>, LeaseTable) {
     let mut table = LeaseTable::new(LEASES as u32);
     let slots = table.slots();
@@ -122,7 +122,7 @@ fn a_lease_ends_at_the_deadline_that_was_promised_last() {
     for &(lease, at) in &expired {
         assert!(lease.deadline.0 <= at, "{lease:?} expired early, at {at}");
         assert!(ended.insert(lease.handle, lease.deadline).is_none(), "{lease:?} expired twice");
-        // A lease may end before its renewer has opened its mail; then it has only the table's word.
+        // A lease may expire before its thread has received the handle. There is then no renewal to compare with.
         if let Some(&deadline) = promised_until.get(&lease.handle) {
             assert_eq!(lease.deadline, deadline, "{lease:?} was promised another deadline");
         }

@@ -1,4 +1,4 @@
-//! Whole fleets under the pacer: the plan stays below the cap and even, whatever the workers do.
+//! Simulates fleets under the pacer. The schedule must stay even and below the cap, however the workers behave.
 
 #![allow(clippy::unwrap_used)] // A failed unwrap is a failed test.
 
@@ -25,16 +25,16 @@ impl Seeded {
     }
 }
 
-/// Workers that beat when they are told to, give or take what `arrival` makes of it.
+/// Simulated workers. Each sends its heartbeat at its slot, with a delay that `arrival` chooses.
 struct Fleet {
     config: AdaptiveTtlConfig,
     pacer: Pacer,
     /// How far the clock of the present leader is ahead of the test's.
     ahead: u64,
-    /// Each worker's slot, and where that stands in `planned`.
+    /// Each worker's slot, with its position in `planned`.
     slots: Vec<Option<(u64, usize)>>,
     coming: BinaryHeap<Reverse<(u64, usize)>>,
-    /// Slots that were handed out and not given back before their time.
+    /// Slots that were assigned and not released early.
     planned: Vec<Option<u64>>,
     arrived: Vec<u64>,
     seeded: Seeded,
@@ -89,8 +89,8 @@ impl Fleet {
         }
     }
 
-    /// Another leader takes over at `now`, with a clock of its own. Of each three workers two go on, and their slots are
-    /// told within 100 ms; the third one lost its connection, and opens a new session within 2 s.
+    /// Simulates a new leader with a different clock. Two thirds of the workers keep their sessions, and their slots
+    /// are adopted within 100 ms. The others reconnect within 2 s.
     fn fail_over(&mut self, now: u64) {
         self.pacer = Pacer::new(self.config);
         self.ahead = self.seeded.below(1 << 40);
@@ -118,7 +118,7 @@ impl Fleet {
         }
     }
 
-    /// Lets workers beat until `until`. `arrival` says when a beat that was told for a time comes.
+    /// Runs the fleet until `until`. `arrival` maps a slot to the time at which its heartbeat arrives.
     fn run(&mut self, until: u64, mut arrival: impl FnMut(&mut Seeded, u64, u64) -> u64) {
         while let Some(&Reverse((now, worker))) = self.coming.peek() {
             if now > until {
@@ -161,7 +161,7 @@ fn sorted(times: impl Iterator<Item = u64>) -> Vec<u64> {
     times
 }
 
-/// Most times in any window of that length, wherever it starts.
+/// Returns the maximum number of times in any sliding window of this length.
 fn peak(times: &[u64], window_ms: u64) -> usize {
     let mut first = 0;
     let mut most = 0;
@@ -174,7 +174,7 @@ fn peak(times: &[u64], window_ms: u64) -> usize {
     most
 }
 
-/// Fewest and most times in the whole seconds of `from..to`.
+/// Returns the minimum and maximum number of times per whole second of `from..to`.
 fn per_second(times: &[u64], from: u64, to: u64) -> (usize, usize) {
     let counts = (from..to).step_by(SECOND as usize).map(|start| {
         times.partition_point(|&at| at < start + SECOND) - times.partition_point(|&at| at < start)
@@ -187,7 +187,7 @@ fn per_second(times: &[u64], from: u64, to: u64) -> (usize, usize) {
 fn an_adopted_slot_that_moved_is_released_without_its_neighbour() {
     let mut pacer = Pacer::new(AdaptiveTtlConfig::default());
     let (now, told) = (MonoMs(SECOND), MonoMs(5 * SECOND));
-    // Two workers hold times of one cell, from a leader whose cells ended elsewhere.
+    // Two workers have slots in the same cell, from a leader whose cell boundaries differed.
     let (first, second) = (pacer.adopt(now, told), pacer.adopt(now, told));
     assert_ne!(first, second);
     pacer.release(second);
@@ -310,13 +310,13 @@ fn early_late_lost_and_surplus_beats_leak_nothing_and_keep_below_the_cap() {
         2 => slot + seeded.below(150_000),
         // Lost, and sent again after two seconds without an answer.
         3 => slot + 2_000,
-        // Early by some timer's error, and out of turn.
+        // Slightly early through timer error, or an extra report.
         4 => slot.saturating_sub(seeded.below(2_000)),
         5 if seeded.below(5) == 0 => now + seeded.below(slot - now + 1),
         _ => slot + seeded.below(21),
     });
     assert_eq!(peak(&fleet.planned(0), SECOND), 50);
-    // What comes at another time than planned comes on top of the plan: judged over ten seconds.
+    // Unscheduled heartbeats add to the scheduled ones, so the rate is checked over ten seconds.
     let arrived = fleet.arrived(1);
     let ten_seconds = peak(&arrived, 10 * SECOND);
     assert!(ten_seconds <= 525, "{ten_seconds} in ten seconds");
@@ -429,7 +429,7 @@ proptest! {
         let mut now = 0;
         let mut shortest_ms = u64::MAX;
         for (step, worker, ttl_ms, workers, fresh) in calls {
-            // Also a clock that some thread read a little earlier than another.
+            // Time may also step back slightly, as when two threads read the clock.
             now = if step < 100 { u64::saturating_sub(now, step) } else { now + step };
             if step % 7 == 0 {
                 if let Some(slot) = slots[worker].take() {

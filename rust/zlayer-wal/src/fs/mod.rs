@@ -1,4 +1,4 @@
-//! File systems: the traits that the log works through, this machine's, and a simulated one for tests.
+//! The file-system traits that the log uses, with a real and a simulated implementation.
 
 mod file_lock;
 mod real;

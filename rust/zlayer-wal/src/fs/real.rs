@@ -1,4 +1,4 @@
-//! The file system of this machine.
+//! The real file system.
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Read};
@@ -13,14 +13,14 @@ use rustix::io::Errno;
 use crate::fs::file_lock;
 use crate::fs::traits::{File, Fs, Lock, LockError, ReadFile};
 
-/// Mode of the files: other users must not read who is a member.
+/// Other users must not be able to read the cluster's state.
 const FILE_MODE: u32 = 0o600;
 const DIR_MODE: u32 = 0o700;
 
-/// Bytes of a large file that are freed at once. Chosen: a disk that discards them takes a millisecond or two.
+/// Bytes of a large file that are freed in one step. A disk discards this much in a millisecond or two.
 const REMOVE_STEP: u64 = 4 << 20;
 
-/// The file system of this machine.
+/// The real file system.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RealFs;
 
@@ -42,7 +42,7 @@ impl Fs for RealFs {
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        // A name that is not UTF-8 is not one of the log's.
+        // The log's own file names are always UTF-8.
         let names = fs::read_dir(dir)?.map(|entry| Ok(entry?.file_name().into_string().ok()));
         names.filter_map(Result::transpose).collect()
     }
@@ -58,7 +58,7 @@ impl Fs for RealFs {
 
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         let mut file = fs::File::open(path)?;
-        // Advice only: a file system that does not know it reads from the page cache.
+        // Only a hint: a file system that ignores it reads from the page cache.
         let _ = fadvise(&file, 0, None, Advice::DontNeed);
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
@@ -69,7 +69,7 @@ impl Fs for RealFs {
         let file = fs::File::open(path)?;
         // As in `read`.
         let _ = fadvise(&file, 0, None, Advice::DontNeed);
-        // For `remove_in_steps`. Where that is under way already, reading finds the end missing.
+        // Keeps `remove_in_steps` from truncating the file. If that has already started, reads find the file too short.
         let _ = flock(&file, FlockOperation::NonBlockingLockShared);
         Ok(Box::new(RealFile(file)))
     }
@@ -94,12 +94,12 @@ impl Fs for RealFs {
         if flock(&file, FlockOperation::NonBlockingLockExclusive) == Err(Errno::WOULDBLOCK) {
             return Err(io::Error::new(io::ErrorKind::ResourceBusy, "it is being read"));
         }
-        // The name goes first, for good: no crash leaves a part of the file under it.
+        // Unlink durably first, so that no crash leaves a truncated file under this name.
         self.remove(path)?;
         path.parent().map_or(Ok(()), |dir| self.sync_dir(dir))?;
         let left = file.metadata()?;
         if left.nlink() > 0 {
-            // Somebody keeps it under another name.
+            // Another hard link still needs the contents.
             return Ok(());
         }
         for steps in (0..left.len().div_ceil(REMOVE_STEP)).rev() {
@@ -146,7 +146,7 @@ impl ReadFile for RealFile {
             }
         }
         bytes.truncate(read);
-        // It is read once, from the front: what lies behind would only push other files out of the page cache.
+        // The file is read once, sequentially, so caching the earlier part would only evict other files.
         if let Some(behind) = NonZeroU64::new(offset) {
             let _ = fadvise(&self.0, 0, Some(behind), Advice::DontNeed);
         }

@@ -1,87 +1,88 @@
-//! Traits of the file system, as narrow as the log needs it, so that a test can lose, tear and fail every operation.
+//! The minimal file-system interface that the log needs. Tests implement it to lose, tear or fail any operation.
 
 use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-/// Files and directories. Names are durable only after [`Fs::sync_dir`], contents only after
+/// Files and directories. Directory entries are durable only after [`Fs::sync_dir`], and contents only after
 /// [`File::sync_data`].
 pub trait Fs: Send + Sync + 'static {
     /// Creates a directory and its missing parents, private to the user, and makes their names durable.
     ///
     /// # Errors
-    /// Error of the system.
+    /// The operating system's error.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// Lists the names in a directory, in no order.
+    /// Lists a directory's entries, unsorted.
     ///
     /// # Errors
-    /// Error of the system.
+    /// The operating system's error.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
 
     /// Creates an empty file, private to the user. It must not exist yet.
     ///
     /// # Errors
-    /// Error of the system.
+    /// The operating system's error.
     fn create(&self, path: &Path) -> io::Result<Box<dyn File>>;
 
     /// Opens an existing file for writing.
     ///
     /// # Errors
-    /// Error of the system.
+    /// The operating system's error.
     fn open(&self, path: &Path) -> io::Result<Box<dyn File>>;
 
-    /// Reads a whole file, from the disk rather than from the page cache if the system allows it: after a failed sync
-    /// the cache may hold what the disk lacks.
+    /// Reads a whole file, bypassing the page cache if possible: after a failed sync, the cache may hold data that is
+    /// not on disk.
     ///
     /// # Errors
-    /// Error of the system.
+    /// The operating system's error.
     fn read(&self, path: &Path) -> io::Result<Vec<u8>>;
 
-    /// Opens an existing file for reading piece by piece; otherwise as [`Fs::read`]. What is open can be read on after
-    /// the file was removed.
+    /// Opens an existing file for reading in chunks, bypassing the cache as [`Fs::read`] does. It stays readable after
+    /// it is removed.
     ///
     /// # Errors
-    /// Error of the system.
+    /// The operating system's error.
     fn open_read(&self, path: &Path) -> io::Result<Box<dyn ReadFile>>;
 
     /// Returns the length of a file in bytes.
     ///
     /// # Errors
-    /// Error of the system.
+    /// The operating system's error.
     fn len(&self, path: &Path) -> io::Result<u64>;
 
     /// Renames a file, replacing another of that name.
     ///
     /// # Errors
-    /// Error of the system.
+    /// The operating system's error.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// Removes a file.
     ///
     /// # Errors
-    /// Error of the system.
+    /// The operating system's error.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// Removes a file that may be large, and frees its space in steps: all at once can hold up every sync of the disk.
-    /// `pause` is called after each step with the time that it took, and says whether there is time for further ones.
+    /// Removes a file and frees its space in steps, because freeing a large file at once can stall every sync on the
+    /// disk. `pause` is called with the duration of each step; if it returns false, the rest is freed at once.
     ///
     /// # Errors
-    /// Error of the system; [`io::ErrorKind::ResourceBusy`] for a large file that is open by [`Fs::open_read`]. It stays.
+    /// The operating system's error, or [`io::ErrorKind::ResourceBusy`] if a large file is open through
+    /// [`Fs::open_read`]. The file is then kept.
     fn remove_in_steps(&self, path: &Path, _pause: &dyn Fn(Duration) -> bool) -> io::Result<()> {
         self.remove(path)
     }
 
-    /// Makes the names in a directory durable.
+    /// Makes a directory's entries durable.
     ///
     /// # Errors
-    /// Error of the system.
+    /// The operating system's error.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
     /// Locks a file for this process, and writes `holder` into it. A forked child does not hold the lock.
     ///
     /// # Errors
-    /// [`LockError::Held`] while any process holds a lock of it.
+    /// [`LockError::Held`] if the file is already locked.
     fn lock(&self, path: &Path, holder: &str) -> Result<Box<dyn Lock>, LockError>;
 }
 
@@ -90,55 +91,55 @@ pub trait File: Send {
     /// Writes at an offset; returns the number of bytes written, which may be less than all.
     ///
     /// # Errors
-    /// Error of the system.
+    /// The operating system's error.
     fn write_at(&mut self, bytes: &[u8], offset: u64) -> io::Result<usize>;
 
     /// Makes the contents durable, and the length if it is needed to read them.
     ///
     /// # Errors
-    /// Error of the system. What is durable then is unknown, and a second sync would not tell.
+    /// The operating system's error. It is then unknown which data is durable, even if a second sync succeeds.
     fn sync_data(&mut self) -> io::Result<()>;
 
-    /// Cuts the file to `len` bytes.
+    /// Truncates the file to `len` bytes.
     ///
     /// # Errors
-    /// Error of the system.
+    /// The operating system's error.
     fn cut(&mut self, len: u64) -> io::Result<()>;
 
-    /// Advises the system to drop from its page cache what is durable of the file.
+    /// Advises the kernel to drop the file's clean pages from its cache.
     fn evict(&self) {}
 }
 
 /// A file that is open for reading.
 pub trait ReadFile: Send + Sync {
-    /// Reads up to `len` bytes at an offset: fewer only at the end of the file.
+    /// Reads `len` bytes at an offset, or fewer at the end of the file.
     ///
     /// # Errors
-    /// Error of the system.
+    /// The operating system's error.
     fn read_at(&self, offset: u64, len: usize) -> io::Result<Vec<u8>>;
 
-    /// Makes durable what another process has written to the file.
+    /// Syncs the data that another process has written to the file.
     ///
     /// # Errors
-    /// Error of the system.
+    /// The operating system's error.
     fn sync(&self) -> io::Result<()> {
         Ok(())
     }
 }
 
-/// A lock of a file, held until it is dropped.
+/// A file lock, held until it is dropped.
 pub trait Lock: Send {}
 
-/// Error of taking a lock.
+/// A failure to acquire a lock.
 #[derive(Debug)]
 pub enum LockError {
-    /// Another process holds it; the name that it wrote into the file.
+    /// The lock is held. Contains the name that its holder wrote into the file.
     Held(String),
     /// The file system failed.
     Io(io::Error),
 }
 
-/// Writes all of `bytes` at an offset, in as many writes as it takes.
+/// Writes all of `bytes` at an offset, continuing after short writes.
 pub(crate) fn write_all(file: &mut dyn File, mut bytes: &[u8], mut offset: u64) -> io::Result<()> {
     while !bytes.is_empty() {
         match file.write_at(bytes, offset) {

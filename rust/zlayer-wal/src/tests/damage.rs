@@ -1,4 +1,4 @@
-//! Tests of damage that no crash makes: it is refused, by file and offset, and never cut or skipped.
+//! Tests of damage that no crash can cause. It must be reported with file and offset, and never truncated or skipped.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -26,8 +26,8 @@ fn three_batches() -> (SimFs, PathBuf) {
     (fs, segments(&SimFs::default(), 0).join("0000000001-00000000000000000001.wal"))
 }
 
-/// Makes a log of one segment that ends with a batch of these records, which is the only one behind a batch that ends at
-/// `shift` within a sector. Returns the disk, the path of the segment, and the offset of the batch.
+/// Creates a segment with two batches. The second holds `records`, and starts `shift` bytes into a sector. Returns the
+/// disk, the segment's path and the second batch's offset.
 fn one_last_batch(shift: usize, records: &[&[u8]]) -> (SimFs, PathBuf, usize) {
     let fs = SimFs::default();
     let dir = LogDir::open(Arc::new(fs.clone()), "/log".into(), owner()).unwrap();
@@ -174,7 +174,7 @@ fn every_byte_before_the_last_batch_is_guarded() {
                 assert_eq!(named, batch.unwrap_or(0) as u64, "damage at {offset}");
             }
             Err(WalError::Unsupported { .. } | WalError::WrongOwner { .. }) if offset < 4096 => {}
-            // Padding behind a batch carries nothing.
+            // The padding after a batch has no checksum.
             Ok(life) => {
                 assert_eq!(life.last, 4);
                 assert!(is_padding(&bytes, &starts, offset), "damage at {offset} was not noticed");
@@ -208,7 +208,7 @@ fn damage_is_told_from_a_torn_tail_also_by_a_later_segment() {
     let WalError::Corrupt { file, offset, why } = refusal(&fs) else { panic!("another error") };
     assert_eq!((file, offset), (first, last as u64), "{why}");
     assert!(why.contains("next segment"), "{why}");
-    // Without the search for whole batches this is refused, too: by the link of the next segment.
+    // The next segment's link detects the damage even without the search for later batches.
     assert!(Life::open(&fs, Some(WalBug::DamageCut)).is_err());
 }
 
@@ -237,7 +237,7 @@ fn missing_segments_are_missed() {
         let fs = fs.copy();
         fs.remove(&dir.join(name)).unwrap();
         if name == names.last().unwrap() {
-            // Nothing can tell that there was one: the one before ends as if it were the newest.
+            // This log was not closed cleanly, so the previous segment looks like the newest.
             assert!(Life::open(&fs, None).unwrap().last < 30);
         } else {
             let error = refusal(&fs);
@@ -286,7 +286,7 @@ fn the_older_snapshot_stands_in_for_a_damaged_one() {
         let fs = fs.copy();
         fs.damage(&dir.join(&names[1]), offset);
         if offset == 50 {
-            // Within the cluster id and its checksum: the checksum speaks first.
+            // This offset is in the cluster id. The checksum is verified first, so it counts as damage.
             assert_eq!(Life::open(&fs, None).unwrap().last, known.promised);
             continue;
         }
@@ -362,7 +362,7 @@ fn another_owner_is_refused_by_name() {
 
 #[test]
 fn what_was_cut_stays_cut() {
-    // Ten records, torn at the third batch, then others in their place: never the old ones again.
+    // Records that were truncated as a torn tail must not reappear after others have replaced them.
     let (fs, mut known) = (SimFs::default(), Known::default());
     let mut life = Life::open(&fs, None).unwrap();
     life.commit(2, &mut known).unwrap();
@@ -380,7 +380,7 @@ fn what_was_cut_stays_cut() {
 
 #[test]
 fn a_block_of_an_older_batch_in_place_of_a_newer_one_is_no_record() {
-    // Equal lengths, as a disk needs them that wrote a block to the wrong place.
+    // Simulates a disk that wrote a block to the wrong place.
     let fs = SimFs::default();
     let mut life = Life::open(&fs, None).unwrap();
     let mut known = Known::default();
@@ -401,7 +401,7 @@ fn a_block_of_an_older_batch_in_place_of_a_newer_one_is_no_record() {
     crate::fs::write_all(file.as_mut(), &first, starts[1] as u64).unwrap();
     file.sync_data().unwrap();
     drop(file);
-    // The checksum of the old block is right, and only the chain tells that it is not the next.
+    // The old block's checksum is valid, so only its link shows that it is misplaced.
     assert!(matches!(refusal(&fs.copy()), WalError::Corrupt { .. }));
     let unchained =
         std::panic::catch_unwind(|| Life::open(&fs, Some(WalBug::ChainNotChecked)).map(drop));

@@ -1,4 +1,4 @@
-//! A scripted run of a log for the crash matrix: opened, written to, snapshotted, purged, until the disk fails.
+//! The workload of the crash matrix: opens a log, then appends, snapshots and purges until the disk fails.
 
 use std::sync::Arc;
 
@@ -12,31 +12,31 @@ use crate::snapshot::Snapshots;
 use crate::stats::Meters;
 use crate::writer::Writer;
 
-/// The last indexes that are known over all runs on one log: of the records that were acknowledged or read back, and
-/// of those that were ever submitted.
+/// The highest indexes over all runs on one log: of records that were acknowledged or recovered, and of records that
+/// were submitted.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Known {
     pub(super) promised: u64,
     pub(super) submitted: u64,
 }
 
-/// An open log, with what its user knows of it.
+/// An open log, and the index of its last record.
 pub(super) struct Life {
     writer: Writer,
     meters: Arc<Meters>,
     snapshots: Snapshots,
-    /// Held as long as the process lives.
+    /// The directory's lock.
     _dir: Box<dyn crate::fs::Lock>,
     pub(super) last: u64,
 }
 
-/// Returns the body of the snapshot at an index; it names the index.
+/// Returns the test body of the snapshot at an index.
 fn body(index: u64) -> Vec<u8> {
     format!("all up to {index}").into_bytes()
 }
 
 impl Life {
-    /// Opens the log and checks what is read back: every record in its place, whole.
+    /// Opens the log, and checks that the recovered records are complete and in order.
     ///
     /// # Errors
     /// The error of the log.
@@ -66,7 +66,7 @@ impl Life {
         Ok(Self { writer, meters, snapshots, _dir: dir.lock, last })
     }
 
-    /// Commits the next `count` records at once.
+    /// Commits the next `count` records as one batch.
     ///
     /// # Errors
     /// The error of the log.
@@ -80,7 +80,7 @@ impl Life {
         Ok(())
     }
 
-    /// Saves a snapshot of all records and purges what that allows. A failed snapshot is not an error.
+    /// Saves a snapshot of all records, and purges as far as that allows. A failed snapshot is ignored.
     ///
     /// # Errors
     /// The error of the log.
@@ -104,8 +104,7 @@ impl Life {
         self.meters.read().purges_failed
     }
 
-    /// Does the work that every point of the matrix interrupts: batches of several sizes over several segments, three
-    /// snapshots, two purges.
+    /// Runs the workload: batches of several sizes over several segments, three snapshots and two purges.
     ///
     /// # Errors
     /// The error of the log, which must be final: a further commit must be refused.

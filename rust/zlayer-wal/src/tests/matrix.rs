@@ -1,5 +1,5 @@
-//! The crash matrix: a run is interrupted at every single operation of its disk, in every known way, and the log is
-//! opened again: acknowledged ⊆ recovered ⊆ submitted, in order and whole.
+//! The crash matrix. Every kind of fault is injected into every disk operation of a workload, and the log is reopened.
+//! The invariant is: acknowledged ⊆ recovered ⊆ submitted, complete and in order.
 
 use super::life::{Known, Life};
 use crate::fs::sim::{Fault, SimFs, Survive};
@@ -16,15 +16,15 @@ const SURVIVALS: [Survive; 7] = [
     Survive::Coin(3),
 ];
 
-/// Result of a check: what went wrong, for a test that expects it to.
+/// The result of a check. Tests with a planted bug expect an error.
 type Checked = Result<(), String>;
 
-/// Runs the script up to its first error. Returns whether it came to its end.
+/// Runs the workload until its first error. Returns whether it completed.
 fn live(fs: &SimFs, bug: Option<WalBug>, known: &mut Known) -> bool {
     Life::open(fs, bug).and_then(|mut life| life.work(known)).is_ok()
 }
 
-/// Opens the log on a sound disk and checks it: what was promised must be there, and nothing that was never submitted.
+/// Opens the log on a healthy disk. Checks that it has all acknowledged records, and only submitted ones.
 fn reopen(fs: &SimFs, bug: Option<WalBug>, known: &mut Known) -> Result<Life, String> {
     let opened = std::panic::catch_unwind(|| Life::open(fs, bug));
     let life = match opened {
@@ -38,14 +38,14 @@ fn reopen(fs: &SimFs, bug: Option<WalBug>, known: &mut Known) -> Result<Life, St
     if life.last > known.submitted {
         return Err(format!("{} submitted, {} there", known.submitted, life.last));
     }
-    // What was read back is served from now on, so it counts as promised.
+    // Recovered records are served from now on, so they count as acknowledged.
     known.promised = life.last;
     Ok(life)
 }
 
-/// Opens the log, writes on, and cuts the power with all unsynced data lost: what was served must be there again.
+/// Reopens the log, appends more, and cuts the power. Every record that was served must survive.
 fn live_on(fs: &SimFs, bug: Option<WalBug>, mut known: Known) -> Checked {
-    // Before anything is written, so that only opening can have made it durable.
+    // Cut the power before any append, so that only recovery can have synced the records.
     drop(reopen(fs, bug, &mut known)?);
     let fs = fs.after_power_cut(Survive::Nothing);
     let mut life = reopen(&fs, bug, &mut known)?;
@@ -56,7 +56,7 @@ fn live_on(fs: &SimFs, bug: Option<WalBug>, mut known: Known) -> Checked {
     reopen(&fs.after_power_cut(Survive::Nothing), bug, &mut known).map(|_| ())
 }
 
-/// Cuts the power at every operation, with every way of surviving, and again while the log is opened.
+/// Cuts the power at every operation, with every selection of surviving data, and again during recovery.
 fn power_cuts(bug: Option<WalBug>) -> Checked {
     for operation in 0.. {
         let (fs, mut known) = (SimFs::default(), Known::default());
@@ -76,7 +76,7 @@ fn power_cuts(bug: Option<WalBug>) -> Checked {
     Ok(())
 }
 
-/// Cuts the power at every operation of an opening.
+/// Cuts the power at every operation of the recovery.
 fn while_opening(fs: &SimFs, bug: Option<WalBug>, known: Known) -> Checked {
     for operation in 0.. {
         let fs = fs.copy();
@@ -91,7 +91,7 @@ fn while_opening(fs: &SimFs, bug: Option<WalBug>, known: Known) -> Checked {
     Ok(())
 }
 
-/// Fails every operation in every way; then the process or the power ends.
+/// Injects every fault into every operation, followed by a kill or a power cut.
 fn faults(bug: Option<WalBug>) -> Checked {
     for fault in [Fault::Io, Fault::Full, Fault::Short, Fault::Torn] {
         for operation in 0.. {
@@ -135,7 +135,7 @@ fn a_short_write_is_written_on() {
     }
 }
 
-/// The matrix is not blind: each planted bug is found by one of its two halves.
+/// Each planted bug must be found by `power_cuts` or by `faults`.
 #[test]
 fn planted_bugs_are_found() {
     let bugs = [

@@ -1,4 +1,4 @@
-//! Tests of snapshots that are longer than a piece.
+//! Tests of snapshots that span several chunks.
 
 use std::cell::Cell;
 use std::io;
@@ -32,7 +32,7 @@ fn a_long_snapshot_is_synced_piece_by_piece_and_read_back_whole() {
     let pace = |_| {
         pieces.set(pieces.get() + 1);
         let synced = fs.after_power_cut(Survive::Nothing);
-        // The name of an unfinished file is not synced; what is in it is.
+        // An unfinished file's contents are synced, but its directory entry is not.
         assert!(crate::Fs::len(&synced, unfinished).is_err());
         assert_eq!(fs.unsynced_bytes(), 0, "after piece {}", pieces.get());
         Ok(())

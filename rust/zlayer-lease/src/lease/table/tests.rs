@@ -1,4 +1,4 @@
-//! One behaviour each, at its edges. The table against a model: `tests/models/lease_model.rs`.
+//! Edge cases of the lease table. `lease_model.rs` compares it with a model.
 
 #![allow(clippy::unwrap_used)] // A failed unwrap is a failed test.
 

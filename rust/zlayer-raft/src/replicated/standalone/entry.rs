@@ -1,4 +1,4 @@
-//! An entry whose content the log does not read.
+//! An entry with opaque data, and its encoding.
 
 use crate::codec::CodecError;
 use crate::replicated::byte_codec::{ByteReader, ByteWriter};
@@ -6,21 +6,21 @@ use crate::replicated::storage::log_record;
 use crate::replicated::storage::stored_entry::StoredEntry;
 use crate::replicated::types::{LogId, log_id};
 
-/// Bytes of an entry beside its data: term, index and length.
+/// Bytes of an entry besides its data: term, index and length.
 pub(super) const OVERHEAD: usize = 8 + 8 + 4;
 
 /// An entry of a standalone log.
 #[derive(Debug, Clone, Copy)]
 pub struct OpaqueEntry<'a> {
-    /// The term that it was appended with.
+    /// The term in which the entry was appended.
     pub term: u64,
-    /// Its place in the log, from 1 on.
+    /// The entry's index, counted from 1.
     pub index: u64,
-    /// Its content.
+    /// The application's data.
     pub data: &'a [u8],
 }
 
-/// Returns the position of an entry. It names no leader: a term has only one.
+/// Returns the log id of an entry. The leader's id is always 0, since a term has only one leader.
 pub(super) fn position(term: u64, index: u64) -> LogId {
     log_id(term, 0, index)
 }

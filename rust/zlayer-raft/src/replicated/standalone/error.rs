@@ -23,7 +23,7 @@ pub enum StandaloneError {
     /// A change was requested of a log that was opened for reading.
     #[error("the log was opened read-only: open it without read_only=True to change it")]
     ReadOnly,
-    /// An index would leave a gap, is taken, or is not in the log.
+    /// An index would leave a gap, is already used, or is not in the log.
     #[error("{0}")]
     Gap(String),
     /// An entry, or the entries of one call, are too long.

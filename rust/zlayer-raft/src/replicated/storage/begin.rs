@@ -1,4 +1,4 @@
-//! Beginning a replicated log: a new one, or one that goes on from the log of a single voter.
+//! Creates a replicated log, either empty or by converting a single voter's log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::replicated::storage::snapshot_contents::{AppliedMeta, SnapshotContent
 use crate::replicated::storage::snapshot_store::SnapshotStore;
 use crate::replicated::types::{Membership, StoredMembership, Vote, log_id};
 
-/// A log that was opened, and what its directory holds.
+/// An open log, with the entries and the snapshot that were loaded.
 pub(crate) struct LoadedLog {
     pub(crate) wal: Arc<Wal>,
     pub(crate) log: MemoryLog,
@@ -29,7 +29,7 @@ pub(super) fn empty(cluster_id: &str) -> SnapshotContents {
     SnapshotContents { applied: AppliedMeta::default(), state: State::new(cluster_id.to_owned()) }
 }
 
-/// Begins a new log.
+/// Creates an empty log.
 pub(super) fn begin_new(
     wal: Arc<Wal>,
     options: &ReplicatedOptions,
@@ -43,8 +43,8 @@ pub(super) fn begin_new(
     Ok(LoadedLog { wal, log, contents: empty(&options.cluster_id), snapshot_store })
 }
 
-/// Turns the log of a single voter into that of a cluster with one server, at the same positions: saves a snapshot of
-/// its state, then writes the header that goes on from it. After a crash between the two it is done again.
+/// Converts a single voter's log into that of a one-server cluster, keeping its indexes. Saves a snapshot of the state,
+/// then writes a header that continues from it. After a crash between the two steps, the conversion is repeated.
 pub(super) fn take_over(
     wal: Arc<Wal>,
     single: SingleVoterLog,
@@ -89,7 +89,7 @@ fn begin(wal: &Wal, log: &mut MemoryLog, header: LogHeader) -> Result<(), OpenEr
 fn append_durably(wal: &Wal, record: Vec<u8>) -> Result<u64, WalError> {
     let (done, written) = std::sync::mpsc::channel();
     let appended = wal.append(record, move |result| {
-        // The receiver below waits until it is answered.
+        // This can't fail, because the receiver below waits for the result.
         let _ = done.send(result);
     });
     let failure = || wal.failure().unwrap_or(WalError::ShutDown);
@@ -97,7 +97,7 @@ fn append_durably(wal: &Wal, record: Vec<u8>) -> Result<u64, WalError> {
     written.recv().map_err(|_| failure())?
 }
 
-/// Returns a random store id, which no other disk has. Never 0, which stands for an unknown one.
+/// Returns a random id for this disk. It is never 0, which means unknown.
 fn random_store() -> Result<u64, OpenError> {
     let number = getrandom::u64()
         .map_err(|error| OpenError::Engine { why: format!("no random number: {error}") })?;

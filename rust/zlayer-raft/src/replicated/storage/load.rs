@@ -1,4 +1,4 @@
-//! Loading the disk when a server starts: a replicated log, the log of a single voter, or nothing.
+//! Loads a server's directory at startup. It may hold a replicated log, a single voter's log, or nothing.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use crate::replicated::storage::snapshot_store::{SnapshotStore, StoredSnapshot};
 use crate::replicated::types::{Payload, log_id};
 use crate::spoken_levels::check_state;
 
-/// The newest snapshot, of either engine.
+/// The newest snapshot, from either engine.
 enum FoundSnapshot {
     Nothing,
     OfSingleVoter { term: u64, state: State },
@@ -58,7 +58,7 @@ fn find(
     Ok(FoundSnapshot::Replicated(contents))
 }
 
-/// Checks that a server that speaks `levels` can apply the entries of the log.
+/// Checks that a server that supports `levels` can apply the log's entries.
 fn check_entries(log: &MemoryLog, levels: LevelRange) -> Result<(), OpenError> {
     for entry in log.range(0..u64::MAX) {
         let Payload::Normal(command) = &entry.payload else { continue };
@@ -68,7 +68,7 @@ fn check_entries(log: &MemoryLog, levels: LevelRange) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Opens the directory and loads it; begins a log if there is none.
+/// Opens and loads the directory. Creates a log if there is none.
 pub(crate) fn load(
     options: &ReplicatedOptions,
     environment: &Environment,
@@ -89,7 +89,7 @@ pub(crate) fn load(
         FoundSnapshot::OfSingleVoter { term, state } => {
             SingleVoterLog { state: state.clone(), term: *term, last: state.entry_index() }
         }
-        // A replicated log, or one whose take-over was interrupted.
+        // A replicated log, or a conversion that a crash has interrupted.
         FoundSnapshot::Replicated(SnapshotContents { applied, state }) => {
             let last = applied.last.unwrap_or_else(|| log_id(0, 0, 0));
             SingleVoterLog { state: state.clone(), term: last.leader_id.term, last: last.index }
@@ -176,7 +176,7 @@ fn of_replicated(
         meta: contents.applied.meta(),
         index: reached.map_or(0, |id| id.index),
         bytes,
-        // The snapshot before it is not read; the next one that is saved allows the purge.
+        // The previous snapshot was not verified, so nothing is purged until the next one is saved.
         purge_to: 0,
     });
     let contents = contents.unwrap_or_else(|| empty(&options.cluster_id));

@@ -1,16 +1,16 @@
-//! The records of the log: one stream of entries, votes, truncations, and headers that replace purged records.
+//! The log's record types: entries, votes, truncations, and headers that summarise purged records.
 //!
 //! ```text
 //! kind 1 │ version 1 │ committed 1 or 25 │ by kind: ENTRIES count 4, entries │ VOTE │ TRUNCATE up to which │
 //! HEADER store 8, vote, purged
 //! ```
 //!
-//! Records become durable in the order in which they are written, so that a vote is never behind an entry that came after
-//! it. Each record carries the position that was known to be committed when it was written: the position costs no write
-//! of its own, and is never ahead of its entries.
+//! Records become durable in write order, so an entry is never persisted before an earlier vote. Each record also
+//! carries the latest committed position. That position therefore needs no write of its own, and is never ahead of the
+//! stored entries.
 //!
-//! The kinds begin above the format byte of the single voter's records, which may come before these in the same stream:
-//! the log of a single voter is taken over.
+//! The kind bytes differ from the first byte of a single voter's records, because those precede these in a converted
+//! log.
 
 use crate::codec::CodecError;
 use crate::replicated::byte_codec::{ByteReader, ByteWriter, ENTRY_HEADER};
@@ -34,10 +34,10 @@ pub(crate) enum LogRecord<E = LogEntry> {
     Entries(Vec<E>),
     /// Sets the vote.
     Vote(Vote),
-    /// Voids the entries behind this one; all entries if it is `None`.
+    /// Removes the entries after this id, or all entries if it is `None`.
     Truncate(Option<LogId>),
-    /// Replaces all older records but the entries behind `purged`. Begins a stream, and is written again before a part
-    /// of the stream is purged.
+    /// Supersedes all older records, except for the entries after `purged`. It is the log's first record, and is
+    /// written again before each purge.
     Header(LogHeader),
 }
 
@@ -48,7 +48,7 @@ pub(crate) struct LogHeader {
     pub(crate) store: u64,
     /// Newest vote; `None` before the first.
     pub(crate) vote: Option<Vote>,
-    /// The last entry that was purged; a snapshot covers all entries up to it.
+    /// The last purged entry. A snapshot covers all entries up to it.
     pub(crate) purged: Option<LogId>,
 }
 
@@ -60,7 +60,7 @@ fn begin(kind: u8, committed: Option<&LogId>) -> ByteWriter {
     put
 }
 
-/// Encodes entries into records of about `bytes_max`, at least one entry each.
+/// Encodes entries into records of at most `bytes_max`. A longer entry gets its own record.
 pub(crate) fn encode_entries<'a, E: StoredEntry<'a>>(
     entries: &[E],
     committed: Option<&LogId>,

@@ -1,7 +1,7 @@
-//! The log and the vote, as openraft wants them stored, over zlayer-wal.
+//! Implements openraft's log storage on top of zlayer-wal.
 //!
-//! Entries can be read at once and are reported as durable by the log's thread, in order; a vote and a truncation are
-//! durable when their call returns; the committed position is written along with the next record.
+//! Appended entries are readable immediately, and the log's thread reports them as durable in order. Votes and
+//! truncations are durable when their call returns. The committed position is written with the next record.
 
 #[cfg(test)]
 pub(crate) mod buggy;
@@ -23,13 +23,13 @@ use crate::replicated::storage::log_record;
 use crate::replicated::storage::memory_log::MemoryLog;
 use crate::replicated::types::{LogEntry, LogId, Types, Vote};
 
-/// Bytes of a record of entries. Chosen: a fraction of what the log writes at once, and more than most batches.
+/// Target size of a record of entries: well below the log's batch limit, and above the size of most appends.
 const RECORD_BYTES: usize = 256 << 10;
 
-/// Time between two checks for room in the log's queue. Only a flood of entries from a peer fills the queue.
+/// Polling interval while the log's queue is full, which only a flood of entries from a peer can cause.
 const ROOM_WAIT: Duration = Duration::from_millis(1);
 
-/// The callback of a record: called when the record is durable, or never will be.
+/// A record's callback, called once the record is durable or has failed.
 type Done = Box<dyn FnOnce(Result<u64, WalError>) + Send>;
 
 /// The log of one server. Clones share it and serve as its readers.
@@ -40,9 +40,9 @@ pub(crate) struct LogStore {
 
 struct Shared {
     wal: Arc<Wal>,
-    /// Most bytes of entries in one message to a peer; one entry may be longer.
+    /// Maximum bytes of entries in one message to a peer. A single entry may exceed this.
     message_bytes: usize,
-    /// The first error of the disk.
+    /// The first disk error.
     failed: OnceLock<String>,
     trace: Arc<CommitTrace>,
     state: Mutex<StoreState>,
@@ -50,11 +50,11 @@ struct Shared {
 
 struct StoreState {
     log: MemoryLog,
-    /// Number that the next record gets.
+    /// The number of the next record.
     next_record: u64,
 }
 
-/// Calls openraft back exactly once, whatever becomes of the log: a leader that is never called back waits for ever.
+/// Calls openraft's flush callback exactly once, even if the log stops. Otherwise a leader would wait for ever.
 struct FlushCallback(Option<IOFlushed<Types>>);
 
 impl FlushCallback {
@@ -84,12 +84,12 @@ impl LogStore {
         }
     }
 
-    /// Returns the first error of the disk, if there was one.
+    /// Returns the first disk error, if any.
     pub(crate) fn failure(&self) -> Option<String> {
         self.shared.failed.get().cloned()
     }
 
-    /// Returns the times of the commits that this server proposed.
+    /// Returns the timings of the commits that this server proposed.
     pub(crate) fn trace(&self) -> &Arc<CommitTrace> {
         &self.shared.trace
     }
@@ -98,9 +98,8 @@ impl LogStore {
         self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Hands a record to the log's thread. Waits for room in its queue, of which there nearly always is enough;
-    /// openraft writes one thing at a time, so that nobody takes the room meanwhile. If the log has ended, `done` is
-    /// dropped.
+    /// Queues a record, first waiting until the queue has capacity. openraft writes sequentially, so no other writer
+    /// can take that capacity meanwhile. If the log has stopped, `done` is dropped.
     async fn write(&self, record: Vec<u8>, done: Done) -> io::Result<()> {
         while !self.shared.wal.has_room(record.len()) {
             tokio::time::sleep(ROOM_WAIT).await;
@@ -139,7 +138,7 @@ impl LogStore {
             let committed = state.log.committed;
             let records = log_record::encode_entries(&entries, committed.as_ref(), RECORD_BYTES)
                 .map_err(|why| broken(&why))?;
-            // A purge must keep the log from the first of these records on.
+            // The entries may span several records. A purge must keep all of them, so each entry gets the first number.
             let record = state.next_record;
             state.log.append(entries, record).map_err(|why| broken(&why))?;
             records
@@ -154,8 +153,8 @@ impl LogStore {
         self.write(last, done).await
     }
 
-    /// Reads the entries of a range as far as they fit a message; with `at_least_one`, the first of them even if it
-    /// is longer than a message.
+    /// Returns as many entries of a range as fit into one message. With `at_least_one`, the first entry is returned
+    /// even if it is too long.
     fn read_limited(&self, start: u64, end: u64, at_least_one: bool) -> io::Result<Vec<LogEntry>> {
         let state = self.state();
         let first = state.log.first_index();
@@ -175,8 +174,8 @@ impl LogStore {
         Ok(entries)
     }
 
-    /// Purges the entries up to `upto` from memory. Returns the header that stands for what is purged, as a record
-    /// with or without the vote, and the last record that nothing needs once the header is durable.
+    /// Purges the entries up to `upto` from memory. Returns the header record to write, and the last record that is
+    /// obsolete once that header is durable. `keeps_vote` is false only for a planted bug.
     fn begin_purge(&self, upto: LogId, keeps_vote: bool) -> io::Result<(Vec<u8>, u64)> {
         let mut state = self.state();
         state.log.purge(upto).map_err(|why| broken(&why))?;
@@ -188,7 +187,7 @@ impl LogStore {
         Ok((record, state.log.last_obsolete_record()))
     }
 
-    /// Returns the callback of a header that, once durable, stands for the records up to `upto`: it purges them.
+    /// Returns a callback that purges the records up to `upto` once their header is durable.
     fn purge_records(&self, upto: u64) -> Done {
         let wal = Arc::downgrade(&self.shared.wal);
         Box::new(move |result| {
@@ -223,7 +222,7 @@ impl LogStore {
         self.state().log.header.store
     }
 
-    /// Writes the committed position down before the log is closed; nothing else would write it.
+    /// Persists the committed position before the log is closed, since no later record will carry it.
     pub(crate) async fn close(&self) {
         let record = {
             let state = self.state();
@@ -259,7 +258,7 @@ impl RaftLogReader<Types> for LogStore {
         Ok(self.state().log.range(half_open(&range)).cloned().collect())
     }
 
-    /// Returns as many entries as fit a message, and one in any case.
+    /// Returns as many entries as fit into one message, and at least one.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,
@@ -295,7 +294,7 @@ impl RaftLogStorage<Types> for LogStore {
         Ok(())
     }
 
-    /// Notes the committed position in memory; the next record carries it to the disk.
+    /// Stores the committed position in memory. The next record persists it.
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         if let Some(committed) = committed {
             self.trace().mark(Mark::Committed, committed.index);
@@ -336,7 +335,7 @@ impl RaftLogStorage<Types> for LogStore {
         self.write_durably(record).await
     }
 
-    /// Returns at once. The records are purged when the header that stands for them is durable.
+    /// Returns without waiting for the disk. The records are purged once the new header is durable.
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
         let (record, dead) = self.begin_purge(upto, true)?;
         self.write(record, self.purge_records(dead)).await

@@ -172,9 +172,10 @@ impl MemoryLog<ServerEntries> {
         self.entries.range(start..self.count_before(range.end).max(start))
     }
 
-    /// Returns the committed position if a leader's log differs from this one at or before it.
+    /// Returns the committed position if the leader's log conflicts with this log at or before that position.
     ///
-    /// `before` and `entries` are of the leader's log. A leader with an older vote may lack what was committed after its time.
+    /// `before` and `entries` come from the leader's request. A leader with an older vote is not checked, since it may
+    /// lack entries that were committed after its term.
     pub(crate) fn contradicted(
         &self,
         vote: &Vote,
@@ -186,7 +187,7 @@ impl MemoryLog<ServerEntries> {
         let differs = |id: &LogId| {
             id.index <= committed.index && (id.leader_id > committed.leader_id || !self.holds(id))
         };
-        // A leader whose disk went back in time may use a term twice, and so the same ids for other entries.
+        // A leader whose disk was restored may reuse a term, and so reuse ids for different entries.
         let is_other = |entry: &LogEntry| {
             let index = entry.log_id.index;
             self.range(index..index + 1).next().is_some_and(|own| own != entry)

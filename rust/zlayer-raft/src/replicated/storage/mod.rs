@@ -1,18 +1,18 @@
-//! What a server keeps on its disk: the log, the vote, the snapshots.
+//! A server's persistent state: the log, the vote and the snapshots.
 //!
-//! | file | holds |
+//! | file | contents |
 //! |---|---|
-//! | `stored_entry` | what the log needs to know of an entry |
-//! | `log_record` | the records of the log, and their bytes |
-//! | `memory_log` | what the records say, in memory: entries, vote, marks |
+//! | `stored_entry` | the trait for entries that the log can store |
+//! | `log_record` | the log's record types and their encoding |
+//! | `memory_log` | the state that results from the records: entries, vote, purged and committed positions |
 //! | `entry_store` | the container of those entries |
 //! | `log_store` | openraft's log storage, over zlayer-wal and `memory_log` |
-//! | `snapshot_contents` | what a snapshot holds, and its bytes |
+//! | `snapshot_contents` | the contents of a snapshot and their encoding |
 //! | `snapshot_store` | the snapshots on the disk |
-//! | `load` | what the disk holds when a server starts |
-//! | `begin` | a new log, or one that takes over that of a single voter |
-//! | `single_voter_log` | the log of a single voter, read back |
-//! | `stopped_log` | the log of a server that does not run, read for a recovery |
+//! | `load` | loading the directory when a server starts |
+//! | `begin` | creating a log, or converting a single voter's log |
+//! | `single_voter_log` | replaying a single voter's log |
+//! | `stopped_log` | reading a stopped server's log for a recovery |
 
 pub(crate) mod begin;
 pub(crate) mod entry_store;

@@ -1,4 +1,4 @@
-//! The log of a single voter, read back to be taken over.
+//! Replays a single voter's log, so that it can be converted to a replicated log.
 
 use zlayer_core::feature_level::LevelRange;
 use zlayer_core::state::State;
@@ -6,7 +6,7 @@ use zlayer_core::state::State;
 use crate::codec;
 use crate::spoken_levels::check_apply;
 
-/// State of a single voter's log while it is read back.
+/// The state of a single voter's log during the replay.
 pub(super) struct SingleVoterLog {
     pub(super) state: State,
     pub(super) term: u64,

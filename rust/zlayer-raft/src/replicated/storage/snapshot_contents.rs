@@ -1,4 +1,4 @@
-//! Contents of a snapshot: the state, and what applying the log keeps beside it.
+//! The contents of a snapshot, the control state and its Raft metadata, and their encoding.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -11,15 +11,15 @@ use crate::replicated::log_position::LogPosition;
 use crate::replicated::membership_record::StoredMembershipRecord;
 use crate::replicated::types::{LogId, SnapshotMeta, StoredMembership};
 
-/// First byte of a snapshot. 1 is that of a single voter's snapshot.
+/// First byte of a replicated log's snapshot. A single voter's snapshot starts with 1.
 pub(crate) const FORMAT: u8 = 2;
 
-/// What applying the log up to an entry keeps beside the state.
+/// The Raft metadata of the applied state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct AppliedMeta {
-    /// Position of that entry.
+    /// Id of the last applied entry.
     pub(crate) last: Option<LogId>,
-    /// The newest membership up to it.
+    /// The newest applied membership.
     pub(crate) members: StoredMembership,
     /// Ids of removed servers, which are never used again.
     pub(crate) retired: BTreeSet<u64>,
@@ -56,7 +56,7 @@ struct BodyRef<'a> {
     state: &'a State,
 }
 
-/// Encodes a snapshot piece by piece, as the writer takes it.
+/// Streams an encoded snapshot into a writer.
 pub(crate) fn write(
     mut to: &mut dyn Write,
     applied: &AppliedMeta,
@@ -72,7 +72,7 @@ pub(crate) fn write(
     rmp_serde::encode::write_named(&mut to, &body).map_err(|error| error.to_string())
 }
 
-/// Decodes a snapshot, which must be of this cluster.
+/// Decodes a snapshot, and checks that it belongs to this cluster.
 pub(crate) fn decode(bytes: &[u8], cluster_id: &str) -> Result<SnapshotContents, CodecError> {
     let (format, body) = bytes.split_first().ok_or("it is empty")?;
     if *format != FORMAT {

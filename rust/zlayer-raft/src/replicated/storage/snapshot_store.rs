@@ -15,8 +15,7 @@ use crate::replicated::types::SnapshotMeta;
 /// The snapshots on this disk.
 pub(crate) struct SnapshotStore {
     snapshots: Snapshots,
-    /// Held while a snapshot is written: one at a time. Never needed to read `newest`, which applying does for every
-    /// entry.
+    /// Serialises the writing of snapshots. It is separate from `newest`, which is read for every applied entry.
     saving: Mutex<()>,
     newest: Mutex<Option<StoredSnapshot>>,
     planted: PlantedRaftBug,
@@ -70,8 +69,8 @@ impl SnapshotStore {
         })
     }
 
-    /// Saves a snapshot durably, whose body `write` writes. Blocks; `pace` is called now and then. If there is a newer
-    /// one already, that one stays the newest.
+    /// Saves a snapshot durably, blocking until done. `write` produces the body, and `pace` is called between chunks.
+    /// An existing newer snapshot remains the newest.
     pub(crate) fn save(
         &self,
         meta: SnapshotMeta,
@@ -113,7 +112,7 @@ impl SnapshotStore {
 /// A snapshot that was received from a peer.
 pub(crate) struct ReceivedSnapshot {
     body: Bytes,
-    /// What was decoded of it, until it is installed.
+    /// The decoded contents, until they are installed.
     contents: Mutex<Option<SnapshotContents>>,
 }
 
@@ -150,7 +149,7 @@ impl SnapshotHandle {
         Ok((body, contents))
     }
 
-    /// Opens the snapshot for reading piece by piece. Blocks.
+    /// Opens the snapshot for reading in chunks. Blocks.
     pub(crate) fn open(&self) -> io::Result<SnapshotPieces> {
         match self {
             Self::OnDisk { snapshot_store, index } => {
@@ -162,7 +161,7 @@ impl SnapshotHandle {
     }
 }
 
-/// A snapshot that is open for reading piece by piece.
+/// A snapshot that is open for reading in chunks.
 pub(crate) enum SnapshotPieces {
     /// On this disk.
     OnDisk(SnapshotReader),
@@ -171,7 +170,7 @@ pub(crate) enum SnapshotPieces {
 }
 
 impl SnapshotPieces {
-    /// Returns the length in bytes and the crc32c of the whole.
+    /// Returns the body's length in bytes, and its crc32c.
     pub(crate) fn length_and_crc(&self) -> (u64, u32) {
         match self {
             Self::OnDisk(reader) => (reader.length(), reader.crc()),
@@ -179,7 +178,7 @@ impl SnapshotPieces {
         }
     }
 
-    /// Reads up to `len` bytes at an offset: fewer only at the end. Blocks.
+    /// Reads `len` bytes at an offset, or fewer at the end. Blocks.
     pub(crate) fn read_at(&self, offset: u64, len: usize) -> io::Result<Bytes> {
         match self {
             Self::OnDisk(reader) => {

@@ -1,4 +1,4 @@
-//! The log of a server that does not run, read for a recovery: the state after all of its entries, and the members.
+//! Reads a stopped server's log for disaster recovery.
 
 use std::collections::BTreeMap;
 
@@ -12,18 +12,18 @@ use crate::replicated::storage::begin::LoadedLog;
 use crate::replicated::storage::load::load;
 use crate::replicated::types::{Membership, Payload};
 
-/// The log of a server that does not run.
+/// The state and membership that result from a stopped server's log.
 pub(crate) struct StoppedLog {
-    /// The state after all entries of the log, also those that were not committed: the others are lost, and with them the
-    /// knowledge of what was.
+    /// The state after all entries, including uncommitted ones: without the other servers, it is unknown which were
+    /// committed.
     pub(crate) state: State,
-    /// The newest term that the server knows of.
+    /// The highest term in the log.
     pub(crate) term: u64,
     /// Raft address of each member of the newest membership, by id.
     pub(crate) members: BTreeMap<u64, String>,
 }
 
-/// Reads the log of a server that does not run.
+/// Reads the log of a stopped server.
 ///
 /// # Errors
 /// [`OpenError`], also if a server has the directory open.

@@ -1,15 +1,15 @@
-//! What the log needs to know of an entry.
+//! The trait for entries that the log can store.
 
 use crate::codec::CodecError;
 use crate::replicated::byte_codec::{ByteReader, ByteWriter, ENTRY_HEADER, payload_len};
 use crate::replicated::types::{LogEntry, LogId};
 
-/// An entry that the log can store: a server's, or the bytes of another program.
+/// An entry that the log can store: a server's command, or another program's opaque data.
 pub(crate) trait StoredEntry<'a>: Sized {
-    /// Returns the position of the entry.
+    /// Returns the entry's log id.
     fn id(&self) -> LogId;
 
-    /// Returns the bytes that the entry is counted with.
+    /// Returns the entry's size for the purpose of limits, in bytes.
     fn stored_len(&self) -> usize;
 
     fn encode(&self, put: &mut ByteWriter) -> Result<(), CodecError>;

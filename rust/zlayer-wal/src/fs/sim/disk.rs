@@ -1,23 +1,23 @@
-//! State of the simulated disk: contents, names, and what of them is durable.
+//! The state of the simulated disk: file contents and directory entries, each split into durable and pending parts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Fault at one operation of the disk.
+/// A fault that is injected into one operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// The power goes before the operation; every later one fails. [`super::SimFs::after_power_cut`] gives the disk
-    /// that is found afterwards.
+    /// The power fails before the operation, and all later operations fail. [`super::SimFs::after_power_cut`] returns
+    /// the disk after the reboot.
     PowerCut,
-    /// The operation fails and does nothing. A sync loses what it should have saved.
+    /// The operation fails without effect. A failed sync discards the pending changes.
     Io,
-    /// As [`Fault::Io`], because the disk is full.
+    /// As [`Fault::Io`], with the error of a full disk.
     Full,
-    /// A write writes half and reports that. Other operations succeed.
+    /// A write stores half of its bytes and returns that count. Other operations succeed.
     Short,
-    /// A write writes half, up to the end of a sector, and fails. Other operations fail. A kernel stops within a write at a
-    /// block, as when the disk is full.
+    /// A write stores about half of its bytes, up to a sector boundary, and fails, as it can on a full disk. Other
+    /// operations fail.
     Torn,
 }
 
@@ -79,8 +79,7 @@ impl Change {
         }
     }
 
-    /// Returns the sectors of the change that `keeps(position, count)` accepts, by position in the write and number of
-    /// sectors.
+    /// Splits the change into sectors, and returns those for which `keeps(position, sector_count)` is true.
     pub(super) fn sectors(&self, mut keeps: impl FnMut(usize, usize) -> bool) -> Vec<Self> {
         let Self::Write { offset, bytes } = self else {
             return if keeps(0, 1) { vec![self.clone()] } else { Vec::new() };
@@ -125,7 +124,7 @@ impl Inode {
 }
 
 impl Disk {
-    /// Counts an operation, and fails it if the power is off. Returns the fault that is set for it.
+    /// Counts an operation, and fails it if the power is off. Returns the fault that is scheduled for it.
     pub(super) fn begin(&mut self) -> io::Result<Option<Fault>> {
         if self.is_down {
             return Err(io::Error::other("the power is off"));
@@ -142,7 +141,7 @@ impl Disk {
         }
     }
 
-    /// As [`Disk::begin`], for operations other than writes: they fail entirely or not at all.
+    /// As [`Disk::begin`], for operations other than writes, which can't partly succeed.
     pub(super) fn begin_whole(&mut self) -> io::Result<()> {
         match self.begin()? {
             None | Some(Fault::Short) => Ok(()),

@@ -1,8 +1,9 @@
-//! A disk in memory that keeps exactly what was synced, and fails at the operation that a test names.
+//! An in-memory disk that tracks which data is synced, and injects a fault into a chosen operation.
 //!
-//! Contents are the durable part plus the changes since the last sync, and so are names. A power cut keeps the durable
-//! part and, of the changes, those that [`Survive`] selects; a killed process loses only its locks. A failed sync drops
-//! the changes, as Linux marks the pages clean: a second sync succeeds and makes nothing durable.
+//! File contents and directory entries each consist of a durable part and the changes since the last sync. A power cut
+//! keeps the durable part, and the changes that [`Survive`] selects. A killed process loses only its locks. A failed
+//! sync discards the changes, as Linux does by marking the pages clean, so a second sync succeeds without persisting
+//! them.
 
 mod disk;
 mod survive;
@@ -49,7 +50,7 @@ impl SimFs {
         Self::of(self.disk().clone())
     }
 
-    /// Sets a fault for the operation with this number. Operations are counted from 0 since the disk was made.
+    /// Schedules a fault for the operation with this number. Operations are numbered from 0.
     pub fn set_fault(&self, operation: usize, fault: Fault) {
         self.disk().fault = Some((operation, fault));
     }
@@ -59,7 +60,7 @@ impl SimFs {
         self.disk().operations
     }
 
-    /// Returns the disk as the next process finds it after this one was killed.
+    /// Returns the disk after the process was killed.
     #[must_use]
     pub fn after_kill(&self) -> Self {
         let mut disk = self.disk().clone();
@@ -69,7 +70,7 @@ impl SimFs {
         Self::of(disk)
     }
 
-    /// Returns the disk as it is found after a power cut.
+    /// Returns the disk after a power cut.
     #[must_use]
     pub fn after_power_cut(&self, survive: Survive) -> Self {
         let old = self.disk();
@@ -104,7 +105,7 @@ impl SimFs {
         changes.map(Change::bytes).sum()
     }
 
-    /// Flips bits of the byte at `offset` of a file, durably: damage that no crash makes.
+    /// Durably flips bits of the byte at `offset`. No crash causes such damage.
     ///
     /// # Panics
     /// If there is no such file, or no such byte in it.
@@ -194,7 +195,7 @@ impl Fs for SimFs {
         if disk.is_down {
             return done;
         }
-        // A failed sync loses what it should have saved, as with contents.
+        // A failed sync discards the pending changes, as it does for file contents.
         for change in std::mem::take(&mut disk.pending_names) {
             if done.is_ok() {
                 change.apply(&mut disk.durable_names);

@@ -1,4 +1,4 @@
-//! What a power cut leaves of unsynced changes.
+//! Selects the unsynced changes that survive a power cut.
 
 use super::disk::Inode;
 
@@ -13,7 +13,7 @@ pub enum Survive {
     FirstHalfOfLast,
     /// All but the first half of the last write.
     LatterHalfOfLast,
-    /// Each sector of each write, each new length of a file, and each change of a name, by the toss of a seeded coin.
+    /// A seeded coin toss decides for each written sector, each new file length and each directory change.
     Coin(u64),
 }
 
@@ -52,7 +52,7 @@ impl Coin {
                 change.apply(&mut contents);
             }
         }
-        // The length is kept apart from the bytes: what was written behind the old end is then out of reach.
+        // A file's length is persisted separately from its data, so bytes beyond the old length can be lost.
         if matches!(survive, Survive::Coin(_)) && self.flip() {
             contents.truncate(inode.durable.len());
         }

@@ -23,10 +23,10 @@ pub(crate) struct BuggyLogStore {
     held_back: Arc<Mutex<HeldBack>>,
 }
 
-/// What a bug keeps for a later call.
+/// State that a planted bug holds back until a later call.
 #[derive(Default)]
 struct HeldBack {
-    /// The vote that is written behind the next entries.
+    /// A vote that is written after the next entries.
     vote: Option<Vote>,
     /// The callback that is called after the next one.
     callback: Option<FlushCallback>,
@@ -55,7 +55,7 @@ impl BuggyLogStore {
         self.store.write(record, Box::new(drop)).await
     }
 
-    /// Returns what is called when an append is durable.
+    /// Returns the callback for an append.
     fn flushed(&self, callback: IOFlushed<Types>) -> Done {
         let mut callback = FlushCallback(Some(callback));
         if self.has(RaftBug::AckBeforeDurable) {
