@@ -12,7 +12,7 @@ use thiserror::Error;
 /// and the TTL is never 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "TtlOptions"))]
-#[serde(try_from = "Fields")]
+#[serde(try_from = "UncheckedConfig")]
 pub struct AdaptiveTtlConfig {
     /// Shortest TTL.
     pub min_ttl_secs: u32,
@@ -30,7 +30,7 @@ pub struct AdaptiveTtlConfig {
 #[derive(Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
-struct Fields {
+struct UncheckedConfig {
     min_ttl_secs: u32,
     max_ttl_secs: u32,
     grace_secs: u32,
@@ -129,7 +129,7 @@ impl Default for AdaptiveTtlConfig {
     }
 }
 
-impl Default for Fields {
+impl Default for UncheckedConfig {
     fn default() -> Self {
         let AdaptiveTtlConfig {
             min_ttl_secs,
@@ -148,10 +148,10 @@ impl Default for Fields {
     }
 }
 
-impl TryFrom<Fields> for AdaptiveTtlConfig {
+impl TryFrom<UncheckedConfig> for AdaptiveTtlConfig {
     type Error = TtlConfigError;
 
-    fn try_from(fields: Fields) -> Result<Self, TtlConfigError> {
+    fn try_from(fields: UncheckedConfig) -> Result<Self, TtlConfigError> {
         Self::new(
             fields.min_ttl_secs,
             fields.max_ttl_secs,
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn ttl_never_falls_as_the_fleet_grows() {
+    fn ttl_never_decreases_as_the_fleet_grows() {
         let config = AdaptiveTtlConfig::new(3, 77, 1, 7, 9).unwrap();
         let ttls: Vec<u32> = (0..2_000).map(|n| config.compute_ttl(n)).collect();
         assert!(ttls.is_sorted());
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn bounds_that_hold_no_ttl_are_refused_by_name() {
+    fn invalid_bounds_are_rejected_and_named() {
         assert_eq!(AdaptiveTtlConfig::new(0, 600, 10, 50, 300), Err(TtlConfigError::MinIsZero));
         let error = AdaptiveTtlConfig::new(11, 10, 10, 50, 300).unwrap_err();
         assert_eq!(error, TtlConfigError::MinAboveMax { min: 11, max: 10 });
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn open_fields_out_of_bounds_never_panic() {
+    fn invalid_public_fields_cause_no_panic() {
         let crossed =
             AdaptiveTtlConfig { min_ttl_secs: 9, max_ttl_secs: 3, ..AdaptiveTtlConfig::default() };
         assert_eq!(crossed.compute_ttl(5), 3);
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failover_window_outlasts_what_the_worker_holds() {
+    fn a_failover_window_covers_the_workers_current_lease() {
         let config = AdaptiveTtlConfig::default();
         assert_eq!(config.grace_ms(), 10_000);
         assert_eq!(config.failover_window_ms(20_000), 300_000);

@@ -66,7 +66,9 @@ pub(crate) fn backup_trust(py: Python<'_>, path: &str) -> PyResult<Vec<u8>> {
     let (_, state) = read.map_err(|error| CoreError::new_err(error.to_string()))?;
     let servers = state.servers().filter(|server| !server.removed);
     let addresses = |server: &ServerRecord| {
-        let known = [&server.raft_addr, &server.worker_addr].into_iter().filter(|a| !a.is_empty());
+        let known = [&server.raft_addr, &server.worker_addr]
+            .into_iter()
+            .filter(|address| !address.is_empty());
         known.cloned().collect::<Vec<_>>()
     };
     let servers = servers.map(|server| (server.id.to_string(), addresses(server))).collect();
@@ -113,7 +115,8 @@ pub(crate) fn recover_alone(
     node_id: u64,
     is_copy: bool,
 ) -> PyResult<String> {
-    let done = py.detach(|| recover::recover(Path::new(control_dir), cluster_id, node_id, is_copy));
-    let kept = done.map_err(|error| CoreError::new_err(error.to_string()))?;
+    let recovered =
+        py.detach(|| recover::recover(Path::new(control_dir), cluster_id, node_id, is_copy));
+    let kept = recovered.map_err(|error| CoreError::new_err(error.to_string()))?;
     Ok(kept.to_string_lossy().into_owned())
 }

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use pyo3::exceptions::{PyOSError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::{IntoPyDict, PyBytes, PyDict};
-use zlayer_lease::lease::{LeaseHandle, LeaseSlots, LeaseTable as Table};
 use zlayer_core::time::MonoMs;
+use zlayer_lease::lease::{LeaseHandle, LeaseSlots, LeaseTable as Table};
 
 use crate::arguments::{self, Int, Millis, integer, milliseconds};
 use crate::errors::lease_error;

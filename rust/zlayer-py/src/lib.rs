@@ -77,9 +77,11 @@ mod _native {
     #[cfg(feature = "as-in-tests")]
     #[pyo3::pyfunction]
     fn bridge_schemas() -> String {
-        let mut all = zlayer_node::schema::Schemas::of_node();
-        all.module("load", "Loads of commits, for benchmarks.").takes::<zlayer_load::CommitLoad>();
-        all.to_json().to_string()
+        let mut schemas = zlayer_node::schema::Schemas::of_node();
+        schemas
+            .module("load", "Loads of commits, for benchmarks.")
+            .takes::<zlayer_load::CommitLoad>();
+        schemas.to_json().to_string()
     }
 
     /// Return the lowest and the highest feature level that this version supports.

@@ -53,17 +53,23 @@ struct QueueLayer;
 
 impl<S: Subscriber> Layer<S> for QueueLayer {
     fn on_event(&self, event: &Event<'_>, _context: Context<'_, S>) {
-        let Some(queue) = own_queue() else { return };
+        let Some(queue) = queue_of_this_process() else { return };
         let metadata = event.metadata();
-        let mut texts = Texts::default();
-        event.record(&mut texts);
+        let mut text_fields = EventText::default();
+        event.record(&mut text_fields);
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let level = python_level(*metadata.level());
-        queue.push((now.as_secs_f64(), level, metadata.target(), texts.message, texts.fields));
+        queue.push((
+            now.as_secs_f64(),
+            level,
+            metadata.target(),
+            text_fields.message,
+            text_fields.fields,
+        ));
     }
 }
 
-fn own_queue() -> Option<Arc<LogQueue>> {
+fn queue_of_this_process() -> Option<Arc<LogQueue>> {
     QUEUE.load_full().filter(|queue| queue.process == std::process::id())
 }
 
@@ -87,12 +93,12 @@ impl LogQueue {
 
 /// An event's message and fields, formatted as text.
 #[derive(Default)]
-struct Texts {
+struct EventText {
     message: String,
     fields: Vec<(&'static str, String)>,
 }
 
-impl Texts {
+impl EventText {
     fn put(&mut self, field: &Field, text: String) {
         if field.name() == "message" {
             self.message = text;
@@ -102,28 +108,28 @@ impl Texts {
     }
 }
 
-impl Visit for Texts {
+impl Visit for EventText {
     fn record_str(&mut self, field: &Field, value: &str) {
         let mut text = String::new();
         // An error only means that the text was truncated.
-        let _ = Bounded(&mut text).write_str(value);
+        let _ = TruncatingWriter(&mut text).write_str(value);
         self.put(field, text);
     }
 
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         let mut text = String::new();
-        let _ = write!(Bounded(&mut text), "{value:?}");
+        let _ = write!(TruncatingWriter(&mut text), "{value:?}");
         self.put(field, text);
     }
 }
 
 /// A writer that truncates its text at [`TEXT_MAX`].
-struct Bounded<'a>(&'a mut String);
+struct TruncatingWriter<'a>(&'a mut String);
 
-impl fmt::Write for Bounded<'_> {
+impl fmt::Write for TruncatingWriter<'_> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        let room = TEXT_MAX.saturating_sub(self.0.len()).min(text.len());
-        let end = (0..=room).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
+        let capacity = TEXT_MAX.saturating_sub(self.0.len()).min(text.len());
+        let end = (0..=capacity).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
         self.0.push_str(&text[..end]);
         if end < text.len() { Err(fmt::Error) } else { Ok(()) }
     }
@@ -146,7 +152,7 @@ fn python_level(level: Level) -> u8 {
 pub(crate) fn start_logs(filter: &str) -> PyResult<i32> {
     let targets: Targets =
         filter.parse().map_err(|error| PyValueError::new_err(format!("{filter:?}: {error}")))?;
-    let queue = if let Some(queue) = own_queue() {
+    let queue = if let Some(queue) = queue_of_this_process() {
         queue
     } else {
         let queue = Arc::new(LogQueue::new()?);
@@ -170,7 +176,7 @@ pub(crate) fn start_logs(filter: &str) -> PyResult<i32> {
 /// Return up to `max` events in their order, and how many were dropped since the last call.
 #[pyfunction]
 pub(crate) fn drain_logs(max: usize) -> (Vec<LogEvent>, u64) {
-    let Some(queue) = own_queue() else { return (Vec::new(), 0) };
+    let Some(queue) = queue_of_this_process() else { return (Vec::new(), 0) };
     queue.wake.clear();
     let mut pending = queue.pending.lock().unwrap_or_else(PoisonError::into_inner);
     let count = pending.events.len().min(max);

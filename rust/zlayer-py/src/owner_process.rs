@@ -22,12 +22,12 @@ impl OwnerProcess {
 
     /// Fail in a forked child.
     pub(crate) fn check(self) -> PyResult<()> {
-        let here = std::process::id();
-        if here == self.0 {
+        let current = std::process::id();
+        if current == self.0 {
             return Ok(());
         }
         Err(ForkedProcess::new_err(format!(
-            "this handle was created in process {} and used in its child {here}: create it after \
+            "this handle was created in process {} and used in its child {current}: create it after \
              the fork",
             self.0
         )))

@@ -74,9 +74,9 @@ impl ServerNode {
         project: Option<&str>,
     ) -> PyResult<()> {
         self.owner.check()?;
-        let asked = admin_request_from_json(request_json)
+        let request = admin_request_from_json(request_json)
             .map_err(|error| CoreError::new_err(format!("request: {error}")))?;
-        self.within(project).admin_request(ticket, asked);
+        self.within(project).admin_request(ticket, request);
         Ok(())
     }
 

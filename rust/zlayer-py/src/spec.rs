@@ -31,9 +31,9 @@ pub(crate) fn guard_fields(
             "this worker's version does not support this declaration: upgrade the worker ({error})"
         ))
     })?;
-    let fields = zlayer_node::guard_spec(&spec, &ports, run, version).map_err(|what| {
+    let fields = zlayer_node::guard_spec(&spec, &ports, run, version).map_err(|feature| {
         CoreError::new_err(format!(
-            "the worker's guard process is too old for {what}: see the worker's log"
+            "the worker's guard process is too old for {feature}: see the worker's log"
         ))
     })?;
     Ok(fields.to_string())
@@ -48,5 +48,6 @@ pub(crate) fn fencing_deadlines(
     is_singleton: bool,
 ) -> Option<(u64, u64)> {
     let policy = Disconnect { lost_after_ms, stop_on_worker_after_ms, ..Disconnect::default() };
-    Fencing::new(&policy, is_singleton, stop_timeout_ms).map(|one| (one.stop_ms, one.kill_ms))
+    Fencing::new(&policy, is_singleton, stop_timeout_ms)
+        .map(|fencing| (fencing.stop_ms, fencing.kill_ms))
 }

@@ -18,23 +18,23 @@ pub(crate) fn send_writes(
     writes: Vec<(u64, Bound<'_, PyTuple>)>,
     send: impl FnOnce(Vec<(u64, ValueWrite)>),
 ) -> Vec<(u64, String)> {
-    let (mut converted, mut refused) = (Vec::with_capacity(writes.len()), Vec::new());
+    let (mut converted, mut invalid) = (Vec::with_capacity(writes.len()), Vec::new());
     for (ticket, fields) in writes {
         match write(&fields) {
             Ok(write) => converted.push((ticket, write)),
-            Err(error) => refused.push((ticket, error.value(fields.py()).to_string())),
+            Err(error) => invalid.push((ticket, error.value(fields.py()).to_string())),
         }
     }
     send(converted);
-    refused
+    invalid
 }
 
 /// Convert `(key, value, if_revision)` or `(writes, conditions)`.
 fn write(fields: &Bound<'_, PyTuple>) -> PyResult<ValueWrite> {
     if fields.len() == 3 {
-        let (name, value, wanted): (Bound<'_, PyAny>, PyBackedBytes, Option<Bound<'_, PyAny>>) =
+        let (name, value, expected): (Bound<'_, PyAny>, PyBackedBytes, Option<Bound<'_, PyAny>>) =
             fields.extract()?;
-        let if_revision = wanted.as_ref().map(revision).transpose()?;
+        let if_revision = expected.as_ref().map(revision).transpose()?;
         return Ok(ValueWrite::Put { key: key(&name)?, value: Value(value.to_vec()), if_revision });
     }
     let (writes, conditions): (Vec<Bound<'_, PyAny>>, Vec<Bound<'_, PyAny>>) = fields.extract()?;
@@ -45,8 +45,8 @@ fn write(fields: &Bound<'_, PyTuple>) -> PyResult<ValueWrite> {
 }
 
 fn condition(fields: &Bound<'_, PyAny>) -> PyResult<Condition> {
-    let (name, wanted): (Bound<'_, PyAny>, Bound<'_, PyAny>) = fields.extract()?;
-    Ok(Condition { key: key(&name)?, revision: revision(&wanted)? })
+    let (name, expected): (Bound<'_, PyAny>, Bound<'_, PyAny>) = fields.extract()?;
+    Ok(Condition { key: key(&name)?, revision: revision(&expected)? })
 }
 
 fn key_write(fields: &Bound<'_, PyAny>) -> PyResult<Write> {
@@ -81,7 +81,7 @@ pub(crate) fn answer(py: Python<'_>, answer: ValueAnswer) -> PyResult<Bound<'_, 
     match answer {
         ValueAnswer::Revision(revision) => revision.into_bound_py_any(py),
         ValueAnswer::Found(values) => {
-            let values: Vec<_> = values.into_iter().map(|one| value_tuple(py, one)).collect();
+            let values: Vec<_> = values.into_iter().map(|stored| value_tuple(py, stored)).collect();
             values.into_bound_py_any(py)
         }
         ValueAnswer::Changes { changes, revision, reset, more, reopened } => {

@@ -84,16 +84,16 @@ pub(crate) fn decode(bytes: &[u8], segment: u64) -> Option<Batch<'_>> {
     if bytes.len() < BATCH_HEAD || bytes[..4] != MAGIC {
         return None;
     }
-    let number = |at| u32::from_le_bytes(field(bytes, at));
-    let payload = number(8) as usize;
-    let whole = bytes.get(..BATCH_HEAD.checked_add(payload)?)?;
-    if number(24) != segment as u32 || number(28) != checksum(whole) {
+    let read_u32 = |offset| u32::from_le_bytes(field(bytes, offset));
+    let payload = read_u32(8) as usize;
+    let unpadded = bytes.get(..BATCH_HEAD.checked_add(payload)?)?;
+    if read_u32(24) != segment as u32 || read_u32(28) != checksum(unpadded) {
         return None;
     }
-    let before = ChainLink { index: u64::from_le_bytes(field(bytes, 16)), crc: number(12) };
-    let index = before.index.checked_add(u64::from(number(4)))?;
-    let after = ChainLink { index, crc: number(28) };
-    let payload = &whole[BATCH_HEAD..];
+    let before = ChainLink { index: u64::from_le_bytes(field(bytes, 16)), crc: read_u32(12) };
+    let index = before.index.checked_add(u64::from(read_u32(4)))?;
+    let after = ChainLink { index, crc: read_u32(28) };
+    let payload = &unpadded[BATCH_HEAD..];
     Some(Batch { before, after, payload, len: padded_len(payload.len()) })
 }
 

@@ -17,7 +17,7 @@ pub(crate) const HEAD_LEN: usize = 4096;
 /// Format version of all files.
 const FORMAT: u32 = 1;
 
-const CRC_AT: usize = HEAD_LEN - 4;
+const CRC_OFFSET: usize = HEAD_LEN - 4;
 
 /// The head of a file, without format and owner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl FileHead {
         let cluster = owner.cluster_id.as_bytes();
         block.extend((cluster.len() as u16).to_le_bytes());
         block.extend(cluster);
-        block.resize(CRC_AT, 0);
+        block.resize(CRC_OFFSET, 0);
         block.extend(crc32c::crc32c(&block).to_le_bytes());
         block
     }
@@ -53,7 +53,7 @@ impl FileHead {
     /// Returns whether `bytes` starts with a complete head whose checksum matches.
     pub(crate) fn is_intact(bytes: &[u8]) -> bool {
         bytes.len() >= HEAD_LEN
-            && crc32c::crc32c(&bytes[..CRC_AT]) == u32::from_le_bytes(field(bytes, CRC_AT))
+            && crc32c::crc32c(&bytes[..CRC_OFFSET]) == u32::from_le_bytes(field(bytes, CRC_OFFSET))
     }
 
     /// Returns whether a head, even a damaged one, contains the owner's cluster id.
@@ -82,18 +82,18 @@ impl FileHead {
             return Err(WalError::corrupt(file, 0, "the checksum of the head does not match"));
         }
         let length = usize::from(u16::from_le_bytes(field(bytes, 44))).min(CLUSTER_ID_MAX);
-        let of = LogOwner {
+        let stored_owner = LogOwner {
             node_id: u64::from_le_bytes(field(bytes, 36)),
             cluster_id: String::from_utf8_lossy(&bytes[46..46 + length]).into_owned(),
         };
-        if of != *owner {
+        if stored_owner != *owner {
             return Err(WalError::WrongOwner {
                 file: file.to_owned(),
                 expected: owner.to_string(),
-                found: of.to_string(),
+                found: stored_owner.to_string(),
             });
         }
-        let numbers = [12, 20, 28].map(|at| u64::from_le_bytes(field(bytes, at)));
+        let numbers = [12, 20, 28].map(|offset| u64::from_le_bytes(field(bytes, offset)));
         Ok(Self { magic, numbers })
     }
 }

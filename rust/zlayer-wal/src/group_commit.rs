@@ -14,8 +14,8 @@ use crate::writer::Writer;
 /// Runs until the queue is closed or an operation fails. After a failure the directory stays locked until the process
 /// exits, because the process could read back cached data that is not on disk.
 pub(crate) fn run(writer: Writer, queue: &Queue, lock: Box<dyn Lock>, batch_bytes_max: usize) {
-    let worked = catch_unwind(AssertUnwindSafe(|| work(writer, queue, batch_bytes_max)));
-    let error = match worked {
+    let result = catch_unwind(AssertUnwindSafe(|| process_jobs(writer, queue, batch_bytes_max)));
+    let error = match result {
         Ok(Ok(())) => return queue.end(WalError::ShutDown),
         Ok(Err(error)) => error,
         Err(panic) => WalError::panicked(panic.as_ref()),
@@ -24,7 +24,7 @@ pub(crate) fn run(writer: Writer, queue: &Queue, lock: Box<dyn Lock>, batch_byte
     queue.end(error);
 }
 
-fn work(mut writer: Writer, queue: &Queue, batch_bytes_max: usize) -> Result<(), WalError> {
+fn process_jobs(mut writer: Writer, queue: &Queue, batch_bytes_max: usize) -> Result<(), WalError> {
     while let Some(mut jobs) = queue.take() {
         while let Some(job) = jobs.pop_front() {
             let result = match job {

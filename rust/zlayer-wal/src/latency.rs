@@ -54,7 +54,7 @@ fn bucket(us: u64) -> usize {
 }
 
 /// Returns the largest value of a bucket.
-fn upper(bucket: usize) -> u64 {
+fn bucket_max(bucket: usize) -> u64 {
     let shift = (bucket / STEPS).saturating_sub(1);
     let step = (bucket - shift * STEPS) as u64;
     (step << shift).saturating_add((1 << shift) - 1)
@@ -71,17 +71,17 @@ impl Latency {
     /// Returns the cumulative counts. A duration up to an eighth below a bound may be counted as above it.
     pub fn histogram(&self) -> Histogram {
         let sum_us = self.sum_us.load(Ordering::Relaxed);
-        let mut all = Histogram { sum_us, ..Histogram::default() };
-        for (at, added) in self.buckets.iter().enumerate() {
-            let added = added.load(Ordering::Relaxed);
-            all.count += added;
-            for (bound, up_to) in BOUNDS_US.iter().zip(&mut all.up_to) {
-                if upper(at) <= *bound {
-                    *up_to += added;
+        let mut histogram = Histogram { sum_us, ..Histogram::default() };
+        for (index, count) in self.buckets.iter().enumerate() {
+            let count = count.load(Ordering::Relaxed);
+            histogram.count += count;
+            for (bound, up_to) in BOUNDS_US.iter().zip(&mut histogram.up_to) {
+                if bucket_max(index) <= *bound {
+                    *up_to += count;
                 }
             }
         }
-        all
+        histogram
     }
 
     /// Returns a percentile in microseconds; 0 if the histogram is empty.
@@ -90,10 +90,10 @@ impl Latency {
         let total: u64 = counts.iter().sum();
         let rank = (total * percent).div_ceil(100);
         let mut seen = 0;
-        for (at, count) in counts.iter().enumerate() {
+        for (index, count) in counts.iter().enumerate() {
             seen += count;
             if seen >= rank && seen > 0 {
-                return upper(at);
+                return bucket_max(index);
             }
         }
         0
@@ -104,20 +104,20 @@ impl Latency {
 mod tests {
     use std::collections::BTreeMap;
 
-    use super::{BUCKETS, Latency, bucket, upper};
+    use super::{BUCKETS, Latency, bucket, bucket_max};
     use std::time::Duration;
 
     #[test]
-    fn buckets_cover_all_without_gaps() {
+    fn buckets_cover_all_values_without_gaps() {
         assert_eq!(bucket(u64::MAX), BUCKETS - 1);
-        for at in 0..BUCKETS - 1 {
-            assert_eq!(bucket(upper(at)), at);
-            assert_eq!(bucket(upper(at) + 1), at + 1);
+        for index in 0..BUCKETS - 1 {
+            assert_eq!(bucket(bucket_max(index)), index);
+            assert_eq!(bucket(bucket_max(index) + 1), index + 1);
         }
     }
 
     #[test]
-    fn quantiles_are_an_eighth_too_high_at_most() {
+    fn quantiles_are_overestimated_by_at_most_an_eighth() {
         let latency = Latency::default();
         assert_eq!(latency.quantile_us(50), 0);
         for us in 1..=1_000 {

@@ -45,17 +45,17 @@ pub(crate) enum Job {
 }
 
 #[derive(Default)]
-struct Waiting {
+struct QueueState {
     jobs: VecDeque<Job>,
     records: usize,
     bytes: usize,
-    closing: bool,
-    ended: Option<WalError>,
+    is_closing: bool,
+    failure: Option<WalError>,
 }
 
 /// The queue of the log's thread. Any thread may append to it.
 pub(crate) struct Queue {
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<QueueState>,
     arrived: Condvar,
     records_max: usize,
     bytes_max: usize,
@@ -66,19 +66,19 @@ impl Queue {
         Self { waiting: Mutex::default(), arrived: Condvar::new(), records_max, bytes_max }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
+    fn lock(&self) -> MutexGuard<'_, QueueState> {
         // No code below panics while it holds the lock.
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn append(&self, record: Vec<u8>, done: Completion) -> Result<(), AppendError> {
         let mut waiting = self.lock();
-        if waiting.closing || waiting.ended.is_some() {
-            let error = waiting.ended.clone().unwrap_or(WalError::ShutDown);
+        if waiting.is_closing || waiting.failure.is_some() {
+            let error = waiting.failure.clone().unwrap_or(WalError::ShutDown);
             done.disarm();
             return Err(AppendError::Stopped(error));
         }
-        if !self.is_room(&waiting, record.len()) {
+        if !self.fits(&waiting, record.len()) {
             done.disarm();
             return Err(AppendError::Overloaded { records: waiting.records });
         }
@@ -94,20 +94,20 @@ impl Queue {
         Ok(())
     }
 
-    fn is_room(&self, waiting: &Waiting, bytes: usize) -> bool {
+    fn fits(&self, waiting: &QueueState, bytes: usize) -> bool {
         waiting.records < self.records_max && waiting.bytes + bytes <= self.bytes_max
     }
 
     /// Returns false if an append would be rejected only because the queue is full.
-    pub(crate) fn has_room(&self, bytes: usize) -> bool {
+    pub(crate) fn has_capacity(&self, bytes: usize) -> bool {
         let waiting = self.lock();
-        waiting.closing || waiting.ended.is_some() || self.is_room(&waiting, bytes)
+        waiting.is_closing || waiting.failure.is_some() || self.fits(&waiting, bytes)
     }
 
     /// Queues a purge. Purges need no limit, because there is only one per snapshot.
     pub(crate) fn purge(&self, upto: u64) {
         let mut waiting = self.lock();
-        if !waiting.closing && waiting.ended.is_none() {
+        if !waiting.is_closing && waiting.failure.is_none() {
             waiting.jobs.push_back(Job::Purge { upto });
             self.arrived.notify_one();
         }
@@ -121,7 +121,7 @@ impl Queue {
                 (waiting.records, waiting.bytes) = (0, 0);
                 return Some(std::mem::take(&mut waiting.jobs));
             }
-            if waiting.closing {
+            if waiting.is_closing {
                 return None;
             }
             waiting = self.arrived.wait(waiting).unwrap_or_else(PoisonError::into_inner);
@@ -130,7 +130,7 @@ impl Queue {
 
     /// Closes the queue. New jobs are rejected, and queued ones are still processed.
     pub(crate) fn close(&self) {
-        self.lock().closing = true;
+        self.lock().is_closing = true;
         self.arrived.notify_one();
     }
 
@@ -138,7 +138,7 @@ impl Queue {
     pub(crate) fn end(&self, error: WalError) {
         let (jobs, error) = {
             let mut waiting = self.lock();
-            let error = waiting.ended.get_or_insert(error).clone();
+            let error = waiting.failure.get_or_insert(error).clone();
             (std::mem::take(&mut waiting.jobs), error)
         };
         for job in jobs {
@@ -154,6 +154,6 @@ impl Queue {
     }
 
     pub(crate) fn failure(&self) -> Option<WalError> {
-        self.lock().ended.clone()
+        self.lock().failure.clone()
     }
 }

@@ -11,7 +11,7 @@ use crate::owner::LogOwner;
 const MAGIC: [u8; 8] = *b"ZLWAL\r\n\x1a";
 
 /// File extension of a segment.
-const ENDING: &str = ".wal";
+const EXTENSION: &str = ".wal";
 
 /// A segment, named `<number>-<first index>.wal`. Numbers are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,7 +22,7 @@ pub(crate) struct Segment {
 
 impl Segment {
     pub(crate) fn parse(name: &str) -> Option<Self> {
-        let (number, first_index) = name.strip_suffix(ENDING)?.split_once('-')?;
+        let (number, first_index) = name.strip_suffix(EXTENSION)?.split_once('-')?;
         let segment = Self { number: number.parse().ok()?, first_index: first_index.parse().ok()? };
         (segment.name() == name).then_some(segment)
     }
@@ -38,20 +38,20 @@ impl Segment {
     /// Returns whether this is the temporary name of a segment that is being created.
     pub(crate) fn is_unfinished(name: &str) -> bool {
         let stem = name.strip_suffix(UNFINISHED);
-        stem.is_some_and(|stem| Self::parse(&format!("{stem}{ENDING}")).is_some())
+        stem.is_some_and(|stem| Self::parse(&format!("{stem}{EXTENSION}")).is_some())
     }
 
     pub(crate) fn name(self) -> String {
-        format!("{:010}-{:020}{ENDING}", self.number, self.first_index)
+        format!("{:010}-{:020}{EXTENSION}", self.number, self.first_index)
     }
 
     pub(crate) fn path(self, files: &LogFiles) -> PathBuf {
         files.path(&self.name())
     }
 
-    /// Encodes this segment's head. `before` is the checksum of the previous segment's last batch.
-    pub(crate) fn head(self, before: u32, owner: &LogOwner) -> Vec<u8> {
-        let numbers = [self.number, self.first_index, u64::from(before)];
+    /// Encodes this segment's head. `previous_crc` is the checksum of the previous segment's last batch.
+    pub(crate) fn head(self, previous_crc: u32, owner: &LogOwner) -> Vec<u8> {
+        let numbers = [self.number, self.first_index, u64::from(previous_crc)];
         FileHead { magic: MAGIC, numbers }.encode(owner)
     }
 

@@ -12,13 +12,13 @@ use crate::file_head::{FileHead, HEAD_LEN, field};
 use crate::fs::ReadFile;
 use crate::log_files::{LogFiles, UNFINISHED};
 use crate::planted::WalBug;
-use crate::snapshot_writer::{PIECE, Pace, SnapshotWriter};
+use crate::snapshot_writer::{CHUNK_BYTES, Pace, SnapshotWriter};
 
 const MAGIC: [u8; 8] = *b"ZLSNAP\r\n";
-const ENDING: &str = ".snap";
+const EXTENSION: &str = ".snap";
 
 /// Number of intact snapshots that are kept.
-const KEPT: usize = 2;
+const SNAPSHOTS_KEPT: usize = 2;
 
 const CRC_LEN: u64 = 4;
 
@@ -41,7 +41,7 @@ pub struct Saved {
     /// Records up to this index are no longer needed: two intact snapshots cover them.
     pub purge_to: u64,
     /// The errors of older snapshots that are damaged, or can't be read or removed.
-    pub complaints: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 /// A snapshot that is open for reading in chunks. It stays readable after newer snapshots have replaced it.
@@ -82,14 +82,15 @@ impl SnapshotReader {
     /// # Errors
     /// [`WalError::Corrupt`] if it does not match its checksum; [`WalError::Io`], also with the error of `pace`.
     fn check(&self, pace: &Pace<'_>) -> Result<(), WalError> {
-        let (mut offset, mut crc) = (0, 0);
+        let mut offset = 0;
+        let mut crc = 0;
         while offset < self.length {
-            let began = Instant::now();
-            let bytes = self.read_at(offset, PIECE)?;
+            let started = Instant::now();
+            let bytes = self.read_at(offset, CHUNK_BYTES)?;
             crc = crc32c::crc32c_append(crc, &bytes);
             offset += bytes.len() as u64;
             if offset < self.length {
-                let paced = pace(began.elapsed());
+                let paced = pace(started.elapsed());
                 paced.map_err(|error| WalError::io("check", &self.path, error))?;
             }
         }
@@ -113,13 +114,14 @@ impl Snapshots {
     }
 
     fn path(&self, index: u64) -> PathBuf {
-        self.files.path(&format!("snap-{index:020}{ENDING}"))
+        self.files.path(&format!("snap-{index:020}{EXTENSION}"))
     }
 
     /// Returns the indexes of the snapshots, newest first.
     fn indexes(&self) -> Result<Vec<u64>, WalError> {
-        let parse =
-            |name: &String| name.strip_prefix("snap-")?.strip_suffix(ENDING)?.parse::<u64>().ok();
+        let parse = |name: &String| {
+            name.strip_prefix("snap-")?.strip_suffix(EXTENSION)?.parse::<u64>().ok()
+        };
         let mut indexes: Vec<u64> = self.files.list()?.iter().filter_map(parse).collect();
         indexes.sort_unstable_by(|a, b| b.cmp(a));
         Ok(indexes)
@@ -147,19 +149,16 @@ impl Snapshots {
     ) -> Result<Saved, WalError> {
         let path = self.path(index);
         let unfinished = path.with_extension(&UNFINISHED[1..]);
-        let doing = |doing| {
-            let path = &path;
-            move |error| WalError::io(doing, path, error)
-        };
-        let file = self.files.fs.create(&unfinished).map_err(doing("create"))?;
+        let failed = |operation| WalError::io_at(operation, &path);
+        let file = self.files.fs.create(&unfinished).map_err(failed("create"))?;
         let head = |length| {
             let numbers = [index, length, 0];
             FileHead { magic: MAGIC, numbers }.encode(&self.files.owner)
         };
         let mut writer = SnapshotWriter::new(file, pace);
         let published = writer.write_body(write).and_then(|()| writer.finish(head));
-        let published = published.map_err(doing("write")).and_then(|bytes| {
-            self.files.fs.rename(&unfinished, &path).map_err(doing("rename"))?;
+        let published = published.map_err(failed("write")).and_then(|bytes| {
+            self.files.fs.rename(&unfinished, &path).map_err(failed("rename"))?;
             Ok(bytes)
         });
         let bytes = match published {
@@ -174,15 +173,16 @@ impl Snapshots {
             return Ok(Saved { bytes, purge_to: index, ..Saved::default() });
         }
         self.files.sync_names()?;
-        Ok(Saved { bytes, ..self.tidy(index, pace)? })
+        Ok(Saved { bytes, ..self.remove_superseded(index, pace)? })
     }
 
     /// Removes damaged snapshots, and those older than the two newest intact ones. `saved` is known to be intact.
-    fn tidy(&self, saved: u64, pace: &Pace<'_>) -> Result<Saved, WalError> {
+    fn remove_superseded(&self, saved: u64, pace: &Pace<'_>) -> Result<Saved, WalError> {
         let mut result = Saved::default();
-        let (mut intact, mut replaced) = (Vec::new(), Vec::new());
+        let mut intact = Vec::new();
+        let mut replaced = Vec::new();
         for index in self.indexes()? {
-            if intact.len() == KEPT {
+            if intact.len() == SNAPSHOTS_KEPT {
                 replaced.push(index);
                 continue;
             }
@@ -190,23 +190,23 @@ impl Snapshots {
             match checked {
                 Ok(()) => intact.push(index),
                 Err(error) => {
-                    result.complaints.push(error.to_string());
+                    result.warnings.push(error.to_string());
                     if matches!(error, WalError::Corrupt { .. }) {
                         replaced.push(index);
                     }
                 }
             }
         }
-        if intact.len() < KEPT {
+        if intact.len() < SNAPSHOTS_KEPT {
             return Ok(result);
         }
         for index in replaced {
             let path = self.path(index);
             if let Err(error) = self.files.fs.remove_in_steps(&path, &|took| pace(took).is_ok()) {
-                result.complaints.push(WalError::io("remove", &path, error).to_string());
+                result.warnings.push(WalError::io("remove", &path, error).to_string());
             }
         }
-        result.purge_to = intact[KEPT - 1];
+        result.purge_to = intact[SNAPSHOTS_KEPT - 1];
         Ok(result)
     }
 
@@ -220,19 +220,17 @@ impl Snapshots {
     /// As [`Snapshots::load`].
     pub fn open(&self, index: u64) -> Result<SnapshotReader, WalError> {
         let path = self.path(index);
-        let doing = |doing| {
-            let path = &path;
-            move |error| WalError::io(doing, path, error)
-        };
-        let file = self.files.fs.open_read(&path).map_err(doing("open"))?;
-        let head = file.read_at(0, HEAD_LEN).map_err(doing("read"))?;
-        let [named, length, _] = FileHead::decode(&path, &head, MAGIC, &self.files.owner)?.numbers;
-        let bytes = self.files.fs.len(&path).map_err(doing("measure"))?;
+        let failed = |operation| WalError::io_at(operation, &path);
+        let file = self.files.fs.open_read(&path).map_err(failed("open"))?;
+        let head = file.read_at(0, HEAD_LEN).map_err(failed("read"))?;
+        let [stored_index, length, _] =
+            FileHead::decode(&path, &head, MAGIC, &self.files.owner)?.numbers;
+        let bytes = self.files.fs.len(&path).map_err(failed("measure"))?;
         let end = (HEAD_LEN as u64).saturating_add(length);
-        if named != index || end.checked_add(CRC_LEN) != Some(bytes) {
+        if stored_index != index || end.checked_add(CRC_LEN) != Some(bytes) {
             return Err(WalError::corrupt(&path, 0, "the length or the index does not match"));
         }
-        let crc = file.read_at(end, CRC_LEN as usize).map_err(doing("read"))?;
+        let crc = file.read_at(end, CRC_LEN as usize).map_err(failed("read"))?;
         let crc = u32::from_le_bytes(field(&crc, 0));
         Ok(SnapshotReader { file, path, length, crc })
     }
@@ -270,9 +268,10 @@ impl Snapshots {
     fn read(&self, path: &Path, index: u64) -> Result<Vec<u8>, WalError> {
         let mut bytes =
             self.files.fs.read(path).map_err(|error| WalError::io("read", path, error))?;
-        let [named, length, _] = FileHead::decode(path, &bytes, MAGIC, &self.files.owner)?.numbers;
+        let [stored_index, length, _] =
+            FileHead::decode(path, &bytes, MAGIC, &self.files.owner)?.numbers;
         let end = bytes.len().saturating_sub(4);
-        if named != index || HEAD_LEN as u64 + length != end as u64 {
+        if stored_index != index || HEAD_LEN as u64 + length != end as u64 {
             return Err(WalError::corrupt(path, end, "the length or the index does not match"));
         }
         let crc = u32::from_le_bytes(field(&bytes, end));

@@ -4,9 +4,9 @@
 mod blocking;
 mod clean_close;
 mod damage;
-mod life;
+mod large_snapshots;
 mod matrix;
-mod pieces;
+mod workload;
 
 use crate::limits::WalLimits;
 use crate::owner::LogOwner;

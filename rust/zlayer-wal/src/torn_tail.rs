@@ -16,52 +16,52 @@ use crate::file_head::field;
 const SECTOR: usize = 512;
 
 /// The bytes after the last valid batch, which are not all zero.
-struct Tail<'a> {
+struct InvalidBatch<'a> {
     bytes: &'a [u8],
     /// Offset of the tail within its first sector.
-    shift: usize,
+    sector_offset: usize,
 }
 
-impl Tail<'_> {
+impl InvalidBatch<'_> {
     /// Returns whether this byte is in a sector of zeros, or beyond the end of the file.
-    fn is_missing(&self, at: usize) -> bool {
-        if at >= self.bytes.len() {
+    fn is_missing(&self, offset: usize) -> bool {
+        if offset >= self.bytes.len() {
             return true;
         }
-        let sector = (at + self.shift) / SECTOR;
-        let start = (sector * SECTOR).saturating_sub(self.shift);
-        let end = ((sector + 1) * SECTOR - self.shift).min(self.bytes.len());
+        let sector = (offset + self.sector_offset) / SECTOR;
+        let start = (sector * SECTOR).saturating_sub(self.sector_offset);
+        let end = ((sector + 1) * SECTOR - self.sector_offset).min(self.bytes.len());
         self.bytes[start..end].iter().all(|byte| *byte == 0)
     }
 
     /// Returns the bytes of a field; `None` if a part of them is missing.
-    fn field<const N: usize>(&self, at: usize) -> Option<[u8; N]> {
-        let is_there = !self.is_missing(at) && !self.is_missing(at + N - 1);
-        is_there.then(|| field(self.bytes, at))
+    fn field<const N: usize>(&self, offset: usize) -> Option<[u8; N]> {
+        let is_present = !self.is_missing(offset) && !self.is_missing(offset + N - 1);
+        is_present.then(|| field(self.bytes, offset))
     }
 
     /// Returns the `u32` at this offset; `None` if a part of it is missing.
-    fn number(&self, at: usize) -> Option<usize> {
-        Some(u32::from_le_bytes(self.field(at)?) as usize)
+    fn u32_at(&self, offset: usize) -> Option<usize> {
+        Some(u32::from_le_bytes(self.field(offset)?) as usize)
     }
 
     /// Returns whether a field is missing or has this value.
-    fn may_hold<const N: usize>(&self, at: usize, bytes: [u8; N]) -> bool {
-        self.field(at).is_none_or(|found| found == bytes)
+    fn is_missing_or_equal<const N: usize>(&self, offset: usize, bytes: [u8; N]) -> bool {
+        self.field(offset).is_none_or(|actual| actual == bytes)
     }
 
     /// Checks the header fields whose expected value is known.
     fn check_head(&self, link: ChainLink, segment: u64) -> Result<(), &'static str> {
-        if !self.may_hold(0, MAGIC) {
+        if !self.is_missing_or_equal(0, MAGIC) {
             return Err("it does not begin with a batch header");
         }
-        if !self.may_hold(12, link.crc.to_le_bytes()) {
+        if !self.is_missing_or_equal(12, link.crc.to_le_bytes()) {
             return Err("it is not linked to the batch before it");
         }
-        if !self.may_hold(16, link.index.to_le_bytes()) {
+        if !self.is_missing_or_equal(16, link.index.to_le_bytes()) {
             return Err("its first record does not have the expected index");
         }
-        if !self.may_hold(24, (segment as u32).to_le_bytes()) {
+        if !self.is_missing_or_equal(24, (segment as u32).to_le_bytes()) {
             return Err("its header refers to another segment");
         }
         Ok(())
@@ -69,15 +69,15 @@ impl Tail<'_> {
 
     /// Checks that the record lengths add up to the payload's length, unless one of them is missing.
     fn check_lengths(&self, records: usize, end: usize) -> Result<(), &'static str> {
-        let mut at = BATCH_HEAD;
+        let mut offset = BATCH_HEAD;
         for _ in 0..records {
-            if at + 4 > end {
+            if offset + 4 > end {
                 return Err("it has fewer records than its header says");
             }
-            let Some(length) = self.number(at) else { return Ok(()) };
-            at = at.saturating_add(4 + length);
+            let Some(length) = self.u32_at(offset) else { return Ok(()) };
+            offset = offset.saturating_add(4 + length);
         }
-        if at == end { Ok(()) } else { Err("its length does not match its records") }
+        if offset == end { Ok(()) } else { Err("its length does not match its records") }
     }
 }
 
@@ -91,12 +91,12 @@ pub(crate) fn check(
     link: ChainLink,
     segment: u64,
 ) -> Result<(), &'static str> {
-    let tail = Tail { bytes, shift: offset % SECTOR };
+    let tail = InvalidBatch { bytes, sector_offset: offset % SECTOR };
     if tail.is_missing(0) {
         return Ok(());
     }
     tail.check_head(link, segment)?;
-    let (Some(records), Some(payload)) = (tail.number(4), tail.number(8)) else { return Ok(()) };
+    let (Some(records), Some(payload)) = (tail.u32_at(4), tail.u32_at(8)) else { return Ok(()) };
     let end = BATCH_HEAD.saturating_add(payload);
     let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
     if used > end {
@@ -108,7 +108,7 @@ pub(crate) fn check(
     tail.check_lengths(records, end)?;
     // Sectors beyond the end of the file count as missing too.
     let is_torn = end > bytes.len()
-        || (0..end).step_by(SECTOR).chain([end - 1]).any(|at| tail.is_missing(at));
+        || (0..end).step_by(SECTOR).chain([end - 1]).any(|offset| tail.is_missing(offset));
     if is_torn {
         Ok(())
     } else {

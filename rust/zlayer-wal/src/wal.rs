@@ -99,8 +99,8 @@ impl Wal {
 
     /// Returns false if a record of this length would be rejected only because the queue is full, so that waiting can
     /// help.
-    pub fn has_room(&self, bytes: usize) -> bool {
-        bytes > self.record_bytes_max || self.queue.has_room(bytes)
+    pub fn has_capacity(&self, bytes: usize) -> bool {
+        bytes > self.record_bytes_max || self.queue.has_capacity(bytes)
     }
 
     /// Purges the records up to `upto`, once all earlier appends are written. A durable snapshot must cover them. Only

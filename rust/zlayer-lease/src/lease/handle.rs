@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn handles_cross_as_one_number() {
+    fn a_handle_round_trips_through_u64() {
         let handle = LeaseHandle::new(7, 3);
         assert_eq!(handle.as_u64(), 3 << 32 | 7);
         assert_eq!(LeaseHandle::from_u64(handle.as_u64()), handle);

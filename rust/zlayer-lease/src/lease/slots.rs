@@ -66,24 +66,24 @@ impl LeaseSlots {
     ) -> Result<MonoMs, LeaseError> {
         let stale = LeaseError::Stale(handle);
         let cell = self.cell(handle.slot()).ok_or(stale)?;
-        let (origin, mut word) = self.look(cell);
-        let asked = key_at(origin, now.plus(window_ms));
+        let (origin, mut word) = self.load_with_origin(cell);
+        let requested_key = key_at(origin, now.plus(window_ms));
         loop {
-            let held = key_of(word);
-            if generation_of(word) != handle.generation() || held == 0 {
+            let current_key = key_of(word);
+            if generation_of(word) != handle.generation() || current_key == 0 {
                 return Err(stale);
             }
-            if asked <= held {
-                return Ok(time_at(origin, held));
+            if requested_key <= current_key {
+                return Ok(time_at(origin, current_key));
             }
             match cell.compare_exchange_weak(
                 word,
-                word - held + asked,
+                word - current_key + requested_key,
                 Ordering::AcqRel,
                 Ordering::Acquire,
             ) {
-                Ok(_) => return Ok(time_at(origin, asked)),
-                Err(found) => word = found,
+                Ok(_) => return Ok(time_at(origin, requested_key)),
+                Err(current) => word = current,
             }
         }
     }
@@ -109,7 +109,7 @@ impl LeaseSlots {
     /// Returns the lease's deadline, or `None` if the handle is stale.
     #[must_use]
     pub fn deadline(&self, handle: LeaseHandle) -> Option<MonoMs> {
-        let (origin, word) = self.look(self.cell(handle.slot())?);
+        let (origin, word) = self.load_with_origin(self.cell(handle.slot())?);
         let live = generation_of(word) == handle.generation() && key_of(word) != 0;
         live.then(|| time_at(origin, key_of(word)))
     }
@@ -141,7 +141,7 @@ impl LeaseSlots {
 
     /// Largest key that is due at `now`; 0 if none can be.
     pub(super) fn key_due(&self, now: MonoMs) -> u64 {
-        unheld_key_at(self.origin.load(Ordering::Acquire), now).min(KEY_MAX)
+        unclamped_key_at(self.origin.load(Ordering::Acquire), now).min(KEY_MAX)
     }
 
     /// The inverse of [`Self::key_at`].
@@ -162,7 +162,7 @@ impl LeaseSlots {
 
     /// Stores a lease in a vacant slot, and allocates the slot's chunk if necessary.
     pub(super) fn occupy(&self, slot: u32, key: u64) -> LeaseHandle {
-        let (chunk, offset) = place_of(slot);
+        let (chunk, offset) = chunk_and_offset(slot);
         let cells = self.chunks[chunk].get_or_init(|| {
             let first = (1_u32 << FIRST_CHUNK_BITS << chunk) - (1 << FIRST_CHUNK_BITS);
             let len = (1_u32 << FIRST_CHUNK_BITS << chunk).min(self.capacity - first);
@@ -200,7 +200,7 @@ impl LeaseSlots {
     /// Reads a consistent pair of origin and word. An older origin would make a renewal too long. A newer one could
     /// report a shifted deadline for a lease that ended before the shift.
     #[inline]
-    fn look(&self, cell: &AtomicU64) -> (u64, u64) {
+    fn load_with_origin(&self, cell: &AtomicU64) -> (u64, u64) {
         let mut origin = self.origin.load(Ordering::Acquire);
         loop {
             let word = cell.load(Ordering::Acquire);
@@ -221,14 +221,14 @@ impl LeaseSlots {
 
     #[inline]
     fn cell(&self, slot: u32) -> Option<&AtomicU64> {
-        let (chunk, offset) = place_of(slot);
+        let (chunk, offset) = chunk_and_offset(slot);
         self.chunks.get(chunk)?.get()?.get(offset)
     }
 }
 
 /// Chunk and offset of a slot. Chunk `c` starts at slot `(2^c - 1) * 2^FIRST_CHUNK_BITS`.
 #[inline]
-const fn place_of(slot: u32) -> (usize, usize) {
+const fn chunk_and_offset(slot: u32) -> (usize, usize) {
     let padded = slot as u64 + (1 << FIRST_CHUNK_BITS);
     let top = padded.ilog2();
     ((top - FIRST_CHUNK_BITS) as usize, (padded - (1 << top)) as usize)
@@ -252,12 +252,12 @@ const fn generation_of(word: u64) -> u32 {
 
 #[inline]
 fn key_at(origin: u64, time: MonoMs) -> u64 {
-    unheld_key_at(origin, time).clamp(1, KEY_MAX)
+    unclamped_key_at(origin, time).clamp(1, KEY_MAX)
 }
 
 /// Returns the key of `time`, without clamping it to the valid range.
 #[inline]
-const fn unheld_key_at(origin: u64, time: MonoMs) -> u64 {
+const fn unclamped_key_at(origin: u64, time: MonoMs) -> u64 {
     if time.0 >= origin {
         KEY_ORIGIN.saturating_add(time.0 - origin)
     } else {
@@ -281,20 +281,20 @@ mod tests {
     use super::*;
 
     /// A slot with a lease until `deadline`, in a table whose first grant was at time 0.
-    fn held(deadline: u64) -> (LeaseSlots, LeaseHandle) {
+    fn one_lease(deadline: u64) -> (LeaseSlots, LeaseHandle) {
         let slots = LeaseSlots::new(10, 0);
         let handle = slots.occupy(0, slots.key_at(MonoMs(deadline)));
         (slots, handle)
     }
 
     #[test]
-    fn places_fill_chunk_after_chunk() {
+    fn slots_map_to_consecutive_chunks() {
         let cases = [(0, (0, 0)), (4_095, (0, 4_095)), (4_096, (1, 0)), (12_287, (1, 8_191))];
         for (slot, place) in cases {
-            assert_eq!(place_of(slot), place, "slot {slot}");
+            assert_eq!(chunk_and_offset(slot), place, "slot {slot}");
         }
-        assert_eq!(place_of(12_288), (2, 0));
-        assert_eq!(place_of(crate::lease::LEASES_MAX - 1).0, CHUNKS - 1);
+        assert_eq!(chunk_and_offset(12_288), (2, 0));
+        assert_eq!(chunk_and_offset(crate::lease::LEASES_MAX - 1).0, CHUNKS - 1);
     }
 
     #[test]
@@ -310,7 +310,7 @@ mod tests {
 
     #[test]
     fn a_renewal_keeps_the_later_deadline() {
-        let (slots, handle) = held(50);
+        let (slots, handle) = one_lease(50);
         assert_eq!(slots.renew(handle, MonoMs(20), 10), Ok(MonoMs(50)));
         assert_eq!(slots.deadline(handle), Some(MonoMs(50)));
         assert_eq!(slots.renew(handle, MonoMs(20), 31), Ok(MonoMs(51)));
@@ -318,8 +318,8 @@ mod tests {
     }
 
     #[test]
-    fn a_renewed_word_is_not_vacated_by_the_key_it_had() {
-        let (slots, handle) = held(50);
+    fn expiry_with_an_outdated_key_loses_against_a_renewal() {
+        let (slots, handle) = one_lease(50);
         let key = slots.key(0);
         slots.renew(handle, MonoMs(50), 1).unwrap();
         assert_eq!(slots.vacate_at(0, key), None);
@@ -328,8 +328,8 @@ mod tests {
     }
 
     #[test]
-    fn no_number_that_was_not_granted_is_a_handle() {
-        let (slots, handle) = held(50);
+    fn a_handle_that_was_never_granted_is_stale() {
+        let (slots, handle) = one_lease(50);
         let other = |slot, generation| LeaseHandle::new(slot, generation);
         let forged = [
             LeaseHandle::from_u64(0),
@@ -355,8 +355,8 @@ mod tests {
     }
 
     #[test]
-    fn generations_start_over_and_skip_0() {
-        let (slots, mut handle) = held(50);
+    fn generations_wrap_and_skip_0() {
+        let (slots, mut handle) = one_lease(50);
         assert_eq!(handle.generation(), 1);
         for _ in 0..GENERATION_MAX - 1 {
             assert!(slots.vacate(handle));
@@ -369,7 +369,7 @@ mod tests {
 
     #[test]
     fn shifts_move_deadlines_and_later_renewals_alike() {
-        let (slots, handle) = held(50);
+        let (slots, handle) = one_lease(50);
         slots.shift(1_000);
         assert_eq!(slots.deadline(handle), Some(MonoMs(1_050)));
         // This also holds while the shifted origin is ahead of the clock.
@@ -380,8 +380,8 @@ mod tests {
     }
 
     #[test]
-    fn deadlines_beyond_the_span_are_held_at_its_end() {
-        let (slots, handle) = held(50);
+    fn deadlines_beyond_the_range_are_clamped() {
+        let (slots, handle) = one_lease(50);
         let end = MonoMs(KEY_MAX - KEY_ORIGIN);
         assert!(end.0 > 26 * 365 * 24 * 3_600_000);
         assert_eq!(slots.renew(handle, MonoMs(60), u64::MAX), Ok(end));

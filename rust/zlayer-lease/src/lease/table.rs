@@ -11,7 +11,7 @@ use super::wheel::Wheel;
 use crate::time::MonoMs;
 
 /// Maximum number of slots that `next_deadline` inspects, which takes a few microseconds.
-const LOOKS_MAX: usize = 128;
+const SLOTS_INSPECTED_MAX: usize = 128;
 
 /// A lease that ended because its deadline passed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -163,41 +163,51 @@ impl LeaseTable {
         self.expire_each(now, max, &mut |lease| out.push(lease))
     }
 
-    /// As [`Self::expire`], but passes each lease to `each`.
-    pub fn expire_each(&mut self, now: MonoMs, max: usize, each: &mut dyn FnMut(Expired)) -> bool {
+    /// As [`Self::expire`], but passes each lease to `on_expired`.
+    pub fn expire_each(
+        &mut self,
+        now: MonoMs,
+        max: usize,
+        on_expired: &mut dyn FnMut(Expired),
+    ) -> bool {
         if self.is_frozen() {
             return false;
         }
         let key_due = self.slots.key_due(now);
         // Leases that an earlier call left in the wheel's ordered set are due first.
-        let mut left = max - self.expire_reached(now, max, each);
+        let mut remaining = max - self.expire_reached(now, max, on_expired);
         // Sorting the new batch once is much cheaper than passing it through the ordered set.
         let slots = &self.slots;
         let (reached, rearmed) = self.wheel.take_until(key_due, |slot| slots.key(slot));
         self.stats.rearmed += rearmed;
         let mut ended = 0;
         for &(key, slot) in &reached {
-            if ended == left || key > key_due || !self.end(slot, key, now, each) {
+            if ended == remaining || key > key_due || !self.try_expire(slot, key, now, on_expired) {
                 break;
             }
             ended += 1;
         }
-        left -= ended;
+        remaining -= ended;
         for &(key, slot) in &reached[ended..] {
             self.wheel.arm(slot, key);
         }
-        self.expire_reached(now, left, each);
+        self.expire_reached(now, remaining, on_expired);
         self.next_due(key_due).is_some()
     }
 
     /// Ends at most `max` due leases from the wheel's ordered set, and returns their number.
-    fn expire_reached(&mut self, now: MonoMs, max: usize, each: &mut dyn FnMut(Expired)) -> usize {
+    fn expire_reached(
+        &mut self,
+        now: MonoMs,
+        max: usize,
+        on_expired: &mut dyn FnMut(Expired),
+    ) -> usize {
         let key_due = self.slots.key_due(now);
         let mut ended = 0;
         while ended < max
             && let Some((key, slot)) = self.next_due(key_due)
         {
-            if self.end(slot, key, now, each) {
+            if self.try_expire(slot, key, now, on_expired) {
                 self.wheel.disarm(slot);
                 ended += 1;
             }
@@ -207,10 +217,16 @@ impl LeaseTable {
 
     /// Expires the lease in `slot`, without updating the wheel. Returns false if a concurrent renewal won.
     #[inline]
-    fn end(&mut self, slot: u32, key: u64, now: MonoMs, each: &mut dyn FnMut(Expired)) -> bool {
+    fn try_expire(
+        &mut self,
+        slot: u32,
+        key: u64,
+        now: MonoMs,
+        on_expired: &mut dyn FnMut(Expired),
+    ) -> bool {
         let Some(handle) = self.slots.vacate_at(slot, key) else { return false };
         let deadline = self.slots.time_at(key);
-        each(Expired { handle, deadline, overdue_ms: now.since(deadline) });
+        on_expired(Expired { handle, deadline, overdue_ms: now.since(deadline) });
         self.vacant.push_back(slot);
         self.stats.expired += 1;
         true
@@ -250,7 +266,7 @@ impl LeaseTable {
         let first = self.next_due(u64::MAX).map(|(key, _)| key);
         let slots = &self.slots;
         first
-            .or_else(|| self.wheel.lower_bound(LOOKS_MAX, |slot| slots.key(slot)))
+            .or_else(|| self.wheel.lower_bound(SLOTS_INSPECTED_MAX, |slot| slots.key(slot)))
             .map(|key| slots.time_at(key))
     }
 

@@ -33,7 +33,7 @@ struct SlotLinks {
 /// Slot numbers, ordered by the time of their next check.
 pub(super) struct Wheel {
     /// The current tick. Every slot that is armed at or before it is in `due`.
-    at: u32,
+    current_tick: u32,
     heads: Box<[u32]>,
     /// One bit for each bucket: set if it is not empty.
     occupied: [[u64; BUCKETS / 64]; LEVELS],
@@ -46,7 +46,7 @@ impl Wheel {
     /// Creates an empty wheel that is positioned at `key`.
     pub(super) fn new(key: u64) -> Self {
         Self {
-            at: tick_of(key),
+            current_tick: tick_of(key),
             heads: vec![NIL; LEVELS * BUCKETS].into(),
             occupied: [[0; BUCKETS / 64]; LEVELS],
             links: Vec::new(),
@@ -119,13 +119,13 @@ impl Wheel {
         key: u64,
         key_of: impl Fn(u32) -> u64,
     ) -> (Vec<(u64, u32)>, u64) {
-        let to = tick_of(key);
+        let target_tick = tick_of(key);
         let (mut reached, mut rearmed) = (Vec::new(), 0);
         while let Some((level, bucket, start)) = self.first_bucket_from(0, 0) {
-            if start > to {
+            if start > target_tick {
                 break;
             }
-            self.at = start;
+            self.current_tick = start;
             let sorted = reached.len();
             let shift = level as u32 * DIGIT_BITS;
             let mut slot = std::mem::replace(&mut self.heads[level * BUCKETS + bucket], NIL);
@@ -144,7 +144,7 @@ impl Wheel {
             }
             reached[sorted..].sort_unstable();
         }
-        self.at = self.at.max(to);
+        self.current_tick = self.current_tick.max(target_tick);
         self.len -= reached.len();
         (reached, rearmed)
     }
@@ -161,28 +161,32 @@ impl Wheel {
 
     /// Returns a lower bound of the current keys of all slots outside `due`; `None` if there are no such slots.
     ///
-    /// The bound is exact if at most `looks_max` slots must be inspected. Otherwise it is the start of the first
+    /// The bound is exact if at most `inspected_max` slots must be inspected. Otherwise it is the start of the first
     /// non-empty bucket, which is at most one bucket's width too early.
-    pub(super) fn lower_bound(&self, looks_max: usize, key_of: impl Fn(u32) -> u64) -> Option<u64> {
+    pub(super) fn lower_bound(
+        &self,
+        inspected_max: usize,
+        key_of: impl Fn(u32) -> u64,
+    ) -> Option<u64> {
         let mut best: Option<u64> = None;
-        let mut looks = 0;
+        let mut inspected = 0;
         let (mut level, mut bucket) = (0, 0);
-        while let Some((at_level, at_bucket, start)) = self.first_bucket_from(level, bucket) {
+        while let Some((found_level, found_bucket, start)) = self.first_bucket_from(level, bucket) {
             let start_key = u64::from(start) << TICK_BITS;
             if best.is_some_and(|best| best <= start_key) {
                 break;
             }
-            let mut slot = self.heads[at_level * BUCKETS + at_bucket];
+            let mut slot = self.heads[found_level * BUCKETS + found_bucket];
             while slot != NIL {
-                if looks == looks_max {
+                if inspected == inspected_max {
                     return Some(best.map_or(start_key, |best| best.min(start_key)));
                 }
-                looks += 1;
+                inspected += 1;
                 let key = key_of(slot);
                 best = Some(best.map_or(key, |best| best.min(key)));
                 slot = self.links[slot as usize].next;
             }
-            (level, bucket) = (at_level, at_bucket + 1);
+            (level, bucket) = (found_level, found_bucket + 1);
         }
         best
     }
@@ -200,7 +204,10 @@ impl Wheel {
             assert_eq!(prev & !DUE, (key >> 32) as u32, "slot {slot}: upper bits of its due key");
             assert_eq!(next, key as u32, "slot {slot}: lower bits of its due key");
             assert!(prev & DUE != 0 && prev != IDLE, "slot {slot} is due without its mark");
-            assert!(tick_of(key) <= self.at, "slot {slot} is due before the wheel got there");
+            assert!(
+                tick_of(key) <= self.current_tick,
+                "slot {slot} is due before the wheel got there"
+            );
             assert!(key <= key_of(slot), "slot {slot} would be looked at too late");
         }
         assert_eq!(seen + self.due.len(), self.len, "slots in the wheel");
@@ -216,7 +223,7 @@ impl Wheel {
         let (mut seen, mut slot) = (0, head);
         let mut expected_prev = FIRST | (level * BUCKETS + bucket) as u32;
         while slot != NIL {
-            assert!(start > self.at, "bucket {level}/{bucket} was passed over");
+            assert!(start > self.current_tick, "bucket {level}/{bucket} was passed over");
             assert!(start <= tick_of(key_of(slot)), "slot {slot} would be looked at too late");
             assert_eq!(self.links[slot as usize].prev, expected_prev, "slot {slot}: backward link");
             expected_prev = slot;
@@ -229,13 +236,13 @@ impl Wheel {
     /// Inserts an unlinked slot into the bucket for its key, or into `due`.
     fn place(&mut self, slot: u32, key: u64) {
         let tick = tick_of(key);
-        if tick <= self.at {
+        if tick <= self.current_tick {
             self.links[slot as usize] =
                 SlotLinks { next: key as u32, prev: DUE | (key >> 32) as u32 };
             self.due.insert((key, slot));
             return;
         }
-        let level = ((tick ^ self.at).ilog2() / DIGIT_BITS) as usize;
+        let level = ((tick ^ self.current_tick).ilog2() / DIGIT_BITS) as usize;
         let bucket = (tick >> (level as u32 * DIGIT_BITS)) as usize % BUCKETS;
         let head = &mut self.heads[level * BUCKETS + bucket];
         let next = std::mem::replace(head, slot);
@@ -269,7 +276,7 @@ impl Wheel {
     fn start_of(&self, level: usize, bucket: usize) -> u32 {
         let shift = level as u32 * DIGIT_BITS;
         let above = u32::MAX.checked_shl(shift + DIGIT_BITS).unwrap_or(0);
-        self.at & above | (bucket as u32) << shift
+        self.current_tick & above | (bucket as u32) << shift
     }
 }
 
@@ -290,7 +297,7 @@ mod tests {
         wheel
     }
 
-    fn at(keys: &[u64]) -> impl Fn(u32) -> u64 + '_ {
+    fn key_lookup(keys: &[u64]) -> impl Fn(u32) -> u64 + '_ {
         |slot| keys[slot as usize]
     }
 
@@ -302,97 +309,97 @@ mod tests {
     }
 
     #[test]
-    fn everything_is_due_in_order_at_its_own_key() {
+    fn slots_become_due_in_key_order() {
         let keys = edges();
         let mut wheel = armed(&keys);
-        wheel.check_invariants(at(&keys));
+        wheel.check_invariants(key_lookup(&keys));
         let mut order: Vec<(u64, u32)> = (0..).zip(&keys).map(|(slot, &key)| (key, slot)).collect();
         order.sort_unstable();
         for (key, slot) in order {
             let reached = wheel.first_due().map(|due| due.0);
-            assert_eq!(reached.or_else(|| wheel.lower_bound(1_000, at(&keys))), Some(key));
-            wheel.advance(key, at(&keys));
+            assert_eq!(reached.or_else(|| wheel.lower_bound(1_000, key_lookup(&keys))), Some(key));
+            wheel.advance(key, key_lookup(&keys));
             assert_eq!(wheel.first_due(), Some((key, slot)));
             assert_eq!(wheel.due_until(key).next(), Some((key, slot)));
             wheel.disarm(slot);
-            wheel.check_invariants(at(&keys));
+            wheel.check_invariants(key_lookup(&keys));
         }
         assert_eq!(wheel.len(), 0);
     }
 
     #[test]
-    fn one_long_advance_reaches_all() {
+    fn one_long_advance_makes_all_slots_due() {
         let keys = edges();
         let mut wheel = armed(&keys);
-        assert_eq!(wheel.advance((1 << 40) - 1, at(&keys)), 0);
-        wheel.check_invariants(at(&keys));
+        assert_eq!(wheel.advance((1 << 40) - 1, key_lookup(&keys)), 0);
+        wheel.check_invariants(key_lookup(&keys));
         assert!(wheel.due_until(u64::MAX).is_sorted());
         assert_eq!(wheel.due_until(u64::MAX).count(), keys.len());
     }
 
     #[test]
-    fn the_lower_bound_is_exact_while_it_may_look_at_all() {
+    fn the_lower_bound_is_exact_within_the_inspection_limit() {
         let keys = edges();
         let mut wheel = armed(&keys);
         for from in 0..40 {
-            wheel.advance(1 << from, at(&keys));
-            let ahead = keys.iter().copied().filter(|&key| tick_of(key) > wheel.at).min();
-            assert_eq!(wheel.lower_bound(1_000, at(&keys)), ahead);
-            if let Some(bound) = wheel.lower_bound(0, at(&keys)) {
+            wheel.advance(1 << from, key_lookup(&keys));
+            let ahead = keys.iter().copied().filter(|&key| tick_of(key) > wheel.current_tick).min();
+            assert_eq!(wheel.lower_bound(1_000, key_lookup(&keys)), ahead);
+            if let Some(bound) = wheel.lower_bound(0, key_lookup(&keys)) {
                 assert!(ahead.is_some_and(|ahead| bound <= ahead));
             }
         }
     }
 
     #[test]
-    fn renewed_slots_go_to_their_new_place_and_are_counted() {
+    fn renewed_slots_are_rearmed_and_counted() {
         let mut keys = vec![1_000, 1_000, 90_000, 90_000];
         let mut wheel = armed(&keys);
         keys[1] = 500_000;
         keys[3] = 90_001;
-        assert_eq!(wheel.advance(1_000, at(&keys)), 1);
+        assert_eq!(wheel.advance(1_000, key_lookup(&keys)), 1);
         assert_eq!(wheel.first_due(), Some((1_000, 0)));
         assert_eq!(wheel.due_until(u64::MAX).count(), 1);
         // A slot that was renewed within its bucket is not re-armed, but is due at its new key.
-        assert_eq!(wheel.advance(90_001, at(&keys)), 0);
+        assert_eq!(wheel.advance(90_001, key_lookup(&keys)), 0);
         assert_eq!(
             wheel.due_until(u64::MAX).collect::<Vec<_>>(),
             [(1_000, 0), (90_000, 2), (90_001, 3)]
         );
-        wheel.check_invariants(at(&keys));
+        wheel.check_invariants(key_lookup(&keys));
     }
 
     #[test]
-    fn slots_leave_from_any_place_in_a_list() {
+    fn slots_can_be_disarmed_from_any_list_position() {
         for leaving in [[0, 1, 2], [2, 1, 0], [1, 2, 0], [1, 0, 2]] {
             let keys = [70_000; 3];
             let mut wheel = armed(&keys);
             for slot in leaving {
                 wheel.disarm(slot);
-                wheel.check_invariants(at(&keys));
+                wheel.check_invariants(key_lookup(&keys));
                 wheel.disarm(slot);
             }
             wheel.disarm(77);
-            assert_eq!((wheel.len(), wheel.lower_bound(9, at(&keys))), (0, None));
+            assert_eq!((wheel.len(), wheel.lower_bound(9, key_lookup(&keys))), (0, None));
         }
     }
 
     #[test]
-    fn what_is_armed_behind_the_wheel_is_due_at_once() {
+    fn a_slot_that_is_armed_in_the_past_is_due_immediately() {
         let keys = [10, 5_000];
         let mut wheel = Wheel::new(0);
-        wheel.advance(4_000, at(&keys));
+        wheel.advance(4_000, key_lookup(&keys));
         wheel.arm(0, 10);
         wheel.arm(1, 5_000);
         assert_eq!(wheel.first_due(), Some((10, 0)));
-        wheel.advance(20, at(&keys));
+        wheel.advance(20, key_lookup(&keys));
         assert_eq!(wheel.due_until(u64::MAX).count(), 1, "a wheel never goes back");
-        wheel.check_invariants(at(&keys));
+        wheel.check_invariants(key_lookup(&keys));
     }
 
     #[test]
     #[should_panic(expected = "looked at too late")]
-    fn a_deadline_that_moved_back_is_caught() {
+    fn the_invariant_check_detects_a_decreased_deadline() {
         armed(&[70_000]).check_invariants(|_| 5_000);
     }
 }

@@ -39,17 +39,17 @@ pub struct Pacer {
     schedule: BeatSchedule,
     horizon_ms: u64,
     /// Number of new sessions so far, which is the position in the low-discrepancy sequence.
-    opened: u64,
+    sessions_opened: u64,
 }
 
 /// The target time of a heartbeat.
-struct Aim {
+struct Target {
     time: MonoMs,
-    kind: AimKind,
+    kind: TargetKind,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum AimKind {
+enum TargetKind {
     /// Any time within the TTL, for a new session.
     Anywhere,
     /// One TTL after the worker's previous slot.
@@ -64,7 +64,7 @@ impl Pacer {
     pub fn new(cfg: AdaptiveTtlConfig) -> Self {
         let horizon_ms = u64::from(cfg.max_ttl_secs.max(cfg.min_ttl_secs).max(1)) * 1000;
         let cap = u64::from(cfg.max_heartbeats_per_second);
-        Self { schedule: BeatSchedule::new(horizon_ms, cap), horizon_ms, opened: 0 }
+        Self { schedule: BeatSchedule::new(horizon_ms, cap), horizon_ms, sessions_opened: 0 }
     }
 
     /// Reserve a worker's next beat: after `now`, no later than `now + ttl_ms`, and no later than
@@ -90,20 +90,24 @@ impl Pacer {
         if let Some(slot) = previous.filter(|slot| *slot > now) {
             self.schedule.release(slot);
         }
-        let aim = if fresh { self.anywhere(now, ttl_ms) } else { steady(now, previous, ttl_ms) };
+        let target = if fresh {
+            self.spread_target(now, ttl_ms)
+        } else {
+            steady_target(now, previous, ttl_ms)
+        };
         let span = self.schedule.span(limit);
-        let cell = self.schedule.cell_near(aim.time, &span);
+        let cell = self.schedule.cell_near(target.time, &span);
         let above_cap =
             self.schedule.capacity_in(ttl_ms).is_none_or(|capacity| capacity < n_workers.into());
         let share = Share { beats: n_workers, per_ms: ttl_ms, above_cap };
-        let fair = match aim.kind {
-            AimKind::Anywhere => self.schedule.fair_around(cell, &span, share),
-            AimKind::Phase => self.schedule.fair_before(cell, &span, share, 1),
-            AimKind::Latest => self.schedule.fair_before(cell, &span, share, 0),
+        let below_quota = match target.kind {
+            TargetKind::Anywhere => self.schedule.below_quota_around(cell, &span, share),
+            TargetKind::Phase => self.schedule.below_quota_before(cell, &span, share, 1),
+            TargetKind::Latest => self.schedule.below_quota_before(cell, &span, share, 0),
         };
-        let cell = fair
+        let cell = below_quota
             .or_else(|| if above_cap { None } else { self.schedule.free_near(cell, &span) })
-            .unwrap_or_else(|| self.schedule.least_before(cell, &span));
+            .unwrap_or_else(|| self.schedule.least_loaded_before(cell, &span));
         self.schedule.reserve(cell, now, limit)
     }
 
@@ -121,7 +125,7 @@ impl Pacer {
         let span = self.schedule.span(limit);
         let cell = self.schedule.cell_near(slot, &span);
         let free = self.schedule.free_near(cell, &span);
-        let cell = free.unwrap_or_else(|| self.schedule.least_before(cell, &span));
+        let cell = free.unwrap_or_else(|| self.schedule.least_loaded_before(cell, &span));
         let reserved = self.schedule.reserve(cell, now, limit);
         if self.schedule.cell_of(slot) == cell { slot } else { reserved }
     }
@@ -144,26 +148,26 @@ impl Pacer {
     }
 
     /// Return the next point of the sequence over (now, now + TTL].
-    fn anywhere(&mut self, now: MonoMs, ttl_ms: u64) -> Aim {
-        self.opened = self.opened.wrapping_add(1);
-        let point = u128::from(self.opened.wrapping_mul(GOLDEN));
+    fn spread_target(&mut self, now: MonoMs, ttl_ms: u64) -> Target {
+        self.sessions_opened = self.sessions_opened.wrapping_add(1);
+        let point = u128::from(self.sessions_opened.wrapping_mul(GOLDEN));
         let offset = (point * u128::from(ttl_ms)) >> 64;
-        Aim { time: now.plus(1 + offset as u64), kind: AimKind::Anywhere }
+        Target { time: now.plus(1 + offset as u64), kind: TargetKind::Anywhere }
     }
 }
 
 /// Returns the target of the next heartbeat for a worker whose session is already open.
-fn steady(now: MonoMs, previous: Option<MonoMs>, ttl_ms: u64) -> Aim {
+fn steady_target(now: MonoMs, previous: Option<MonoMs>, ttl_ms: u64) -> Target {
     let limit = now.plus(ttl_ms);
     match previous {
         // On time, or late by less than half a TTL.
         Some(slot) if slot <= now && now.since(slot) <= ttl_ms / 2 => {
-            Aim { time: slot.plus(ttl_ms), kind: AimKind::Phase }
+            Target { time: slot.plus(ttl_ms), kind: TargetKind::Phase }
         }
         // Early by more than half a TTL: an extra report, which keeps the worker's slot.
         Some(slot) if slot <= limit && slot.since(now) > ttl_ms / 2 => {
-            Aim { time: slot, kind: AimKind::Phase }
+            Target { time: slot, kind: TargetKind::Phase }
         }
-        _ => Aim { time: limit, kind: AimKind::Latest },
+        _ => Target { time: limit, kind: TargetKind::Latest },
     }
 }

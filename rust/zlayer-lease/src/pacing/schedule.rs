@@ -15,7 +15,7 @@ const CELLS_MAX: u64 = 1 << 20;
 /// Width of a cell in milliseconds if there is no cap. It equals the width at the default cap.
 const CELL_MS_UNCAPPED: u64 = 20;
 /// Cells per group: 160 ms at the default cap, short enough to keep each second close to its share.
-const GROUP: u64 = 8;
+const CELLS_PER_GROUP: u64 = 8;
 /// Maximum number of groups that one search inspects: 10 s at the default cap.
 const GROUPS_MAX: u64 = 64;
 
@@ -69,7 +69,7 @@ impl BeatSchedule {
             capacity,
             base: 0,
             counts: vec![0; len].into(),
-            groups: vec![0; len / GROUP as usize].into(),
+            groups: vec![0; len / CELLS_PER_GROUP as usize].into(),
             free: FreeCells::new(len),
             reserved: 0,
         }
@@ -90,7 +90,7 @@ impl BeatSchedule {
             let position = self.position(cell);
             let count = std::mem::take(&mut self.counts[position]);
             if count > 0 {
-                self.groups[position / GROUP as usize] -= count;
+                self.groups[position / CELLS_PER_GROUP as usize] -= count;
                 self.reserved -= count as usize;
                 self.free.set(position, true);
             }
@@ -112,57 +112,65 @@ impl BeatSchedule {
         self.cell_of(time).clamp(*span.start(), *span.end())
     }
 
-    /// Find the last cell with free capacity at or before `aim`, or else the first one after it.
-    pub(super) fn free_near(&self, aim: u64, span: &Span) -> Option<u64> {
+    /// Find the last cell with free capacity at or before `target`, or else the first one after it.
+    pub(super) fn free_near(&self, target: u64, span: &Span) -> Option<u64> {
         let len = self.counts.len() as u64;
         let (low, high) = (*span.start(), *span.end());
         // Either direction may wrap around the end of the ring, and is then searched in two parts.
-        let seam = |from: u64| from - self.position(from) as u64;
+        let wrap_point = |from: u64| from - self.position(from) as u64;
         let earlier = {
-            let seam = seam(aim);
-            let near = self.last_free(low.max(seam), aim);
-            if near.is_none() && low < seam { self.last_free(low, seam - 1) } else { near }
+            let wrap_point = wrap_point(target);
+            let near = self.last_free(low.max(wrap_point), target);
+            if near.is_none() && low < wrap_point {
+                self.last_free(low, wrap_point - 1)
+            } else {
+                near
+            }
         };
         earlier.or_else(|| {
-            let seam = seam(aim) + len;
-            let near = self.first_free(aim, high.min(seam - 1));
-            if near.is_none() && high >= seam { self.first_free(seam, high) } else { near }
+            let wrap_point = wrap_point(target) + len;
+            let near = self.first_free(target, high.min(wrap_point - 1));
+            if near.is_none() && high >= wrap_point {
+                self.first_free(wrap_point, high)
+            } else {
+                near
+            }
         })
     }
 
-    /// Finds the latest cell at or before `aim` whose group is below its quota plus `more`. Searches at most a quarter
+    /// Finds the latest cell at or before `target` whose group is below its quota plus `allowance`. Searches at most a quarter
     /// of the span, so that a TTL is never shortened by more than that.
     ///
-    /// A worker that is in phase passes `more = 1`. A TTL is not a whole number of groups, so a group's quota varies by
+    /// A worker that is in phase passes `allowance = 1`. A TTL is not a whole number of groups, so a group's quota varies by
     /// one between TTLs, and that must not move the worker.
-    pub(super) fn fair_before(
+    pub(super) fn below_quota_before(
         &self,
-        aim: u64,
+        target: u64,
         span: &Span,
         share: Share,
-        more: u64,
+        allowance: u64,
     ) -> Option<u64> {
-        let reach = ((span.end() - span.start()) / 4).min(GROUPS_MAX * GROUP);
-        let low = aim.saturating_sub(reach).max(*span.start());
-        let mut groups = (low / GROUP..=aim / GROUP).rev();
-        groups.find_map(|group| self.fair_in(group, low, aim, share, more))
+        let reach = ((span.end() - span.start()) / 4).min(GROUPS_MAX * CELLS_PER_GROUP);
+        let low = target.saturating_sub(reach).max(*span.start());
+        let mut groups = (low / CELLS_PER_GROUP..=target / CELLS_PER_GROUP).rev();
+        groups.find_map(|group| self.below_quota_in(group, low, target, share, allowance))
     }
 
-    /// Finds the cell nearest to `aim` whose group is below its quota, preferring earlier cells.
-    pub(super) fn fair_around(&self, aim: u64, span: &Span, share: Share) -> Option<u64> {
+    /// Finds the cell nearest to `target` whose group is below its quota, preferring earlier cells.
+    pub(super) fn below_quota_around(&self, target: u64, span: &Span, share: Share) -> Option<u64> {
         let (low, high) = (*span.start(), *span.end());
-        let group = aim / GROUP;
-        let mut earlier = (low / GROUP..=group).rev().take(GROUPS_MAX as usize);
-        let mut later = (group..=high / GROUP).take(GROUPS_MAX as usize);
+        let group = target / CELLS_PER_GROUP;
+        let mut earlier = (low / CELLS_PER_GROUP..=group).rev().take(GROUPS_MAX as usize);
+        let mut later = (group..=high / CELLS_PER_GROUP).take(GROUPS_MAX as usize);
         earlier
-            .find_map(|group| self.fair_in(group, low, aim, share, 0))
-            .or_else(|| later.find_map(|group| self.fair_in(group, aim, high, share, 0)))
+            .find_map(|group| self.below_quota_in(group, low, target, share, 0))
+            .or_else(|| later.find_map(|group| self.below_quota_in(group, target, high, share, 0)))
     }
 
-    /// Returns the least loaded cell shortly before `aim`; the latest one in a tie.
-    pub(super) fn least_before(&self, aim: u64, span: &Span) -> u64 {
-        let low = aim.saturating_sub(GROUPS_MAX - 1).max(*span.start());
-        (low..=aim).rev().min_by_key(|&cell| self.counts[self.position(cell)]).unwrap_or(aim)
+    /// Returns the least loaded cell shortly before `target`; the latest one in a tie.
+    pub(super) fn least_loaded_before(&self, target: u64, span: &Span) -> u64 {
+        let low = target.saturating_sub(GROUPS_MAX - 1).max(*span.start());
+        (low..=target).rev().min_by_key(|&cell| self.counts[self.position(cell)]).unwrap_or(target)
     }
 
     /// Counts one more beat in `cell` and returns when it is due: at the cell's end, but after `now`
@@ -171,7 +179,7 @@ impl BeatSchedule {
         let position = self.position(cell);
         let count = self.counts[position];
         self.counts[position] += 1;
-        self.groups[position / GROUP as usize] += 1;
+        self.groups[position / CELLS_PER_GROUP as usize] += 1;
         self.reserved += 1;
         self.free.set(position, count + 1 < self.capacity);
         self.time_of(cell).min(limit).max(now.plus(1))
@@ -184,7 +192,7 @@ impl BeatSchedule {
         let ahead = cell >= self.base && cell - self.base < self.counts.len() as u64;
         if ahead && self.counts[position] > 0 {
             self.counts[position] -= 1;
-            self.groups[position / GROUP as usize] -= 1;
+            self.groups[position / CELLS_PER_GROUP as usize] -= 1;
             self.reserved -= 1;
             self.free.set(position, self.counts[position] < self.capacity);
         }
@@ -205,7 +213,7 @@ impl BeatSchedule {
     pub(super) fn check_invariants(&self) {
         let sum: usize = self.counts.iter().map(|count| *count as usize).sum();
         assert_eq!(sum, self.reserved, "beats in all cells");
-        for (group, cells) in self.counts.chunks(GROUP as usize).enumerate() {
+        for (group, cells) in self.counts.chunks(CELLS_PER_GROUP as usize).enumerate() {
             assert_eq!(cells.iter().sum::<u32>(), self.groups[group], "beats in group {group}");
         }
         for (position, &count) in self.counts.iter().enumerate() {
@@ -213,20 +221,30 @@ impl BeatSchedule {
         }
     }
 
-    /// Returns the least loaded cell of `group` within `low..=high`, if the group is below its quota plus `more`. The
+    /// Returns the least loaded cell of `group` within `low..=high`, if the group is below its quota plus `allowance`. The
     /// latest cell wins a tie.
-    fn fair_in(&self, group: u64, low: u64, high: u64, share: Share, more: u64) -> Option<u64> {
+    fn below_quota_in(
+        &self,
+        group: u64,
+        low: u64,
+        high: u64,
+        share: Share,
+        allowance: u64,
+    ) -> Option<u64> {
         // A quota is the difference of two cumulative totals, so that rounding errors don't accumulate.
         let sum_until = |group: u64| {
-            let ms = u128::from(group) * u128::from(GROUP * self.width_ms);
+            let ms = u128::from(group) * u128::from(CELLS_PER_GROUP * self.width_ms);
             ms * u128::from(share.beats.min(1 << 40))
                 / (u128::from(self.width_parts) * u128::from(share.per_ms))
         };
-        let taken = u128::from(self.groups[self.position(group * GROUP) / GROUP as usize]);
-        if taken >= sum_until(group + 1) - sum_until(group) + u128::from(more) {
+        let taken = u128::from(
+            self.groups[self.position(group * CELLS_PER_GROUP) / CELLS_PER_GROUP as usize],
+        );
+        if taken >= sum_until(group + 1) - sum_until(group) + u128::from(allowance) {
             return None;
         }
-        let cells = (group * GROUP).max(low)..=(group * GROUP + GROUP - 1).min(high);
+        let cells = (group * CELLS_PER_GROUP).max(low)
+            ..=(group * CELLS_PER_GROUP + CELLS_PER_GROUP - 1).min(high);
         let count = |cell: &u64| self.counts[self.position(*cell)];
         cells.rev().min_by_key(count).filter(|cell| share.above_cap || count(cell) < self.capacity)
     }
@@ -295,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn cells_and_times_agree_for_widths_that_are_no_whole_milliseconds() {
+    fn cells_and_times_agree_for_fractional_widths() {
         for cap in [3, 7, 49, 333, 999, 1_000, 1_001, 7_777] {
             let schedule = BeatSchedule::new(600_000, cap);
             for cell in (0..3_000).chain(9_999_999_000..9_999_999_100) {
@@ -308,30 +326,30 @@ mod tests {
     }
 
     #[test]
-    fn the_nearest_free_cell_is_found_across_the_seam_of_the_ring() {
+    fn the_nearest_free_cell_is_found_across_the_end_of_the_ring() {
         // Try every position of the ring's end within the span, with free cells on both sides of the target.
         for start in (0..512).step_by(5) {
             let mut schedule = schedule(MonoMs((10_240 + start) * 20));
             let span = schedule.span(MonoMs((10_240 + start) * 20 + 10_000));
             let (low, high) = (*span.start(), *span.end());
-            let aim = low + 250;
+            let target = low + 250;
             fill(&mut schedule, low..=high);
-            assert_eq!(schedule.free_near(aim, &span), None);
+            assert_eq!(schedule.free_near(target, &span), None);
             let hole = |schedule: &mut BeatSchedule, cell| schedule.release(schedule.time_of(cell));
             for later in [high, low + 300] {
                 hole(&mut schedule, later);
-                assert_eq!(schedule.free_near(aim, &span), Some(later), "start {start}");
+                assert_eq!(schedule.free_near(target, &span), Some(later), "start {start}");
             }
-            for earlier in [low, low + 100, aim] {
+            for earlier in [low, low + 100, target] {
                 hole(&mut schedule, earlier);
-                assert_eq!(schedule.free_near(aim, &span), Some(earlier), "start {start}");
+                assert_eq!(schedule.free_near(target, &span), Some(earlier), "start {start}");
             }
             schedule.check_invariants();
         }
     }
 
     #[test]
-    fn a_slot_that_has_passed_takes_no_other_one_with_it() {
+    fn releasing_a_past_slot_frees_no_other_reservation() {
         let mut schedule = schedule(MonoMs(0));
         let passed = schedule.reserve(9, MonoMs(0), MonoMs(10_000));
         schedule.advance(MonoMs(5_000));
@@ -348,45 +366,45 @@ mod tests {
     }
 
     #[test]
-    fn a_fair_place_is_no_more_than_a_quarter_of_the_span_early() {
+    fn the_quota_search_goes_back_at_most_a_quarter_of_the_span() {
         let mut schedule = schedule(MonoMs(0));
         let span = schedule.span(MonoMs(10_000));
-        let aim = *span.end();
+        let target = *span.end();
         // The quota is about one heartbeat per group, and the last quarter of the span has reached it.
         let share = Share { beats: 62, per_ms: 10_000, above_cap: false };
-        fill(&mut schedule, (aim - 125..=aim).filter(|cell| cell % GROUP == 0));
-        assert_eq!(schedule.fair_before(aim, &span, share, 0), None);
-        assert_eq!(schedule.fair_before(aim, &span, share, 1), Some(aim));
+        fill(&mut schedule, (target - 125..=target).filter(|cell| cell % CELLS_PER_GROUP == 0));
+        assert_eq!(schedule.below_quota_before(target, &span, share, 0), None);
+        assert_eq!(schedule.below_quota_before(target, &span, share, 1), Some(target));
         // A fresh session may go anywhere.
-        let earlier = schedule.fair_around(aim, &span, share);
-        assert!(earlier.is_some_and(|cell| cell < aim - 124), "{earlier:?}");
-        schedule.release(schedule.time_of(aim / GROUP * GROUP - 80));
+        let earlier = schedule.below_quota_around(target, &span, share);
+        assert!(earlier.is_some_and(|cell| cell < target - 124), "{earlier:?}");
+        schedule.release(schedule.time_of(target / CELLS_PER_GROUP * CELLS_PER_GROUP - 80));
         assert_eq!(
-            schedule.fair_before(aim, &span, share, 0),
-            Some(aim / GROUP * GROUP - 80 + GROUP - 1)
+            schedule.below_quota_before(target, &span, share, 0),
+            Some(target / CELLS_PER_GROUP * CELLS_PER_GROUP - 80 + CELLS_PER_GROUP - 1)
         );
     }
 
     #[test]
-    fn a_full_cell_is_fair_only_above_the_cap() {
+    fn a_full_cell_is_used_only_above_the_cap() {
         let mut schedule = schedule(MonoMs(0));
         let span = schedule.span(MonoMs(10_000));
         // The target is the first cell of its group, so the search sees no other cell of that group.
-        let aim = 160;
+        let target = 160;
         fill(&mut schedule, 160..=160);
         let many = Share { beats: 10_000, per_ms: 10_000, above_cap: true };
-        assert_eq!(schedule.fair_before(aim, &span, many, 0), Some(160));
+        assert_eq!(schedule.below_quota_before(target, &span, many, 0), Some(160));
         let capped = Share { above_cap: false, ..many };
-        assert_eq!(schedule.fair_before(aim, &span, capped, 0), Some(159));
+        assert_eq!(schedule.below_quota_before(target, &span, capped, 0), Some(159));
     }
 
     #[test]
-    fn the_least_filled_cell_is_the_latest_of_its_kind() {
+    fn the_latest_of_the_least_loaded_cells_is_chosen() {
         let mut schedule = schedule(MonoMs(0));
         let span = schedule.span(MonoMs(10_000));
         fill(&mut schedule, 1..=300);
         fill(&mut schedule, (1..=300).filter(|cell| cell % 10 != 0));
-        assert_eq!(schedule.least_before(299, &span), 290);
-        assert_eq!(schedule.least_before(1, &span), 1);
+        assert_eq!(schedule.least_loaded_before(299, &span), 290);
+        assert_eq!(schedule.least_loaded_before(1, &span), 1);
     }
 }

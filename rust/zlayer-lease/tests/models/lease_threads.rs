@@ -138,7 +138,7 @@ fn a_lease_ends_at_the_deadline_that_was_promised_last() {
 }
 
 #[test]
-fn a_shift_beside_renewals_never_makes_a_deadline_earlier() {
+fn a_shift_during_renewals_never_makes_a_deadline_earlier() {
     let (expired, promises, _) = race(Some(50));
     let promised_until = promised(&promises);
     for (lease, at) in expired {

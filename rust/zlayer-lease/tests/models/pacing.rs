@@ -196,7 +196,7 @@ fn an_adopted_slot_that_moved_is_released_without_its_neighbour() {
 }
 
 #[test]
-fn ten_thousand_at_once_are_at_the_cap_and_not_above() {
+fn ten_thousand_simultaneous_workers_do_not_exceed_the_cap() {
     let start = 5_000;
     let mut fleet = Fleet::of(10_000);
     fleet.connect_all(start);
@@ -224,7 +224,7 @@ fn a_fleet_as_large_as_the_shortest_ttl_allows_is_at_the_cap_for_hours() {
 }
 
 #[test]
-fn a_hundred_at_once_are_spread_evenly() {
+fn a_hundred_simultaneous_workers_are_spread_evenly() {
     let mut fleet = Fleet::of(100);
     fleet.connect_all(123);
     fleet.run_on_time(600 * SECOND);
@@ -267,7 +267,7 @@ fn a_fleet_that_reconnects_while_its_slots_lie_ahead_stays_below_the_cap() {
 }
 
 #[test]
-fn leaders_that_follow_each_other_keep_the_cap_together() {
+fn the_cap_holds_across_leader_changes() {
     // From far below the cap to a fleet that fills it.
     for workers in [200, 500, 1_500, 2_000] {
         let mut fleet = Fleet::of(workers);
@@ -284,7 +284,7 @@ fn leaders_that_follow_each_other_keep_the_cap_together() {
 }
 
 #[test]
-fn beats_that_pile_up_while_the_server_sleeps_are_planned_apart_again() {
+fn heartbeats_are_spread_again_after_a_server_pause() {
     for asleep in [1, 20, 60, 150] {
         let mut fleet = Fleet::of(10_000);
         fleet.connect_all(0);
@@ -326,7 +326,7 @@ fn early_late_lost_and_surplus_beats_leak_nothing_and_keep_below_the_cap() {
 }
 
 #[test]
-fn unsteady_workers_stay_spread_when_the_cap_is_far() {
+fn irregular_workers_stay_spread_far_below_the_cap() {
     let mut fleet = Fleet::of(100);
     fleet.connect_all(0);
     fleet.run(3_600 * SECOND, |seeded, now, slot| match seeded.below(10) {
@@ -380,7 +380,7 @@ fn without_a_cap_beats_are_still_spread() {
 }
 
 #[test]
-fn every_cap_is_kept_where_it_can_be() {
+fn every_feasible_cap_is_respected() {
     // Cap, longest TTL in seconds, workers: cells of one beat and of many, of 1 ms and of seconds.
     let cases = [
         (1, 600, 600),
@@ -404,7 +404,7 @@ fn every_cap_is_kept_where_it_can_be() {
 }
 
 #[test]
-fn the_same_calls_give_the_same_plan() {
+fn the_schedule_is_deterministic() {
     let plan = || {
         let mut fleet = Fleet::of(700);
         fleet.connect_all(0);

@@ -50,7 +50,7 @@ impl SnapshotThread {
         match saved {
             Ok(saved) => {
                 self.counts.saved.fetch_add(1, Ordering::Relaxed);
-                for complaint in &saved.complaints {
+                for complaint in &saved.warnings {
                     tracing::warn!(
                         complaint,
                         "an older snapshot is unusable or could not be removed"

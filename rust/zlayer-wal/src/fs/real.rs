@@ -97,16 +97,16 @@ impl Fs for RealFs {
         // Unlink durably first, so that no crash leaves a truncated file under this name.
         self.remove(path)?;
         path.parent().map_or(Ok(()), |dir| self.sync_dir(dir))?;
-        let left = file.metadata()?;
-        if left.nlink() > 0 {
+        let metadata = file.metadata()?;
+        if metadata.nlink() > 0 {
             // Another hard link still needs the contents.
             return Ok(());
         }
-        for steps in (0..left.len().div_ceil(REMOVE_STEP)).rev() {
-            let began = Instant::now();
+        for steps in (0..metadata.len().div_ceil(REMOVE_STEP)).rev() {
+            let started = Instant::now();
             file.set_len(steps * REMOVE_STEP)?;
             file.sync_data()?;
-            if !pause(began.elapsed()) {
+            if !pause(started.elapsed()) {
                 break;
             }
         }
@@ -147,8 +147,8 @@ impl ReadFile for RealFile {
         }
         bytes.truncate(read);
         // The file is read once, sequentially, so caching the earlier part would only evict other files.
-        if let Some(behind) = NonZeroU64::new(offset) {
-            let _ = fadvise(&self.0, 0, Some(behind), Advice::DontNeed);
+        if let Some(already_read) = NonZeroU64::new(offset) {
+            let _ = fadvise(&self.0, 0, Some(already_read), Advice::DontNeed);
         }
         Ok(bytes)
     }
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_file_loses_its_name_and_then_its_space_in_steps() {
+    fn a_large_file_is_unlinked_and_then_truncated_in_steps() {
         let dir = tempfile::tempdir().unwrap();
         let (path, file) = large_file(dir.path());
         let lengths = RefCell::new(Vec::new());
@@ -213,18 +213,18 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_being_read_stays() {
+    fn a_file_that_is_being_read_is_not_removed() {
         let dir = tempfile::tempdir().unwrap();
         let (path, _) = large_file(dir.path());
         let reader = RealFs.open_read(&path).unwrap();
-        let refused = RealFs.remove_in_steps(&path, &|_| true).unwrap_err();
-        assert_eq!(refused.kind(), io::ErrorKind::ResourceBusy);
+        let error = RealFs.remove_in_steps(&path, &|_| true).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::ResourceBusy);
         assert!(path.exists());
         assert_eq!(reader.read_at(LARGE - 1, 8).unwrap(), [0]);
     }
 
     #[test]
-    fn a_file_that_has_another_name_is_not_cut() {
+    fn a_file_with_another_hard_link_is_not_truncated() {
         let dir = tempfile::tempdir().unwrap();
         let (path, file) = large_file(dir.path());
         fs::hard_link(&path, dir.path().join("backup")).unwrap();

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::life::{Known, Life};
+use super::workload::{OpenLog, Progress};
 use super::{SMALL, owner};
 use crate::error::WalError;
 use crate::fs::Fs;
@@ -17,12 +17,12 @@ use crate::stats::Meters;
 
 /// Makes a log of one segment with three synced batches. Returns the disk and the path of the segment.
 fn three_batches() -> (SimFs, PathBuf) {
-    let (fs, mut known) = (SimFs::default(), Known::default());
-    let mut life = Life::open(&fs, None).unwrap();
+    let (fs, mut progress) = (SimFs::default(), Progress::default());
+    let mut log = OpenLog::open(&fs, None).unwrap();
     for count in [2, 1, 1] {
-        life.commit(count, &mut known).unwrap();
+        log.commit(count, &mut progress).unwrap();
     }
-    drop(life);
+    drop(log);
     (fs, segments(&SimFs::default(), 0).join("0000000001-00000000000000000001.wal"))
 }
 
@@ -62,7 +62,7 @@ fn overwrite(fs: &SimFs, path: &Path, offset: usize, bytes: &[u8]) {
 }
 
 #[test]
-fn every_byte_of_the_last_batch_is_guarded() {
+fn damage_to_any_byte_of_the_last_batch_is_detected() {
     let long = [b'x'; 1_500];
     let batches: [&[&[u8]]; 4] = [
         &[b"one"],
@@ -70,7 +70,8 @@ fn every_byte_of_the_last_batch_is_guarded() {
         &[b"one", b"", b"three"],
         &[&long, b"last"],
     ];
-    for (records, shift) in batches.iter().flat_map(|one| [0, 8, 488, 496, 504].map(|at| (one, at)))
+    for (records, shift) in
+        batches.iter().flat_map(|records| [0, 8, 488, 496, 504].map(|at| (records, at)))
     {
         let (fs, path, at) = one_last_batch(shift, records);
         assert_eq!(count_records(&fs).unwrap(), 1 + records.len() as u64);
@@ -87,8 +88,8 @@ fn every_byte_of_the_last_batch_is_guarded() {
             let fs = fs.copy();
             overwrite(&fs, &path, offset, &[bytes[offset] ^ flip]);
             match count_records(&fs) {
-                Err(WalError::Corrupt { file, offset: named, why }) => {
-                    assert_eq!((file, named), (path.clone(), at as u64));
+                Err(WalError::Corrupt { file, offset: reported, why }) => {
+                    assert_eq!((file, reported), (path.clone(), at as u64));
                     assert!(why.contains("last batch is damaged"), "{why}");
                 }
                 Err(error) => panic!("damage at {offset}: {error}"),
@@ -102,7 +103,7 @@ fn every_byte_of_the_last_batch_is_guarded() {
 }
 
 #[test]
-fn a_batch_of_which_sectors_are_missing_is_a_torn_tail() {
+fn a_batch_with_missing_sectors_is_a_torn_tail() {
     let long = [b'x'; 900];
     for shift in [0, 8, 488, 496, 504] {
         let (fs, path, at) = one_last_batch(shift, &[&long, b"and", &long]);
@@ -129,7 +130,7 @@ fn a_batch_of_which_sectors_are_missing_is_a_torn_tail() {
 }
 
 #[test]
-fn a_batch_behind_whose_beginning_the_file_ends_is_a_torn_tail() {
+fn a_file_that_ends_within_a_batch_has_a_torn_tail() {
     let long = [b'x'; 900];
     for shift in [0, 8, 488, 496, 504] {
         let (fs, path, at) = one_last_batch(shift, &[&long, b"and", b"", &long]);
@@ -153,12 +154,12 @@ fn segments(fs: &SimFs, count: usize) -> PathBuf {
     dir
 }
 
-fn refusal(fs: &SimFs) -> WalError {
-    Life::open(fs, None).err().expect("damage was not noticed")
+fn open_error(fs: &SimFs) -> WalError {
+    OpenLog::open(fs, None).err().expect("damage was not noticed")
 }
 
 #[test]
-fn every_byte_before_the_last_batch_is_guarded() {
+fn damage_to_any_byte_before_the_last_batch_is_detected() {
     let (fs, path) = three_batches();
     let bytes = fs.read(&path).unwrap();
     let magics = bytes.windows(4).enumerate().filter(|(_, four)| four == b"ZLB1");
@@ -167,16 +168,16 @@ fn every_byte_before_the_last_batch_is_guarded() {
     for offset in 0..starts[2] {
         let fs = fs.copy();
         fs.damage(&path, offset);
-        match Life::open(&fs, None) {
-            Err(WalError::Corrupt { file, offset: named, .. }) => {
+        match OpenLog::open(&fs, None) {
+            Err(WalError::Corrupt { file, offset: reported, .. }) => {
                 assert_eq!(file, path);
                 let batch = starts.iter().rfind(|start| **start <= offset).copied();
-                assert_eq!(named, batch.unwrap_or(0) as u64, "damage at {offset}");
+                assert_eq!(reported, batch.unwrap_or(0) as u64, "damage at {offset}");
             }
             Err(WalError::Unsupported { .. } | WalError::WrongOwner { .. }) if offset < 4096 => {}
             // The padding after a batch has no checksum.
-            Ok(life) => {
-                assert_eq!(life.last, 4);
+            Ok(log) => {
+                assert_eq!(log.last, 4);
                 assert!(is_padding(&bytes, &starts, offset), "damage at {offset} was not noticed");
             }
             Err(error) => panic!("damage at {offset}: {error}"),
@@ -191,13 +192,13 @@ fn is_padding(bytes: &[u8], starts: &[usize], offset: usize) -> bool {
 }
 
 #[test]
-fn damage_is_told_from_a_torn_tail_also_by_a_later_segment() {
-    let (fs, mut known) = (SimFs::default(), Known::default());
-    let mut life = Life::open(&fs, None).unwrap();
+fn a_later_segment_proves_that_an_invalid_batch_is_damage() {
+    let (fs, mut progress) = (SimFs::default(), Progress::default());
+    let mut log = OpenLog::open(&fs, None).unwrap();
     for _ in 0..12 {
-        life.commit(1, &mut known).unwrap();
+        log.commit(1, &mut progress).unwrap();
     }
-    drop(life);
+    drop(log);
     let dir = segments(&fs, 2);
     let mut names = fs.list(&dir).unwrap();
     names.retain(|name| Path::new(name).extension().is_some_and(|e| e == "wal"));
@@ -205,29 +206,29 @@ fn damage_is_told_from_a_torn_tail_also_by_a_later_segment() {
     let bytes = fs.read(&first).unwrap();
     let last = bytes.windows(4).rposition(|four| four == b"ZLB1").unwrap();
     fs.damage(&first, last + 40);
-    let WalError::Corrupt { file, offset, why } = refusal(&fs) else { panic!("another error") };
+    let WalError::Corrupt { file, offset, why } = open_error(&fs) else { panic!("another error") };
     assert_eq!((file, offset), (first, last as u64), "{why}");
     assert!(why.contains("next segment"), "{why}");
     // The next segment's link detects the damage even without the search for later batches.
-    assert!(Life::open(&fs, Some(WalBug::DamageCut)).is_err());
+    assert!(OpenLog::open(&fs, Some(WalBug::DamageCut)).is_err());
 }
 
 #[test]
-fn without_the_look_behind_damage_would_be_cut() {
+fn a_later_valid_batch_proves_that_an_invalid_batch_is_damage() {
     let (fs, path) = three_batches();
     fs.damage(&path, 4096 + 40);
-    assert!(matches!(refusal(&fs.copy()), WalError::Corrupt { .. }));
-    assert_eq!(Life::open(&fs, Some(WalBug::DamageCut)).unwrap().last, 0);
+    assert!(matches!(open_error(&fs.copy()), WalError::Corrupt { .. }));
+    assert_eq!(OpenLog::open(&fs, Some(WalBug::DamageCut)).unwrap().last, 0);
 }
 
 #[test]
-fn missing_segments_are_missed() {
-    let (fs, mut known) = (SimFs::default(), Known::default());
-    let mut life = Life::open(&fs, None).unwrap();
+fn missing_segments_are_detected() {
+    let (fs, mut progress) = (SimFs::default(), Progress::default());
+    let mut log = OpenLog::open(&fs, None).unwrap();
     for _ in 0..30 {
-        life.commit(1, &mut known).unwrap();
+        log.commit(1, &mut progress).unwrap();
     }
-    drop(life);
+    drop(log);
     let dir = PathBuf::from("/log");
     let mut names = fs.list(&dir).unwrap();
     names.retain(|name| Path::new(name).extension().is_some_and(|e| e == "wal"));
@@ -238,9 +239,9 @@ fn missing_segments_are_missed() {
         fs.remove(&dir.join(name)).unwrap();
         if name == names.last().unwrap() {
             // This log was not closed cleanly, so the previous segment looks like the newest.
-            assert!(Life::open(&fs, None).unwrap().last < 30);
+            assert!(OpenLog::open(&fs, None).unwrap().last < 30);
         } else {
-            let error = refusal(&fs);
+            let error = open_error(&fs);
             assert!(matches!(error, WalError::Missing { .. }), "{error}");
             assert!(error.to_string().contains("missing"), "{error}");
         }
@@ -248,12 +249,12 @@ fn missing_segments_are_missed() {
 }
 
 #[test]
-fn a_log_without_what_its_snapshot_needs_is_refused() {
-    let (fs, mut known) = (SimFs::default(), Known::default());
-    let mut life = Life::open(&fs, None).unwrap();
-    life.work(&mut known).unwrap();
-    life.snapshot().unwrap();
-    drop(life);
+fn missing_snapshots_or_a_missing_log_are_detected() {
+    let (fs, mut progress) = (SimFs::default(), Progress::default());
+    let mut log = OpenLog::open(&fs, None).unwrap();
+    log.run_workload(&mut progress).unwrap();
+    log.snapshot().unwrap();
+    drop(log);
     let dir = PathBuf::from("/log");
     let names = fs.list(&dir).unwrap();
     let is = |ending: &str, name: &str| Path::new(name).extension().is_some_and(|e| e == ending);
@@ -262,21 +263,21 @@ fn a_log_without_what_its_snapshot_needs_is_refused() {
     for name in names.iter().filter(|name| is("wal", name)) {
         without_log.remove(&dir.join(name)).unwrap();
     }
-    assert!(matches!(refusal(&without_log), WalError::Missing { .. }));
+    assert!(matches!(open_error(&without_log), WalError::Missing { .. }));
 
     let without_snapshots = fs.copy();
     for name in names.iter().filter(|name| is("snap", name)) {
         without_snapshots.remove(&dir.join(name)).unwrap();
     }
-    assert!(matches!(refusal(&without_snapshots), WalError::Missing { .. }));
+    assert!(matches!(open_error(&without_snapshots), WalError::Missing { .. }));
 }
 
 #[test]
-fn the_older_snapshot_stands_in_for_a_damaged_one() {
-    let (fs, mut known) = (SimFs::default(), Known::default());
-    let mut life = Life::open(&fs, None).unwrap();
-    life.work(&mut known).unwrap();
-    drop(life);
+fn recovery_falls_back_to_the_older_snapshot() {
+    let (fs, mut progress) = (SimFs::default(), Progress::default());
+    let mut log = OpenLog::open(&fs, None).unwrap();
+    log.run_workload(&mut progress).unwrap();
+    drop(log);
     let dir = PathBuf::from("/log");
     let mut names = fs.list(&dir).unwrap();
     names.retain(|name| Path::new(name).extension().is_some_and(|e| e == "snap"));
@@ -287,23 +288,27 @@ fn the_older_snapshot_stands_in_for_a_damaged_one() {
         fs.damage(&dir.join(&names[1]), offset);
         if offset == 50 {
             // This offset is in the cluster id. The checksum is verified first, so it counts as damage.
-            assert_eq!(Life::open(&fs, None).unwrap().last, known.promised);
+            assert_eq!(OpenLog::open(&fs, None).unwrap().last, progress.acknowledged);
             continue;
         }
-        assert_eq!(Life::open(&fs, None).unwrap().last, known.promised, "damage at {offset}");
+        assert_eq!(
+            OpenLog::open(&fs, None).unwrap().last,
+            progress.acknowledged,
+            "damage at {offset}"
+        );
     }
     for name in &names {
         fs.damage(&dir.join(name), 4096);
     }
-    assert!(matches!(refusal(&fs), WalError::Corrupt { .. }));
+    assert!(matches!(open_error(&fs), WalError::Corrupt { .. }));
 }
 
 #[test]
-fn a_damaged_snapshot_does_not_count_as_one_of_the_two() {
-    let (fs, mut known) = (SimFs::default(), Known::default());
-    let mut life = Life::open(&fs, None).unwrap();
-    life.work(&mut known).unwrap();
-    drop(life);
+fn a_damaged_snapshot_does_not_count_towards_retention() {
+    let (fs, mut progress) = (SimFs::default(), Progress::default());
+    let mut log = OpenLog::open(&fs, None).unwrap();
+    log.run_workload(&mut progress).unwrap();
+    drop(log);
     let snapshots = || {
         let mut names = fs.list(Path::new("/log")).unwrap();
         names.retain(|name| Path::new(name).extension().is_some_and(|e| e == "snap"));
@@ -313,22 +318,22 @@ fn a_damaged_snapshot_does_not_count_as_one_of_the_two() {
     let dir = PathBuf::from("/log");
     let before = snapshots();
     fs.damage(&dir.join(&before[1]), 4100);
-    let mut life = Life::open(&fs, None).unwrap();
-    life.commit(3, &mut known).unwrap();
-    life.snapshot().unwrap();
-    drop(life);
+    let mut log = OpenLog::open(&fs, None).unwrap();
+    log.commit(3, &mut progress).unwrap();
+    log.snapshot().unwrap();
+    drop(log);
     let after = snapshots();
     assert_eq!((after.len(), &after[0]), (2, &before[0]), "{before:?}, {after:?}");
     fs.damage(&dir.join(&after[1]), 4100);
-    assert_eq!(Life::open(&fs, None).unwrap().last, known.promised);
+    assert_eq!(OpenLog::open(&fs, None).unwrap().last, progress.acknowledged);
 }
 
 #[test]
-fn a_segment_that_can_not_be_removed_ends_nothing_and_is_tried_again() {
-    let (fs, mut known) = (SimFs::default(), Known::default());
-    let mut life = Life::open(&fs, None).unwrap();
+fn a_failed_segment_removal_is_retried_by_the_next_purge() {
+    let (fs, mut progress) = (SimFs::default(), Progress::default());
+    let mut log = OpenLog::open(&fs, None).unwrap();
     for _ in 0..30 {
-        life.commit(1, &mut known).unwrap();
+        log.commit(1, &mut progress).unwrap();
     }
     let wals = |fs: &SimFs| {
         let names = fs.list(Path::new("/log")).unwrap();
@@ -336,16 +341,16 @@ fn a_segment_that_can_not_be_removed_ends_nothing_and_is_tried_again() {
     };
     let before = wals(&fs);
     fs.set_fault(fs.operations(), crate::fs::sim::Fault::Io);
-    life.purge(25).unwrap();
-    assert_eq!((wals(&fs), life.purges_failed()), (before, 1));
-    life.commit(1, &mut known).unwrap();
-    life.purge(25).unwrap();
+    log.purge(25).unwrap();
+    assert_eq!((wals(&fs), log.purges_failed()), (before, 1));
+    log.commit(1, &mut progress).unwrap();
+    log.purge(25).unwrap();
     assert!(wals(&fs) < before);
-    assert_eq!(life.purges_failed(), 1);
+    assert_eq!(log.purges_failed(), 1);
 }
 
 #[test]
-fn another_owner_is_refused_by_name() {
+fn another_owner_is_rejected_and_named() {
     let (fs, path) = three_batches();
     let others = [
         LogOwner { cluster_id: "zl-other".into(), node_id: 1 },
@@ -361,33 +366,33 @@ fn another_owner_is_refused_by_name() {
 }
 
 #[test]
-fn what_was_cut_stays_cut() {
+fn a_truncated_tail_does_not_reappear() {
     // Records that were truncated as a torn tail must not reappear after others have replaced them.
-    let (fs, mut known) = (SimFs::default(), Known::default());
-    let mut life = Life::open(&fs, None).unwrap();
-    life.commit(2, &mut known).unwrap();
+    let (fs, mut progress) = (SimFs::default(), Progress::default());
+    let mut log = OpenLog::open(&fs, None).unwrap();
+    log.commit(2, &mut progress).unwrap();
     let before = fs.operations();
     // The write of the next batch is the first operation, its sync the second.
     fs.set_fault(before + 1, crate::fs::sim::Fault::PowerCut);
-    assert!(life.commit(8, &mut known).is_err());
+    assert!(log.commit(8, &mut progress).is_err());
     let fs = fs.after_power_cut(Survive::FirstHalfOfLast);
-    let mut life = Life::open(&fs, None).unwrap();
-    assert_eq!(life.last, 2);
-    life.commit(1, &mut known).unwrap();
-    drop(life);
-    assert_eq!(Life::open(&fs.after_power_cut(Survive::Nothing), None).unwrap().last, 3);
+    let mut log = OpenLog::open(&fs, None).unwrap();
+    assert_eq!(log.last, 2);
+    log.commit(1, &mut progress).unwrap();
+    drop(log);
+    assert_eq!(OpenLog::open(&fs.after_power_cut(Survive::Nothing), None).unwrap().last, 3);
 }
 
 #[test]
-fn a_block_of_an_older_batch_in_place_of_a_newer_one_is_no_record() {
+fn a_misplaced_copy_of_an_older_batch_is_detected() {
     // Simulates a disk that wrote a block to the wrong place.
     let fs = SimFs::default();
-    let mut life = Life::open(&fs, None).unwrap();
-    let mut known = Known::default();
+    let mut log = OpenLog::open(&fs, None).unwrap();
+    let mut progress = Progress::default();
     for count in [1, 1, 1] {
-        life.commit(count, &mut known).unwrap();
+        log.commit(count, &mut progress).unwrap();
     }
-    drop(life);
+    drop(log);
     let path = PathBuf::from("/log/0000000001-00000000000000000001.wal");
     let bytes = fs.read(&path).unwrap();
     let starts: Vec<usize> = bytes
@@ -402,8 +407,8 @@ fn a_block_of_an_older_batch_in_place_of_a_newer_one_is_no_record() {
     file.sync_data().unwrap();
     drop(file);
     // The old block's checksum is valid, so only its link shows that it is misplaced.
-    assert!(matches!(refusal(&fs.copy()), WalError::Corrupt { .. }));
+    assert!(matches!(open_error(&fs.copy()), WalError::Corrupt { .. }));
     let unchained =
-        std::panic::catch_unwind(|| Life::open(&fs, Some(WalBug::ChainNotChecked)).map(drop));
+        std::panic::catch_unwind(|| OpenLog::open(&fs, Some(WalBug::ChainNotChecked)).map(drop));
     assert!(unchained.is_err(), "record 1 was not read twice");
 }

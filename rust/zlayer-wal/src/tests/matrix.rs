@@ -1,7 +1,7 @@
 //! The crash matrix. Every kind of fault is injected into every disk operation of a workload, and the log is reopened.
 //! The invariant is: acknowledged ⊆ recovered ⊆ submitted, complete and in order.
 
-use super::life::{Known, Life};
+use super::workload::{OpenLog, Progress};
 use crate::fs::sim::{Fault, SimFs, Survive};
 use crate::planted::WalBug;
 
@@ -20,73 +20,73 @@ const SURVIVALS: [Survive; 7] = [
 type Checked = Result<(), String>;
 
 /// Runs the workload until its first error. Returns whether it completed.
-fn live(fs: &SimFs, bug: Option<WalBug>, known: &mut Known) -> bool {
-    Life::open(fs, bug).and_then(|mut life| life.work(known)).is_ok()
+fn run_until_error(fs: &SimFs, bug: Option<WalBug>, progress: &mut Progress) -> bool {
+    OpenLog::open(fs, bug).and_then(|mut log| log.run_workload(progress)).is_ok()
 }
 
 /// Opens the log on a healthy disk. Checks that it has all acknowledged records, and only submitted ones.
-fn reopen(fs: &SimFs, bug: Option<WalBug>, known: &mut Known) -> Result<Life, String> {
-    let opened = std::panic::catch_unwind(|| Life::open(fs, bug));
-    let life = match opened {
-        Ok(Ok(life)) => life,
+fn reopen(fs: &SimFs, bug: Option<WalBug>, progress: &mut Progress) -> Result<OpenLog, String> {
+    let opened = std::panic::catch_unwind(|| OpenLog::open(fs, bug));
+    let log = match opened {
+        Ok(Ok(log)) => log,
         Ok(Err(error)) => return Err(format!("refused to open: {error}")),
         Err(_) => return Err("a record was not what was submitted".into()),
     };
-    if life.last < known.promised {
-        return Err(format!("{} promised, {} there", known.promised, life.last));
+    if log.last < progress.acknowledged {
+        return Err(format!("{} promised, {} there", progress.acknowledged, log.last));
     }
-    if life.last > known.submitted {
-        return Err(format!("{} submitted, {} there", known.submitted, life.last));
+    if log.last > progress.submitted {
+        return Err(format!("{} submitted, {} there", progress.submitted, log.last));
     }
     // Recovered records are served from now on, so they count as acknowledged.
-    known.promised = life.last;
-    Ok(life)
+    progress.acknowledged = log.last;
+    Ok(log)
 }
 
 /// Reopens the log, appends more, and cuts the power. Every record that was served must survive.
-fn live_on(fs: &SimFs, bug: Option<WalBug>, mut known: Known) -> Checked {
+fn reopen_and_continue(fs: &SimFs, bug: Option<WalBug>, mut progress: Progress) -> Checked {
     // Cut the power before any append, so that only recovery can have synced the records.
-    drop(reopen(fs, bug, &mut known)?);
+    drop(reopen(fs, bug, &mut progress)?);
     let fs = fs.after_power_cut(Survive::Nothing);
-    let mut life = reopen(&fs, bug, &mut known)?;
+    let mut log = reopen(&fs, bug, &mut progress)?;
     for count in [2, 5, 1] {
-        life.commit(count, &mut known).map_err(|error| error.to_string())?;
+        log.commit(count, &mut progress).map_err(|error| error.to_string())?;
     }
-    drop(life);
-    reopen(&fs.after_power_cut(Survive::Nothing), bug, &mut known).map(|_| ())
+    drop(log);
+    reopen(&fs.after_power_cut(Survive::Nothing), bug, &mut progress).map(|_| ())
 }
 
 /// Cuts the power at every operation, with every selection of surviving data, and again during recovery.
 fn power_cuts(bug: Option<WalBug>) -> Checked {
     for operation in 0.. {
-        let (fs, mut known) = (SimFs::default(), Known::default());
+        let (fs, mut progress) = (SimFs::default(), Progress::default());
         fs.set_fault(operation, Fault::PowerCut);
-        if live(&fs, bug, &mut known) {
+        if run_until_error(&fs, bug, &mut progress) {
             return Ok(());
         }
         for survive in SURVIVALS {
-            let at = |why| format!("power cut at {operation}, {survive:?}: {why}");
+            let with_context = |reason| format!("power cut at {operation}, {survive:?}: {reason}");
             let fs = fs.after_power_cut(survive);
-            live_on(&fs.copy(), bug, known).map_err(at)?;
-            while_opening(&fs, bug, known).map_err(at)?;
+            reopen_and_continue(&fs.copy(), bug, progress).map_err(with_context)?;
+            power_cuts_during_recovery(&fs, bug, progress).map_err(with_context)?;
         }
-        live_on(&fs.after_kill(), bug, known)
-            .map_err(|why| format!("kill at {operation}: {why}"))?;
+        reopen_and_continue(&fs.after_kill(), bug, progress)
+            .map_err(|reason| format!("kill at {operation}: {reason}"))?;
     }
     Ok(())
 }
 
 /// Cuts the power at every operation of the recovery.
-fn while_opening(fs: &SimFs, bug: Option<WalBug>, known: Known) -> Checked {
+fn power_cuts_during_recovery(fs: &SimFs, bug: Option<WalBug>, progress: Progress) -> Checked {
     for operation in 0.. {
         let fs = fs.copy();
         fs.set_fault(operation, Fault::PowerCut);
-        if Life::open(&fs, bug).is_ok() {
+        if OpenLog::open(&fs, bug).is_ok() {
             return Ok(());
         }
         let fs = fs.after_power_cut(Survive::Coin(operation as u64));
-        reopen(&fs, bug, &mut known.clone())
-            .map_err(|why| format!("again at {operation} of opening: {why}"))?;
+        reopen(&fs, bug, &mut progress.clone())
+            .map_err(|reason| format!("again at {operation} of opening: {reason}"))?;
     }
     Ok(())
 }
@@ -95,13 +95,14 @@ fn while_opening(fs: &SimFs, bug: Option<WalBug>, known: Known) -> Checked {
 fn faults(bug: Option<WalBug>) -> Checked {
     for fault in [Fault::Io, Fault::Full, Fault::Short, Fault::Torn] {
         for operation in 0.. {
-            let (fs, mut known) = (SimFs::default(), Known::default());
+            let (fs, mut progress) = (SimFs::default(), Progress::default());
             fs.set_fault(operation, fault);
-            let finished = live(&fs, bug, &mut known);
-            let at = |why| format!("{fault:?} at {operation}: {why}");
-            live_on(&fs.after_kill(), bug, known).map_err(at)?;
+            let finished = run_until_error(&fs, bug, &mut progress);
+            let with_context = |reason| format!("{fault:?} at {operation}: {reason}");
+            reopen_and_continue(&fs.after_kill(), bug, progress).map_err(with_context)?;
             for survive in SURVIVALS {
-                live_on(&fs.after_power_cut(survive), bug, known).map_err(at)?;
+                reopen_and_continue(&fs.after_power_cut(survive), bug, progress)
+                    .map_err(with_context)?;
             }
             if finished && fs.operations() <= operation {
                 break;
@@ -122,14 +123,14 @@ fn a_failed_operation_is_final_and_loses_nothing() {
 }
 
 #[test]
-fn a_short_write_is_written_on() {
+fn a_short_write_is_continued() {
     let clean = SimFs::default();
-    assert!(live(&clean, None, &mut Known::default()));
+    assert!(run_until_error(&clean, None, &mut Progress::default()));
     for operation in 0..clean.operations() {
         let fs = SimFs::default();
         fs.set_fault(operation, Fault::Short);
         assert!(
-            live(&fs, None, &mut Known::default()),
+            run_until_error(&fs, None, &mut Progress::default()),
             "a short write at {operation} was an error"
         );
     }

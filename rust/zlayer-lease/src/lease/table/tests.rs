@@ -27,7 +27,7 @@ fn a_lease_ends_at_its_deadline_and_not_a_millisecond_before() {
 }
 
 #[test]
-fn an_overdue_lease_is_saved_by_a_beat() {
+fn an_overdue_lease_can_be_renewed() {
     let mut table = LeaseTable::new(8);
     let handle = table.grant(MonoMs(0), 100).unwrap();
     assert_eq!(table.peek_due(MonoMs(500), 9), 1);
@@ -57,7 +57,7 @@ fn order_is_by_deadline_then_slot_in_bounded_batches() {
 }
 
 #[test]
-fn a_full_table_says_so_and_changes_nothing() {
+fn a_full_table_rejects_grants_and_changes_nothing() {
     let mut table = LeaseTable::new(2);
     let full = LeaseError::Full { capacity: 2 };
     let mut out = Vec::new();
@@ -98,7 +98,7 @@ fn a_shift_moves_all_deadlines_also_ahead_of_the_clock() {
 }
 
 #[test]
-fn frozen_nothing_ends_and_thawing_gives_the_time_back() {
+fn a_frozen_table_expires_nothing_and_a_thaw_postpones_deadlines() {
     let mut table = LeaseTable::new(8);
     let handle = table.grant(MonoMs(0), 100).unwrap();
     table.freeze(MonoMs(90));
@@ -140,7 +140,7 @@ fn a_handle_of_a_table_with_another_seed_is_stale() {
 }
 
 #[test]
-fn a_new_leader_gives_every_lease_its_window_and_an_even_share() {
+fn promote_extends_every_lease_and_spreads_the_deadlines() {
     let mut table = LeaseTable::new(8);
     let leases = [(); 4].map(|()| table.grant(MonoMs(0), 1_000).unwrap());
     table.renew(leases[3], MonoMs(0), 1_000_000).unwrap();
@@ -154,7 +154,7 @@ fn a_new_leader_gives_every_lease_its_window_and_an_even_share() {
 }
 
 #[test]
-fn a_renewed_lease_is_rearmed_once_a_window() {
+fn a_renewed_lease_is_rearmed_once_per_window() {
     const WINDOW_MS: u64 = 30_000;
     let mut table = LeaseTable::new(100);
     let mut leases = Vec::new();
@@ -172,7 +172,7 @@ fn a_renewed_lease_is_rearmed_once_a_window() {
 }
 
 #[test]
-fn waking_at_the_next_deadline_is_rarely_in_vain() {
+fn next_deadline_causes_few_spurious_wakeups() {
     let mut table = LeaseTable::new(10_000);
     for slot in 0..10_000_u64 {
         table.grant(MonoMs(0), 100_000 + slot * 100).unwrap();
@@ -188,7 +188,7 @@ fn waking_at_the_next_deadline_is_rarely_in_vain() {
 }
 
 #[test]
-fn a_clock_of_any_origin_will_do() {
+fn the_clock_may_have_any_origin() {
     for start in [0, 1, 1_790_000_000_000, u64::MAX - 10_000_000] {
         let mut table = LeaseTable::new(8);
         let handle = table.grant(MonoMs(start), 5_000).unwrap();

@@ -41,14 +41,14 @@ impl<'a> StoredEntry<'a> for OpaqueEntry<'a> {
         OVERHEAD + self.data.len()
     }
 
-    fn encode(&self, put: &mut ByteWriter) -> Result<(), CodecError> {
-        put.u64(self.term);
-        put.u64(self.index);
-        put.bytes(self.data);
+    fn encode(&self, writer: &mut ByteWriter) -> Result<(), CodecError> {
+        writer.u64(self.term);
+        writer.u64(self.index);
+        writer.bytes(self.data);
         Ok(())
     }
 
-    fn decode(get: &mut ByteReader<'a>) -> Result<Self, CodecError> {
-        Ok(Self { term: get.u64()?, index: get.u64()?, data: get.bytes()? })
+    fn decode(reader: &mut ByteReader<'a>) -> Result<Self, CodecError> {
+        Ok(Self { term: reader.u64()?, index: reader.u64()?, data: reader.bytes()? })
     }
 }

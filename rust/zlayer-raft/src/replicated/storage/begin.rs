@@ -25,22 +25,22 @@ pub(crate) struct LoadedLog {
     pub(crate) snapshot_store: Arc<SnapshotStore>,
 }
 
-pub(super) fn empty(cluster_id: &str) -> SnapshotContents {
+pub(super) fn empty_snapshot(cluster_id: &str) -> SnapshotContents {
     SnapshotContents { applied: AppliedMeta::default(), state: State::new(cluster_id.to_owned()) }
 }
 
 /// Creates an empty log.
-pub(super) fn begin_new(
+pub(super) fn create_log(
     wal: Arc<Wal>,
     options: &ReplicatedOptions,
     snapshots: Snapshots,
     planted: PlantedRaftBug,
 ) -> Result<LoadedLog, OpenError> {
-    let header = LogHeader { store: random_store()?, vote: None, purged: None };
+    let header = LogHeader { store: random_store_id()?, vote: None, purged: None };
     let mut log = MemoryLog::default();
-    begin(&wal, &mut log, header)?;
+    write_first_header(&wal, &mut log, header)?;
     let snapshot_store = Arc::new(SnapshotStore::new(snapshots, None, planted));
-    Ok(LoadedLog { wal, log, contents: empty(&options.cluster_id), snapshot_store })
+    Ok(LoadedLog { wal, log, contents: empty_snapshot(&options.cluster_id), snapshot_store })
 }
 
 /// Converts a single voter's log into that of a one-server cluster, keeping its indexes. Saves a snapshot of the state,
@@ -53,7 +53,7 @@ pub(super) fn take_over(
     planted: PlantedRaftBug,
 ) -> Result<LoadedLog, OpenError> {
     let SingleVoterLog { state, term, last } = single;
-    let store = random_store()?;
+    let store = random_store_id()?;
     let node = options.node_id;
     let last = log_id(term.max(1), node, last);
     let peer =
@@ -71,14 +71,14 @@ pub(super) fn take_over(
     let mut log = MemoryLog::default();
     log.committed = Some(last);
     log.purge(last).map_err(|why| OpenError::Record { why })?;
-    begin(&wal, &mut log, LogHeader { store, vote: Some(vote), purged: Some(last) })?;
+    write_first_header(&wal, &mut log, LogHeader { store, vote: Some(vote), purged: Some(last) })?;
     wal.purge(log.last_obsolete_record());
     tracing::info!(index = last.index, "converted the single-voter log to a replicated log");
     Ok(LoadedLog { wal, log, contents: SnapshotContents { applied, state }, snapshot_store })
 }
 
 /// Writes the first header of a log, durably.
-fn begin(wal: &Wal, log: &mut MemoryLog, header: LogHeader) -> Result<(), OpenError> {
+fn write_first_header(wal: &Wal, log: &mut MemoryLog, header: LogHeader) -> Result<(), OpenError> {
     log.header = header;
     let record = log_record::encode_header(&log.header, log.committed.as_ref());
     log.set_header_record(append_durably(wal, record)?);
@@ -98,7 +98,7 @@ fn append_durably(wal: &Wal, record: Vec<u8>) -> Result<u64, WalError> {
 }
 
 /// Returns a random id for this disk. It is never 0, which means unknown.
-fn random_store() -> Result<u64, OpenError> {
+fn random_store_id() -> Result<u64, OpenError> {
     let number = getrandom::u64()
         .map_err(|error| OpenError::Engine { why: format!("no random number: {error}") })?;
     Ok(number.max(1))

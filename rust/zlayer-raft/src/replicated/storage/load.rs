@@ -11,7 +11,7 @@ use crate::environment::Environment;
 use crate::error::OpenError;
 use crate::replicated::options::ReplicatedOptions;
 use crate::replicated::planted::PlantedRaftBug;
-use crate::replicated::storage::begin::{LoadedLog, begin_new, empty, take_over};
+use crate::replicated::storage::begin::{LoadedLog, create_log, empty_snapshot, take_over};
 use crate::replicated::storage::log_record::{self};
 use crate::replicated::storage::memory_log::MemoryLog;
 use crate::replicated::storage::single_voter_log::SingleVoterLog;
@@ -21,19 +21,19 @@ use crate::replicated::types::{Payload, log_id};
 use crate::spoken_levels::check_state;
 
 /// The newest snapshot, from either engine.
-enum FoundSnapshot {
+enum DecodedSnapshot {
     Nothing,
-    OfSingleVoter { term: u64, state: State },
+    SingleVoter { term: u64, state: State },
     Replicated(SnapshotContents),
 }
 
-fn find(
+fn decode_newest(
     snapshot: Option<&Snapshot>,
     cluster_id: &str,
     levels: LevelRange,
-) -> Result<FoundSnapshot, OpenError> {
+) -> Result<DecodedSnapshot, OpenError> {
     let Some(Snapshot { index, body, damaged }) = snapshot else {
-        return Ok(FoundSnapshot::Nothing);
+        return Ok(DecodedSnapshot::Nothing);
     };
     for damaged in damaged {
         tracing::warn!(
@@ -48,14 +48,14 @@ fn find(
             return Err(unreadable("it has the state of a different log index or cluster".into()));
         }
         check_state(levels, &state).map_err(unreadable)?;
-        return Ok(FoundSnapshot::OfSingleVoter { term, state });
+        return Ok(DecodedSnapshot::SingleVoter { term, state });
     }
     let contents = snapshot_contents::decode(body, cluster_id).map_err(unreadable)?;
     if contents.applied.last.is_none_or(|last| last.index != *index) {
         return Err(unreadable("it has the state of a different log index".into()));
     }
     check_state(levels, &contents.state).map_err(unreadable)?;
-    Ok(FoundSnapshot::Replicated(contents))
+    Ok(DecodedSnapshot::Replicated(contents))
 }
 
 /// Checks that a server that supports `levels` can apply the log's entries.
@@ -80,17 +80,17 @@ pub(crate) fn load(
     let snapshots = dir.snapshots();
     let newest = snapshots.newest()?;
     let bytes = newest.as_ref().map_or(0, |newest| newest.body.len() as u64);
-    let found = find(newest.as_ref(), cluster_id, environment.levels)?;
+    let decoded = decode_newest(newest.as_ref(), cluster_id, environment.levels)?;
     drop(newest);
-    let mut single = match &found {
-        FoundSnapshot::Nothing => {
+    let mut single_voter = match &decoded {
+        DecodedSnapshot::Nothing => {
             SingleVoterLog { state: State::new(cluster_id.clone()), term: 0, last: 0 }
         }
-        FoundSnapshot::OfSingleVoter { term, state } => {
+        DecodedSnapshot::SingleVoter { term, state } => {
             SingleVoterLog { state: state.clone(), term: *term, last: state.entry_index() }
         }
         // A replicated log, or a conversion that a crash has interrupted.
-        FoundSnapshot::Replicated(SnapshotContents { applied, state }) => {
+        DecodedSnapshot::Replicated(SnapshotContents { applied, state }) => {
             let last = applied.last.unwrap_or_else(|| log_id(0, 0, 0));
             SingleVoterLog { state: state.clone(), term: last.leader_id.term, last: last.index }
         }
@@ -104,18 +104,18 @@ pub(crate) fn load(
         } else if log.has_header() {
             Err("a single-server record follows those of a replicated log".into())
         } else {
-            single.replay(number, bytes, environment.levels)
+            single_voter.replay(number, bytes, environment.levels)
         }
     })?;
     let wal = Arc::new(wal);
     if log.has_header() {
         log.check_no_gap().map_err(|why| OpenError::Missing { why })?;
         check_entries(&log, environment.levels)?;
-        return of_replicated(
+        return load_replicated(
             options,
             wal,
             log,
-            found,
+            decoded,
             SnapshotSource { snapshots, bytes, planted },
         );
     }
@@ -126,18 +126,18 @@ pub(crate) fn load(
         );
         return Err(OpenError::Missing { why });
     }
-    if wal.first_index() != single.last + 1 {
+    if wal.first_index() != single_voter.last + 1 {
         let why = format!(
             "the log ends at record {}, and the snapshot reaches {}: acknowledged records are missing",
             wal.first_index() - 1,
-            single.last
+            single_voter.last
         );
         return Err(OpenError::Missing { why });
     }
-    if single.last == 0 {
-        return begin_new(wal, options, snapshots, planted);
+    if single_voter.last == 0 {
+        return create_log(wal, options, snapshots, planted);
     }
-    take_over(wal, single, options, snapshots, planted)
+    take_over(wal, single_voter, options, snapshots, planted)
 }
 
 /// The snapshots of the directory, and the length of the newest one.
@@ -148,38 +148,38 @@ struct SnapshotSource {
 }
 
 /// Checks a replicated log against its newest snapshot.
-fn of_replicated(
+fn load_replicated(
     options: &ReplicatedOptions,
     wal: Arc<Wal>,
     log: MemoryLog,
-    found: FoundSnapshot,
+    decoded: DecodedSnapshot,
     SnapshotSource { snapshots, bytes, planted }: SnapshotSource,
 ) -> Result<LoadedLog, OpenError> {
-    let contents = match found {
-        FoundSnapshot::Replicated(contents) => Some(contents),
-        FoundSnapshot::Nothing => None,
-        FoundSnapshot::OfSingleVoter { state, .. } => {
+    let contents = match decoded {
+        DecodedSnapshot::Replicated(contents) => Some(contents),
+        DecodedSnapshot::Nothing => None,
+        DecodedSnapshot::SingleVoter { state, .. } => {
             let why = "it is of a single voter, and the log went on from a later one".into();
             return Err(OpenError::Snapshot { index: state.entry_index(), why });
         }
     };
-    let reached = contents.as_ref().and_then(|contents| contents.applied.last);
-    if log.header.purged.map(|id| id.index) > reached.map(|id| id.index) {
+    let snapshot_end = contents.as_ref().and_then(|contents| contents.applied.last);
+    if log.header.purged.map(|id| id.index) > snapshot_end.map(|id| id.index) {
         let why = format!(
             "the newest snapshot that is whole ends at {}, the log begins behind {}: what is between is missing",
-            reached.map_or(0, |id| id.index),
+            snapshot_end.map_or(0, |id| id.index),
             log.header.purged.map_or(0, |id| id.index),
         );
         return Err(OpenError::Missing { why });
     }
     let stored = contents.as_ref().map(|contents| StoredSnapshot {
         meta: contents.applied.meta(),
-        index: reached.map_or(0, |id| id.index),
+        index: snapshot_end.map_or(0, |id| id.index),
         bytes,
         // The previous snapshot was not verified, so nothing is purged until the next one is saved.
         purge_to: 0,
     });
-    let contents = contents.unwrap_or_else(|| empty(&options.cluster_id));
+    let contents = contents.unwrap_or_else(|| empty_snapshot(&options.cluster_id));
     let snapshot_store = Arc::new(SnapshotStore::new(snapshots, stored, planted));
     Ok(LoadedLog { wal, log, contents, snapshot_store })
 }

@@ -52,12 +52,12 @@ pub(crate) struct LogHeader {
     pub(crate) purged: Option<LogId>,
 }
 
-fn begin(kind: u8, committed: Option<&LogId>) -> ByteWriter {
-    let mut put = ByteWriter::default();
-    put.u8(kind);
-    put.u8(VERSION);
-    put.optional_log_id(committed);
-    put
+fn start_record(kind: u8, committed: Option<&LogId>) -> ByteWriter {
+    let mut writer = ByteWriter::default();
+    writer.u8(kind);
+    writer.u8(VERSION);
+    writer.optional_log_id(committed);
+    writer
 }
 
 /// Encodes entries into records of at most `bytes_max`. A longer entry gets its own record.
@@ -69,45 +69,47 @@ pub(crate) fn encode_entries<'a, E: StoredEntry<'a>>(
     let mut records = Vec::with_capacity(1);
     let mut rest = entries;
     while !rest.is_empty() {
-        let mut put = begin(ENTRIES, committed);
-        put.0.reserve(rest.iter().map(E::stored_len).sum::<usize>().min(bytes_max) + ENTRY_HEADER);
-        let count_at = put.0.len();
-        put.u32(0);
+        let mut writer = start_record(ENTRIES, committed);
+        writer
+            .0
+            .reserve(rest.iter().map(E::stored_len).sum::<usize>().min(bytes_max) + ENTRY_HEADER);
+        let count_offset = writer.0.len();
+        writer.u32(0);
         let mut count: u32 = 0;
-        while let Some((entry, behind)) = rest.split_first() {
-            let before = put.0.len();
-            entry.encode(&mut put)?;
-            if put.0.len() > bytes_max && count > 0 {
-                put.0.truncate(before);
+        while let Some((entry, later)) = rest.split_first() {
+            let before = writer.0.len();
+            entry.encode(&mut writer)?;
+            if writer.0.len() > bytes_max && count > 0 {
+                writer.0.truncate(before);
                 break;
             }
             count += 1;
-            rest = behind;
+            rest = later;
         }
-        put.0[count_at..count_at + 4].copy_from_slice(&count.to_le_bytes());
-        records.push(put.0);
+        writer.0[count_offset..count_offset + 4].copy_from_slice(&count.to_le_bytes());
+        records.push(writer.0);
     }
     Ok(records)
 }
 
 pub(crate) fn encode_vote(vote: &Vote, committed: Option<&LogId>) -> Vec<u8> {
-    let mut put = begin(VOTE, committed);
-    put.vote(vote);
-    put.0
+    let mut writer = start_record(VOTE, committed);
+    writer.vote(vote);
+    writer.0
 }
 
 pub(crate) fn encode_truncate(after: Option<&LogId>, committed: Option<&LogId>) -> Vec<u8> {
-    let mut put = begin(TRUNCATE, committed);
-    put.optional_log_id(after);
-    put.0
+    let mut writer = start_record(TRUNCATE, committed);
+    writer.optional_log_id(after);
+    writer.0
 }
 
 pub(crate) fn encode_header(header: &LogHeader, committed: Option<&LogId>) -> Vec<u8> {
-    let mut put = begin(HEADER, committed);
-    put.u64(header.store);
-    put.optional(header.vote.as_ref(), ByteWriter::vote);
-    put.optional_log_id(header.purged.as_ref());
-    put.0
+    let mut writer = start_record(HEADER, committed);
+    writer.u64(header.store);
+    writer.optional(header.vote.as_ref(), ByteWriter::vote);
+    writer.optional_log_id(header.purged.as_ref());
+    writer.0
 }
 
 /// Decodes a record of a server's log.
@@ -120,12 +122,12 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<(LogRecord, Option<LogId>), CodecEr
 pub(crate) fn decode_as<'a, E: StoredEntry<'a>>(
     bytes: &'a [u8],
 ) -> Result<(LogRecord<E>, Option<LogId>), CodecError> {
-    let mut get = ByteReader(bytes);
-    let kind = get.u8()?;
+    let mut reader = ByteReader(bytes);
+    let kind = reader.u8()?;
     if !(ENTRIES..=HEADER).contains(&kind) {
         return Err(format!("unknown record kind {kind}"));
     }
-    match get.u8()? {
+    match reader.u8()? {
         VERSION => {}
         other => {
             return Err(format!(
@@ -133,20 +135,22 @@ pub(crate) fn decode_as<'a, E: StoredEntry<'a>>(
             ));
         }
     }
-    let committed = get.optional_log_id()?;
+    let committed = reader.optional_log_id()?;
     let record = match kind {
         ENTRIES => {
-            let count = get.u32()?;
-            LogRecord::Entries((0..count).map(|_| E::decode(&mut get)).collect::<Result<_, _>>()?)
+            let count = reader.u32()?;
+            LogRecord::Entries(
+                (0..count).map(|_| E::decode(&mut reader)).collect::<Result<_, _>>()?,
+            )
         }
-        VOTE => LogRecord::Vote(get.vote()?),
-        TRUNCATE => LogRecord::Truncate(get.optional_log_id()?),
+        VOTE => LogRecord::Vote(reader.vote()?),
+        TRUNCATE => LogRecord::Truncate(reader.optional_log_id()?),
         _ => LogRecord::Header(LogHeader {
-            store: get.u64()?,
-            vote: get.optional(ByteReader::vote)?,
-            purged: get.optional_log_id()?,
+            store: reader.u64()?,
+            vote: reader.optional(ByteReader::vote)?,
+            purged: reader.optional_log_id()?,
         }),
     };
-    get.end()?;
+    reader.end()?;
     Ok((record, committed))
 }

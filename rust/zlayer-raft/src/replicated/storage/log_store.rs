@@ -27,10 +27,10 @@ use crate::replicated::types::{LogEntry, LogId, Types, Vote};
 const RECORD_BYTES: usize = 256 << 10;
 
 /// Polling interval while the log's queue is full, which only a flood of entries from a peer can cause.
-const ROOM_WAIT: Duration = Duration::from_millis(1);
+const CAPACITY_POLL: Duration = Duration::from_millis(1);
 
 /// A record's callback, called once the record is durable or has failed.
-type Done = Box<dyn FnOnce(Result<u64, WalError>) + Send>;
+type Callback = Box<dyn FnOnce(Result<u64, WalError>) + Send>;
 
 /// The log of one server. Clones share it and serve as its readers.
 #[derive(Clone)]
@@ -67,11 +67,11 @@ impl FlushCallback {
 
 impl Drop for FlushCallback {
     fn drop(&mut self) {
-        self.finish(Err(broken(&"the log has ended")));
+        self.finish(Err(io_error(&"the log has ended")));
     }
 }
 
-fn broken(error: &impl ToString) -> io::Error {
+fn io_error(error: &impl ToString) -> io::Error {
     io::Error::other(error.to_string())
 }
 
@@ -100,18 +100,18 @@ impl LogStore {
 
     /// Queues a record, first waiting until the queue has capacity. openraft writes sequentially, so no other writer
     /// can take that capacity meanwhile. If the log has stopped, `done` is dropped.
-    async fn write(&self, record: Vec<u8>, done: Done) -> io::Result<()> {
-        while !self.shared.wal.has_room(record.len()) {
-            tokio::time::sleep(ROOM_WAIT).await;
+    async fn write(&self, record: Vec<u8>, done: Callback) -> io::Result<()> {
+        while !self.shared.wal.has_capacity(record.len()) {
+            tokio::time::sleep(CAPACITY_POLL).await;
         }
         let shared = Arc::downgrade(&self.shared);
-        let noting = move |result: Result<u64, WalError>| {
+        let record_failure = move |result: Result<u64, WalError>| {
             if let (Err(error), Some(shared)) = (&result, shared.upgrade()) {
                 shared.failed.get_or_init(|| error.to_string());
             }
             done(result);
         };
-        self.shared.wal.append(record, noting).map_err(|error| broken(&error))?;
+        self.shared.wal.append(record, record_failure).map_err(|error| io_error(&error))?;
         self.state().next_record += 1;
         Ok(())
     }
@@ -126,21 +126,21 @@ impl LogStore {
         self.write(record, done).await?;
         match written.await {
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(error)) => Err(broken(&error)),
-            Err(_) => Err(broken(&"the log's thread ended")),
+            Ok(Err(error)) => Err(io_error(&error)),
+            Err(_) => Err(io_error(&"the log's thread ended")),
         }
     }
 
     /// Appends entries; calls `done` when the last of them is durable.
-    async fn append_entries(&self, entries: Vec<LogEntry>, done: Done) -> io::Result<()> {
+    async fn append_entries(&self, entries: Vec<LogEntry>, done: Callback) -> io::Result<()> {
         let mut records = {
             let mut state = self.state();
             let committed = state.log.committed;
             let records = log_record::encode_entries(&entries, committed.as_ref(), RECORD_BYTES)
-                .map_err(|why| broken(&why))?;
+                .map_err(|reason| io_error(&reason))?;
             // The entries may span several records. A purge must keep all of them, so each entry gets the first number.
             let record = state.next_record;
-            state.log.append(entries, record).map_err(|why| broken(&why))?;
+            state.log.append(entries, record).map_err(|reason| io_error(&reason))?;
             records
         };
         let Some(last) = records.pop() else {
@@ -159,7 +159,7 @@ impl LogStore {
         let state = self.state();
         let first = state.log.first_index();
         if start < end && start < first {
-            return Err(broken(&format!("entry {start} was purged; the log begins at {first}")));
+            return Err(io_error(&format!("entry {start} was purged; the log begins at {first}")));
         }
         let max = self.shared.message_bytes;
         let mut bytes = 0;
@@ -178,7 +178,7 @@ impl LogStore {
     /// obsolete once that header is durable. `keeps_vote` is false only for a planted bug.
     fn begin_purge(&self, upto: LogId, keeps_vote: bool) -> io::Result<(Vec<u8>, u64)> {
         let mut state = self.state();
-        state.log.purge(upto).map_err(|why| broken(&why))?;
+        state.log.purge(upto).map_err(|reason| io_error(&reason))?;
         let mut header = state.log.header;
         header.vote = header.vote.filter(|_| keeps_vote);
         let number = state.next_record;
@@ -188,7 +188,7 @@ impl LogStore {
     }
 
     /// Returns a callback that purges the records up to `upto` once their header is durable.
-    fn purge_records(&self, upto: u64) -> Done {
+    fn purge_records(&self, upto: u64) -> Callback {
         let wal = Arc::downgrade(&self.shared.wal);
         Box::new(move |result| {
             if let (Ok(_), Some(wal)) = (result, wal.upgrade()) {
@@ -318,7 +318,7 @@ impl RaftLogStorage<Types> for LogStore {
         let (mut callback, trace) = (FlushCallback(Some(callback)), Arc::clone(self.trace()));
         let done = Box::new(move |result: Result<u64, WalError>| {
             trace.mark(Mark::Durable, last);
-            callback.finish(result.map(drop).map_err(|error| broken(&error)));
+            callback.finish(result.map(drop).map_err(|error| io_error(&error)));
         });
         self.trace().mark(Mark::Written, last);
         self.append_entries(entries, done).await
@@ -337,7 +337,7 @@ impl RaftLogStorage<Types> for LogStore {
 
     /// Returns without waiting for the disk. The records are purged once the new header is durable.
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
-        let (record, dead) = self.begin_purge(upto, true)?;
-        self.write(record, self.purge_records(dead)).await
+        let (record, obsolete) = self.begin_purge(upto, true)?;
+        self.write(record, self.purge_records(obsolete)).await
     }
 }

@@ -183,19 +183,21 @@ impl MemoryLog<ServerEntries> {
         entries: &[LogEntry],
     ) -> Option<LogId> {
         let committed = self.committed_here()?;
-        let is_current = self.header.vote.is_some_and(|own| vote.leader_id >= own.leader_id);
+        let is_current = self.header.vote.is_some_and(|local| vote.leader_id >= local.leader_id);
         let differs = |id: &LogId| {
             id.index <= committed.index && (id.leader_id > committed.leader_id || !self.holds(id))
         };
         // A leader whose disk was restored may reuse a term, and so reuse ids for different entries.
-        let is_other = |entry: &LogEntry| {
+        let has_other_payload = |entry: &LogEntry| {
             let index = entry.log_id.index;
-            self.range(index..index + 1).next().is_some_and(|own| own != entry)
+            self.range(index..index + 1).next().is_some_and(|local| local != entry)
         };
-        let mut known = entries.iter().take_while(|entry| entry.log_id.index <= committed.index);
+        let mut committed_entries =
+            entries.iter().take_while(|entry| entry.log_id.index <= committed.index);
         let is_contradicted = is_current
             && (before.is_some_and(differs)
-                || known.any(|entry| differs(&entry.log_id) || is_other(entry)));
+                || committed_entries
+                    .any(|entry| differs(&entry.log_id) || has_other_payload(entry)));
         is_contradicted.then_some(committed)
     }
 }

@@ -58,7 +58,7 @@ struct BodyRef<'a> {
 
 /// Streams an encoded snapshot into a writer.
 pub(crate) fn write(
-    mut to: &mut dyn Write,
+    mut writer: &mut dyn Write,
     applied: &AppliedMeta,
     state: &State,
 ) -> Result<(), CodecError> {
@@ -68,8 +68,8 @@ pub(crate) fn write(
         retired: &applied.retired,
         state,
     };
-    to.write_all(&[FORMAT]).map_err(|error| error.to_string())?;
-    rmp_serde::encode::write_named(&mut to, &body).map_err(|error| error.to_string())
+    writer.write_all(&[FORMAT]).map_err(|error| error.to_string())?;
+    rmp_serde::encode::write_named(&mut writer, &body).map_err(|error| error.to_string())
 }
 
 /// Decodes a snapshot, and checks that it belongs to this cluster.

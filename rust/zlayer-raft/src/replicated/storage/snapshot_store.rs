@@ -64,8 +64,8 @@ impl SnapshotStore {
         state: &State,
         pace: &Pace<'_>,
     ) -> Result<(), WalError> {
-        self.save(applied.meta(), pace, |to| {
-            snapshot_contents::write(to, applied, state).map_err(io::Error::other)
+        self.save(applied.meta(), pace, |writer| {
+            snapshot_contents::write(writer, applied, state).map_err(io::Error::other)
         })
     }
 
@@ -82,8 +82,8 @@ impl SnapshotStore {
         let (mut purge_to, mut length) = (index, 0);
         if !self.planted.has(RaftBug::SnapshotNotSaved) {
             (purge_to, length) = match self.snapshots.save_with(index, pace, write) {
-                Ok(Saved { bytes, purge_to, complaints }) => {
-                    for complaint in complaints {
+                Ok(Saved { bytes, purge_to, warnings }) => {
+                    for complaint in warnings {
                         tracing::warn!(
                             complaint,
                             "an older snapshot is unusable or could not be removed"

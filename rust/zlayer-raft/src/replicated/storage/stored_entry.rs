@@ -12,9 +12,9 @@ pub(crate) trait StoredEntry<'a>: Sized {
     /// Returns the entry's size for the purpose of limits, in bytes.
     fn stored_len(&self) -> usize;
 
-    fn encode(&self, put: &mut ByteWriter) -> Result<(), CodecError>;
+    fn encode(&self, writer: &mut ByteWriter) -> Result<(), CodecError>;
 
-    fn decode(get: &mut ByteReader<'a>) -> Result<Self, CodecError>;
+    fn decode(reader: &mut ByteReader<'a>) -> Result<Self, CodecError>;
 }
 
 impl StoredEntry<'_> for LogEntry {
@@ -26,11 +26,11 @@ impl StoredEntry<'_> for LogEntry {
         ENTRY_HEADER + payload_len(self)
     }
 
-    fn encode(&self, put: &mut ByteWriter) -> Result<(), CodecError> {
-        put.entry(self)
+    fn encode(&self, writer: &mut ByteWriter) -> Result<(), CodecError> {
+        writer.entry(self)
     }
 
-    fn decode(get: &mut ByteReader<'_>) -> Result<Self, CodecError> {
-        get.entry()
+    fn decode(reader: &mut ByteReader<'_>) -> Result<Self, CodecError> {
+        reader.entry()
     }
 }

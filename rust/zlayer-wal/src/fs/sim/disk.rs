@@ -142,7 +142,7 @@ impl Disk {
     }
 
     /// As [`Disk::begin`], for operations other than writes, which can't partly succeed.
-    pub(super) fn begin_whole(&mut self) -> io::Result<()> {
+    pub(super) fn begin_atomic(&mut self) -> io::Result<()> {
         match self.begin()? {
             None | Some(Fault::Short) => Ok(()),
             Some(fault) => Err(fault.error()),

@@ -40,14 +40,14 @@ impl SimFs {
         self.disk.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn of(disk: Disk) -> Self {
+    fn from_disk(disk: Disk) -> Self {
         Self { disk: Arc::new(Mutex::new(disk)) }
     }
 
     /// Returns an independent disk with the same contents, unsynced ones included.
     #[must_use]
     pub fn copy(&self) -> Self {
-        Self::of(self.disk().clone())
+        Self::from_disk(self.disk().clone())
     }
 
     /// Schedules a fault for the operation with this number. Operations are numbered from 0.
@@ -67,7 +67,7 @@ impl SimFs {
         disk.locks.clear();
         disk.fault = None;
         disk.is_down = false;
-        Self::of(disk)
+        Self::from_disk(disk)
     }
 
     /// Returns the disk after a power cut.
@@ -85,17 +85,17 @@ impl SimFs {
             ..Disk::default()
         };
         for change in &old.pending_names {
-            if coin.keeps_whole(survive) {
+            if coin.keeps_change(survive) {
                 change.apply(&mut disk.durable_names);
             }
         }
         for (number, inode) in &old.inodes {
             let is_last = old.last_written == Some(*number);
-            let durable = coin.survivor(survive, inode, is_last);
+            let durable = coin.surviving_contents(survive, inode, is_last);
             disk.inodes.insert(*number, Inode { durable, pending: Vec::new() });
         }
         disk.names = disk.durable_names.clone();
-        Self::of(disk)
+        Self::from_disk(disk)
     }
 
     /// Returns the number of bytes that were written and not synced.
@@ -121,14 +121,14 @@ impl SimFs {
 impl Fs for SimFs {
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
         let mut disk = self.disk();
-        disk.begin_whole()?;
+        disk.begin_atomic()?;
         disk.dirs.insert(dir.to_owned());
         Ok(())
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let mut disk = self.disk();
-        disk.begin_whole()?;
+        disk.begin_atomic()?;
         let within = disk.names.keys().filter(|path| path.parent() == Some(dir));
         let names = within.filter_map(|path| path.file_name()?.to_str());
         Ok(names.map(ToOwned::to_owned).collect())
@@ -136,7 +136,7 @@ impl Fs for SimFs {
 
     fn create(&self, path: &Path) -> io::Result<Box<dyn File>> {
         let mut disk = self.disk();
-        disk.begin_whole()?;
+        disk.begin_atomic()?;
         if disk.names.contains_key(path) {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
@@ -149,21 +149,21 @@ impl Fs for SimFs {
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn File>> {
         let mut disk = self.disk();
-        disk.begin_whole()?;
+        disk.begin_atomic()?;
         let inode = disk.inode(path)?;
         Ok(Box::new(SimFile { fs: self.clone(), inode }))
     }
 
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         let mut disk = self.disk();
-        disk.begin_whole()?;
+        disk.begin_atomic()?;
         let inode = disk.inode(path)?;
         Ok(disk.inodes.get(&inode).map(Inode::contents).unwrap_or_default())
     }
 
     fn open_read(&self, path: &Path) -> io::Result<Box<dyn ReadFile>> {
         let mut disk = self.disk();
-        disk.begin_whole()?;
+        disk.begin_atomic()?;
         let inode = disk.inode(path)?;
         Ok(Box::new(SimFile { fs: self.clone(), inode }))
     }
@@ -174,7 +174,7 @@ impl Fs for SimFs {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut disk = self.disk();
-        disk.begin_whole()?;
+        disk.begin_atomic()?;
         let inode = disk.inode(from)?;
         disk.change_name(NameChange::Rename { from: from.to_owned(), to: to.to_owned(), inode });
         Ok(())
@@ -182,7 +182,7 @@ impl Fs for SimFs {
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         let mut disk = self.disk();
-        disk.begin_whole()?;
+        disk.begin_atomic()?;
         disk.inode(path)?;
         disk.change_name(NameChange::Remove { path: path.to_owned() });
         Ok(())
@@ -191,22 +191,22 @@ impl Fs for SimFs {
     fn sync_dir(&self, _: &Path) -> io::Result<()> {
         let mut disk = self.disk();
         let disk = &mut *disk;
-        let done = disk.begin_whole();
+        let result = disk.begin_atomic();
         if disk.is_down {
-            return done;
+            return result;
         }
         // A failed sync discards the pending changes, as it does for file contents.
         for change in std::mem::take(&mut disk.pending_names) {
-            if done.is_ok() {
+            if result.is_ok() {
                 change.apply(&mut disk.durable_names);
             }
         }
-        done
+        result
     }
 
     fn lock(&self, path: &Path, holder: &str) -> Result<Box<dyn Lock>, LockError> {
         let mut disk = self.disk();
-        disk.begin_whole().map_err(LockError::Io)?;
+        disk.begin_atomic().map_err(LockError::Io)?;
         if let Some(holder) = disk.locks.get(path) {
             return Err(LockError::Held(holder.clone()));
         }
@@ -218,7 +218,7 @@ impl Fs for SimFs {
 impl ReadFile for SimFile {
     fn read_at(&self, offset: u64, len: usize) -> io::Result<Vec<u8>> {
         let mut disk = self.fs.disk();
-        disk.begin_whole()?;
+        disk.begin_atomic()?;
         let contents = disk.inodes.get(&self.inode).map(Inode::contents).unwrap_or_default();
         let start = usize::try_from(offset).unwrap_or(usize::MAX).min(contents.len());
         let end = start.saturating_add(len).min(contents.len());
@@ -230,7 +230,7 @@ impl File for SimFile {
     fn write_at(&mut self, bytes: &[u8], offset: u64) -> io::Result<usize> {
         let mut disk = self.fs.disk();
         let fault = disk.begin()?;
-        let taken = match fault {
+        let written = match fault {
             Some(Fault::Io | Fault::Full | Fault::PowerCut) => 0,
             Some(Fault::Short) => bytes.len().div_ceil(2),
             Some(Fault::Torn) => {
@@ -239,34 +239,34 @@ impl File for SimFile {
             }
             None => bytes.len(),
         };
-        let change = Change::Write { offset: offset as usize, bytes: bytes[..taken].to_vec() };
+        let change = Change::Write { offset: offset as usize, bytes: bytes[..written].to_vec() };
         disk.last_written = Some(self.inode);
         if let Some(inode) = disk.inodes.get_mut(&self.inode) {
             inode.pending.push(change);
         }
         match fault {
-            None | Some(Fault::Short) => Ok(taken),
+            None | Some(Fault::Short) => Ok(written),
             Some(fault) => Err(fault.error()),
         }
     }
 
     fn sync_data(&mut self) -> io::Result<()> {
         let mut disk = self.fs.disk();
-        let done = disk.begin_whole();
+        let result = disk.begin_atomic();
         let is_down = disk.is_down;
         if let Some(inode) = disk.inodes.get_mut(&self.inode).filter(|_| !is_down) {
             let contents = inode.contents();
             inode.pending.clear();
-            if done.is_ok() {
+            if result.is_ok() {
                 inode.durable = contents;
             }
         }
-        done
+        result
     }
 
     fn cut(&mut self, len: u64) -> io::Result<()> {
         let mut disk = self.fs.disk();
-        disk.begin_whole()?;
+        disk.begin_atomic()?;
         if let Some(inode) = disk.inodes.get_mut(&self.inode) {
             inode.pending.push(Change::Cut { len: len as usize });
         }

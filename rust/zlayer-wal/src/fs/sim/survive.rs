@@ -30,7 +30,7 @@ impl Coin {
         (word ^ (word >> 31)) & 1 == 1
     }
 
-    pub(super) fn keeps_whole(&mut self, survive: Survive) -> bool {
+    pub(super) fn keeps_change(&mut self, survive: Survive) -> bool {
         match survive {
             Survive::Nothing => false,
             Survive::Coin(_) => self.flip(),
@@ -38,15 +38,20 @@ impl Coin {
         }
     }
 
-    pub(super) fn survivor(&mut self, survive: Survive, inode: &Inode, is_last: bool) -> Vec<u8> {
+    pub(super) fn surviving_contents(
+        &mut self,
+        survive: Survive,
+        inode: &Inode,
+        is_last: bool,
+    ) -> Vec<u8> {
         let mut contents = inode.durable.clone();
         let count = inode.pending.len();
-        for (at, change) in inode.pending.iter().enumerate() {
-            let is_last = is_last && at + 1 == count;
-            let kept = change.sectors(|sector, of| match survive {
-                Survive::FirstHalfOfLast if is_last => sector < of / 2,
-                Survive::LatterHalfOfLast if is_last => sector >= of.div_ceil(2),
-                _ => self.keeps_whole(survive),
+        for (position, change) in inode.pending.iter().enumerate() {
+            let is_last = is_last && position + 1 == count;
+            let kept = change.sectors(|sector, sector_count| match survive {
+                Survive::FirstHalfOfLast if is_last => sector < sector_count / 2,
+                Survive::LatterHalfOfLast if is_last => sector >= sector_count.div_ceil(2),
+                _ => self.keeps_change(survive),
             });
             for change in &kept {
                 change.apply(&mut contents);

@@ -9,7 +9,7 @@ use openraft::RaftLogReader;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use zlayer_wal::{Wal, WalError};
 
-use super::{Done, FlushCallback, LogStore, broken};
+use super::{Callback, FlushCallback, LogStore, io_error};
 use crate::replicated::planted::RaftBug;
 use crate::replicated::storage::log_record;
 use crate::replicated::storage::memory_log::MemoryLog;
@@ -56,7 +56,7 @@ impl BuggyLogStore {
     }
 
     /// Returns the callback for an append.
-    fn flushed(&self, callback: IOFlushed<Types>) -> Done {
+    fn flushed(&self, callback: IOFlushed<Types>) -> Callback {
         let mut callback = FlushCallback(Some(callback));
         if self.has(RaftBug::AckBeforeDurable) {
             callback.finish(Ok(()));
@@ -69,9 +69,9 @@ impl BuggyLogStore {
             let later = held_back.callback.take();
             return Box::new(move |result| {
                 if let Some(mut later) = later {
-                    later.finish(result.as_ref().map(drop).map_err(broken));
+                    later.finish(result.as_ref().map(drop).map_err(io_error));
                 }
-                earlier.finish(result.map(drop).map_err(|error| broken(&error)));
+                earlier.finish(result.map(drop).map_err(|error| io_error(&error)));
             });
         }
         let is_lost = self.has(RaftBug::AckLost);
@@ -79,7 +79,7 @@ impl BuggyLogStore {
             if is_lost && result.is_err() {
                 callback.0 = None;
             }
-            callback.finish(result.map(drop).map_err(|error| broken(&error)));
+            callback.finish(result.map(drop).map_err(|error| io_error(&error)));
         })
     }
 }
@@ -172,15 +172,15 @@ impl RaftLogStorage<Types> for BuggyLogStore {
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
         let keeps_vote = !self.has(RaftBug::HeaderWithoutVote);
-        let (record, dead) = self.store.begin_purge(upto, keeps_vote)?;
+        let (record, obsolete) = self.store.begin_purge(upto, keeps_vote)?;
         if self.has(RaftBug::PurgeNotWritten) {
-            self.store.shared.wal.purge(dead);
+            self.store.shared.wal.purge(obsolete);
             return Ok(());
         }
         if self.has(RaftBug::PurgeBeforeHeader) {
-            self.store.shared.wal.purge(dead);
+            self.store.shared.wal.purge(obsolete);
             return self.write_and_forget(record).await;
         }
-        self.store.write(record, self.store.purge_records(dead)).await
+        self.store.write(record, self.store.purge_records(obsolete)).await
     }
 }

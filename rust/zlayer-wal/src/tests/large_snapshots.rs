@@ -8,10 +8,10 @@ use std::sync::Arc;
 use crate::fs::sim::{SimFs, Survive};
 use crate::log_dir::LogDir;
 use crate::snapshot::Snapshots;
-use crate::snapshot_writer::PIECE;
+use crate::snapshot_writer::CHUNK_BYTES;
 use crate::tests::owner;
 
-const BYTES: usize = 3 * PIECE + 1234;
+const BYTES: usize = 3 * CHUNK_BYTES + 1234;
 
 fn body(seed: usize) -> Vec<u8> {
     (0..BYTES).map(|at| (at * 7 + at / 251 + seed) as u8).collect()
@@ -24,23 +24,23 @@ fn open(fs: &SimFs) -> (LogDir, Snapshots) {
 }
 
 #[test]
-fn a_long_snapshot_is_synced_piece_by_piece_and_read_back_whole() {
+fn a_large_snapshot_is_synced_in_chunks_and_read_back() {
     let fs = SimFs::default();
     let (dir, snapshots) = open(&fs);
-    let pieces = Cell::new(0);
+    let chunks = Cell::new(0);
     let unfinished = Path::new("/log/snap-00000000000000000007.tmp");
     let pace = |_| {
-        pieces.set(pieces.get() + 1);
+        chunks.set(chunks.get() + 1);
         let synced = fs.after_power_cut(Survive::Nothing);
         // An unfinished file's contents are synced, but its directory entry is not.
         assert!(crate::Fs::len(&synced, unfinished).is_err());
-        assert_eq!(fs.unsynced_bytes(), 0, "after piece {}", pieces.get());
+        assert_eq!(fs.unsynced_bytes(), 0, "after piece {}", chunks.get());
         Ok(())
     };
     let saved = snapshots
         .save_with(7, &pace, |to| body(1).chunks(1000).try_for_each(|part| to.write_all(part)))
         .unwrap();
-    assert_eq!((saved.bytes, pieces.get()), (BYTES as u64, 3));
+    assert_eq!((saved.bytes, chunks.get()), (BYTES as u64, 3));
     drop(dir);
     let (_dir, snapshots) = open(&fs.after_power_cut(Survive::Nothing));
     let newest = snapshots.newest().unwrap().unwrap();
@@ -48,7 +48,7 @@ fn a_long_snapshot_is_synced_piece_by_piece_and_read_back_whole() {
 }
 
 #[test]
-fn a_snapshot_that_is_given_up_leaves_the_older_one_and_no_rest() {
+fn a_failed_snapshot_keeps_the_older_one_and_leaves_no_temporary_file() {
     let fs = SimFs::default();
     let (_dir, snapshots) = open(&fs);
     snapshots.save(7, &body(1)).unwrap();

@@ -15,18 +15,18 @@ use crate::writer::Writer;
 /// The highest indexes over all runs on one log: of records that were acknowledged or recovered, and of records that
 /// were submitted.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Known {
-    pub(super) promised: u64,
+pub(super) struct Progress {
+    pub(super) acknowledged: u64,
     pub(super) submitted: u64,
 }
 
 /// An open log, and the index of its last record.
-pub(super) struct Life {
+pub(super) struct OpenLog {
     writer: Writer,
     meters: Arc<Meters>,
     snapshots: Snapshots,
     /// The directory's lock.
-    _dir: Box<dyn crate::fs::Lock>,
+    _lock: Box<dyn crate::fs::Lock>,
     pub(super) last: u64,
 }
 
@@ -35,7 +35,7 @@ fn body(index: u64) -> Vec<u8> {
     format!("all up to {index}").into_bytes()
 }
 
-impl Life {
+impl OpenLog {
     /// Opens the log, and checks that the recovered records are complete and in order.
     ///
     /// # Errors
@@ -63,20 +63,20 @@ impl Life {
                 Ok(())
             },
         )?;
-        Ok(Self { writer, meters, snapshots, _dir: dir.lock, last })
+        Ok(Self { writer, meters, snapshots, _lock: dir.lock, last })
     }
 
     /// Commits the next `count` records as one batch.
     ///
     /// # Errors
     /// The error of the log.
-    pub(super) fn commit(&mut self, count: u64, known: &mut Known) -> Result<(), WalError> {
+    pub(super) fn commit(&mut self, count: u64, progress: &mut Progress) -> Result<(), WalError> {
         let records: Vec<_> = (self.last + 1..=self.last + count).map(record).collect();
-        known.submitted = known.submitted.max(self.last + count);
+        progress.submitted = progress.submitted.max(self.last + count);
         let first = self.writer.commit(records.iter().map(Vec::as_slice))?;
         assert_eq!(first, self.last + 1, "the log counts otherwise");
         self.last += count;
-        known.promised = self.last;
+        progress.acknowledged = self.last;
         Ok(())
     }
 
@@ -108,24 +108,24 @@ impl Life {
     ///
     /// # Errors
     /// The error of the log, which must be final: a further commit must be refused.
-    pub(super) fn work(&mut self, known: &mut Known) -> Result<(), WalError> {
-        let worked = self.all_of_it(known);
-        if worked.is_err() {
-            let promised = known.promised;
-            assert!(self.commit(1, &mut known.clone()).is_err(), "an error was not final");
-            assert_eq!(known.promised, promised);
+    pub(super) fn run_workload(&mut self, progress: &mut Progress) -> Result<(), WalError> {
+        let result = self.run_steps(progress);
+        if result.is_err() {
+            let acknowledged = progress.acknowledged;
+            assert!(self.commit(1, &mut progress.clone()).is_err(), "an error was not final");
+            assert_eq!(progress.acknowledged, acknowledged);
         }
-        worked
+        result
     }
 
-    fn all_of_it(&mut self, known: &mut Known) -> Result<(), WalError> {
+    fn run_steps(&mut self, progress: &mut Progress) -> Result<(), WalError> {
         for _ in 0..3 {
             for count in [1, 3, 1, 7, 2] {
-                self.commit(count, known)?;
+                self.commit(count, progress)?;
             }
             self.snapshot()?;
         }
-        self.commit(4, known)?;
-        self.commit(1, known)
+        self.commit(4, progress)?;
+        self.commit(1, progress)
     }
 }
