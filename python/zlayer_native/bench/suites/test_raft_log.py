@@ -254,7 +254,7 @@ def test_recovery_raftlog(
     """Opening checks every entry. Unlike its rivals, it reads the disk and not the page cache."""
     for _ in range(ENTRIES):
         log.append(1, DATA)
-    log.close()  # It writes nothing, so the files are those that a crash would leave.
+    log.close()  # Opening checks the same entries after a crash as after a clean close.
 
     def recover() -> list[tuple[int, bytes]]:
         with RaftLog(folder) as recovered:
