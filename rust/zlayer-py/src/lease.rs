@@ -107,7 +107,7 @@ impl LeaseTable {
         granted.map(|bytes| PyBytes::new(py, &bytes)).map_err(|error| lease_error(py, error))
     }
 
-    /// Move a lease's deadline to `now_ms + window_ms`, unless it is later, and return the deadline.
+    /// Extend a lease to at least `now_ms + window_ms`, and return its deadline.
     ///
     /// Raises:
     ///     StaleLease: the lease has expired or was revoked.
@@ -175,7 +175,7 @@ impl LeaseTable {
         expired
     }
 
-    /// Expire leases as `expire` does, but return only their handles, packed as by `grant_many`.
+    /// As `expire`, but return only the handles, packed as `grant_many` packs them.
     #[pyo3(signature = (*, now_ms, max=1000))]
     fn expire_many<'py>(
         &self,
@@ -207,7 +207,7 @@ impl LeaseTable {
         self.with_table(py, |table| table.shift_by(ms.0));
     }
 
-    /// Give every lease at least a new window, and spread the deadlines evenly over `spread_ms`.
+    /// Give every lease at least a new window, and spread the deadlines over `spread_ms`.
     #[pyo3(signature = (*, now_ms, window_ms, spread_ms=0))]
     fn promote(
         &self,
@@ -219,7 +219,7 @@ impl LeaseTable {
         self.with_table(py, |table| table.promote(MonoMs(now_ms.0), |_| window_ms.0, spread_ms));
     }
 
-    /// Stop the time of all leases until `thaw`. They can still be granted, renewed and revoked.
+    /// Stop the time of all leases until `thaw`. Grants and renewals still work.
     #[pyo3(signature = (*, now_ms))]
     fn freeze(&self, py: Python<'_>, now_ms: Int) {
         self.with_table(py, |table| {
@@ -228,7 +228,9 @@ impl LeaseTable {
         });
     }
 
-    /// Resume expiry. Each lease has the time that it had left at `freeze`, or a later renewal's.
+    /// Resume expiry.
+    ///
+    /// Each lease has the time that it had left at `freeze`, or the window of a later renewal.
     #[pyo3(signature = (*, now_ms))]
     fn thaw(&self, py: Python<'_>, now_ms: Int) {
         self.with_table(py, |table| {

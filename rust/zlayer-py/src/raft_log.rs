@@ -179,7 +179,7 @@ impl RaftLog {
         self.with_log(py, |log| log.purge_through(index.0, term.map(u64::from)))
     }
 
-    /// Store the current term, and the id of the candidate that received the vote in that term.
+    /// Store the current term, and the id of the candidate that received the vote in it.
     #[pyo3(signature = (term, candidate=None))]
     fn save_vote(&self, py: Python<'_>, term: Int, candidate: Option<Int>) -> PyResult<()> {
         self.with_log(py, |log| log.save_vote(term.0, candidate.map(u64::from)))

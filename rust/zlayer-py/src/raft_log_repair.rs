@@ -33,7 +33,7 @@ impl RaftLogRepair {
         self.0.lost.iter().map(|indexes| range.call1((indexes.start, indexes.end))).collect()
     }
 
-    /// Whether the newest records are unreadable. They may have held more entries, or a truncation.
+    /// Whether unreadable records at the end may have held more entries, or a truncation.
     #[getter]
     fn may_have_lost_more(&self) -> bool {
         self.0.may_have_lost_more
