@@ -543,7 +543,7 @@ class NewReplica(TypedDict):
     """In the order of the declaration."""
     devices: list[DeviceGrant]
     spec: Spec
-    """The declaration, as in docs/services.md."""
+    """The declaration, as in docs/reference/services.md."""
     address: NotRequired[str]
     """
     IP address of this node; absent if none is advertised, and the servers are too old to tell

@@ -123,7 +123,7 @@ struct StartView<'a> {
     /// IP address of this node; absent if none is advertised, and the servers are too old to tell it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     address: Option<&'a str>,
-    /// The declaration, as in docs/services.md.
+    /// The declaration, as in docs/reference/services.md.
     #[cfg_attr(feature = "schema", schemars(with = "zlayer_core::service::Spec"))]
     spec: Value,
     /// Present if it belongs to a job.

@@ -2,7 +2,7 @@
 //!
 //! This is the only place that decides it: the command line, the API, metrics and the dashboard show a [`Verdict`]. Each kind has a
 //! type of facts, and a function from those to the verdict. What is not known is [`HealthState::Unknown`], never healthy.
-//! `docs/health.md` has the rules for users.
+//! `docs/reference/health.md` has the rules for users.
 
 mod application;
 mod cluster;

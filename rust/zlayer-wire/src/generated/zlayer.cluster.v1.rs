@@ -686,7 +686,7 @@ pub struct ServiceVersion {
     /// Name of the service.
     #[prost(string, tag = "3")]
     pub service: ::prost::alloc::string::String,
-    /// The declaration, as JSON: docs/services.md.
+    /// The declaration, as JSON: docs/reference/services.md.
     #[prost(string, tag = "4")]
     pub spec: ::prost::alloc::string::String,
 }

@@ -1,7 +1,7 @@
 //! A week of a research group's jobs on 8 nodes of 4 GPUs, through the real planner and in simulated time.
 //!
 //! It measures *stranded* GPU-hours: those that idle while a job waits which they could serve if they were on one node. The
-//! baseline is the same week with `spread`, which was the default of jobs up to 0.2.0. docs/queue.md has the figures.
+//! baseline is the same week with `spread`, which was the default of jobs up to 0.2.0. docs/performance.md has the figures.
 
 use std::collections::BTreeMap;
 

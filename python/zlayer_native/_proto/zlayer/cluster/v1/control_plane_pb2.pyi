@@ -1595,7 +1595,7 @@ class ServiceVersion(_message.Message):
     service: _builtins.str
     """Name of the service."""
     spec: _builtins.str
-    """The declaration, as JSON: docs/services.md."""
+    """The declaration, as JSON: docs/reference/services.md."""
     def __init__(
         self,
         *,
