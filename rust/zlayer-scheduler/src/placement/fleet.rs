@@ -10,7 +10,6 @@ use super::class::{Class, ClassKey};
 use super::filter::Filters;
 use super::load_tree::{Bound, LoadTree};
 use super::node::{Availability, Node};
-use super::reserved::Reserved;
 use super::room::Room;
 
 /// Classes above twice the number of nodes at which those without members are dropped. Chosen.
@@ -34,6 +33,14 @@ impl Slot {
             _ => Bound::NONE,
         }
     }
+}
+
+/// Capacity that is reserved on one node.
+#[derive(Debug, Clone)]
+pub(crate) struct Reserved {
+    /// Only its resources and fixed ports count.
+    pub(crate) demand: Demand,
+    pub(crate) grant: Allocation,
 }
 
 /// All nodes that work can be placed on, and what is granted on them.

@@ -1,17 +1,9 @@
 //! Capacity that a service keeps on nodes without a replica that uses it.
 
 use zlayer_core::record::NodeId;
-use zlayer_core::resources::{Allocation, Demand, ServiceId};
+use zlayer_core::resources::{Demand, ServiceId};
 
-use super::fleet::Fleet;
-
-/// Capacity that is reserved on one node.
-#[derive(Debug, Clone)]
-pub(crate) struct Reserved {
-    /// Only its resources and fixed ports count.
-    pub(crate) demand: Demand,
-    pub(crate) grant: Allocation,
-}
+use super::fleet::{Fleet, Reserved};
 
 impl Fleet {
     /// Reserve the resources of a demand on a node if all of them are free; return whether they were.
