@@ -121,6 +121,6 @@ class ApplicationOperations:
             "is_admin": self.member.is_admin,
             "force": force,
             "dry_run": dry_run,
-            "submission": submission and submission.for_core(),
+            "submission": submission.for_core() if submission else None,
         }
         return await self.core.admin_request({"change_application": request})
