@@ -164,7 +164,20 @@ class Selector:
 
 @final
 class AdaptiveTtlConfig:
-    """Heartbeat TTL as a function of the number of workers. All durations in seconds."""
+    """The heartbeat TTL as a function of the number of workers.
+
+    Each duration is a whole number of seconds, or a `timedelta`.
+
+    Args:
+        min_ttl_secs: the shortest TTL; at least 1.
+        max_ttl_secs: the longest TTL; not below the shortest.
+        grace_secs: how long a lease outlasts the TTL.
+        max_heartbeats_per_second: the rate of the whole fleet; 0 selects the longest TTL.
+        failover_ttl_secs: the minimum time that a new leader waits for a disconnected worker.
+
+    Raises:
+        ConfigError: the limits contradict each other.
+    """
 
     def __new__(
         cls,
@@ -175,90 +188,130 @@ class AdaptiveTtlConfig:
         failover_ttl_secs: int | timedelta = 300,
     ) -> AdaptiveTtlConfig: ...
     @property
-    def min_ttl_secs(self) -> int: ...
+    def min_ttl_secs(self) -> int:
+        """The shortest TTL, in seconds."""
     @property
-    def max_ttl_secs(self) -> int: ...
+    def max_ttl_secs(self) -> int:
+        """The longest TTL, in seconds."""
     @property
-    def grace_secs(self) -> int: ...
+    def grace_secs(self) -> int:
+        """How long a lease outlasts the TTL, in seconds."""
     @property
-    def max_heartbeats_per_second(self) -> int: ...
+    def max_heartbeats_per_second(self) -> int:
+        """The heartbeat rate of the whole fleet above which the TTL grows."""
     @property
-    def failover_ttl_secs(self) -> int: ...
+    def failover_ttl_secs(self) -> int:
+        """The minimum time that a new leader waits for a disconnected worker, in seconds."""
     def compute_ttl(self, n_workers: int) -> int:
-        """`clamp(ceil(n_workers / max_heartbeats_per_second), min_ttl_secs, max_ttl_secs)`."""
+        """Return the TTL in seconds for a fleet of this size.
+
+        It is `ceil(n_workers / max_heartbeats_per_second)`, within the shortest and longest TTL.
+        """
     def __eq__(self, other: object, /) -> bool: ...
     def __hash__(self) -> int: ...
     def __reduce__(self) -> tuple[type[AdaptiveTtlConfig], tuple[int, int, int, int, int]]: ...
 
 @final
 class ExpiredLease:
-    """Expired lease: its handle, its deadline, and how late the expiry was."""
+    """A lease that `LeaseTable.expire` has ended."""
 
     @property
-    def handle(self) -> int: ...
+    def handle(self) -> int:
+        """The lease's handle, which is now stale."""
     @property
-    def deadline_ms(self) -> int: ...
+    def deadline_ms(self) -> int:
+        """When the lease was due."""
     @property
-    def overdue_ms(self) -> int: ...
+    def overdue_ms(self) -> int:
+        """How long after its deadline the lease was expired."""
     def __eq__(self, other: object, /) -> bool: ...
     def __hash__(self) -> int: ...
 
 @final
 class LeaseTable:
-    """Lease table with O(1) renewal and an exact expiry order. Time is an argument, in ms.
+    """A table of leases with O(1) renewal and an exact expiry order. Threads can share it.
 
-    A handle is an `int` of 64 bits; `array.array("Q", handles)` is what `renew_many` takes.
+    The table reads no clock: `now_ms` is the time of a monotonic clock, in milliseconds. A duration
+    is a number of milliseconds, or a `timedelta`. A handle is an `int` below 2**63. Each table
+    starts at a random generation, so the handles of other tables and earlier runs are stale.
+
+    Args:
+        capacity_max: the maximum number of leases. Memory is allocated as leases are granted.
     """
 
     def __new__(cls, capacity_max: int = 1_000_000) -> LeaseTable: ...
     def grant(self, *, now_ms: int, window_ms: int | timedelta) -> int:
-        """Grant a lease until `now_ms + window_ms`; return its handle. Raises `LeaseTableFull`."""
+        """Grant a lease until `now_ms + window_ms`, and return its handle.
+
+        Raises:
+            LeaseTableFull: the table has `capacity_max` leases.
+        """
     def grant_many(self, count: int, *, now_ms: int, window_ms: int | timedelta) -> bytes:
-        """Grant `count` leases or none; return their handles as packed native 64-bit numbers."""
+        """Grant `count` leases, and return their handles packed for `array("Q", handles)`.
+
+        Raises:
+            LeaseTableFull: not all of them fit, so none was granted.
+        """
     def renew(self, handle: int, *, now_ms: int, window_ms: int | timedelta) -> int:
-        """Move the deadline to `now_ms + window_ms` and return it. Raises `StaleLease`."""
+        """Extend a lease to at least `now_ms + window_ms`, and return its deadline.
+
+        Raises:
+            StaleLease: the lease has expired or was revoked.
+        """
     def renew_many(self, handles: Buffer, *, now_ms: int, window_ms: int | timedelta) -> list[int]:
-        """Renew a buffer of native 64-bit handles without the GIL; return the stale ones."""
+        """Renew many leases without holding the GIL, and return the handles that are stale.
+
+        `handles` is a buffer of 64-bit integers, such as an `array("Q")`, a NumPy array, or the
+        result of `grant_many`.
+        """
     def revoke(self, handle: int) -> None:
-        """End a lease before its deadline. Raises `StaleLease`."""
+        """End a lease before its deadline.
+
+        Raises:
+            StaleLease: the lease has expired or was revoked.
+        """
     def expire(self, *, now_ms: int, max: int = 1000) -> list[ExpiredLease]:
-        """Expire at most `max` leases that are due, in order of (deadline, slot)."""
+        """End and return at most `max` leases that are due, earliest deadline first."""
     def expire_many(self, *, now_ms: int, max: int = 1000) -> bytes:
-        """Expire as `expire` does, and return only the handles, packed as `grant_many` does."""
+        """As `expire`, but return only the handles, packed as `grant_many` packs them."""
     def next_deadline_ms(self) -> int | None:
         """Return a time before which no lease is due; None if the table is empty or frozen."""
     def deadline_ms(self, handle: int) -> int | None:
-        """Return a lease's deadline, or None if it has ended."""
+        """Return a lease's deadline, or None if the handle is stale."""
     def shift_by(self, ms: int | timedelta) -> None:
-        """Postpone every deadline."""
+        """Postpone every deadline by `ms`, for example after this process was paused."""
     def promote(
         self, *, now_ms: int, window_ms: int | timedelta, spread_ms: int | timedelta = 0
     ) -> None:
-        """Give every lease at least a new window, and an even share of `spread_ms`."""
+        """Give every lease at least a new window, and spread the deadlines over `spread_ms`."""
     def freeze(self, *, now_ms: int) -> None:
-        """Stop expiry until `thaw`."""
+        """Stop the time of all leases until `thaw`. Grants and renewals still work."""
     def thaw(self, *, now_ms: int) -> None:
-        """Resume expiry, with the deadlines postponed by the time since `freeze`."""
+        """Resume expiry.
+
+        Each lease has the time that it had left at `freeze`, or the window of a later renewal.
+        """
     def stats(self) -> dict[str, int]:
         """Return the counters `live`, `granted`, `expired`, `revoked` and `rearmed`."""
     def __len__(self) -> int: ...
 
 @final
 class RaftLog:
-    """Durable log of entries and a vote, in a folder: the servers' own log, without consensus.
+    """A durable log of entries and a vote, in a folder: the servers' own log, without consensus.
 
-    Every change is synced before its call returns. Calls release the GIL, and threads share syncs.
-    They raise `RaftLogFailed` once a write or sync has failed, `Closed` after `close`, and
-    `ForkedProcess` in a forked child.
+    Every change is synced before its call returns. Calls release the GIL, and threads that append
+    at the same time share a sync. Calls raise `RaftLogFailed` if the file system fails, `Closed`
+    after `close`, and `ForkedProcess` in a forked child.
 
     Args:
-        folder: holds a log, is empty, or is created.
+        folder: the log's folder. If it is empty or missing, a new log is created.
         bytes_max: limit of all entries, which are also kept in memory. Each counts 20 bytes extra.
+        read_only: read the log as it is now, without locking or changing it. It may be in use.
 
     Raises:
-        RaftLogInUse: the log is open already.
+        RaftLogInUse: the log is already open for writing.
         NotARaftLog: the folder is a server's, or has other files and no log.
-        RaftLogDamaged: stored entries are damaged or missing.
+        RaftLogDamaged: stored entries are damaged or missing; see `repair`.
         RaftLogFailed: the folder can't be read or written.
     """
 
@@ -272,58 +325,83 @@ class RaftLog:
             RaftLogGap: `index` is given, and is not the next one.
             EntryTooLarge: the data is longer than 1 MiB.
             RaftLogFull: the log would exceed `bytes_max`.
-            ValueError: the term is below that of the entry before.
+            ValueError: the term is below that of the previous entry.
         """
     def append_many(
         self, entries: Iterable[Sequence[int | Buffer]], *, index: int | None = None
     ) -> int:
-        """Append `(term, data)` pairs with one sync, and return the last index; raises as `append`.
+        """Append `(term, data)` pairs with one sync, and return the last index.
 
-        All are stored or none, even in a crash. They may take 32 MiB. `index` is that of the first.
+        All pairs are stored or none, even in a crash. Together they may take 32 MiB. `index` is
+        that of the first pair. The errors are those of `append`.
         """
     def read(
         self, start: int | None = None, stop: int | None = None, *, max_bytes: int | None = None
     ) -> list[tuple[int, bytes]]:
-        """Return the `(term, data)` pairs from index `start` on and before `stop`, or the end.
+        """Return the `(term, data)` pairs from index `start` up to, but not including, `stop`.
+
+        Args:
+            start: by default `first_index`.
+            stop: by default the end of the log. It may lie beyond the end.
+            max_bytes: limit of the data's total length. The first entry is always returned.
 
         Raises:
             RaftLogGap: `start` is below `first_index`.
         """
     def term_at(self, index: int) -> int:
-        """Return the term of an entry from `first_index - 1` on. That of index 0 is 0.
+        """Return the term of an entry from `first_index - 1` on. The term of index 0 is 0.
 
         Raises:
             RaftLogGap: there is no such entry.
         """
     def truncate_after(self, index: int) -> None:
-        """Drop the entries after `index`.
+        """Remove the entries after `index`.
 
         Raises:
             RaftLogGap: some of them were purged.
         """
     def purge_through(self, index: int, *, term: int | None = None) -> None:
-        """Drop the entries up to and including `index`, and delete the files that this frees.
+        """Remove the entries up to and including `index`, and delete the files that this frees.
 
-        With its `term`, the index may lie beyond the end. The log then continues after it.
+        If `term` is given, the index may lie beyond the end. The log then continues after it.
 
         Raises:
             RaftLogGap: the index lies beyond the end, and there is no `term`.
             ValueError: the term contradicts the log.
         """
     def save_vote(self, term: int, candidate: int | None = None) -> None:
-        """Store the current term, and the id of the candidate that has the vote in it."""
-    def backup(self, folder: str | PathLike[str]) -> None: ...
+        """Store the current term, and the id of the candidate that received the vote in it."""
+    def backup(self, folder: str | PathLike[str]) -> None:
+        """Write a consistent copy of the log into a folder that is empty or missing.
+
+        The copy has every change that was acknowledged before the call, and other threads can keep
+        appending. A backup that fails leaves nothing that opens as a log.
+
+        Raises:
+            FolderNotEmpty: the folder has files.
+            RaftLogFailed: the copy can't be written. The log itself is not affected.
+        """
     @staticmethod
-    def repair(folder: str | PathLike[str]) -> RaftLogRepair: ...
+    def repair(folder: str | PathLike[str]) -> RaftLogRepair:
+        """Make a damaged log open again, and report what was lost. An intact log is not changed.
+
+        The log keeps its entries up to the first lost one, and the newest readable vote. The
+        original files are moved into a subfolder; none is deleted.
+
+        Raises:
+            RaftLogInUse: the log is open for writing.
+            NotARaftLog: the folder is a server's, or has no log.
+            RaftLogFailed: the folder can't be read or written.
+        """
     @property
     def vote(self) -> tuple[int, int | None]:
         """The term and the candidate that were saved last; `(0, None)` in a new log."""
     @property
     def first_index(self) -> int:
-        """Index of the first entry, or of the next one if the log is empty."""
+        """The index of the first entry, or of the next one if the log is empty."""
     @property
     def last_index(self) -> int:
-        """Index of the last entry, even if it was purged; 0 in a new log."""
+        """The index of the last entry, even if it was purged; 0 in a new log."""
     def stats(self) -> dict[str, int]:
         """Return `bytes`, as `bytes_max` counts them, `disk_bytes`, and `syncs` since opening."""
     def close(self) -> None:
@@ -334,18 +412,23 @@ class RaftLog:
 
 @final
 class RaftLogRepair:
-    """."""
+    """What `RaftLog.repair` has found, and what was lost."""
 
     @property
-    def damage(self) -> str | None: ...
+    def damage(self) -> str | None:
+        """Why the log could not be opened; None if it was intact."""
     @property
-    def moved_to(self) -> Path | None: ...
+    def moved_to(self) -> Path | None:
+        """The subfolder that now has the original files; None if the log was intact."""
     @property
-    def lost(self) -> list[range]: ...
+    def lost(self) -> list[range]:
+        """The indices of the entries that are known to be lost."""
     @property
-    def may_have_lost_more(self) -> bool: ...
+    def may_have_lost_more(self) -> bool:
+        """Whether unreadable records at the end may have held more entries, or a truncation."""
     @property
-    def may_have_lost_vote(self) -> bool: ...
+    def may_have_lost_vote(self) -> bool:
+        """Whether an unreadable record may have held a newer vote than the log has now."""
 
 @final
 class ServerNode:

@@ -359,6 +359,7 @@ Event = TypedDict(
             "guard_died",
             "machine_changed",
             "machine_chosen",
+            "deletion_deferred",
         ],
         "node_id": int,
         "node_name": str,

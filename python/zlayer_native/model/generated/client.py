@@ -33,6 +33,15 @@ class UnlistedLanes(TypedDict):
     """Those whose job's name now belongs to a service."""
 
 
+class LockHolderDocument(TypedDict):
+    """The holder of a lock."""
+
+    owner: str
+    fence: int
+    since_ms: int
+    waiters: int
+
+
 class NodeDocument(TypedDict):
     """A node, as much of it as clients are told."""
 
@@ -80,6 +89,11 @@ class ClientRequestListValuesFields(TypedDict):
     """Only keys after this one."""
     stale: NotRequired[bool]
     """As in `GetValue`."""
+
+
+class ClientRequestGetLockFields(TypedDict):
+    name: str
+    """Name of the lock."""
 
 
 class ClientRequestListNodesFields(TypedDict):
@@ -155,6 +169,15 @@ class WantedMaterialNetworkMap(TypedDict):
 PlainWantedMaterial: TypeAlias = Literal["identity"]
 
 
+class LockLookup(TypedDict):
+    """The state of a lock."""
+
+    is_supported: bool
+    """False if the server is too old for this request."""
+    holder: LockHolderDocument | None
+    """None if the lock is free."""
+
+
 class NodeDocuments(TypedDict):
     """A page of nodes, sorted by id."""
 
@@ -184,6 +207,12 @@ class ClientRequestListValues(TypedDict):
     """Read a page of values. Answered by a list of them."""
 
     list_values: ClientRequestListValuesFields
+
+
+class ClientRequestGetLock(TypedDict):
+    """Read who holds a lock. Answered by a document."""
+
+    get_lock: ClientRequestGetLockFields
 
 
 class ClientRequestListNodes(TypedDict):
@@ -248,6 +277,7 @@ class ClientRequestReplicaMaterial(TypedDict):
 ClientRequest: TypeAlias = (
     ClientRequestGetValue
     | ClientRequestListValues
+    | ClientRequestGetLock
     | ClientRequestListNodes
     | ClientRequestReplicaMaterial
     | ClientRequestUnlistedLanes

@@ -8,7 +8,7 @@ from typing import Any, Literal, NotRequired, TypeAlias, TypedDict, Union
 from zlayer_native.model.generated.coordination import Condition, HeldLock, Write
 from zlayer_native.model.generated.inventory import Inventory
 from zlayer_native.model.generated.services import Verb
-from zlayer_native.model.generated.session import DiskVolume, GuardDeath
+from zlayer_native.model.generated.session import DeferredDeletion, DiskVolume, GuardDeath
 
 
 class RevokeToken(TypedDict):
@@ -687,6 +687,12 @@ class IncidentGuardDied(TypedDict):
     guard_died: GuardDeath
 
 
+class IncidentDeletionDeferred(TypedDict):
+    """It keeps a folder that contains a mount."""
+
+    deletion_deferred: DeferredDeletion
+
+
 PlainIncident: TypeAlias = Literal["stall_ended"]
 
 
@@ -1087,7 +1093,7 @@ VolumeChange: TypeAlias = VolumeChangeSwitch | PlainVolumeChange
 """A step of an operation on the volumes of one slot."""
 
 
-Incident: TypeAlias = IncidentStalled | IncidentGuardDied | PlainIncident
+Incident: TypeAlias = IncidentStalled | IncidentGuardDied | IncidentDeletionDeferred | PlainIncident
 """Something about a worker that is recorded as an event."""
 
 

@@ -10,8 +10,8 @@ class TtlOptions(TypedDict):
     """
     Bounds of the TTL. All durations in whole seconds.
 
-    The fields are open, so a value may exist that [`AdaptiveTtlConfig::new`] would refuse;
-    every method still answers without a panic, and a TTL is never 0.
+    The fields are public, so a value can violate the rules of [`AdaptiveTtlConfig::new`].
+    Even then no method panics, and the TTL is never 0.
     """
 
     min_ttl_secs: NotRequired[int]

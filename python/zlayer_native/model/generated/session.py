@@ -66,6 +66,15 @@ class SessionTiming(TypedDict):
     """Time after which the kernel gives up the connection of a silent server. Default 12 s."""
 
 
+class DeferredDeletion(TypedDict):
+    """A folder that a worker will delete once nothing is mounted in it."""
+
+    folder: str
+    """Path of the folder."""
+    mount: str
+    """Path of a mount point at or below the folder."""
+
+
 class GuardDeath(TypedDict):
     """The latest death of a worker's guard."""
 
@@ -576,6 +585,16 @@ class NodeReport(TypedDict):
     """What it runs. What is assigned at `revision` or before and not listed has ended."""
     draining: NotRequired[bool]
     """The worker wants to stop: what it runs is moved to others."""
+    daemon_silent: NotRequired[bool]
+    """
+    Its daemon's event loop does not run, so the rest may be out of date. The session sets it.
+    Servers read it from feature level 8 on.
+    """
+    deferred_deletions: NotRequired[list[DeferredDeletion]]
+    """
+    Folders that it keeps because they contain mounts, the oldest first. Servers read it from
+    feature level 8 on.
+    """
     guard_death: NotRequired[GuardDeath | None]
     """The latest death of its guard, if that is recent. Servers read it from feature level 7 on."""
     guard_silent: NotRequired[bool]

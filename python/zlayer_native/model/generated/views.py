@@ -367,6 +367,7 @@ EventKind: TypeAlias = Literal[
     "guard_died",
     "machine_changed",
     "machine_chosen",
+    "deletion_deferred",
 ]
 """Kind of an event. The names are what `zlayerd events` prints."""
 
