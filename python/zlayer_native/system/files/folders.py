@@ -1,4 +1,4 @@
-"""Work in a folder that others can change meanwhile, without following any link that they make.
+"""Safe access to a folder that others can change concurrently, following none of their links.
 
 A `Folder` is an open descriptor, so it stays the same folder whatever happens to its path. Names
 are relative to it, and a link anywhere in a name raises `LinkRefused`.
@@ -28,7 +28,7 @@ from zlayer_native.system.files.open_flags import CLOEXEC, DIRECTORY, NOFOLLOW, 
 _PATH = getattr(os, "O_PATH", os.O_RDONLY)
 _LISTING = os.O_RDONLY | DIRECTORY | NOFOLLOW
 _OPENAT2, _AT_FDCWD, _RESOLVE_NO_SYMLINKS = 437, -100, 0x04
-#: Most links in one path, as in Linux.
+#: Maximum links in one path, as in Linux.
 LINKS_MAX = 40
 
 
@@ -53,12 +53,12 @@ class MountInside(OSError):
 
 
 class Entry(NamedTuple):
-    """Something that `Folder.walk` has found."""
+    """A file, folder or link that `Folder.walk` has found."""
 
     #: Relative to the `Folder`.
     name: str
     status: os.stat_result
-    #: For `dir_fd`, until the walk goes on: its folder, and its name in that.
+    #: Its folder's descriptor, for `dir_fd`, and its name there. Valid until the walk continues.
     parent: int | None
     base: str
 
@@ -67,15 +67,15 @@ class Folder:
     """An open folder. Close it, or use it in a `with`.
 
     Args:
-        path: with no link in it; relative to `within`, if that is given.
+        path: a path without links; relative to `within`, if that is given.
         within: another folder.
 
     Raises:
-        OSError: it can't be opened, as from all methods.
+        OSError: the folder can't be opened. All methods raise it too.
     """
 
     def __init__(self, path: str | Path, within: Folder | None = None) -> None:
-        #: Where it was when it was opened. For messages: it may lead elsewhere by now.
+        #: Its path when it was opened. Only for messages, as the path may lead elsewhere by now.
         self.path: Path = Path(path).absolute() if within is None else within.path / path
         self.fd = _open(within, str(path if within else self.path), _PATH | DIRECTORY)
 
@@ -114,23 +114,23 @@ class Folder:
         return os.fdopen(again, "rb")
 
     def create(self, name: str | Path, mode: int = 0o600) -> BinaryIO:
-        """Open a new file for writing. Nothing may have its name."""
+        """Open a new file for writing. The name must not exist."""
         return os.fdopen(self.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb")
 
     @contextlib.contextmanager
     def at(self, name: str | Path) -> Iterator[tuple[int | None, str]]:
-        """Yield the `dir_fd` and the last part of a name, for a call that follows no link there."""
+        """Yield the `dir_fd` and the last component of a name, for a call that follows no link."""
         *above, base = parts_of(str(name)) or ["."]
         with self.folder("/".join(above)) as parent:
             yield parent.fd, base
 
     def status(self, name: str | Path = "") -> os.stat_result:
-        """Return the status of a name; of a link, its own."""
+        """Return the status of a name, without following a final link."""
         with self.at(name) as (parent, base):
             return os.lstat(base, dir_fd=parent)
 
     def target(self, name: str | Path) -> str:
-        """Return the text of a link."""
+        """Return the target of a link."""
         with self.at(name) as (parent, base):
             return os.readlink(base, dir_fd=parent)
 
@@ -140,7 +140,7 @@ class Folder:
             return sorted(os.listdir(listed))  # noqa: PTH208 - of a descriptor
 
     def is_empty(self) -> bool:
-        """Return whether nothing is in it. That is quick however much is."""
+        """Return whether the folder is empty. This is fast even for a large folder."""
         with _closing(self.open("", _LISTING)) as folder, os.scandir(folder) as listed:
             return next(listed, None) is None
 
@@ -157,10 +157,10 @@ class Folder:
         return [str(mount.relative_to(path)) for mount in mounts_within(path / name)]
 
     def resolve(self, name: str | Path) -> str:
-        """Return the name without links that a name stands for. It need not exist.
+        """Resolve the links in a name, which need not exist.
 
         Raises:
-            LinkRefused: a link leads out of this folder, or in a circle.
+            LinkRefused: a link leads out of this folder, or forms a loop.
         """
         done: list[str] = []
         left, link, links = str(name).split("/")[::-1], str(name), 0
@@ -194,15 +194,15 @@ class Folder:
         enters: Callable[[Entry], bool] = lambda _: True,
         on_error: Callable[[str, OSError], object] | None = None,
     ) -> Iterator[Entry]:
-        """Yield all that is below a folder, in the order of names, to any depth.
+        """Yield everything below a folder, recursively and sorted by name.
 
         Args:
-            name: of the folder.
-            folders_last: whether a folder comes after what is in it.
+            name: the folder to walk.
+            folders_last: whether a folder is yielded after its contents.
             crosses_mounts: if false, each mount point is the error `MountInside`.
-            enters: is asked before each folder is opened.
-            on_error: gets the name of what can't be read, and why; by default that is raised.
-                What has been removed meanwhile is left out.
+            enters: decides for each folder whether it is entered.
+            on_error: called with the name and the error of each unreadable entry; by default the
+                error is raised. Entries that were removed meanwhile are skipped.
         """
         prefix = "".join(f"{part}/" for part in parts_of(str(name)))
         above: list[tuple[list[str], os.stat_result, str, os.stat_result]] = []
@@ -235,7 +235,8 @@ class Folder:
                         with _closing(os.open(base, _LISTING, dir_fd=here)) as inner:
                             if not (crosses_mounts or _is_same_mount(here, inner)):
                                 raise MountInside(self.path / prefix / base)
-                            os.lstat("..", dir_fd=inner)  # There must be a way back.
+                            # The walk must be able to return through `..`.
+                            os.lstat("..", dir_fd=inner)
                             names = _listed(inner)
                             above.append((left, os.fstat(here), base, entry.status))
                             os.dup2(inner, here, inheritable=False)
@@ -251,7 +252,7 @@ class Folder:
             os.close(here)
 
     def delete(self, name: str | Path) -> None:
-        """Delete a name, if it is there, with all below it, also where that is read-only.
+        """Delete a name, if it exists, and everything below it, including read-only folders.
 
         Raises:
             MountInside: a file system is mounted at, below or on the way to the name. Nothing was
@@ -372,7 +373,7 @@ def _open(within: Folder | None, name: str, flags: int, mode: int = 0) -> int:
         flags &= ~NONBLOCK
     if (found := _open_at_once(start, "/".join(parts), flags & ~NOFOLLOW, mode)) >= 0:
         return found
-    # Linux before 5.6 has no openat2. After any other error, this finds the part to blame.
+    # Linux before 5.6 has no openat2. After any other error, this finds the component that failed.
     shown = within.path if within else Path()
     with contextlib.ExitStack() as opened:
         for part in parts[:-1]:
@@ -409,7 +410,7 @@ def _open_at_once(start: int | None, name: str, flags: int, mode: int) -> int:
 @functools.cache
 def _system_call() -> Callable[..., int] | None:
     with contextlib.suppress(ImportError, OSError):
-        import ctypes  # An idle worker does without it.
+        import ctypes  # Imported late: an idle worker doesn't need it.
 
         number, text = ctypes.c_long, ctypes.c_char_p
         prototype = ctypes.CFUNCTYPE(number, number, number, text, text, number)

@@ -1,12 +1,12 @@
 """Modes of the files and folders that hold a server's or a worker's state.
 
-Volumes and service managers set modes of their own at each start: 0755 on a state folder, group
-bits on all below it. What lets this user's group in, or others into a folder, is set right with a
-word in the log: keys that only their owner could read were never at risk. A file that everybody can
-read or write is refused, all such files at once: what it holds may be known by now.
+Volumes and service managers set their own modes at each start: 0755 on a state folder, group bits
+on everything below it. Group access, and others' access to a folder, is repaired and logged, since
+keys that only their owner could read were never at risk. Files that everybody can read or write are
+refused, all in one error, because their contents may have leaked.
 
-Only folders with nothing but state of ours are touched: a home directory is not. Other processes
-may be at work in them, so any entry may be gone by the next look at it.
+Only folders that contain nothing but our state are changed, so a home directory is not. Other
+processes may be working in them, so any entry may vanish at any time.
 """
 
 from __future__ import annotations
@@ -31,11 +31,12 @@ _GROUP_AND_OTHERS = stat.S_IRWXG | stat.S_IRWXO
 #: Names of the temporary files of `files.write_private`.
 TEMPORARY = re.compile(r"\..+\.[0-9a-f]{16}")
 
-#: Begins the name of a folder with the files of a former member.
+#: Prefix of a folder with the files of a former member.
 SET_ASIDE = "set-aside-"
-#: Those, and the file system's own, such as `lost+found`, `.snapshot` and `.nfs…`: passed over.
+#: Ignored names: those folders, and the file system's own, such as `lost+found`, `.snapshot` and
+#: `.nfs…`.
 _FOREIGN = re.compile(rf"lost\+found|{SET_ASIDE}.+|(?!{TEMPORARY.pattern}$)\..+")
-#: Folder of the replicas' guard. What is in it may be of any kind, and of any user.
+#: Folder of the replicas' guard. Its contents may be of any kind, and belong to any user.
 _REPLICAS = "services"
 #: Names in a data folder, and in the folders of an identity.
 _DATA = (
@@ -58,22 +59,22 @@ _PUBLIC = ("ca.pem", "cert.pem")
 
 @dataclass
 class Survey:
-    """What is not as it should be below a folder; nothing if the folder holds other things."""
+    """The permission problems below a folder; empty if the folder also holds other files."""
 
-    #: What can be set right, and the mode that it should have.
+    #: Paths that can be repaired, with the mode that each should have.
     mendable: list[tuple[Path, int]] = field(default_factory=list)
     #: Files that everybody can read or write, and their modes.
     exposed: list[tuple[Path, int]] = field(default_factory=list)
     #: Symbolic links.
     links: list[Path] = field(default_factory=list)
-    #: What belongs to other users, with their ids.
+    #: Paths that belong to other users, with their ids.
     foreign: list[tuple[Path, int]] = field(default_factory=list)
 
     def check(self) -> None:
-        """Check that a start can set everything right.
+        """Check that a start can repair all the problems.
 
         Raises:
-            IdentityError: it can't; with all that is wrong and the command that mends it.
+            IdentityError: it can't; the message lists the problems, and the commands that fix them.
         """
         faults = [f"{path} is a symbolic link: replace it with its target" for path in self.links]
         if self.foreign:
@@ -107,7 +108,7 @@ def _quoted(found: list[tuple[Path, int]]) -> str:
 
 
 def survey(folder: Path) -> Survey:
-    """Look at the modes of a folder of this user and of all below it; change nothing."""
+    """Check the modes of this user's folder and of everything below it; change nothing."""
     found = Survey()
     if _is_own_dir(folder) and _holds_ours_alone(folder):
         for path in (folder, *_below(folder)):
@@ -119,7 +120,7 @@ def survey(folder: Path) -> Survey:
 def closed_bits(folder: Path) -> int:
     """Return the bits that the mode of a private folder must not have.
 
-    Replicas of other users may pass through the folders above their own, but not list them.
+    Replicas of other users may traverse the folders above their own, but not list them.
     """
     ways = (folder / "worker" / _REPLICAS, folder / _REPLICAS, folder)
     if any(way.name == _REPLICAS and os.path.isdir(way / "work") for way in ways):  # noqa: PTH112 - never raises
@@ -128,15 +129,15 @@ def closed_bits(folder: Path) -> int:
 
 
 def is_mendable(folder: Path) -> bool:
-    """Whether a start sets the mode of this folder right."""
+    """Whether a start repairs the mode of this folder."""
     return folder in (path for path, _ in survey(folder).mendable)
 
 
 def tighten(folder: Path) -> None:
-    """Set the modes of a folder of ours and of all below it right.
+    """Repair the modes of one of our folders and of everything below it.
 
     Raises:
-        IdentityError: something there can't be set right; nothing was changed.
+        IdentityError: a problem can't be repaired; nothing was changed.
     """
     found = survey(folder)
     found.check()
@@ -152,7 +153,7 @@ def tighten(folder: Path) -> None:
 
 
 def _set_mode(path: Path, mode: int) -> int | None:
-    """Set the mode of the very file that has the name; return its old mode, None if it is gone."""
+    """Set a file's mode without following a link; return the old mode, or None if it is gone."""
     try:
         flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
         descriptor = os.open(path, flags)
@@ -199,7 +200,7 @@ def _judge(path: Path, found: Survey) -> None:
     status = path.lstat()
     mode = stat.S_IMODE(status.st_mode)
     if stat.S_ISLNK(status.st_mode):
-        # `identity_dir` may be a link, like `data_dir`; what it leads to is checked on its use.
+        # `identity_dir` may be a link, like `data_dir`; its target is checked when it is used.
         if path.name != "identity":
             found.links.append(path)
     elif status.st_uid != os.geteuid():

@@ -20,7 +20,7 @@ def local_folder(path: str | Path) -> Folder:
 
 
 class PathFolder(Folder):
-    """A `Folder` that goes by paths, since Windows has no descriptors of folders.
+    """A `Folder` that uses paths, since Windows has no descriptors of folders.
 
     It refuses the links that it finds, but not one that is made between that check and the use. So
     it is for a user's own files, never for a folder that a replica can change.
@@ -45,7 +45,7 @@ class PathFolder(Folder):
 
     @contextlib.contextmanager
     def at(self, name: str | Path) -> Iterator[tuple[None, str]]:
-        """Yield no `dir_fd`, and the whole path of a name."""
+        """Yield None for `dir_fd`, and the full path of a name."""
         *above, base = parts_of(str(name)) or [""]
         yield None, str(self._without_links(above) / _checked(base))
 
@@ -72,7 +72,7 @@ class PathFolder(Folder):
         enters: Callable[[Entry], bool] = lambda _: True,
         on_error: Callable[[str, OSError], object] | None = None,
     ) -> Iterator[Entry]:
-        """Yield all that is below a folder, as `Folder.walk` does."""
+        """Yield everything below a folder, as `Folder.walk` does."""
 
         def below(folder: str) -> list[str]:
             return [f"{folder}/{base}".lstrip("/") for base in reversed(self.names(folder))]

@@ -21,17 +21,17 @@ _PRIVATE_DIR = 0o700
 _PRIVATE_FILE = 0o600
 _OTHERS = stat.S_IRWXG | stat.S_IRWXO
 
-#: No key, certificate or bundle of ours is longer. Chosen.
+#: Maximum size of any of our keys, certificates or bundles.
 FILE_BYTES_MAX = 64 * 1024
 
 
-#: Whether modes are judged as a start leaves them, which sets some of them right.
+#: Whether modes are checked as they will be after a start has repaired them.
 _as_after_start: ContextVar[bool] = ContextVar("as_after_start", default=False)
 
 
 @contextlib.contextmanager
 def judged_as_after_start() -> Iterator[None]:
-    """Take modes that a start sets right for right, within the block."""
+    """Within the block, accept the modes that a start would repair."""
     token = _as_after_start.set(True)
     try:
         yield
@@ -40,7 +40,7 @@ def judged_as_after_start() -> Iterator[None]:
 
 
 def make_private_dir(path: Path) -> None:
-    """Make the directory `path` with mode 0700 and missing parents, or set its modes right.
+    """Create the directory `path` (mode 0700) and its parents, or repair its modes.
 
     A link to a directory is followed, if it is this user's or root's.
 
@@ -80,15 +80,15 @@ def check_usable_dir(path: Path) -> None:
 
 
 def behind_link(path: Path) -> Path:
-    """Return the directory that a link of this user's, or of root's, leads to; else `path`."""
-    with contextlib.suppress(PermissionError):  # Whoever uses the path reports that, by name.
+    """Resolve a link to a directory if this user or root owns it; otherwise return `path`."""
+    with contextlib.suppress(PermissionError):  # The code that uses the path reports this error.
         if path.is_symlink() and path.is_dir() and path.lstat().st_uid in (0, os.geteuid()):
             return path.resolve()
     return path
 
 
 def _missing(path: Path) -> list[Path]:
-    """Return the directories to be made, the innermost first: `path`, and what lacks above it."""
+    """Return the directories to create, innermost first: `path` and its missing parents."""
     missing = [path]
     while not exists(missing[-1].parent):
         missing.append(missing[-1].parent)
@@ -157,7 +157,8 @@ def _read(path: Path, *, forbidden: int, wanted: str) -> bytes:
             raise IdentityError(f"{path}: mode {mode:04o} is too open: chmod {wanted} {path}")
         if status.st_size > FILE_BYTES_MAX:
             raise IdentityError(f"{path} is longer than {FILE_BYTES_MAX} bytes")
-        # One read returns the whole of a plain file; one that grows meanwhile is cut and unusable.
+        # A single read returns a whole regular file; one that grows meanwhile is truncated and
+        # unusable.
         return os.read(descriptor, FILE_BYTES_MAX)
     except OSError as error:
         raise IdentityError(f"{path}: can't be read: {error.strerror}") from error
@@ -172,10 +173,10 @@ def _check_owner(path: Path, status: os.stat_result) -> None:
     way_out = shlex.join(modes.chown_command(str(user), [path]))
     is_folder = stat.S_ISDIR(status.st_mode)
     if user == 0 and (is_folder or path.parent.stat().st_uid == status.st_uid):
-        # Most likely a service's state: given to root, the service would not start any more.
+        # Most likely a service's state. If root owned it, the service would no longer start.
         way_out = _advice_to_run_as(status.st_uid)
     elif is_folder and os.access(path, os.W_OK | os.X_OK):
-        # The root of a volume, which stays its owner's.
+        # The root of a volume, which must keep its owner.
         way_out = f"use a folder in it, such as {path / 'zlayer'}"
     raise IdentityError(
         f"{path} belongs to user {status.st_uid}, but this process runs as user {user}: {way_out}"
@@ -189,11 +190,11 @@ def _advice_to_run_as(owner: int) -> str:
     try:
         return f"{advice}: runuser -u {pwd.getpwuid(owner).pw_name} -- COMMAND"
     except KeyError:
-        return advice  # runuser takes names alone.
+        return advice  # runuser only accepts names.
 
 
 def write_private(path: Path, content: bytes) -> None:
-    """Replace `path` by a file of mode 0600 with this content, at once and durably.
+    """Replace `path` with a file of mode 0600 and this content, atomically and durably.
 
     A crash leaves the old content or the new, never a mixture.
 
@@ -222,7 +223,7 @@ def _create(path: Path, content: bytes) -> None:
 
 
 def clear_temporaries(folder: Path) -> None:
-    """Remove what a crash in `write_private` left. Only for the one process that writes there.
+    """Remove the leftovers of a crash in `write_private`. Only the folder's one writer may call it.
 
     Raises:
         IdentityError: a file can't be removed.
@@ -259,7 +260,7 @@ def remove(path: Path) -> None:
 
 
 def exists(path: Path) -> bool:
-    """Whether there is anything by that name, also a link that leads nowhere."""
+    """Whether the path exists, counting a dangling link."""
     return os.path.lexists(path)
 
 

@@ -10,7 +10,7 @@ from zlayer_native.system.files.mount_points import unescape
 
 
 class Mount(NamedTuple):
-    """One mount: which part of a file system stands where, its type and that type's options."""
+    """A mount: which part of a file system is mounted where, its type, and that type's options."""
 
     root: Path
     point: Path

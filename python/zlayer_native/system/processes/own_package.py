@@ -1,9 +1,9 @@
-"""Lets a daemon go on with the code that it started with, after pip has replaced the package.
+"""Lets a daemon keep running the code that it started with after pip replaces the package.
 
 A daemon imports many modules at their first use, and runs parts of the package as helper programs.
-Both would mix two releases. So `keep` writes the package into a file without a name, which costs no
-memory and goes with the process. Once the installation has changed, that file is unpacked, and
-imports and helpers use the copy.
+Both would mix two releases. So `keep` writes the package into an unnamed file, which costs no
+memory and disappears with the process. Once the installation has changed, that file is unpacked,
+and imports and helpers use the copy.
 """
 
 from __future__ import annotations
@@ -33,14 +33,14 @@ _log = get_logger(__name__)
 
 
 class KeptPackage:
-    """The files that a package had when this object was made; also the finder of its modules.
+    """A snapshot of a package's files, which is also the import finder for its modules.
 
     Args:
         installed: the package's folder.
         copy: where to unpack the files if that becomes necessary.
 
     Raises:
-        OSError: there is no room for the files.
+        OSError: there is no space for the files.
     """
 
     def __init__(self, installed: Path, copy: Path) -> None:
@@ -50,7 +50,7 @@ class KeptPackage:
         self._is_unpacked = False
         with contextlib.ExitStack() as files:
             self._archive = files.enter_context(_nameless_file())
-            #: The core is large, and an open file outlives its name.
+            #: The core is large, so it is only held open: an open file survives its deletion.
             self._libraries: dict[str, BinaryIO] = {}
             for name in _names(str(installed)):
                 if name.endswith(".so"):
@@ -75,7 +75,7 @@ class KeptPackage:
         return self._is_unpacked or self._read_stamp() != self._stamp
 
     def current(self, path: Path) -> Path:
-        """Return where a file or folder of the installation is now, as it was at the start.
+        """Return the path of an installed file or folder, in the version from the daemon's start.
 
         Raises:
             OSError: the package has been replaced, and the copy can't be written.
@@ -88,7 +88,7 @@ class KeptPackage:
         return self._copy / self._installed.name / path.relative_to(self._installed)
 
     def _unpack(self) -> None:
-        try_delete_tree(self._copy)  # A killed daemon has left it.
+        try_delete_tree(self._copy)  # Left by a killed daemon.
         folder = self._copy / self._installed.name
         try:
             self._copy.mkdir(0o700, parents=True)
@@ -121,7 +121,7 @@ class KeptPackage:
         return PathFinder.find_spec(name, [str(self.current(Path(one).absolute())) for one in path])
 
     def close(self) -> None:
-        """Delete the copy, and let the files go."""
+        """Delete the copy, and close the files."""
         self._files.close()
         if self._is_unpacked:
             try_delete_tree(self._copy)
@@ -156,7 +156,7 @@ def keep(copy: Path) -> None:
     """Keep this process's package for the rest of its life.
 
     Args:
-        copy: a folder of this daemon alone, which is made only if the package is replaced.
+        copy: a folder for this daemon only, which is created if the package is replaced.
     """
     global _kept
     if _kept is not None:
@@ -176,7 +176,7 @@ def is_replaced() -> bool:
 
 
 def current(path: Path) -> Path:
-    """Return where a file of the package is as this process knows it; see `KeptPackage.current`."""
+    """Return the path of a package file in this process's version; see `KeptPackage.current`."""
     return path if _kept is None else _kept.current(path)
 
 
