@@ -163,7 +163,9 @@ class Folder:
             LinkRefused: a link leads out of this folder, or forms a loop.
         """
         done: list[str] = []
-        left, link, links = str(name).split("/")[::-1], str(name), 0
+        left = str(name).split("/")[::-1]
+        link = str(name)
+        links = 0
         while left:
             if (part := left.pop()) == "..":
                 if not done:
@@ -175,7 +177,8 @@ class Folder:
                 except OSError:
                     done.append(part)
                     continue
-                link, links = "/".join([*done, part]), links + 1
+                link = "/".join([*done, part])
+                links += 1
                 if links > LINKS_MAX:
                     raise LinkRefused(self.path / link, "leads in a circle")
                 if target.is_relative_to(self.path):
@@ -221,7 +224,8 @@ class Folder:
                     if not os.path.samestat(os.fstat(here), outer):
                         moved = str(self.path / prefix / base)
                         raise OSError(errno.ESTALE, "Moved while it was read", moved)
-                    yield from [Entry(prefix + base, status, here, base)] * folders_last
+                    if folders_last:
+                        yield Entry(prefix + base, status, here, base)
                     continue
                 base = left.pop()
                 try:
@@ -368,7 +372,8 @@ def _open(within: Folder | None, name: str, flags: int, mode: int = 0) -> int:
     parts = parts_of(name if within else name.lstrip("/")) or ["."]
     if within is None:
         parts[0] = f"/{parts[0]}"
-    start, mode = within.fd if within else None, mode if flags & os.O_CREAT else 0
+    start = within.fd if within else None
+    mode = mode if flags & os.O_CREAT else 0
     if flags & _PATH:
         flags &= ~NONBLOCK
     if (found := _open_at_once(start, "/".join(parts), flags & ~NOFOLLOW, mode)) >= 0:

@@ -91,7 +91,7 @@ class PathFolder(Folder):
                 if not (is_entered and folders_last):
                     yield entry
                 if is_entered:
-                    left += [*[entry] * folders_last, *below(inner)]
+                    left += [entry, *below(inner)] if folders_last else below(inner)
             except FileNotFoundError:
                 continue
             except OSError as error:
