@@ -35,8 +35,8 @@ LINKS_MAX = 40
 class LinkRefused(OSError):
     """A path has a link that is not followed; `filename` is that link."""
 
-    def __init__(self, link: str | Path, why: str = "is a link") -> None:
-        super().__init__(errno.ELOOP, why, str(link))
+    def __init__(self, link: str | Path, reason: str = "is a link") -> None:
+        super().__init__(errno.ELOOP, reason, str(link))
 
     def __str__(self) -> str:
         return f"{self.filename} {self.strerror}"
@@ -104,14 +104,14 @@ class Folder:
 
     def read(self, name: str | Path) -> BinaryIO:
         """Open a regular file for reading. A pipe or a device is refused without being opened."""
-        with _closing(self.open(name, _PATH | NONBLOCK)) as found:
-            if not stat.S_ISREG(os.fstat(found).st_mode):
+        with _closing(self.open(name, _PATH | NONBLOCK)) as handle:
+            if not stat.S_ISREG(os.fstat(handle).st_mode):
                 raise OSError(errno.EINVAL, "Not a regular file", str(self.path / name))
             try:
-                again = os.open(_by_descriptor(found), os.O_RDONLY | NONBLOCK)
+                readable = os.open(_by_descriptor(handle), os.O_RDONLY | NONBLOCK)
             except OSError as error:
                 raise OSError(error.errno, error.strerror, str(self.path / name)) from None
-        return os.fdopen(again, "rb")
+        return os.fdopen(readable, "rb")
 
     def create(self, name: str | Path, mode: int = 0o600) -> BinaryIO:
         """Open a new file for writing. The name must not exist."""
@@ -147,7 +147,7 @@ class Folder:
     def children(self, name: str | Path = "") -> dict[str, bool]:
         """Return the names in a folder, each with whether it is a folder itself."""
         with _closing(self.open(name, _LISTING)) as folder, os.scandir(folder) as listed:
-            return {one.name: one.is_dir(follow_symlinks=False) for one in listed}
+            return {entry.name: entry.is_dir(follow_symlinks=False) for entry in listed}
 
     def mounts(self, name: str | Path = "") -> list[str]:
         """Return the names of the mount points at or below a name; this folder's own is `.`."""
@@ -162,31 +162,31 @@ class Folder:
         Raises:
             LinkRefused: a link leads out of this folder, or forms a loop.
         """
-        done: list[str] = []
-        left = str(name).split("/")[::-1]
+        resolved: list[str] = []
+        remaining = str(name).split("/")[::-1]
         link = str(name)
         links = 0
-        while left:
-            if (part := left.pop()) == "..":
-                if not done:
+        while remaining:
+            if (part := remaining.pop()) == "..":
+                if not resolved:
                     raise LinkRefused(self.path / link, f"leads out of {self.path}")
-                done.pop()
+                resolved.pop()
             elif part not in ("", "."):
                 try:
-                    target = Path(self.target("/".join([*done, part])))
+                    target = Path(self.target("/".join([*resolved, part])))
                 except OSError:
-                    done.append(part)
+                    resolved.append(part)
                     continue
-                link = "/".join([*done, part])
+                link = "/".join([*resolved, part])
                 links += 1
                 if links > LINKS_MAX:
                     raise LinkRefused(self.path / link, "leads in a circle")
                 if target.is_relative_to(self.path):
-                    done, target = [], target.relative_to(self.path)
+                    resolved, target = [], target.relative_to(self.path)
                 elif target.is_absolute():
                     raise LinkRefused(self.path / link, f"leads out of {self.path}")
-                left += target.parts[::-1]
-        return "/".join(done)
+                remaining += target.parts[::-1]
+        return "/".join(resolved)
 
     def walk(
         self,
@@ -210,41 +210,41 @@ class Folder:
         prefix = "".join(f"{part}/" for part in parts_of(str(name)))
         above: list[tuple[list[str], os.stat_result, str, os.stat_result]] = []
         mounts = () if crosses_mounts else {*self.mounts(name)}
-        here = self.open(name, _LISTING)  # The only descriptor, however deep the folders are.
+        current = self.open(name, _LISTING)  # The only descriptor, however deep the folders are.
         try:
-            if not (crosses_mounts or _is_same_mount(self.fd, here)):
+            if not (crosses_mounts or _is_same_mount(self.fd, current)):
                 raise MountInside(self.path / name)
-            left = _listed(here)
-            while left or above:
-                if not left:
-                    left, outer, base, status = above.pop()
-                    here, inner = os.open("..", _LISTING, dir_fd=here), here
+            remaining = _listed(current)
+            while remaining or above:
+                if not remaining:
+                    remaining, outer, base, status = above.pop()
+                    current, inner = os.open("..", _LISTING, dir_fd=current), current
                     os.close(inner)
                     prefix = prefix[: -len(base) - 1]
-                    if not os.path.samestat(os.fstat(here), outer):
+                    if not os.path.samestat(os.fstat(current), outer):
                         moved = str(self.path / prefix / base)
                         raise OSError(errno.ESTALE, "Moved while it was read", moved)
                     if folders_last:
-                        yield Entry(prefix + base, status, here, base)
+                        yield Entry(prefix + base, status, current, base)
                     continue
-                base = left.pop()
+                base = remaining.pop()
                 try:
                     if prefix + base in mounts:
                         raise MountInside(self.path / prefix / base)
-                    entry = Entry(prefix + base, os.lstat(base, dir_fd=here), here, base)
+                    entry = Entry(prefix + base, os.lstat(base, dir_fd=current), current, base)
                     is_entered = stat.S_ISDIR(entry.status.st_mode) and enters(entry)
                     if not (is_entered and folders_last):
                         yield entry
                     if is_entered:
-                        with _closing(os.open(base, _LISTING, dir_fd=here)) as inner:
-                            if not (crosses_mounts or _is_same_mount(here, inner)):
+                        with _closing(os.open(base, _LISTING, dir_fd=current)) as inner:
+                            if not (crosses_mounts or _is_same_mount(current, inner)):
                                 raise MountInside(self.path / prefix / base)
                             # The walk must be able to return through `..`.
                             os.lstat("..", dir_fd=inner)
                             names = _listed(inner)
-                            above.append((left, os.fstat(here), base, entry.status))
-                            os.dup2(inner, here, inheritable=False)
-                        left, prefix = names, f"{prefix}{base}/"
+                            above.append((remaining, os.fstat(current), base, entry.status))
+                            os.dup2(inner, current, inheritable=False)
+                        remaining, prefix = names, f"{prefix}{base}/"
                 except FileNotFoundError:
                     continue
                 except OSError as error:
@@ -253,7 +253,7 @@ class Folder:
                         raise
                     on_error(prefix + base, error)
         finally:
-            os.close(here)
+            os.close(current)
 
     def delete(self, name: str | Path) -> None:
         """Delete a name, if it exists, and everything below it, including read-only folders.
@@ -376,8 +376,8 @@ def _open(within: Folder | None, name: str, flags: int, mode: int = 0) -> int:
     mode = mode if flags & os.O_CREAT else 0
     if flags & _PATH:
         flags &= ~NONBLOCK
-    if (found := _open_at_once(start, "/".join(parts), flags & ~NOFOLLOW, mode)) >= 0:
-        return found
+    if (descriptor := _openat2(start, "/".join(parts), flags & ~NOFOLLOW, mode)) >= 0:
+        return descriptor
     # Linux before 5.6 has no openat2. After any other error, this finds the component that failed.
     shown = within.path if within else Path()
     with contextlib.ExitStack() as opened:
@@ -390,7 +390,7 @@ def _open(within: Folder | None, name: str, flags: int, mode: int = 0) -> int:
 
 def _open_part(parent: int | None, part: str, flags: int, mode: int, shown: Path) -> int:
     try:
-        found = os.open(part, flags | NOFOLLOW, mode, dir_fd=parent)
+        descriptor = os.open(part, flags | NOFOLLOW, mode, dir_fd=parent)
     except OSError as error:
         is_link = False
         with contextlib.suppress(OSError):
@@ -398,13 +398,13 @@ def _open_part(parent: int | None, part: str, flags: int, mode: int, shown: Path
         if not is_link or isinstance(error, FileExistsError):
             raise OSError(error.errno, error.strerror, str(shown)) from None
         raise LinkRefused(shown) from None
-    if stat.S_ISLNK(os.fstat(found).st_mode):  # `O_PATH` opens the link itself.
-        os.close(found)
+    if stat.S_ISLNK(os.fstat(descriptor).st_mode):  # `O_PATH` opens the link itself.
+        os.close(descriptor)
         raise LinkRefused(shown)
-    return found
+    return descriptor
 
 
-def _open_at_once(start: int | None, name: str, flags: int, mode: int) -> int:
+def _openat2(start: int | None, name: str, flags: int, mode: int) -> int:
     """Return the descriptor that `openat2` gives, or -1."""
     if (call := _system_call()) is None:
         return -1

@@ -78,13 +78,15 @@ class Survey:
         """
         faults = [f"{path} is a symbolic link: replace it with its target" for path in self.links]
         if self.foreign:
-            each = ", ".join(f"{path} belongs to user {owner}" for path, owner in self.foreign)
+            listed = ", ".join(f"{path} belongs to user {owner}" for path, owner in self.foreign)
             user = os.geteuid()
             command = shlex.join(chown_command(str(user), [path for path, _ in self.foreign]))
-            faults.append(f"{each}, and this process is user {user}: {command}")
+            faults.append(f"{listed}, and this process is user {user}: {command}")
         if self.exposed:
-            each = ", ".join(f"{path}: mode {mode:04o} is too open" for path, mode in self.exposed)
-            faults.append(f"{each}: chmod 600 {_quoted(self.exposed)}")
+            listed = ", ".join(
+                f"{path}: mode {mode:04o} is too open" for path, mode in self.exposed
+            )
+            faults.append(f"{listed}: chmod 600 {_quoted(self.exposed)}")
         if faults:
             raise IdentityError("; ".join(faults))
 
@@ -103,18 +105,18 @@ def chown_command(owner: str, paths: list[Path], options: str = "-R") -> list[st
     return ["chown", options, owner, *map(str, paths)]
 
 
-def _quoted(found: list[tuple[Path, int]]) -> str:
-    return " ".join(shlex.quote(str(path)) for path, _ in found)
+def _quoted(entries: list[tuple[Path, int]]) -> str:
+    return " ".join(shlex.quote(str(path)) for path, _ in entries)
 
 
 def survey(folder: Path) -> Survey:
     """Check the modes of this user's folder and of everything below it; change nothing."""
-    found = Survey()
-    if _is_own_dir(folder) and _holds_ours_alone(folder):
+    problems = Survey()
+    if _is_own_dir(folder) and _holds_only_our_files(folder):
         for path in (folder, *_below(folder)):
             with contextlib.suppress(FileNotFoundError):
-                _judge(path, found)
-    return found
+                _check_path(path, problems)
+    return problems
 
 
 def closed_bits(folder: Path) -> int:
@@ -122,8 +124,8 @@ def closed_bits(folder: Path) -> int:
 
     Replicas of other users may traverse the folders above their own, but not list them.
     """
-    ways = (folder / "worker" / _REPLICAS, folder / _REPLICAS, folder)
-    if any(way.name == _REPLICAS and os.path.isdir(way / "work") for way in ways):  # noqa: PTH112 - never raises
+    places = (folder / "worker" / _REPLICAS, folder / _REPLICAS, folder)
+    if any(place.name == _REPLICAS and os.path.isdir(place / "work") for place in places):  # noqa: PTH112 - never raises
         return _GROUP_AND_OTHERS & ~(stat.S_IXGRP | stat.S_IXOTH)
     return _GROUP_AND_OTHERS
 
@@ -139,15 +141,15 @@ def tighten(folder: Path) -> None:
     Raises:
         IdentityError: a problem can't be repaired; nothing was changed.
     """
-    found = survey(folder)
-    found.check()
-    for path, mode in found.mendable:
-        if (was := _set_mode(path, mode)) is None:
+    problems = survey(folder)
+    problems.check()
+    for path, mode in problems.mendable:
+        if (old_mode := _set_mode(path, mode)) is None:
             continue
         _log.warning(
             "other users could access this path; its mode was corrected",
             path=str(path),
-            was=f"{was:04o}",
+            was=f"{old_mode:04o}",
             now=f"{mode:04o}",
         )
 
@@ -158,7 +160,7 @@ def _set_mode(path: Path, mode: int) -> int | None:
         flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
         descriptor = os.open(path, flags)
         try:
-            was = stat.S_IMODE(os.fstat(descriptor).st_mode)
+            old_mode = stat.S_IMODE(os.fstat(descriptor).st_mode)
             os.fchmod(descriptor, mode)
         finally:
             os.close(descriptor)
@@ -166,10 +168,10 @@ def _set_mode(path: Path, mode: int) -> int | None:
         return None
     except OSError as error:
         raise IdentityError(f"{path}: its mode can't be set: {error.strerror}") from error
-    return was
+    return old_mode
 
 
-def _holds_ours_alone(folder: Path) -> bool:
+def _holds_only_our_files(folder: Path) -> bool:
     try:
         names = [path.name for path in folder.iterdir()]
         ours = all(_OURS.fullmatch(name) or _FOREIGN.fullmatch(name) for name in names)
@@ -196,21 +198,21 @@ def _below(folder: Path) -> Iterator[Path]:
                 yield from _below(path)
 
 
-def _judge(path: Path, found: Survey) -> None:
+def _check_path(path: Path, problems: Survey) -> None:
     status = path.lstat()
     mode = stat.S_IMODE(status.st_mode)
     if stat.S_ISLNK(status.st_mode):
         # `identity_dir` may be a link, like `data_dir`; its target is checked when it is used.
         if path.name != "identity":
-            found.links.append(path)
+            problems.links.append(path)
     elif status.st_uid != os.geteuid():
-        found.foreign.append((path, status.st_uid))
+        problems.foreign.append((path, status.st_uid))
     elif stat.S_ISDIR(status.st_mode):
         if mode & closed_bits(path):
-            found.mendable.append((path, 0o700))
+            problems.mendable.append((path, 0o700))
     elif stat.S_ISREG(status.st_mode):
         allowed = stat.S_IROTH if path.name in _PUBLIC else 0
         if mode & stat.S_IRWXO & ~allowed:
-            found.exposed.append((path, mode))
+            problems.exposed.append((path, mode))
         elif mode & stat.S_IRWXG & ~(stat.S_IRGRP if allowed else 0):
-            found.mendable.append((path, mode & ~stat.S_IRWXG & 0o777))
+            problems.mendable.append((path, mode & ~stat.S_IRWXG & 0o777))

@@ -52,7 +52,7 @@ class PathFolder(Folder):
     def children(self, name: str | Path = "") -> dict[str, bool]:
         """Return the names in a folder, each with whether it is a folder itself."""
         with os.scandir(self._without_links(parts_of(str(name)))) as listed:
-            return {one.name: one.is_dir(follow_symlinks=False) for one in listed}
+            return {entry.name: entry.is_dir(follow_symlinks=False) for entry in listed}
 
     def names(self, name: str | Path = "") -> list[str]:
         """Return the sorted names in a folder."""
@@ -77,9 +77,9 @@ class PathFolder(Folder):
         def below(folder: str) -> list[str]:
             return [f"{folder}/{base}".lstrip("/") for base in reversed(self.names(folder))]
 
-        left: list[str | Entry] = [*below("/".join(parts_of(str(name))))]
-        while left:
-            if isinstance(inner := left.pop(), Entry):
+        pending: list[str | Entry] = [*below("/".join(parts_of(str(name))))]
+        while pending:
+            if isinstance(inner := pending.pop(), Entry):
                 yield inner
                 continue
             try:
@@ -91,7 +91,7 @@ class PathFolder(Folder):
                 if not (is_entered and folders_last):
                     yield entry
                 if is_entered:
-                    left += [entry, *below(inner)] if folders_last else below(inner)
+                    pending += [entry, *below(inner)] if folders_last else below(inner)
             except FileNotFoundError:
                 continue
             except OSError as error:
@@ -124,6 +124,6 @@ def _ignore(_name: str, _error: OSError) -> None:
 
 
 def _checked(name: str) -> str:
-    if why := why_not_here(name):
-        raise OSError(errno.EINVAL, why, name)
+    if reason := why_not_here(name):
+        raise OSError(errno.EINVAL, reason, name)
     return name

@@ -170,16 +170,16 @@ def _check_owner(path: Path, status: os.stat_result) -> None:
     user = os.geteuid()
     if status.st_uid == user:
         return
-    way_out = shlex.join(modes.chown_command(str(user), [path]))
+    advice = shlex.join(modes.chown_command(str(user), [path]))
     is_folder = stat.S_ISDIR(status.st_mode)
     if user == 0 and (is_folder or path.parent.stat().st_uid == status.st_uid):
         # Most likely a service's state. If root owned it, the service would no longer start.
-        way_out = _advice_to_run_as(status.st_uid)
+        advice = _advice_to_run_as(status.st_uid)
     elif is_folder and os.access(path, os.W_OK | os.X_OK):
         # The root of a volume, which must keep its owner.
-        way_out = f"use a folder in it, such as {path / 'zlayer'}"
+        advice = f"use a folder in it, such as {path / 'zlayer'}"
     raise IdentityError(
-        f"{path} belongs to user {status.st_uid}, but this process runs as user {user}: {way_out}"
+        f"{path} belongs to user {status.st_uid}, but this process runs as user {user}: {advice}"
     )
 
 

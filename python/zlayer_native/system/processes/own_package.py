@@ -49,7 +49,7 @@ class KeptPackage:
         self._lock = threading.Lock()
         self._is_unpacked = False
         with contextlib.ExitStack() as files:
-            self._archive = files.enter_context(_nameless_file())
+            self._archive = files.enter_context(_unnamed_file())
             #: The core is large, so it is only held open: an open file survives its deletion.
             self._libraries: dict[str, BinaryIO] = {}
             for name in _names(str(installed)):
@@ -65,10 +65,10 @@ class KeptPackage:
     def _read_stamp(self) -> tuple[int, int] | None:
         """Identify the installation: installers delete every file, and write a new one."""
         try:
-            found = (self._installed / "__init__.py").stat()
+            status = (self._installed / "__init__.py").stat()
         except OSError:
             return None
-        return found.st_ino, found.st_mtime_ns
+        return status.st_ino, status.st_mtime_ns
 
     def is_replaced(self) -> bool:
         """Whether the package has been removed or installed again."""
@@ -118,7 +118,9 @@ class KeptPackage:
             return None
         if not self.is_replaced():
             return None
-        return PathFinder.find_spec(name, [str(self.current(Path(one).absolute())) for one in path])
+        return PathFinder.find_spec(
+            name, [str(self.current(Path(entry).absolute())) for entry in path]
+        )
 
     def close(self) -> None:
         """Delete the copy, and close the files."""
@@ -127,19 +129,19 @@ class KeptPackage:
             try_delete_tree(self._copy)
 
 
-def _names(folder: str, below: str = "") -> Iterator[str]:
+def _names(folder: str, prefix: str = "") -> Iterator[str]:
     """Yield the files to keep. The guard is not among them: a newer one serves older daemons."""
-    with os.scandir(f"{folder}/{below}") as entries:
+    with os.scandir(f"{folder}/{prefix}") as entries:
         for entry in entries:
             if entry.name in ("__pycache__", "zlayer-guard"):
                 continue
             if entry.is_dir():
-                yield from _names(folder, f"{below}{entry.name}/")
+                yield from _names(folder, f"{prefix}{entry.name}/")
             else:
-                yield below + entry.name
+                yield prefix + entry.name
 
 
-def _nameless_file() -> BinaryIO:
+def _unnamed_file() -> BinaryIO:
     flags = _O_TMPFILE | os.O_DIRECTORY | os.O_RDWR
     try:
         # Not /tmp, which is often in memory.
