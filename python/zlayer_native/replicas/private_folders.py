@@ -29,7 +29,7 @@ from zlayer_native.system.supervision import spawn
 
 _PREFIX = "zlayer-"
 _MEMORY_TYPES = ("tmpfs", "ramfs")
-#: Seconds that a daemon's end waits for folders to be removed. The next process does the rest.
+#: Seconds that a stopping daemon waits for folders to be removed. The next process does the rest.
 _CLOSE_SECS = 10.0
 
 _log = get_logger(__name__)
@@ -39,24 +39,25 @@ class PrivateFolders:
     """One folder for each replica, from its start until it has ended.
 
     Args:
-        folder: of the guard. Without memory-backed storage, the files are kept below it.
+        folder: the guard's folder. Without memory-backed storage, the files are kept below it.
         kind: name of the link, such as `files`.
-        data_dir: the outermost folder around `folder` whose mode may be changed.
+        data_dir: the outermost ancestor of `folder` whose mode may be changed.
     """
 
     def __init__(self, folder: Path, kind: str, data_dir: Path | None = None) -> None:
         self._folder, self._data_dir = folder.absolute(), (data_dir or folder).absolute()
         self._link = private_link(self._folder, kind)
-        #: Whether the folders of an earlier process have been looked for.
+        #: Whether we have scanned for folders left by an earlier process.
         self._has_looked = False
-        #: Fences whose folders stay.
+        #: Fences whose folders must be kept.
         self._wanted: set[int] = set()
-        #: Those of them that have one.
+        #: The wanted fences that have a folder.
         self._fences: set[int] = set()
         #: Folders that were set aside, and that a thread is deleting.
         self._deleting: set[Path] = set()
         self._removals: set[asyncio.Task[None]] = set()
-        #: Held while the root or a name in it changes; never for what is within a folder.
+        #: Held while the root or an entry of it changes, but not for changes inside a replica's
+        #: folder.
         self._lock = threading.Lock()
 
     def write(self, fence: int, files: Mapping[str, bytes], ids: Ids | None) -> Path:
@@ -71,7 +72,7 @@ class PrivateFolders:
             path = (self._root() or self._make_root()) / str(fence)
             self._fences.add(fence)
             self._wanted.add(fence)
-            # The folder is handed over last: its user can't put a link in the way.
+            # The folder changes owner last, so that its user can't plant a link in it.
             path.mkdir(mode=0o700)
         for name, content in files.items():
             with open(path / name, "xb", opener=_read_only) as file:
@@ -85,7 +86,7 @@ class PrivateFolders:
         return path
 
     def write_for_image(self, fence: int, files: Mapping[str, bytes]) -> Path:
-        """Make a folder that all users of an image can read, and no other of the host. Blocks."""
+        """Create a folder that any user in an image can read, but no other host user. Blocks."""
         (path := self.write(fence, {}, None) / "files").mkdir()
         path.chmod(0o755)
         for name, content in files.items():
@@ -109,7 +110,7 @@ class PrivateFolders:
             raise FileNotFoundError(f"{self._link}: the replica's private folder no longer exists")
         folder = root / str(fence)
         owner = folder.lstat()
-        # The replica can write here: neither the new file nor the rename follows a link.
+        # The replica can write here, so neither creating nor renaming the file may follow a link.
         descriptor, temporary = tempfile.mkstemp(prefix=".", dir=folder)
         try:
             with os.fdopen(descriptor, "wb") as file:
@@ -122,7 +123,7 @@ class PrivateFolders:
             Path(temporary).unlink(missing_ok=True)
 
     def replace_all(self, name: str, content: bytes) -> int:
-        """Replace a file of each replica that has it, and return their number. Blocks."""
+        """Replace a file for each replica that has it, and return how many do. Blocks."""
         root = self._root()
         fences = [fence for fence in self.fences() if os.path.lexists(f"{root}/{fence}/{name}")]
         for fence in fences:
@@ -142,7 +143,7 @@ class PrivateFolders:
         async def remove() -> None:
             try:
                 await Bulkhead("").call("deleting private files", self._sweep, secs=BULK_SECS)
-            except OSError:  # There is no thread now.
+            except OSError:  # No thread is available; try again on the next call.
                 self._has_looked = False
 
         self._wanted = {*fences}
@@ -153,7 +154,7 @@ class PrivateFolders:
             removal.add_done_callback(self._removals.discard)
 
     async def wait_for_removals(self) -> None:
-        """Wait a while for what `keep_only` has begun."""
+        """Wait a limited time for the removals that `keep_only` has started."""
         if self._removals:
             await asyncio.wait(self._removals, timeout=_CLOSE_SECS)
 
@@ -169,7 +170,7 @@ class PrivateFolders:
                     self._link.unlink()
 
     def _set_aside(self) -> list[Path]:
-        """Give the unwanted folders names that no replica will get, and return those.
+        """Rename the unwanted folders to names that no replica will get, and return the new paths.
 
         One that contains a mount keeps its name, by which an administrator knows the mount.
         """
@@ -187,7 +188,7 @@ class PrivateFolders:
             return unwanted
 
     def _root(self) -> Path | None:
-        """Return the folder that the link names. After a reboot it is gone, or someone else's."""
+        """Return the link's target if it is ours. After a reboot it is gone, or someone else's."""
         try:
             root = self._link.readlink()
             found = root.lstat()

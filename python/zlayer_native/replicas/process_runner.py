@@ -1,4 +1,4 @@
-"""The runner of a node whose replicas are processes, with all its parts."""
+"""Assembles the runner for a node whose replicas are processes."""
 
 from __future__ import annotations
 
@@ -37,11 +37,11 @@ def process_runner(
 
     Args:
         session: the node's session.
-        folder: of the guard, its logs and the replicas' folders.
+        folder: holds the guard, its logs and the replicas' folders.
         node_id: id of this node.
-        gpus: all that this node counts.
-        data_dir: the outermost folder around `folder` whose mode may be changed.
-        services: how this node runs services; None if it only ends those that are left.
+        gpus: all GPUs that this node offers.
+        data_dir: the outermost ancestor of `folder` whose mode may be changed.
+        services: how this node runs services; None if it only stops leftover replicas.
         tunnel_key: the private key of its tunnel to other nodes; empty if it has none.
     """
     user = None if services is None else services.user
@@ -61,7 +61,7 @@ def process_runner(
 
     @functools.cache
     def programs() -> Programs:
-        # A node without artifacts and requirements does not load their code.
+        # Created lazily, so that a node without artifacts or requirements doesn't import this code.
         from zlayer_native.replicas.preparing.programs import Programs
 
         return Programs(folder, data_dir, settings, session.fetch_artifact, secrets.text)

@@ -4,9 +4,9 @@
        ^                   │
        └──── report <── statuses
 
-There is one way for everything: a new assignment, a replica that ended, a restart of this process
-and a guard that died all lead to the next step, which compares what is there with what is assigned.
-A step neither waits long for any one replica, nor fails with it: see `isolation/`.
+Everything takes the same path: a new assignment, a replica that ended, a restart of this process
+and a guard that died all trigger the next step, which compares what is running with what is
+assigned. A single replica can neither delay a step for long nor make it fail: see `isolation/`.
 """
 
 from __future__ import annotations
@@ -51,23 +51,23 @@ from zlayer_native.replicas.stop_delays import StopDelays
 from zlayer_native.replicas.streams.serving import StreamServer
 from zlayer_native.system.supervision import first_of, spawn, start
 
-#: Seconds between two steps while something is to be tried again, or the driver has to know of the
-#: lease. Chosen: a tenth of the shortest default TTL.
+#: Seconds between steps while something needs a retry, or the driver needs lease updates. A tenth
+#: of the shortest default TTL.
 _RETRY_SECS = 1.0
-#: Seconds between two looks while a stop waits for replicas to move.
+#: Seconds between checks while a stop waits for replicas to move.
 _LOOK_SECS = 0.2
-#: Seconds that the announcement of a restart may take, and between two checks for its answer.
+#: Seconds that announcing a restart may take, and between checks for the acknowledgement.
 _ANNOUNCE_SECS, _ANNOUNCE_LOOK_SECS = 1.0, 0.02
-#: Seconds that a stop waits for the last outcomes of tasks to be recorded. Chosen: an election.
+#: Seconds that a stop waits for the last task outcomes to be recorded: enough for an election.
 _RECORD_SECS = 3.0
-#: Seconds that a stop waits for their checkpoints and outputs while no server is within reach.
+#: Seconds that a stop waits for checkpoints and outputs to be stored while no server is reachable.
 _STORE_ALONE_SECS = 10.0
 
 _log = get_logger(__name__)
 
 
 class PlanningSession(Protocol):
-    """The used part of a session."""
+    """The part of a session that the runner uses."""
 
     def state(self) -> SessionState: ...  # noqa: D102 - see Session
     def plan(self, running: list[int]) -> Plan | None: ...  # noqa: D102
@@ -82,13 +82,13 @@ class ServiceRunner:
     Args:
         session: has the assignments and takes the reports.
         driver: runs the replicas.
-        preparer: gets what replicas need before their start; None where they need nothing.
+        preparer: provides what replicas need before they start; None if they need nothing.
         refused: the kinds of stream that the configuration turns off.
-        disk: the named volumes of this machine; None where it can have none.
-        guard_health: that of the driver's guard; None if it has none.
+        disk: the named volumes of this machine; None if it doesn't support any.
+        guard_health: the health of the driver's guard; None if it has no guard.
         deletions: the folders that wait for an unmount; None where replicas have no folders.
-        networks: the private networks of this machine; None where it can have none.
-        before_task_stop: gets the fence of a lane with tasks, and why the cluster stops it.
+        networks: the private networks of this machine; None if it doesn't support any.
+        before_task_stop: called before a lane with tasks is stopped, with its fence and the cause.
     """
 
     def __init__(
@@ -113,9 +113,9 @@ class ServiceRunner:
         self._session = session
         self._driver = driver
         self._preparer = preparer
-        #: Replicas that could not be started, by fence: for good (`ended`) or not yet.
+        #: Replicas that could not be started, by fence: permanently (`ended`) or not yet.
         self._unstarted: dict[int, ReplicaStatus] = {}
-        #: Names of those whose start is under way, by fence.
+        #: Names of the replicas that are being started, by fence.
         self._starting: dict[int, str] = {}
         self._faults = driver.faults
         self._operations = Operations(self._faults, self.wake)
@@ -125,18 +125,18 @@ class ServiceRunner:
         self._is_draining = False
 
     def wake(self) -> None:
-        """Look at the assignments again."""
+        """Trigger another step."""
         self._driver.changed.set()
 
     @property
     def has_replicas(self) -> bool:
-        """Whether something of a replica may be left."""
+        """Whether any replica may still be starting or running."""
         if self._starting.keys() & self._operations.fences:
             return True
         return any(status["state"] != "ended" for status in self._driver.statuses().values())
 
     async def run(self) -> None:
-        """Carry out the assignments until cancelled. Replicas go on after that."""
+        """Carry out the assignments until cancelled. Cancelling leaves the replicas running."""
         with contextlib.ExitStack() as exits:
             if self._guard_health is not None:
                 probing = self._guard_health.watch(self._report_silence)
@@ -146,7 +146,7 @@ class ServiceRunner:
             await self._take_steps()
 
     def _report_silence(self, is_silent: bool) -> None:
-        """Amend the last report: a step that waits for the guard makes no new one."""
+        """Amend the last report, since a step that is blocked on the guard sends no new one."""
         if self._reported is not None:
             self._reported = {**self._reported, "guard_silent": is_silent}
             self._session.set_replicas(self._reported)
@@ -164,7 +164,7 @@ class ServiceRunner:
         if request["type"] == "logs":
             start(self.send_logs(request), "zlayer-logs")
         elif request["type"] == "stream":
-            # Without descriptors or threads; the caller gets no answer.
+            # Out of descriptors or threads: the caller gets no answer.
             with contextlib.suppress(OSError):
                 self._streams.serve(self._session.open_stream(request))
 
@@ -181,7 +181,7 @@ class ServiceRunner:
         """Let the cluster move the replicas to other nodes, then stop those that are left.
 
         Args:
-            secs: for the move; with 0 they are stopped at once.
+            secs: time allowed for the move; with 0 they are stopped at once.
         """
         with contextlib.suppress(TimeoutError):
             async with time_limit(secs):
@@ -204,14 +204,14 @@ class ServiceRunner:
         await self._wait_until_stored()
         if self._preparer is not None:
             self._preparer.keep_only(set(), self._driver.live_names().keys())
-        # Told with the goodbye that nothing is left, the cluster waits for nothing.
+        # Report that nothing is left, so that the cluster needn't wait after our goodbye.
         self._unstarted = {fence: _stopping(fence) for fence in self._starts_under_way()}
         if (plan := self._session.plan(sorted(self._driver.statuses()))) is not None:
             self._report(plan)
             await self._wait_until_recorded()
 
     async def _wait_until_stored(self) -> None:
-        """Wait for the files of the stopped tasks to be stored, while a server is within reach."""
+        """Wait for the stopped tasks' files to be stored, as long as a server is reachable."""
 
         async def give_up() -> bool:
             last = (heard := time.monotonic()) + STORE_AT_STOP_SECS
@@ -243,7 +243,7 @@ class ServiceRunner:
                 await self._delays.wait()
 
     async def announce_restart(self) -> None:
-        """Tell the cluster that the replicas serve on while this process is replaced."""
+        """Tell the cluster that the replicas keep serving while this process is replaced."""
         if self._reported is None or not self.has_replicas:
             return
         sent = self._session.state()["beats"]
@@ -257,7 +257,7 @@ class ServiceRunner:
                         return
 
     async def close(self) -> None:
-        """Let go of the replicas without ending them."""
+        """Detach from the replicas and leave them running."""
         await self._operations.close()
         await self._streams.close()
         if self._preparer is not None:
@@ -267,7 +267,7 @@ class ServiceRunner:
         await self._driver.close()
 
     async def _try_step(self) -> bool:
-        """Take a step; return whether another one is due though nothing changes."""
+        """Take a step; return whether another one is needed even if nothing changes."""
         is_due = await self._faults.wait(NODE, "comparing replicas with assignments", self._step)
         return bool(is_due or self._faults.by_fence() or self._operations.fences)
 
@@ -276,7 +276,7 @@ class ServiceRunner:
             await self._driver.adopt()
         finally:
             self._streams.has_adopted.set()
-        # Such a start may end at any time after the plan is made.
+        # Read before planning: an operation in progress may finish at any time after that.
         busy = {*self._operations.fences}
         ended = (fence for fence, one in self._unstarted.items() if one["state"] == "ended")
         plan = self._session.plan(sorted({*self._driver.fences(), *ended}))
@@ -284,7 +284,7 @@ class ServiceRunner:
         if self._networks is not None:
             await self._networks.follow(is_needed=bool(plan and plan.get("uses_networks")))
         if plan is None:
-            return False  # Nothing is stopped on a guess.
+            return False  # Without a plan, stop nothing.
         assigned = set(plan["assigned"])
         wanted = {replica["fence"] for replica in plan["start"]}
         await self._cancel_starts(wanted)
@@ -306,7 +306,8 @@ class ServiceRunner:
         await self._faults.wait(NODE, "handing out tasks", hand)
         knows_disk = await self._read_disk(plan)
         is_preparing = self._faults.call(NODE, "preparing", self._follow_preparations, plan)
-        # The next step restarts what has died since the plan. This report would say it has ended.
+        # If the guard has died since the plan, this report would list its replicas as ended,
+        # although the next step restarts them.
         if knows_disk and losses == self._guard_losses:
             self._report(plan)
         return (
@@ -341,7 +342,7 @@ class ServiceRunner:
             await self._operations.settle()
 
     def _follow_preparations(self, plan: Plan) -> bool:
-        """Keep the preparations that the plan needs; return whether a successor's is under way."""
+        """Keep the preparations that the plan needs; return whether a successor is pending."""
         if self._preparer is None:
             return False
         waiting = {fence for fence, one in self._unstarted.items() if one["state"] != "ended"}
@@ -377,14 +378,15 @@ class ServiceRunner:
         _log.info("a replica is stopped", replica=name, fence=fence, cause=cause)
 
     async def _hold_lease(self, starting: list[NewReplica]) -> bool:
-        """Tell the driver of the lease if a replica or a lane depends on it; return whether so."""
+        """Send the lease to the driver if a replica or lane needs it; return whether any does."""
         needs_lease = self._driver.needs_lease() or any(
             replica["spec"]["disconnect"]["stop_on_worker_after_ms"] is not None
             or replica.get("lane") is not None
             for replica in starting
         )
         if needs_lease:
-            # Before what is left is read: a pause in between must not stretch the lease.
+            # Read the clock before the remaining time, so that a pause in between can't extend the
+            # lease.
             now = boot_ms()
             left_ms = self._session.state()["lease_remaining_ms"]
             await self._driver.hold_lease(now + left_ms if left_ms else 0)
@@ -400,7 +402,8 @@ class ServiceRunner:
             self._check_predecessors(replica, assigned)
             if self._networks is not None:
                 self._networks.check_ports(replica)
-            # The reason of the last try stays during this one: the leader times it.
+            # Keep the last attempt's failure during this one, because the leader measures how long
+            # it lasts.
             if "cause" not in self._unstarted.get(fence, ()):
                 self._unstarted[fence] = {**_stopping(fence), "state": "starting"}
             self._starting[fence] = name_of(replica)
@@ -414,7 +417,7 @@ class ServiceRunner:
 
     @contextlib.contextmanager
     def _failing_only(self, replica: NewReplica) -> Iterator[None]:
-        """Make any error of the block the status of a replica that has not started."""
+        """Record any error from the block as the status of the replica that failed to start."""
         try:
             yield
         except Exception as raised:
@@ -427,16 +430,17 @@ class ServiceRunner:
                 "cause": error.cause,
             }
             if replica.get("lane") and error.cause == "node" and not error.is_early:
-                status["cause"] = "version"  # Otherwise its task counts as lost, without the text.
+                # Otherwise its task counts as lost, and the message is dropped.
+                status["cause"] = "version"
             is_new_volume = not all(one["made"] for one in replica.get("volumes", {}).values())
             is_usual = is_new_volume and error.is_early and error.cause == "version"
-            if status != self._unstarted.get(fence) and not is_usual:  # Not with each attempt.
+            if status != self._unstarted.get(fence) and not is_usual:  # Don't log every attempt.
                 name = f"{replica['service']}.{replica['slot']}.{fence}"
                 _log.warning("a replica can't be started", replica=name, why=str(error))
             self._unstarted[fence] = status
 
     def _check_predecessors(self, replica: NewReplica, assigned: set[int]) -> None:
-        """Raise `CannotStart` while an earlier run that must end first is still here.
+        """Raise `CannotStart` while an earlier run that must exit first is still running here.
 
         The cluster orders the runs that it has assigned. It knows nothing of the others, such as
         those from before a restore.
@@ -483,14 +487,17 @@ class ServiceRunner:
 
 
 def _stopping(fence: int) -> ReplicaStatus:
-    """Return the status of a replica whose start is cancelled, but may have reached the guard."""
+    """Return the status of a replica whose start is cancelled but may have reached the guard."""
     return {"fence": fence, "state": "stopping", "restarts": 0, "detail": ""}
 
 
 def _explained(
     status: ReplicaStatus, faults: dict[int, str], slow: dict[int, str]
 ) -> ReplicaStatus:
-    """Add what fails or takes long for a replica. One text that is not UTF-8 spoils a report."""
+    """Add a replica's fault or slow operation to its detail.
+
+    The text is made printable, because one string that isn't UTF-8 would invalidate the report.
+    """
     fence, detail = status["fence"], status["detail"]
     if fence in faults:
         return {**status, "detail": f"{NODE_FAULT}{faults[fence]}"[:250], "cause": "node"}

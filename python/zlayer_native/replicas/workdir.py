@@ -24,12 +24,12 @@ _log = get_logger(__name__)
 
 
 def work_folder(folder: Path) -> Path:
-    """Return the folder that has the slots' folders."""
+    """Return the parent of the slots' folders."""
     return folder / _WORK
 
 
 def cache_folder(folder: Path) -> Path:
-    """Return the folder of artifacts and environments. No slot has its name: theirs have a dot."""
+    """Return the folder of artifacts and environments. Slot names contain a dot, so can't clash."""
     return folder / _WORK / "cache"
 
 
@@ -54,7 +54,7 @@ def images_folder(folder: Path) -> Path:
 
 
 def make_workdir(folder: Path, slot: str, ids: Ids | None) -> Path:
-    """Return a slot's own folder, which stays for the next replica, and give it to this user."""
+    """Create a slot's folder, which is kept for the next replica, and give it to this user."""
     path = folder / _WORK / slot
     for one in (folder, path.parent, path):
         one.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -74,9 +74,9 @@ def give_tree(path: Path, ids: Ids | None) -> None:
 
 
 def without_own_links(path: str | Path) -> str:
-    """Return a path without the links of its parents, which only this worker can change.
+    """Resolve the links in a path's parents, which only this worker can change.
 
-    Its last part is left as it is, since a replica may have replaced that.
+    The last component is not resolved, since a replica may have replaced it.
     """
     return str(Path(os.path.realpath(Path(path).parent), Path(path).name))
 
@@ -88,7 +88,7 @@ def remove_empty_workdir(folder: Path, slot: str) -> None:
 
 
 def is_empty(folder: Path, slot: str) -> bool:
-    """Return whether a slot has no folder, or nothing in it."""
+    """Return whether a slot's folder is missing or empty."""
     try:
         with os.scandir(folder / _WORK / slot) as entries:
             return next(entries, None) is None
@@ -97,7 +97,7 @@ def is_empty(folder: Path, slot: str) -> bool:
 
 
 def slot_around(folder: Path, path: str) -> str | None:
-    """Return the slot in whose folder a path is, if any."""
+    """Return the slot whose folder contains a path, if any."""
     work, found = (folder / _WORK).resolve(), Path(os.path.realpath(path))
     return found.relative_to(work).parts[0] if work in found.parents else None
 
@@ -112,7 +112,7 @@ def remove_workdir(folder: Path, name: str) -> None:
 
 
 async def remove_in(bulkhead: Bulkhead, folder: Path, name: str) -> None:
-    """Do the same off the event loop."""
+    """Call `remove_workdir` off the event loop."""
     await bulkhead.call("deleting a folder", remove_workdir, folder, name, secs=BULK_SECS)
 
 
@@ -124,10 +124,10 @@ def has_mount(path: Path) -> bool:
 def let_users_through(folder: Path, data_dir: Path, *, always: bool = False) -> None:
     """Let the replicas of other users reach their folders by the absolute path.
 
-    Without `always`, only if one of them has a folder.
+    Without `always`, this does nothing unless such a replica has a folder.
 
-    Folders up to `data_dir` are opened for passing, unless that would expose something else in
-    them. Folders above it are never changed. The log names one that stays closed.
+    Folders up to `data_dir` are made traversable, unless that would expose something else in them.
+    Folders above it are never changed. A folder that stays closed is logged.
     """
     work = folder / _WORK
     if not work.is_dir():
@@ -159,7 +159,7 @@ def _has_open_entry(folder: Path, *, but: Path) -> bool:
 
 
 def _statuses(paths: Iterable[Path]) -> Iterator[os.stat_result]:
-    """Yield the status of each path that is still there."""
+    """Yield the status of each path that still exists."""
     for path in paths:
         with contextlib.suppress(FileNotFoundError):
             yield path.lstat()

@@ -1,4 +1,4 @@
-"""Whether this account can run sandboxes and images, by the tests that a daemon starts with."""
+"""Checks whether this account can run sandboxes and images, with the daemon's start-up tests."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from zlayer_native.replicas.checks.subject import Check, Subject, command, faile
 from zlayer_native.replicas.containers import support
 from zlayer_native.system.files.deletion import temporary_folder
 
-#: Settings of the kernel that turn user namespaces off at 0, and a value that turns them on.
+#: Kernel settings that disable user namespaces at 0, each with a value that enables them.
 _SWITCHES = {"user.max_user_namespaces": 15000, "kernel.unprivileged_userns_clone": 1}
 
 

@@ -21,7 +21,8 @@ from zlayer_native.system.files import modes
 from zlayer_native.system.files import private_files as files
 from zlayer_native.system.machine.durability import why_passing
 
-#: A disk is full below the smaller of these bytes and this share, as in `verdict/disk.rs`.
+#: A disk is full below this many free bytes or this share, whichever is less, as in
+#: `verdict/disk.rs`.
 _FREE_MIN, _FREE_SHARE = 256 << 20, 20
 
 
@@ -78,7 +79,7 @@ def _data_folder(subject: Subject) -> Check:
 
 
 def _mend_folder(subject: Subject, folder: Path) -> str:
-    """Return the commands that give the daemon its files back, and close them to others."""
+    """Return the commands that restore the ownership and privacy of the daemon's files."""
     try:
         owner = folder.stat().st_uid
     except OSError:

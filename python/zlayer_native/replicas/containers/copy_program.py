@@ -1,8 +1,8 @@
 """The program of `cp` for an image, which may have neither a shell nor tar.
 
-Arguments: `FOLDER from PATH [EXCLUDED…]`, or `FOLDER to PATH NAME`, with the container's FOLDER.
-The archives are those of `streams/copying.py`. It enters the container's root with no more rights
-than the replica has, and must load no code from then on: the image would supply it.
+Arguments: `FOLDER from PATH [EXCLUDED…]`, or `FOLDER to PATH NAME`, where FOLDER is the container's
+folder. The archives are those of `streams/copying.py`. It enters the container's root with no more
+rights than the replica has, and must load no code from then on: the image would supply it.
 """
 
 from __future__ import annotations
@@ -37,7 +37,8 @@ def _enter(folder: str) -> None:
     if not is_root:
         _check(libc.setns(os.open(main / "ns/user", os.O_RDONLY), 0))
     sys.meta_path.clear()
-    vars(tarfile).update(pwd=None, grp=None)  # The C library would load the image's modules.
+    # Looking up accounts would make the C library load the image's modules.
+    vars(tarfile).update(pwd=None, grp=None)
     os.chroot(".")
     if is_root:
         os.setgroups(user["additionalGids"])

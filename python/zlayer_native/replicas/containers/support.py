@@ -19,7 +19,7 @@ from zlayer_native.system.time_limits import time_limit
 if TYPE_CHECKING:
     from zlayer_native.model.generated.inventory import ContainerSupport
 
-#: Seconds that a test container may take: at first, and at most when it is tried again.
+#: Initial and maximum timeout of a test container, in seconds.
 _TEST_SECS, _TEST_SECS_MAX = 30.0, 600.0
 _TOO_SLOW = "a test container did not end within"
 #: An older crun ignores the option that makes mounts below a folder read-only.
@@ -61,7 +61,7 @@ async def find_support(folder: Path, secs: float | None = None) -> ContainerSupp
 
 
 async def keep_testing(folder: Path, announce: Callable[[ContainerSupport], None]) -> None:
-    """Repeat a test that took too long, with more time each time, and announce its result."""
+    """Repeat a test that timed out, doubling its timeout, and announce the result."""
     secs, found = _TEST_SECS, None
     while found is None:
         found = await find_support(folder, secs := min(2 * secs, _TEST_SECS_MAX))
@@ -70,7 +70,7 @@ async def keep_testing(folder: Path, announce: Callable[[ContainerSupport], None
 
 
 async def why_no_pulls() -> str:
-    """Return why Podman can't get the namespaces that a pull gives it; nothing if it can."""
+    """Return why Podman can't get the namespaces that a pull needs; empty if it can."""
     words = ["unshare", *(["--map-root-user"] if os.geteuid() != 0 else []), "--mount"]
     try:
         child = await start_process(*words, "true", stderr=asyncio.subprocess.PIPE)
@@ -85,7 +85,7 @@ async def why_no_pulls() -> str:
 
 
 async def _test_once(folder: Path, crun: Path, secs: float | None) -> str:
-    """A success holds until the next boot, or another crun, so a restart does not wait for it."""
+    """Test once per boot and crun binary; a success is cached, so a restart does not wait."""
     note, facts = folder / ".containers-tested", ""
     with contextlib.suppress(OSError, ValueError):
         facts = f"{_boot()} {os.geteuid()} {os.stat(crun).st_ctime_ns}"  # noqa: PTH116
@@ -106,11 +106,11 @@ def _boot() -> str:
 
 
 async def try_container(folder: Path, *, with_overlay: bool, secs: float | None = None) -> str:
-    """Return why a container does not run; nothing if it does."""
+    """Return why a test container does not run; empty if it runs."""
     from zlayer_native.replicas.containers import oci
 
     secs = secs or _TEST_SECS
-    # With a dot, the check of the data folder passes over what a kill leaves.
+    # The leading dot makes the data folder's check ignore what a kill leaves behind.
     own = folder / f".container-test-{os.urandom(4).hex()}"
     config = oci.configuration(Ids(0, 0, []), "/", oci.system_folders())
     made = oci.container(own, config, ["../layer"] * with_overlay) | {"scratch": ["layer"]}

@@ -6,7 +6,7 @@
 * A task with a checkpoint is treated alike. Its folder gets the checkpoint before it starts.
 * The only task of a lane in an image gets a folder for its changes to the image, which is kept.
 
-`tasks/FENCE.json` has what the next process of this worker needs to go on.
+`tasks/FENCE.json` has the state that the next process of this worker needs to continue.
 """
 
 from __future__ import annotations
@@ -45,28 +45,28 @@ if TYPE_CHECKING:
 
 #: Seconds that an interactive task waits for its caller; then the guard refuses to start it.
 CALLER_SECS = 30.0
-#: Seconds between two tries of a step that may succeed later: at first, and at most.
+#: Initial and maximum seconds between retries of a step.
 _RETRY_SECS_MIN, _RETRY_SECS_MAX = 0.25, 10.0
-#: Ends of an attempt that has not run.
+#: Outcomes of an attempt that never ran.
 _WITHOUT_OUTPUTS = ("returned", "not_started")
 DAMAGED = "the worker's record of this task is damaged, so its files can't be stored"
 
 
 @dataclass
 class _Lane:
-    #: What is in its file.
+    #: The contents of the lane's file.
     facts: LaneFacts
     has_caller: bool = False
     work: asyncio.Task[None] | None = None
-    #: That work is for a task which has ended.
+    #: Whether `work` is storing the files of an ended task.
     is_storing: bool = False
-    #: The sequence number of the last task that was attended to, and its outcome's additions.
+    #: The sequence number of the last finished task, and the fields to add to its outcome.
     done: tuple[int, dict[str, Any]] = field(default=(-1, {}))
-    #: The `cause` and the `detail` of its status, while a step is tried again.
+    #: The `cause` and the `detail` of its status, while a step is being retried.
     trouble: dict[str, Any] = field(default_factory=dict)
-    #: Is set once the guard has ended it, as after a cancellation.
+    #: Set once the guard has ended the lane, as after a cancellation.
     stopped: asyncio.Event = field(default_factory=asyncio.Event)
-    #: Is set by `job cancel --now`.
+    #: Set by `job cancel --now`.
     killed: asyncio.Event = field(default_factory=asyncio.Event)
 
     @property
@@ -80,14 +80,14 @@ class _Lane:
 
 
 class AttendedLanes:
-    """The lanes of one guard that need attention.
+    """Those lanes of one guard whose tasks need this process.
 
     Args:
-        folder: of the guard.
+        folder: the guard's folder.
         session: stores outputs.
         kept: keeps the folders of tasks.
-        max_bytes: of the outputs of one task.
-        wake: has the runner take a step.
+        max_bytes: maximum size of one task's outputs.
+        wake: makes the runner take a step.
         write_log: appends a line to the log of a lane, given its fence.
         faults: gets the errors of single lanes.
 
@@ -127,7 +127,7 @@ class AttendedLanes:
         place: tuple[str | None, str] | None = None,
         layers: Sequence[str] = (),
     ) -> str | None:
-        """Take note of a lane that is about to start. Its `spec` may get another folder.
+        """Register a lane that is about to start. May change the working directory in `spec`.
 
         `place` is where the outputs of a task in an image are: see `outputs_place`. `layers` are
         those of the image.
@@ -188,9 +188,9 @@ class AttendedLanes:
         return shared
 
     def _goes_on(self, replica: NewReplica) -> bool:
-        """Note a task that has ended with its guard, so that its checkpoint is stored after all.
+        """Record a task that ended with its guard, so that its checkpoint is still stored.
 
-        Not after a crash of the machine, which may have left files that look whole and are not.
+        Not after a crash of the machine, which may have left files that only look complete.
         """
         lane, assigned = self._lanes.get(replica["fence"]), replica.get("lane")
         task = assigned["tasks"][0] if assigned and assigned["tasks"] else None
@@ -215,7 +215,7 @@ class AttendedLanes:
         return ids["uid"] if ids else None
 
     def is_busy(self, fence: int) -> bool:
-        """Whether a step is under way for a lane."""
+        """Whether a step is in progress for a lane."""
         work = self._lanes[fence].work if fence in self._lanes else None
         return work is not None and not work.done()
 
@@ -225,7 +225,7 @@ class AttendedLanes:
             await asyncio.wait(storing)
 
     def trouble(self, fence: int) -> dict[str, Any]:
-        """Return the fields of a lane's status that say why it does not get on; none if it does."""
+        """Return the status fields that say why a lane is stuck; empty if it is not."""
         return self._lanes[fence].trouble if fence in self._lanes else {}
 
     def startable(
@@ -273,7 +273,7 @@ class AttendedLanes:
         return cast("AssignedLane", {"fence": fence, "lane": limited})
 
     def completed(self, outcomes: Sequence[TaskOutcome]) -> list[TaskOutcome]:
-        """Return the outcomes that may be reported, with their outputs; attend to the others."""
+        """Return the reportable outcomes with their outputs, and start finishing the others."""
         ready: list[Any] = []
         for outcome in (*outcomes, *self._cut_short(outcomes)):
             lane, end = self._lanes.get(outcome["fence"]), outcome["end"]
@@ -301,7 +301,7 @@ class AttendedLanes:
                 yield cast("TaskOutcome", {**task, **ended})
 
     def close(self) -> None:
-        """End the steps that are under way. The next process takes them again."""
+        """Cancel the steps in progress. The next process repeats them."""
         for lane in self._lanes.values():
             if lane.work is not None:
                 lane.work.cancel()
@@ -324,7 +324,7 @@ class AttendedLanes:
                 lane.trouble, lane.is_storing = {}, False
 
         def end(task: asyncio.Task[None]) -> None:
-            # After a fault the runner comes back by itself, and not at once.
+            # After a fault the runner retries later on its own; don't wake it now.
             if not task.cancelled() and fence not in self._faults.by_fence():
                 self._wake()
 
@@ -379,7 +379,7 @@ class AttendedLanes:
         if saved is not None:
             await checkpoints.restore(bulkhead, saved, facts)
             await self._write_log(fence, f"task {task['first']} starts with its checkpoint\n")
-        if "lane" in facts:  # Not in those of 0.2.0.
+        if "lane" in facts:  # Missing in files from 0.2.0.
             top, _, start = facts.get("below", "").partition("/")
             await self._kept.begin_task(
                 facts["lane"],
@@ -396,7 +396,10 @@ class AttendedLanes:
         self._save(fence)
 
     async def _finish(self, lane: _Lane, outcome: TaskOutcome) -> None:
-        """Store and count the files of a task. Whatever fails, its outcome is reported then."""
+        """Store and count the files of a task.
+
+        Its outcome is reported afterwards, even on failure.
+        """
         facts, fence, additions = lane.facts, outcome["fence"], dict[str, Any]()
         try:
             additions = await self._store(lane, outcome)
@@ -406,7 +409,7 @@ class AttendedLanes:
             if outcome["end"] == "succeeded" and facts["outputs"]:
                 additions = {"end": {"no_output": text_of(error)[:200]}}
         stored = [*facts["outputs"]] if "output" in additions else []
-        # That of a gang's member is deleted from the servers if all of them succeed.
+        # A gang member's checkpoint is deleted from the servers if all members succeed.
         if "checkpoint" in additions and not facts.get("is_gang"):
             stored += facts["checkpoint"]
         count = functools.partial(self._kept.count_task, fence, stored)

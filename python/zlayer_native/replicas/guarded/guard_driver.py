@@ -63,14 +63,15 @@ class GuardDriver:
     """Runs replicas with the guard; a `Driver`. The guard is started with the first replica.
 
     Args:
-        folder: of the guard, its logs and the replicas' working directories.
+        folder: the folder of the guard, its logs and the replicas' working directories.
         node_id: id of this worker.
-        gpus: all that this worker counts.
+        gpus: all GPUs of this worker.
         data_dir: the outermost folder around `folder` whose mode may be changed.
         user: account of the replicas whose service names none; None for this process's own.
-        session: for asking which lanes are still listed; without one, all that they leave stays.
-        outputs_bytes: most bytes of the outputs of one task.
-        kept_bytes: most bytes of the files that ended tasks have left.
+        session: used to ask which lanes are still listed; without it, their files are never
+            deleted.
+        outputs_bytes: maximum size of one task's outputs.
+        kept_bytes: maximum size of the files that ended tasks have left.
         network: the node's settings of private networks.
     """
 
@@ -96,7 +97,7 @@ class GuardDriver:
         self.user = user
         self.network = network or NetworkSettings()
         self._guard: GuardClient | None = None
-        #: Both a step and a request for output may need the guard first.
+        #: A step and a request for output may both try to connect first.
         self._connecting = asyncio.Lock()
         self._follower: asyncio.Task[None] | None = None
         #: The guard's states, by fence.
@@ -132,7 +133,7 @@ class GuardDriver:
 
     def _status(self, state: Mapping[str, Any]) -> ReplicaStatus:
         fence, status = state["fence"], status_of(state)
-        # Its end would make the cluster run the task again.
+        # Report it as healthy: its end would make the cluster run the task again.
         if self.attended.is_busy(fence) or self.kept.is_counting(fence):
             busy: Any = {"state": "healthy", "detail": "", **self.attended.trouble(fence)}
             status.update(busy)
@@ -177,14 +178,18 @@ class GuardDriver:
         self.outcomes()  # Outputs are stored even if the step makes no report.
 
     async def _reopen_folders(self) -> None:
-        """A service manager may have closed the data folder again. A volume in it may hang."""
+        """Reopen the data folder to other accounts after a service manager has closed it.
+
+        This has a timeout, because a volume in the folder may hang.
+        """
         reopen = functools.partial(let_users_through, self.folder, self.data_dir)
         with contextlib.suppress(Overdue):
             await Bulkhead("").call("opening folders", reopen, secs=_REOPEN_SECS)
 
     def needs_lease(self) -> bool:
-        """Go by the guard's word: it may have the replicas of an earlier process."""
-        # A guard of an earlier version does not say: then any may need it. Every lane does.
+        """Decide by the guard's states, which may include replicas of an earlier process."""
+        # An older guard does not report `fence_after_ms`, so assume that any replica needs the
+        # lease. Every lane does.
         return any(
             (state.get("fence_after_ms", 0) is not None or "outcomes" in state)
             and state["phase"] != "ended"
@@ -194,7 +199,8 @@ class GuardDriver:
     async def follow_address(self, address: str) -> None:  # noqa: D102 - see Driver
         if self._guard is None or self.spec_version < ADDRESS_FROM or address == self._address:
             return
-        self._address = address  # Before the answer: a start that ends meanwhile may reset it.
+        # Set before the response, as a start that ends meanwhile may reset it.
+        self._address = address
         try:
             await self._guard.set_address(address)
         except BaseException:
@@ -202,7 +208,7 @@ class GuardDriver:
             raise
 
     async def hold_lease(self, until: int) -> None:
-        """Tell the guard, which goes by the last word also when this process hangs."""
+        """Pass the lease to the guard, which enforces it even if this process hangs."""
         if until:
             guard = self._guard or await self._connect()
             await guard.renew_lease(until)
@@ -212,7 +218,7 @@ class GuardDriver:
         claims = (claim_of(f"{service}.{slot}") for service, slot in volume_slots(replica))
         bulkhead = Bulkhead.of(replica, [f"slot {slot_of(replica)}", *claims])
         address = replica.get("address") if guard.spec_version >= ADDRESS_FROM else None
-        if additions.private_address:  # It does not follow the node's.
+        if additions.private_address:  # A private address does not follow the node's.
             replica, address = {**replica, "address": additions.private_address}, None
         marked: NewReplica = {**replica, "address": MARK} if address else replica
         try:
@@ -252,7 +258,7 @@ class GuardDriver:
             self._preparing.pop(replica["fence"], None)
 
     async def _look_up(self, replica: NewReplica, additions: Additions) -> Additions:
-        """Wait for what may depend on another machine, before the start claims its folders."""
+        """Do the lookups that may need another machine, before the start claims its folders."""
         bulkhead, declared = Bulkhead.of(replica), replica["spec"]
         for volume in declared.get("volumes", {}).values():
             if path := volume.get("host"):
@@ -263,7 +269,7 @@ class GuardDriver:
         return additions
 
     async def _ask_to_start(self, guard: GuardClient, spec: dict[str, Any]) -> None:
-        """Wait for an answer even if cancelled: until then, the replica may yet begin to run."""
+        """Wait for the response even if cancelled: until then, the replica may still start."""
 
         async def ask() -> None:
             while spec["fence"] not in self._states:
@@ -378,7 +384,7 @@ class GuardDriver:
     async def read_logs(self, request: LogsAsked, **options: Any) -> tuple[LogsAnswer, bytes]:  # noqa: D102
         guard = self._guard
         if guard is None and (self.folder / "logs").is_dir():
-            # Of replicas that ended, maybe before this process began.
+            # There may be logs of ended replicas, even from before this process.
             try:
                 guard = await self._connect()
             except (ZLayerError, OSError) as error:
@@ -397,7 +403,7 @@ class GuardDriver:
             self._note_log(replica)
 
     async def stop_all(self) -> None:
-        """End the guard with all its replicas."""
+        """Shut down the guard and all its replicas."""
         self._is_ending = True
         self._leftovers.end()
         await self._finish_connecting()
@@ -408,7 +414,7 @@ class GuardDriver:
                 except GuardSilent as error:
                     _log.warning("replicas may still be running", why=str(error))
                     return
-                # It ends with the last replica, and the connection with it.
+                # The guard exits with its last replica, which closes the connection.
                 if self._follower is not None:
                     await asyncio.wait({self._follower})
         else:
@@ -422,7 +428,7 @@ class GuardDriver:
         await self.attended.wait_until_stored()
 
     async def close(self) -> None:
-        """End the connection to the guard. It and its replicas go on."""
+        """Close the connection to the guard. The guard and its replicas keep running."""
         self.attended.close()
         self.kept.close()
         self._leftovers.end()
@@ -434,12 +440,12 @@ class GuardDriver:
             self._guard = None
 
     async def _finish_connecting(self) -> None:
-        """Wait for a connection that a cancelled start has asked for."""
+        """Wait for a connection attempt that a cancelled start began."""
         async with self._connecting:
             pass
 
     async def _connected(self) -> GuardClient:
-        """A caller that is cancelled must not leave a connection half made."""
+        """Return the connection, shielded so that a cancelled caller can't leave it half open."""
         if self._guard is not None:
             return self._guard
         return await asyncio.shield(start(self._connect()))
@@ -476,7 +482,7 @@ class GuardDriver:
             if not self._is_ending:
                 _log.warning("the guard exited, which stopped all replicas")
                 self.health.note_death(guard.hello["pid"], self._states)
-            # It takes all of them along.
+            # All replicas ended with the guard.
             self._guard = None
             self._lanes.outlive_guard(self._states)
             for fence in self._states:
@@ -487,13 +493,16 @@ class GuardDriver:
 
 
 def _unread(state: Mapping[str, Any]) -> ReplicaStatus:
-    """Return the status of a replica of which it is only known whether it has ended."""
+    """Return a minimal status for a replica whose state could not be read."""
     shown: Any = "ended" if state["phase"] == "ended" else "starting"
     return {"fence": state["fence"], "state": shown, "restarts": 0, "detail": ""}
 
 
 async def _keep_up_to_date(guard: GuardClient) -> None:
-    """Have a guard go on as the installed program, if it runs another one. Replicas run on."""
+    """Make the guard re-exec as the installed program, if it runs another.
+
+    Replicas keep running.
+    """
     try:
         program = find_guard()
         if not is_run_by(guard.hello["pid"], program):

@@ -1,7 +1,7 @@
-"""What lanes leave on a worker, a log and folders, is deleted once no run lists the lane.
+"""Deletes the log and folders that a lane leaves on a worker, once no run lists the lane.
 
-The worker asks the cluster about its lanes in turn, so it also learns what was removed while it
-was down. Empty files in `leftovers/` record what there is:
+The worker asks the cluster about its lanes in turn, so it also learns what was removed while it was
+down. Empty files in `leftovers/` record what exists:
 
     JOB.SLOT.FENCE     this lane has had a log here
     JOB.SLOT.folder    `work/JOB.SLOT` holds nothing but what tasks have put there
@@ -34,43 +34,43 @@ if TYPE_CHECKING:
     from zlayer_native._bridge.session import Session
 
 _FOLDER = "folder"
-#: Stands for the unknown lane that left a folder. No replica has this fence.
+#: Placeholder for the unknown lane that left a folder. No replica has this fence.
 _UNKNOWN = 0
-#: Slots of one turn, and lanes of one request. A turn costs the same however much is kept.
+#: Slots per round, and lanes per request, so that a round costs the same however much is kept.
 _BATCH = 256
-#: Seconds between two turns: at least, and at most after errors.
+#: Minimum seconds between rounds, and the maximum after errors.
 _PERIOD_SECS_MIN, _RETRY_SECS_MAX = 1.0, 60.0
 #: Seconds that a start waits to learn whether the files in its folder are those of a removed job.
 _START_WAIT_SECS = 1.0
-#: Starts that ask at a time. Chosen: well below what a server takes from one worker.
+#: Maximum concurrent queries by starts; well below what a server accepts from one worker.
 _ASKING_MAX = 2
 
 _log = get_logger("zlayer_native.replicas.leftovers")
 
 
 class LaneHost(Protocol):
-    """What runs the lanes, and has their logs."""
+    """The owner of the lanes and their logs."""
 
     async def release_log(self, name: str, fence: int) -> bool:
-        """Let the log of a lane go; return False if the lane is still there."""
+        """Release a lane's log; return False if the lane still exists."""
 
     def is_in_use(self, slot: str) -> bool:
-        """Return whether a replica of this slot is there."""
+        """Return whether a replica of this slot exists."""
 
     def drop_files(self, name: str) -> None:
         """Delete the folders that were moved aside when the tasks of a lane had ended."""
 
     def make_room(self) -> None:
-        """Delete the oldest of those folders if the disk needs their room."""
+        """Delete the oldest of those folders if the disk needs the space."""
 
 
 class Leftovers:
     """Keeps track of the logs and folders of lanes, and deletes those that are not needed.
 
     Args:
-        folder: of the guard.
+        folder: the guard's folder.
         host: runs the lanes.
-        session: for asking the cluster; without one nothing is deleted.
+        session: used to query the cluster; without it, nothing is deleted.
 
     Attributes:
         mounted: the folders of slots whose deletion waits for an unmount. Each turn retries it.
@@ -81,7 +81,7 @@ class Leftovers:
         self._host, self._session = host, session
         #: Fences of the lanes by slot. The slot that is asked about next comes first.
         self._fences: OrderedDict[str, list[int]] = OrderedDict()
-        #: Those of them that have no log yet.
+        #: Those fences that have no log yet.
         self._without_log: set[int] = set()
         #: Slots whose folder is being deleted.
         self._removing: set[str] = set()
@@ -92,12 +92,12 @@ class Leftovers:
         self._tasks: set[asyncio.Task[object]] = set()
 
     def begin(self) -> None:
-        """Begin to ask the cluster, unless that is under way."""
+        """Start querying the cluster, unless that has started already."""
         if self._session is not None and not self._tasks:
             self._keep(spawn(self._run(self._session), "zlayer-leftovers"))
 
     def end(self) -> None:
-        """Stop asking the cluster, for good."""
+        """Stop querying the cluster, permanently."""
         self._session = None
         for task in self._tasks:
             task.cancel()
@@ -110,9 +110,10 @@ class Leftovers:
             OSError: it can't be recorded.
         """
         slot, fence, chosen = slot_of(replica), replica["fence"], replica["spec"]["workdir"]
-        chosen = None if replica["spec"].get("image") else chosen  # No path of the host.
+        # An image's `workdir` is not a path of the host.
+        chosen = None if replica["spec"].get("image") else chosen
         is_lane = replica.get("lane") is not None
-        # Without records no folder is deleted, so a replica can start all the same.
+        # Without records no folder is deleted, so the replica can still start.
         with contextlib.suppress(OSError):
             await self._load()
         if is_lane and fence not in self._fences.get(slot, ()):
@@ -138,7 +139,7 @@ class Leftovers:
         """Record that a lane has a log."""
         self._add(slot, fence)
         self._without_log.discard(fence)
-        with contextlib.suppress(OSError):  # Then only this process knows.
+        with contextlib.suppress(OSError):  # On failure, it is only recorded in memory.
             self._record(slot, fence).touch(0o600)
 
     def is_jobs_own(self, slot: str) -> bool:
@@ -180,7 +181,7 @@ class Leftovers:
                 self._is_loaded = True
 
     def _read_records(self) -> list[str]:
-        """Return the names of the records; the first time, make those of an earlier release."""
+        """Return the names of the records; the first time, create those for an earlier release."""
         if not self._records.is_dir():
             from zlayer_native.replicas.compat import find_leftovers
 
@@ -236,7 +237,7 @@ class Leftovers:
                 await asyncio.wait({task}, timeout=_START_WAIT_SECS)
 
     async def _check(self, session: Session, slots: Sequence[str]) -> bool:
-        """Delete what the unlisted lanes of these slots have left; return whether it was much."""
+        """Delete the leftovers of these slots' unlisted lanes; return whether there were many."""
         lanes = [(slot, fence) for slot in slots for fence in self._fences.get(slot, ())]
         for first in range(0, len(lanes), _BATCH):
             batch = lanes[first : first + _BATCH]

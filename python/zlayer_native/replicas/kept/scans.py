@@ -17,11 +17,11 @@ from typing import NamedTuple, TypeAlias
 from zlayer_native.system.files.folders import Entry, Folder
 
 _HASH_BYTES = 8
-#: Most names of `Figures`, and most bytes of one; the servers have the same limits.
+#: Maximum names in `Figures`, and maximum bytes of each; the servers have the same limits.
 NAMES_MAX, _NAME_BYTES_MAX = 3, 200
 #: Nanoseconds by which the times of files may lag behind the clock.
 _TICK_NS = 12_000_000
-#: What tools write by themselves. It is kept like all else, but is no reason to mention a task.
+#: Files that tools write on their own. They are kept like all others, but are not reported.
 _BY_TOOLS = frozenset(
     [
         "__pycache__",
@@ -46,11 +46,11 @@ IsNew: TypeAlias = Callable[[Entry], bool]
 
 
 class Figures(NamedTuple):
-    """The files that are worth mentioning."""
+    """The number, size and names of the files that are worth reporting."""
 
     files: int = 0
     size: int = 0
-    #: The largest.
+    #: Names of the largest files.
     names: Sequence[str] = ()
 
 
@@ -60,7 +60,7 @@ def file_clock_ns() -> int:
 
 
 def _hash(entry: Entry) -> bytes:
-    import hashlib  # An idle worker does without it.
+    import hashlib  # Imported late: an idle worker doesn't need it.
 
     found = entry.status
     facts = () if stat.S_ISDIR(found.st_mode) else (found.st_ino, found.st_size, found.st_mtime_ns)
@@ -69,11 +69,11 @@ def _hash(entry: Entry) -> bytes:
 
 
 def _skip(*_: object) -> None:
-    """What can't be read is neither counted nor deleted."""
+    """Ignore an unreadable entry, which is neither counted nor deleted."""
 
 
 def manifest_of(root: Folder) -> bytes:
-    """Return the manifest of a folder, once any write to it would change a file's time."""
+    """Return a folder's manifest, after waiting until any write would change a file's mtime."""
     hashes, newest = bytearray(), 0
     for entry in root.walk(on_error=_skip):
         changed = entry.status.st_mtime_ns
@@ -87,7 +87,7 @@ def manifest_of(root: Folder) -> bytes:
 
 
 def not_in(manifest: bytes) -> IsNew:
-    """Return the test for entries that differ from a manifest."""
+    """Return a predicate for the entries that differ from a manifest."""
     known = {manifest[at : at + _HASH_BYTES] for at in range(0, len(manifest), _HASH_BYTES)}
     return lambda entry: not known or _hash(entry) not in known
 
@@ -95,7 +95,7 @@ def not_in(manifest: bytes) -> IsNew:
 def count(
     root: Folder, is_new: IsNew, skipped: Container[str] = (), within_secs: float = math.inf
 ) -> Figures:
-    """Count the new files, as far as time allows, without the `skipped` and all below those."""
+    """Count the new files within a time limit, excluding `skipped` and everything below it."""
     files, size, deadline = 0, 0, time.monotonic() + within_secs
     largest: list[tuple[int, str]] = []
 

@@ -1,4 +1,4 @@
-"""The folders that ended tasks have left, and their bound.
+"""Stores the folders that ended tasks have left, within a size limit.
 
 Below the guard's folder:
 
@@ -32,49 +32,50 @@ from zlayer_native.system.log import get_logger
 from zlayer_native.system.supervision import spawn
 from zlayer_native.system.time_limits import time_limit
 
-#: Bytes that a folder counts for at least, so that their number has a bound too.
+#: Minimum bytes that a folder counts as, so that their number is limited too.
 FOLDER_BYTES_MIN = 1 << 20
-#: Share of the bound that is reserved, in equal parts, for the projects that keep files.
+#: Share of the limit that is reserved, in equal parts, for the projects that keep files.
 _RESERVE_SHARE = 0.25
-#: Free bytes below which a disk needs room, unless they are more than this share of it.
+#: A disk needs space when its free bytes are below both this minimum and this share of it.
 _FREE_BYTES_MIN, _FREE_SHARE = 1 << 30, 0.05
-#: Seconds that emptying the caches may take, and until it is repeated on a disk that stays full.
+#: Seconds allowed for emptying the caches, and before it is repeated on a disk that stays full.
 _CACHES_SECS = 60.0
 
 _log = get_logger(__name__)
 
 
 class _Disk(NamedTuple):
-    """The bytes that are used of a disk, and those that it lacks of the room that it needs."""
+    """A disk's used bytes, and how many more bytes must be freed."""
 
     used: int
     lacking: int
 
 
 class KeptLane:
-    """The records of one lane, with the sums of their figures."""
+    """The records of one lane, with their total figures."""
 
     def __init__(self, name: str) -> None:
         self.name = name
         self.records: dict[int, Record] = {}
         self.files = self.size = 0
-        #: The record that has named files last.
+        #: The latest record that lists file names.
         self.sample: Record | None = None
-        #: Whether files that are worth mentioning had to make room.
+        #: Whether files worth reporting have been evicted.
         self.has_lost = False
 
 
 class Store:
-    """Moves folders aside, and deletes the oldest when they take too much room.
+    """Moves folders aside, and deletes the oldest when they take too much space.
 
     Args:
-        folder: of the guard.
-        bytes_max: the bound. The newest folder stays even if it is larger.
-        may_delete: says whether the folder of a slot has nothing but the files of ended tasks.
-        on_change: is called with each lane whose figures have changed.
+        folder: the guard's folder.
+        bytes_max: the size limit. The newest folder stays even if it is larger.
+        may_delete: returns whether a slot's folder holds only the files of ended tasks.
+        on_change: called with each lane whose figures have changed.
 
     Attributes:
-        empty_caches: deletes what the node can fetch again; it runs before a full disk takes files.
+        empty_caches: deletes what the node can fetch again; runs before files are evicted for a
+            full disk.
     """
 
     def __init__(
@@ -90,8 +91,9 @@ class Store:
         self.lanes: dict[str, KeptLane] = {}
         #: The records of each slot's folder, by its path; the newest comes last.
         self._sharing: dict[str, dict[Record, None]] = {}
-        #: The bytes of each folder that counts, with a record of it, oldest first: those with
-        #: nothing worth mentioning, such as outputs that the servers have too; and the others.
+        #: Two eviction queues, oldest first, of each folder's size and record by path. The first
+        #: has folders with nothing worth reporting, such as outputs that the servers also have; the
+        #: second, the rest.
         self._queues: tuple[dict[str, tuple[int, Record]], ...] = ({}, {})
         self._total = self._deleting = 0
         #: The bytes of each project in the second queue.
@@ -118,7 +120,7 @@ class Store:
         return [*filter(None, map(Record.read, self.records.glob("*.json")))]
 
     def close(self) -> None:
-        """End the work in the background. The next process does it again."""
+        """Cancel the background work. The next process redoes it."""
         for task in self._tasks:
             task.cancel()
 
@@ -128,7 +130,7 @@ class Store:
         Raises:
             OSError: it can't be written.
         """
-        # Later, the disk may be too full for that.
+        # Create these now: later, the disk may be too full.
         for folder in (self.records, self._data, self._data / ".trash"):
             folder.mkdir(0o700, exist_ok=True)
         record.save(self.records)
@@ -152,7 +154,7 @@ class Store:
             lane.sample = record
 
     def set_figures(self, record: Record, figures: Figures) -> None:
-        """Note what a folder has that is worth mentioning."""
+        """Record what a folder has that is worth reporting."""
         lane = self.lanes.get(record.lane)
         if lane and lane.records.get(record.number) is record and figures != record.figures:
             self._sum_up(lane, record, figures)
@@ -160,11 +162,11 @@ class Store:
             self._on_change(lane)
 
     def _save(self, record: Record) -> None:
-        with contextlib.suppress(OSError):  # Then only this process knows.
+        with contextlib.suppress(OSError):  # Then only this process knows the change.
             record.save(self.records)
 
     def keep(self, record: Record) -> None:
-        """Keep a folder whose tasks have ended. It is moved at once, and reduced afterwards."""
+        """Keep a folder whose tasks have ended. It is moved at once, and pruned afterwards."""
         if record.state != "used" or record in self._settling:
             return
         try:
@@ -185,7 +187,7 @@ class Store:
             self._settling[record] = self._in_background(self._settle(record))
 
     def _move(self, path: str, target: Path) -> None:
-        if os.path.lexists(target):  # An earlier process has got this far.
+        if os.path.lexists(target):  # An earlier process has already moved it.
             return
         above, name = os.path.split(path)
         with Folder.own(above) as parent:
@@ -227,7 +229,7 @@ class Store:
             await asyncio.wait([task])
 
     def newest_of_slot(self, path: str) -> Record | None:
-        """Return the record of the lane that has used a slot's folder last."""
+        """Return the record of the lane that last used a slot's folder."""
         return next(reversed(self._sharing.get(path, {})), None)
 
     async def move_slot(self, path: str) -> None:
@@ -261,14 +263,14 @@ class Store:
             self._total -= queue.pop(path, (0,))[0]
 
     def note_outcome(self, record: Record, *, has_failed: bool) -> None:
-        """Note how a task has ended in a folder. One success makes its files results for good."""
+        """Record how a task has ended in a folder. After one success, its files stay results."""
         outcome: Outcome = "failed" if has_failed else "succeeded"
         if record.outcome not in (outcome, "succeeded") and record.state != "deleted":
             record.outcome = outcome
             self._save(record)
 
     def make_room(self) -> None:
-        """Delete the oldest folders while there are too many bytes, and relieve a full disk."""
+        """Evict the oldest folders while over the size limit, and relieve a full disk."""
         projects = len(self._by_project)
         reserved = int(self._bytes_max * _RESERVE_SHARE / projects) if projects > 1 else 0
         self._evict(self._oldest(self._total - self._bytes_max, reserved))
@@ -276,7 +278,7 @@ class Store:
             self._relieving = self._in_background(self._relieve_disk())
 
     async def _relieve_disk(self) -> None:
-        """Empty the caches, and then delete kept files if the disk still needs the room."""
+        """Empty the caches, then evict kept files if the disk still needs the space."""
         if self._for_disk() or time.monotonic() >= self._caches_due:
             self._caches_due = time.monotonic() + _CACHES_SECS
             with contextlib.suppress(TimeoutError):
@@ -296,7 +298,7 @@ class Store:
         )
 
     def _for_disk(self) -> list[Record]:
-        """Return the folders that a nearly full disk takes; none if that would not help."""
+        """Return the folders to evict for a nearly full disk; none if that wouldn't help."""
         used, lacking = self._disk()
         if self._deleting or not lacking:
             return []
@@ -309,7 +311,7 @@ class Store:
         return failed if written > used / 2 else []
 
     def _oldest(self, excess: int, reserved: int = 0) -> list[Record]:
-        """Return the folders to delete. A project with at most `reserved` bytes loses no files."""
+        """Return the folders to evict. A project with at most `reserved` bytes loses no files."""
         going, held = [], self._by_project.copy()
         for size, record in self._deletable() if excess > 0 else ():
             if record.path in self._queues[True]:
@@ -326,7 +328,7 @@ class Store:
         for _, record in reversed(self._queues[True].values()):
             if newest and (record.lane != newest[0].lane or record.kind == newest[0].kind):
                 break
-            newest += [record] * (record.figures.files > 0)  # Also its lane's other folder.
+            newest += [record] * (record.figures.files > 0)  # Includes its lane's other folder.
         return newest
 
     def _deletable(self) -> Iterator[tuple[int, Record]]:
@@ -348,7 +350,7 @@ class Store:
                 self._mark_deleted(sharer)
 
     def _mark_deleted(self, record: Record) -> None:
-        """Forget a folder that had to make room. One record of its lane stays, and says so."""
+        """Forget an evicted folder. One record per lane stays, to report the loss."""
         lane = self.lanes[record.lane]
         if lane.has_lost or not record.figures.files:
             self.forget(record)
@@ -357,7 +359,7 @@ class Store:
         self.set_figures(record, Figures())
 
     def forget(self, record: Record) -> None:
-        """Delete a record, and its folder if that was moved aside and no other record has it."""
+        """Delete a record, and its folder if that was moved aside and no other record shares it."""
         if task := self._settling.pop(record, None):
             task.cancel()
         lane = self.lanes.get(record.lane)
@@ -385,7 +387,7 @@ class Store:
             self._move(path, self._data / ".trash" / name)
         except FileNotFoundError:
             return
-        except OSError:  # Even a new name takes room, which a full disk may not have.
+        except OSError:  # Even a rename needs space, which a full disk may not have.
             if Path(path).parent == self._data:
                 self._in_background(self._delete(Path(path).name, ""))
         else:

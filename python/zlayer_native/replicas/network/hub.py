@@ -1,4 +1,4 @@
-"""Brings the kernel in line with a node's map. All of it outlives this process; all calls block."""
+"""Applies a node's map to the kernel. The result outlives this process. All calls block."""
 
 from __future__ import annotations
 
@@ -22,14 +22,17 @@ from zlayer_native.replicas.settings import NetworkSettings
 from zlayer_native.system.files.deletion import delete_tree
 from zlayer_native.system.files.state_files import read_state
 
-#: A new namespace inherits the host's values of these.
+#: Settings that a new namespace inherits from the host, with the values that we need.
 _INHERITED = {"arp_ignore": "0", "arp_filter": "0", "send_redirects": "0", "route_localnet": "0"}
-#: As Docker sets them: any user may bind any port, and ping.
+#: As in Docker: any user may bind any port, and may ping.
 _OF_REPLICA = {"ip_unprivileged_port_start": "0", "ping_group_range": "0 2147483647"}
 
 
 class Wanted(TypedDict):
-    """What a hub is made from. It is saved, for a process that starts while no server answers."""
+    """The desired state of a hub.
+
+    It is saved, for a process that starts while no server answers.
+    """
 
     map: NetworkMap
     #: The addresses of each replica's needs outside its networks, by its fence and their names.
@@ -38,12 +41,12 @@ class Wanted(TypedDict):
 
 @dataclass
 class Outcome:
-    """What has become of the node's replicas, by fence.
+    """The result of applying a map to the node's replicas, by fence.
 
     Attributes:
         attached: the addresses of those that can start.
-        faults: why one is not attached, or what it can't reach.
-        refusals: why a port of one is not published.
+        faults: why a replica is not attached, or what it can't reach.
+        refusals: why one of a replica's ports is not published.
     """
 
     attached: dict[int, str] = field(default_factory=dict)
@@ -66,7 +69,7 @@ class Hub:
         self._attached: set[int] = set()
 
     def adopt(self) -> Wanted | None:
-        """Return what an earlier process has applied last."""
+        """Return what an earlier process last applied."""
         self._applied = read_state(self._file, Wanted) if self._places.are_in_use() else None
         return self._applied
 
@@ -78,26 +81,26 @@ class Hub:
         *,
         is_check: bool = False,
     ) -> Outcome:
-        """Make the changes that are due.
+        """Bring the kernel in line with `wanted`.
 
         Args:
             wanted: the map.
             alive: the replicas that have not ended, each with its main process if it has one.
-            servers: those on the node's loopback.
+            servers: the servers on the node's loopback.
             is_check: also restore what others have removed, and ping the peers.
 
         Raises:
-            OSError: the rules can't be loaded. Then no further replica is attached.
+            OSError: the rules can't be loaded. No further replica is attached in that case.
         """
         network_map = wanted["map"]
         outcome = Outcome(faults=dict(network_map["faults"]))
         if (node := network_map["node"]) is None:
-            # With a fault, what runs keeps the network that it has.
+            # If there is a fault, running replicas keep the network that they have.
             if not outcome.faults:
                 self.remove(alive)
             return outcome
         self._load(wanted, node)
-        # An address that is given again must lose its old peer, whatever else fails.
+        # First, since a reassigned address must lose its old peer even if a later step fails.
         outcome.faults |= self._reach_peers(network_map, node, is_check=is_check)
         self._uplink.connect(node, is_ingress=bool(network_map["ingresses"]))
         resolver, local = name_files.resolver_text(node["host"])
@@ -117,12 +120,12 @@ class Hub:
                 delete_tree(self._places.folder)
 
     def close(self) -> None:
-        """Let go of the hub, which goes on."""
+        """Release this process's resources, and leave the hub running."""
         self._tunnel.close()
         self._reservations.hold([])
 
     def _load(self, wanted: Wanted, node: NodeAddresses) -> None:
-        """Make the hub's namespace if need be, and load its rules."""
+        """Create the hub's namespace if needed, and load its rules."""
         places, known = self._places, self._applied
         if known and (known["map"]["node"] != node or not kernel.is_namespace(places.hub)):
             self._take_down()
@@ -135,7 +138,7 @@ class Hub:
             places.folder.mkdir(0o700, parents=True, exist_ok=True)
             places.etc.mkdir(exist_ok=True)
             places.etc.chmod(0o755)
-            (places.etc / "hosts").touch()  # Each replica's own is mounted on it.
+            (places.etc / "hosts").touch()  # A mount point for each replica's own file.
             kernel.make_namespace(places.hub)
         if wanted == self._applied and self._rules:
             return
@@ -210,7 +213,7 @@ class Hub:
         self.close()
         self._applied, self._rules, self._attached = None, "", set()
         if kernel.is_namespace(self._places.hub):
-            # They would go with the namespace, but only after a while.
+            # Deleting the namespace would remove them too, but only after a delay.
             with kernel.inside(self._places.hub):
                 ours = (REPLICA_LINK, self._places.tunnel)
                 kernel.ip(
@@ -228,7 +231,7 @@ class Hub:
 
 
 def remove_network(guard_folder: Path) -> None:
-    """Remove what a daemon has left whose replicas have all ended."""
+    """Remove the network of a daemon whose replicas have all ended."""
     Hub(Places(guard_folder), NetworkSettings(), "").remove({})
 
 
@@ -237,7 +240,7 @@ def _link(fence: int) -> str:
 
 
 def _reset_settings(link: str) -> None:
-    """Undo what a new namespace has inherited from a hardened host, and leave IPv6 out."""
+    """Undo the settings that a new namespace inherits from a hardened host, and disable IPv6."""
     for scope in ("all", link):
         for name, value in _INHERITED.items():
             kernel.sysctl(f"ipv4/conf/{scope}/{name}").write_text(value)

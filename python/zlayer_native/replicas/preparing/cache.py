@@ -6,8 +6,8 @@
     replicas/FENCE.RANDOM/  its own copy of its artifact
     downloads/, uv/UID/, trash/
 
-A start does not wait for the disk. Until the collector has synced an entry, it is valid only while
-the machine stays up.
+A start does not wait for the disk. Until the collector has synced an entry, it is valid only until
+the machine restarts.
 """
 
 from __future__ import annotations
@@ -25,29 +25,29 @@ from zlayer_native.replicas.deferred_deletions import defer
 from zlayer_native.replicas.workdir import has_mount
 from zlayer_native.system.files.state_files import read_state
 
-#: Seconds for which an entry is kept after its last use: at least, and at most. Chosen.
+#: Minimum and maximum seconds that an entry is kept after its last use.
 _KEPT_MIN_SECS, _KEPT_MAX_SECS = 60, 7 * 86_400
-#: Seconds for which a download can be resumed. Chosen.
+#: Seconds for which a download can be resumed.
 _DOWNLOAD_KEPT_SECS = 3600
-#: Share of the size that uv's own files may always have. Without them, the next environment would
-#: download and store again what this one has.
+#: Share of the size that is reserved for uv's own cache. Without that, the next environment would
+#: download and store the same packages again.
 _UV_SHARE = 0.1
 
 
 class _Record(TypedDict):
     folder: str
     bytes: int
-    #: Id of the boot that it was made in; None once it is on the disk.
+    #: Id of the boot in which it was made; None once it is synced to disk.
     boot: str | None
     notes: NotRequired[dict[str, Any]]
 
 
 class Cache:
-    """The folders of the cache. Each method is quick, and only one thread calls them.
+    """The folders of the cache. All methods are quick, and only one thread calls them.
 
     Args:
         root: its folder.
-        bytes_max: its size. What replicas use stays even if that is more.
+        bytes_max: its size limit. Entries that replicas use stay even if they exceed it.
     """
 
     def __init__(self, root: Path, bytes_max: int) -> None:
@@ -56,13 +56,14 @@ class Cache:
         self._entries, self._replicas = root / "entries", root / "replicas"
         self.downloads, self.trash = root / "downloads", root / "trash"
         self._boot = _boot_id()
-        #: Paths that a step is working on, once for each.
+        #: Paths that a step is working on, listed once per step.
         self._busy: list[Path] = []
-        #: Disk space of uv's folders that no entry shares; missing where it may have changed.
+        #: Disk space in uv's folders that no entry shares. A folder is missing if it may have
+        #: changed.
         self.uv_bytes: dict[Path, int] = {}
 
     def make_folders(self) -> None:
-        """Make what is missing. Other users reach the folders whose names they are given."""
+        """Create missing folders. Other users can reach only those whose names they are given."""
         for folder in (self._root.parent.parent, self._root.parent):
             folder.mkdir(0o700, parents=True, exist_ok=True)
         for folder in (self._root, self._entries, self._replicas, self._root / "uv"):
@@ -72,7 +73,7 @@ class Cache:
             folder.mkdir(0o700, exist_ok=True)
 
     def claim(self, fence: int, key: str) -> None:
-        """Keep an entry, whether it exists yet or not, for as long as a replica is there."""
+        """Keep an entry, whether or not it exists yet, for as long as a replica exists."""
         uses = self._replicas / f"{fence}.uses"
         uses.touch(0o600)
         if key not in uses.read_text(errors="replace").split():
@@ -85,18 +86,18 @@ class Cache:
         return None if record is None else self._entries / record["folder"]
 
     def notes(self, key: str) -> Mapping[str, Any]:
-        """Return what an entry was published with."""
+        """Return the notes that an entry was published with."""
         record = self._record(key)
         return {} if record is None else record.get("notes", {})
 
     def with_prefix(self, prefix: str) -> dict[str, Path]:
-        """Return the folders of the entries whose keys begin so, the last one used first."""
+        """Return the folders of the entries with this key prefix, most recently used first."""
         files = sorted(self._entries.glob(f"{prefix}*.json"), key=os.path.getmtime, reverse=True)
         return {path.stem: folder for path in files if (folder := self.find(path.stem))}
 
     @contextlib.contextmanager
     def new_folder(self, key: str, mode: int) -> Iterator[Path]:
-        """Yield an empty folder for an entry. It is thrown away unless it is published."""
+        """Yield an empty folder for an entry. It is discarded unless it is published."""
         folder = self._entries / f"{key}.{os.urandom(8).hex()}"
         folder.mkdir()
         try:
@@ -115,7 +116,7 @@ class Cache:
         self._write(key, {**record, "notes": dict(notes)} if notes else record)
 
     def new_copy(self, fence: int) -> Path:
-        """Return an empty folder that is a replica's own for as long as it is there."""
+        """Return an empty folder that belongs to a replica for as long as that exists."""
         for former in self._replicas.glob(f"{fence}.*/"):
             if former.is_dir():
                 self.discard(former)
@@ -132,7 +133,7 @@ class Cache:
 
     @contextlib.contextmanager
     def holding(self, *paths: Path) -> Iterator[None]:
-        """Keep the collector away from these paths."""
+        """Protect these paths from the collector."""
         self._busy += paths
         try:
             yield
@@ -153,10 +154,11 @@ class Cache:
                 path.rename(self.trash / os.urandom(8).hex())
 
     def collect(self, fences: AbstractSet[int], *, is_disk_full: bool = False) -> bool:
-        """Move into the trash what these replicas do not use, and what is not worth keeping.
+        """Move to the trash whatever these replicas don't use and isn't worth keeping.
 
-        Room goes to the entries in use, then to the others by their last use, then to downloads
-        and to uv. Return whether something without room is still too new or too busy to go.
+        Space goes to the entries in use, then to the others by their last use, then to downloads
+        and to uv. Return whether the cache is still over its limit because something is too new or
+        busy to go.
         """
         claimed, now, is_over = self._release(fences), time.time(), False
         ages = {path: now - path.stat().st_mtime for path in self._entries.glob("*.json")}
@@ -169,7 +171,7 @@ class Cache:
                 age_max = -1 if is_disk_full else _KEPT_MAX_SECS if fits else _KEPT_MIN_SECS
                 if ages[path] > age_max and not is_busy:
                     record = None
-                    self.uv_bytes.clear()  # It may have shared files with them.
+                    self.uv_bytes.clear()  # The entry may have shared files with uv's folders.
                 is_over |= record is not None and not fits
             if record is None:
                 path.unlink()
@@ -181,7 +183,7 @@ class Cache:
         room = max(room, 0)
         for folder, secs, secs_min in (
             ("downloads", _DOWNLOAD_KEPT_SECS, _KEPT_MIN_SECS),
-            ("uv", _KEPT_MAX_SECS, -1),  # A busy worker uses it all the time.
+            ("uv", _KEPT_MAX_SECS, -1),  # No minimum age: a busy worker uses it all the time.
         ):
             room += reserved if folder == "uv" else 0
             for path in sorted((self._root / folder).iterdir(), key=os.path.getmtime, reverse=True):
@@ -197,16 +199,16 @@ class Cache:
         return is_over
 
     def unmeasured(self) -> list[Path]:
-        """Return uv's folders that `uv_bytes` lacks."""
+        """Return uv's folders that are missing from `uv_bytes`."""
         return [*{*(self._root / "uv").iterdir()} - self.uv_bytes.keys()]
 
     def unsynced(self) -> dict[str, str]:
-        """Return the names of the folders that may not be on the disk yet, by their keys."""
+        """Return the names of the folders that may not be synced yet, by key."""
         records = {path.stem: self._record(path.stem) for path in self._entries.glob("*.json")}
         return {key: one["folder"] for key, one in records.items() if one and one["boot"]}
 
     def mark_synced(self, folders: dict[str, str]) -> None:
-        """Note that these entries outlive a crash of the machine."""
+        """Record that these entries will survive a crash of the machine."""
         for key, folder in folders.items():
             if (record := self._record(key)) is not None and record["folder"] == folder:
                 self._write(key, {**record, "boot": None})

@@ -1,4 +1,4 @@
-"""Podman, with a store of its own: looks tags up, pulls, removes. Runs in the helper."""
+"""Runs Podman with a private store, to resolve, pull and remove images. Runs in the helper."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.system.files.deletion import delete_tree, temporary_folder
 from zlayer_native.system.files.state_files import read_state
 
-#: Seconds without progress after which a pull is given up. One that gets on may take any time.
+#: Seconds without progress after which a pull is abandoned. There is no limit on the total time.
 _STALL_SECS = 120.0
 #: Bytes that count as progress: an idle Podman writes a few to itself.
 _PROGRESS_BYTES = 4096
@@ -30,7 +30,7 @@ _PASSED = re.compile(
 )
 _LOOPBACK = re.compile(r"(localhost|127(\.\d+){3})(:\d+)?")
 _ENGINE = '[engine]\nlock_type="file"\nevents_logger="none"\ncgroup_manager="cgroupfs"\n'
-#: The kernel's names of the architectures that registries call otherwise.
+#: Maps registries' architecture names to the kernel's, where they differ.
 _ARCHES = {"amd64": "x86_64", "arm64": "aarch64", "386": "i686", "arm": "armv7l"}
 _MISSING = re.compile(r"manifest unknown|name unknown|StatusCode: 404|: not found|was deleted")
 _REFUSED = re.compile(r"unauthorized|(?<!permission )denied|invalid username|403 \(?Forbidden")
@@ -38,14 +38,17 @@ _UNUSABLE = re.compile(r"no image found in|unsupported|invalid (reference|tar)|t
 
 
 def prepare_store(folder: Path) -> None:
-    """Write the settings, and delete what Podman keeps beside images; none may be running."""
+    """Write the settings, and delete Podman's state other than images.
+
+    Podman must not be running.
+    """
     folder.mkdir(0o700, parents=True, exist_ok=True)
     for name in (
         "run",
         "tmp",
         "store/libpod",
         "former",
-    ):  # They would not survive a boot or a move.
+    ):  # They don't survive a reboot or a move.
         delete_tree(folder / name)
     (folder / "store/db.sql").unlink(missing_ok=True)
     for name in ("run", "tmp"):
@@ -54,7 +57,7 @@ def prepare_store(folder: Path) -> None:
 
 
 class _Podman:
-    """Calls of Podman for one image, with one login. `scratch` is an empty folder."""
+    """Runs Podman for one image, with one login. `scratch` is an empty folder."""
 
     def __init__(
         self, folder: str, scratch: str, image: str = "", login: str | None = None
@@ -62,13 +65,14 @@ class _Podman:
         self._folder, self._scratch, self._login = folder, scratch, login
         self._name, self._registry = image.partition("@")[0], image.partition("/")[0]
         self._env = {name: one for name, one in os.environ.items() if _PASSED.fullmatch(name)}
-        # Another home: the logins of the worker's account are not for everyone's services.
+        # A separate home: the worker account's logins must not be available to everyone's services.
         self._env |= {"HOME": f"{folder}/run", "XDG_RUNTIME_DIR": f"{folder}/run"}
         self._env |= {"TMPDIR": scratch, "CONTAINERS_CONF": f"{folder}/containers.conf"}
         if _LOOPBACK.fullmatch(self._registry):
             file = self._env["CONTAINERS_REGISTRIES_CONF"] = f"{scratch}/registries.conf"
             Path(file).write_text(f'[[registry]]\nlocation="{self._registry}"\ninsecure=true\n')
-        # Its own mount namespace, so that a kill leaves no mount. `--runroot` has 50 characters.
+        # A private mount namespace, so that a kill leaves no mount. `--runroot` is limited to 50
+        # characters.
         self._command = [
             "unshare",
             "--mount",
@@ -79,7 +83,7 @@ class _Podman:
         self._command += [f"--root={folder}/store", f"--tmpdir={folder}/run/libpod"]
         self._command += [f"--network-config-dir={folder}/run/networks"]
         if os.geteuid() != 0:
-            # One user id, as in the launcher. So the account needs no subordinate ones.
+            # A single user id, as in the launcher, so that the account needs no subordinate ids.
             self._command.insert(1, "--map-root-user")
             self._command.append("--storage-opt=overlay.ignore_chown_errors=true")
             self._env["_CONTAINERS_USERNS_CONFIGURED"] = "done"
@@ -87,7 +91,7 @@ class _Podman:
             self._env["_CONTAINERS_ROOTLESS_GID"] = str(os.getegid())
 
     def run(self, *words: str, watch: Callable[[int], None] = lambda _: None) -> str:
-        """Return its output. `watch` gets its process id now and then, and may raise."""
+        """Run Podman and return its output. `watch` gets its pid periodically, and may raise."""
         with (
             in_memory({"auths": self._logins()}) as logins,
             subprocess.Popen(  # noqa: S603 - the reference was checked
@@ -141,16 +145,16 @@ class _Podman:
 
 
 def _last_causes(text: str) -> str:
-    """Podman lists the causes of an error from the outside in."""
+    """Return the end of an error message. Podman lists causes from the outside in."""
     end = text[-160:]
     return text if end == text else end.partition(": ")[2] or end
 
 
 def resolve(folder: str, image: str, login: str | None) -> dict[str, str]:
-    """Return the digests that a tag stands for, by architecture; `folder` is an empty one."""
+    """Return the digests that a tag refers to, by architecture. `folder` must be empty."""
     prepare_store(Path(folder))
     podman, listed = _Podman(folder, str(Path(folder, "tmp")), image, login), None
-    with contextlib.suppress(Failure):  # It reads only the lists of several architectures.
+    with contextlib.suppress(Failure):  # This works only for multi-architecture images.
         listed = json.loads(podman.run("manifest", "inspect", image)).get("manifests")
     if not listed:
         made = podman.run("manifest", "create", "localhost/list").strip()
@@ -185,7 +189,7 @@ def pull(
         nonlocal seen, since
         fetched = trees.size_of(Path(scratch))
         written = max(fetched, _written(pid))
-        # Podman writes each byte as a download, into a pipe, and unpacked.
+        # Podman writes each byte three times: as a download, into a pipe, and unpacked.
         if fetched > max_bytes or written > 4 * max_bytes:
             raise too_large
         if written >= seen + _PROGRESS_BYTES:
@@ -229,7 +233,7 @@ def _written(pid: int) -> int:
 
 
 def evict(folder: str, kept: list[str]) -> None:
-    """Remove all images but those with these ids, and what interrupted pulls have left."""
+    """Remove all images except those with these ids, and the remains of interrupted pulls."""
     prepare_store(Path(folder))
     podman = _Podman(folder, str(Path(folder, "tmp")))
     stored = re.findall(r"\w{64}", podman.run("images", "--all", "--quiet", "--no-trunc"))

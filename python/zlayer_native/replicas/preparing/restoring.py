@@ -1,4 +1,4 @@
-"""Puts a task's checkpoint into its clean folder. Runs in the helper."""
+"""Restores a task's checkpoint into its clean folder. Runs in the helper process."""
 
 from __future__ import annotations
 
@@ -31,17 +31,17 @@ def restore(
 ) -> None:
     """Replace what the patterns match in `folder/below` with the files of an archive.
 
-    So a file of the artifact that an earlier attempt has deleted does not come back. What the
-    archive's links lead to is replaced as well.
+    This way, a file of the artifact that an earlier attempt deleted does not come back. The targets
+    of the archive's links are replaced as well.
 
     Args:
         file: the archive.
-        folder: the task's own.
-        patterns: of the checkpoint.
+        folder: the task's folder.
+        patterns: the checkpoint's patterns.
         ids: the task's user, if that is not this process's.
-        staging: a free name on the same file system, in a folder that no replica can change.
+        staging: an unused path on the same file system, in a folder that no replica can change.
         below: for a task in an image, the folder of its changes and the path where it starts.
-        layers: of that image, the top one first.
+        layers: that image's layers, topmost first.
 
     Raises:
         Failure: the archive can't be read.
@@ -72,7 +72,7 @@ def restore(
 
 
 def _matched(root: Folder, patterns: Sequence[str]) -> dict[str, str]:
-    """Return the names that the patterns stand for; in place of `.`, all that is in the folder."""
+    """Return the names that the patterns match. `.` expands to everything in the folder."""
     found = {a: b for one in patterns for a, b in listing.matches(root, one, {}).items()}
     return {name: name for name in root.names()} if "" in found else found
 
@@ -88,8 +88,8 @@ def _make_folders(
 ) -> None:
     """Make the missing folders of a path.
 
-    Among the changes to an image, a folder hides the owner and the mode that the image has for it,
-    so it gets the same.
+    A folder among an image's changes overrides the image's owner and mode for it, so it is given
+    the same ones.
     """
     parts = [part for part in path.split("/") if part]
     for depth in range(1, len(parts) + 1):
@@ -113,7 +113,7 @@ def _make_folders(
 
 
 def _in_image(layers: Sequence[str], name: str) -> os.stat_result | None:
-    """Return the status of a folder of an image, if it has that."""
+    """Return the status of a folder in an image, if it exists."""
     for layer in layers:
         with contextlib.suppress(OSError), Folder.own(layer) as root:
             found = root.status(name)

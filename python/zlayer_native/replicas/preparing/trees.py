@@ -1,4 +1,4 @@
-"""Copying, measuring and deleting whole folders. Runs in the helper."""
+"""Copies, measures and deletes whole folders. Runs in the helper process."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ from zlayer_native.system.files.folders import Folder, LinkRefused
 
 #: From linux/fs.h: share the blocks of another file until one of the two is written.
 _FICLONE = 0x40049409
-#: Size from which another user's replica gets a read-only link in place of a copy. Chosen.
+#: Size from which another user's replica gets a read-only hard link instead of a copy.
 _SHARED_FROM_BYTES = 16 << 20
 
 
 def copy(source: str, target: str, owner: list[int] | None, *, shares: bool = True) -> None:
-    """Copy what is in a folder into an empty one, and give it all to `owner`: a uid and a gid.
+    """Copy a folder's contents into an empty one, and give them to `owner`: a uid and a gid.
 
-    Unless this process has only its user's rights, no replica must be able to reach `target`.
-    With `shares`, another user's large files are read-only links to those of `source`.
+    Unless this process has only the user's rights, `target` must be unreachable for replicas. With
+    `shares`, another user gets large files as read-only hard links to those in `source`.
     """
     shares &= owner is not None and owner[0] != os.geteuid()
     with Folder(without_own_links(source)) as folder:
@@ -97,7 +97,7 @@ def entered(folder: Path | None, ids: Mapping[str, Any] | None) -> Iterator[str 
 
 @contextlib.contextmanager
 def as_user(ids: Mapping[str, Any] | None) -> Iterator[None]:
-    """Have only a replica's rights, for work in a folder where its user may have put links."""
+    """Drop to a replica's rights, for work in a folder where its user may have put links."""
     if ids is None:
         yield
         return
@@ -122,7 +122,7 @@ def _copy_file(old: BinaryIO, new: BinaryIO) -> None:
 
 
 def size_of(folder: Path, *, unshared: bool = False) -> int:
-    """Return the disk space below a folder; with `unshared`, not of files with a link elsewhere."""
+    """Return a folder's disk usage. `unshared` excludes files with a hard link elsewhere."""
     total = 0
     links: Counter[tuple[int, int]] = Counter()
     with contextlib.suppress(OSError), Folder.own(folder) as opened:
@@ -142,7 +142,7 @@ def measure(folders: list[str], *, unshared: bool = True) -> list[int]:
 
 
 def sweep(trash: str, *, must_sync: bool) -> None:
-    """Delete all that is in a folder; with `must_sync`, write its file system to the disk."""
+    """Delete a folder's contents. With `must_sync`, also sync its file system."""
     for path in Path(trash).iterdir():
         with contextlib.suppress(OSError):  # What is left gets another try next time.
             delete_tree(path)

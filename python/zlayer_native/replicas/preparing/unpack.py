@@ -1,7 +1,7 @@
-"""Unpacking of an artifact that nobody has vouched for. Runs in the helper.
+"""Unpacks an untrusted artifact. Runs in the helper process.
 
-Symbolic links are made last, so nothing is ever written through one. Owners, and all permissions
-but "executable", are dropped.
+Symbolic links are created last, so nothing is ever written through one. Owners, and all permissions
+except "executable", are dropped.
 """
 
 from __future__ import annotations
@@ -26,16 +26,16 @@ from zlayer_native.system.files.deletion import delete_tree
 _CHUNK_BYTES = 1 << 20
 #: Maximum length of a link's target, as in Linux.
 _LINK_BYTES_MAX = 4096
-#: Folders within folders. Chosen: functions that walk a tree are recursive.
+#: Maximum nesting of folders, because functions that walk a tree are recursive.
 _DEPTH_MAX = 100
-#: Errors of the system that an archive's names cause.
+#: System errors that are caused by an archive's names.
 _OF_NAMES = (errno.EEXIST, errno.EISDIR, errno.ENOTDIR, errno.ENAMETOOLONG, errno.EMLINK)
 #: Types of GNU tar's members: the label of `tar -V`, and a folder of `tar -g`.
 _LABEL, _LISTED_FOLDER = b"V", b"D"
 
 
 class _Refusal(Failure):
-    """The archive is against our rules, though tar may unpack it."""
+    """The archive breaks our rules, though tar might unpack it."""
 
 
 def unpack(
@@ -50,14 +50,14 @@ def unpack(
         The bytes used, and notes for the replica's log.
     """
     is_kept = name.lower().endswith(formats.KEPT_TARS)
-    own_bytes = Path(file).stat().st_size * is_kept  # The limits are about its contents.
+    own_bytes = Path(file).stat().st_size * is_kept  # The limits apply to its contents.
     tree = _Tree(Path(target), name, max_bytes, max_files)
     try:
         _fill(tree, file, name)
     except _Refusal as refusal:
         if not is_kept or own_bytes > max_bytes:
             raise
-        # A program that unpacks the file itself goes on working.
+        # Keep just the file, so that a program that unpacks it itself still works.
         delete_tree(target)
         Path(target).mkdir(0o700)
         tree = _Tree(Path(target), name, max_bytes, max_files)
@@ -89,7 +89,7 @@ def _fill(tree: _Tree, file: str, name: str) -> None:
 
 
 class _Member(tarfile.TarInfo):
-    """Reads headers as tar does. tarfile takes a cut or damaged one for the end of the archive."""
+    """Reads headers as tar does. `tarfile` mistakes a truncated or damaged one for the end."""
 
     @classmethod
     def fromtarfile(cls, archive: Any) -> Self:
@@ -126,9 +126,10 @@ def _untar(file: str, tree: _Tree) -> None:
         if stream is raw and not getattr(archive, "has_end_marker", True):
             tree.notes.append(f"the archive may be cut: no end marker follows {tree.current!r}")
         try:
-            stream.read(16 * _CHUNK_BYTES)  # Past the padding, to the compression's checksum.
+            # Read past the padding, so that the compression's checksum is verified.
+            stream.read(16 * _CHUNK_BYTES)
         except gzip.BadGzipFile as error:
-            if not str(error).startswith("Not a gzipped file"):  # As gzip: other data may follow.
+            if not str(error).startswith("Not a gzipped file"):  # Like gzip, ignore trailing data.
                 raise
 
 
@@ -154,20 +155,20 @@ def _zip_name(member: zipfile.ZipInfo) -> str:
     name, extra = member.orig_filename, member.extra
     if not member.flag_bits & 0x800:
         raw = name.encode("cp437")
-        # Info-ZIP's field with the name in UTF-8 begins with the checksum of the other name.
+        # Info-ZIP's field with the UTF-8 name begins with the checksum of the plain name.
         marker = struct.pack("<BI", 1, zlib.crc32(raw))
         while len(extra) >= 4:
             kind, size = struct.unpack_from("<HH", extra)
             if kind == 0x7075 and extra.startswith(marker, 4):
                 raw = extra[9 : 4 + size] or raw
             extra = extra[4 + size :]
-        with contextlib.suppress(UnicodeError):  # Then it is in the code page of DOS.
+        with contextlib.suppress(UnicodeError):  # Otherwise the name is in the DOS code page.
             name = os.fsdecode(raw) if member.create_system == 3 else raw.decode()
     return name.replace("\\", "/") if member.create_system == 0 and "/" not in name else name
 
 
 class _Tree:
-    """A folder that is being filled, within the limits."""
+    """A folder that is being filled from an archive, with limits on its size and file count."""
 
     def __init__(self, root: Path, name: str, max_bytes: int, max_files: int) -> None:
         self._root, self._name = root, name
@@ -205,7 +206,7 @@ class _Tree:
     def add_hard_link(self, name: str, target: str) -> None:
         parts = self._parts(target)
         source = self._root.joinpath(*parts)
-        if parts == self._parts(name):  # tar was given the file twice.
+        if parts == self._parts(name):  # tar was given the same file twice.
             return
         if parts in self._links:
             self.add_link(name, self._links[parts])
@@ -214,7 +215,7 @@ class _Tree:
             raise self.failure(
                 f"{name!r} is a hard link to {target!r}, which is not a file in the archive"
             )
-        # It counts in full: each replica's copy has it as a file.
+        # Counts with its full size: in each replica's copy it is a separate file.
         self._place(name, source.stat().st_size).hardlink_to(source)
 
     def add_link(self, name: str, target: str) -> None:
@@ -243,12 +244,12 @@ class _Tree:
         return parts
 
     def _place(self, name: str, size: int) -> Path:
-        """Count a member, and make the folders above it."""
+        """Count a member against the limits, create its parent folders, and return its path."""
         parts = self._parts(name)
         self._make_folders(parts[:-1])
         self._count(size)
         path = self._root.joinpath(*parts)
-        path.unlink(missing_ok=True)  # Of two members with one name, the later one counts.
+        path.unlink(missing_ok=True)  # If two members have the same name, the later one wins.
         self._links.pop(parts, None)
         return path
 

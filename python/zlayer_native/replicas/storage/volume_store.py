@@ -7,7 +7,7 @@
                               .NAME.partial-ID/    a copy that is being received or seeded
                               .removed-*/          data that is being deleted
 
-Each change is a rename, in an order in which a crash leaves no id beside other data.
+Each change is a rename, ordered so that a crash never leaves an id beside the wrong data.
 """
 
 from __future__ import annotations
@@ -34,10 +34,10 @@ _NAME = re.compile(rf"({_SLOT})\.([\w-]+)", re.ASCII)
 _ENTRY = re.compile(r"(\w[\w-]*)|\.([\w-]+)\.(staged|partial)-(\d{1,18})", re.ASCII)
 _REMOVED = ".removed-"
 _IN_IMAGE = ".in-image"
-#: An extended attribute of a volume's folder, where the file system has those.
+#: An extended attribute set on a volume's folder, if the file system supports them.
 _TAG = "user.zlayer.volume"
 
-#: By path, and not one for all: a volume may be a mount that hangs.
+#: One lock per path rather than a global one, since a volume may be a mount that hangs.
 _locks: weakref.WeakValueDictionary[Path, threading.RLock] = weakref.WeakValueDictionary()
 _finding_lock = threading.Lock()
 
@@ -58,7 +58,7 @@ class _StoredIdentity(TypedDict):
 
 
 class Identity(NamedTuple):
-    """What is kept beside a volume's data."""
+    """The identity that is stored beside a volume's data."""
 
     id: int
     #: If it is the source of a move: the slot's number of failed moves at that time.
@@ -70,14 +70,14 @@ class Identity(NamedTuple):
 
 
 class StoredVolume:
-    """The place of one volume on this machine, whether or not it has data.
+    """The location of one volume on this machine, whether or not it has data.
 
     Args:
-        folder: the guard's.
+        folder: the guard's folder.
         name: `SERVICE.SLOT.NAME`, with the qualified name of the service.
 
     Raises:
-        ValueError: that is no such name.
+        ValueError: the name is malformed.
     """
 
     def __init__(self, folder: Path, name: str) -> None:
@@ -87,9 +87,9 @@ class StoredVolume:
         #: Held while an identity of its slot is read or changed, by a start, a stream or a scan.
         self.changing = _lock_of(self.path.parent)
         self._id_file = self.path.with_name(f".{parts[4]}.id")
-        #: Says `disk` or `folder`. It is outside `work/`, so it stays when that is not mounted.
+        #: Contains `disk` or `folder`. It is outside `work/`, so it remains if that is not mounted.
         self._record = folder / "volumes-made" / name
-        #: Says that the folder has `_TAG`, which an empty one in its place would lack.
+        #: Records that the folder has `_TAG`, which an empty replacement folder would lack.
         self._tagged = self._id_file.with_suffix(".tagged")
         self._in_image = self._id_file.with_suffix(_IN_IMAGE)
 
@@ -115,7 +115,7 @@ class StoredVolume:
         return before if is_other or (before == "disk" and not self.is_mounted()) else None
 
     def is_mounted(self) -> bool:
-        """Return whether a file system is mounted in it."""
+        """Return whether a file system is mounted at or below the volume."""
         return has_mount(self.path.resolve())
 
     def _is_empty(self) -> bool:
@@ -132,12 +132,12 @@ class StoredVolume:
                 if 0 <= identity.id < 1 << 64 and 0 <= (identity.superseded_at or 0) < 1 << 32:
                     return identity
             if not self._record.exists() and self._is_empty():
-                return None  # An administrator has prepared the place.
+                return None  # An administrator has created the empty folder in advance.
             self.mark(new := Identity(int.from_bytes(os.urandom(6)) + 1))
             return new
 
     def mark(self, identity: Identity) -> None:
-        """Write its identity, durably. A move's mark can also be set and lifted on a full disk."""
+        """Write its identity durably. A move's mark can be set and cleared even on a full disk."""
         with self.changing:
             new = self._id_file.with_suffix(".new")
             new.unlink(missing_ok=True)
@@ -156,7 +156,7 @@ class StoredVolume:
             sync_folder(self.path.parent)
 
     def _overwrite(self, identity: Identity) -> None:
-        """Write into the block that the file has. One sector of the same size is written whole."""
+        """Overwrite the id file in place, which needs no new block. A single sector is atomic."""
         # Without spaces, it is no longer than the text that it replaces.
         text = json.dumps(identity._asdict(), separators=(",", ":")).encode()
         with os.fdopen(os.open(self._id_file, os.O_WRONLY | os.O_NOFOLLOW), "wb") as file:
@@ -165,7 +165,7 @@ class StoredVolume:
             os.fsync(file.fileno())
 
     def make_parents(self) -> None:
-        """Make the folders above it. The slot's is closed to other accounts at first."""
+        """Create the parent folders. The slot's folder is closed to other accounts at first."""
         self.path.parents[2].mkdir(0o700, parents=True, exist_ok=True)
         for above in (self.path.parents[1], self.path.parent):
             if not above.is_dir():
@@ -195,9 +195,9 @@ class StoredVolume:
         self.path.parent.chmod(0o711)
 
     def make(self, number: int | None, first_data: Path | None = None) -> None:
-        """Make its folder, with this id; without one, it gets one when it is next looked at.
+        """Create its folder with this id. If the id is None, the next `identity` call assigns one.
 
-        With `first_data`, that whole copy becomes the folder.
+        If `first_data` is given, that complete copy becomes the folder.
         """
         with self.changing:
             self.make_parents()
@@ -210,7 +210,7 @@ class StoredVolume:
             self.note_use()
 
     def note_use(self) -> None:
-        """Record what it is, so that a bare mount point or a new disk is never taken for it."""
+        """Record its kind, so that a bare mount point or a new disk isn't mistaken for it."""
         now = "disk" if self.is_mounted() else "folder"
         if not self._record.exists() or self._record.read_bytes() != now.encode():
             self._record.parent.mkdir(0o700, exist_ok=True)
@@ -223,7 +223,7 @@ class StoredVolume:
             self._tagged.touch(0o600)
 
     def activate(self, number: int) -> None:
-        """Put the staged copy with this id in the place of the data, if there is such a copy."""
+        """Replace the data with the staged copy that has this id, if there is one."""
         with self.changing:
             if (staged := self.copy("staged", number)).is_dir():
                 self.set_aside()
@@ -233,7 +233,7 @@ class StoredVolume:
                 self.note_use()
 
     def rename(self, other: StoredVolume) -> None:
-        """Make its data that of another slot, which has none here."""
+        """Move its data to the volume of another slot, which has none on this machine."""
         first, second = sorted((self, other), key=lambda volume: volume.path)
         with first.changing, second.changing:
             if (identity := self.identity()) is not None:
@@ -245,7 +245,7 @@ class StoredVolume:
                 self.set_aside()
 
     def set_aside(self, staged: int | None = None) -> None:
-        """Leave its data, or a staged copy, to `sweep`. Nobody finds a part of it after that."""
+        """Atomically rename its data, or a staged copy, for `sweep` to delete."""
         with self.changing:
             path = self.path if staged is None else self.copy("staged", staged)
             with contextlib.suppress(FileNotFoundError):
@@ -266,7 +266,7 @@ def sync_folder(path: Path) -> None:
 
 
 def slot_folders(folder: Path) -> list[Path]:
-    """Return the folders of the slots that have volumes, without looking into any."""
+    """Return the folders of the slots that have volumes, without opening any of them."""
     return [
         slot
         for slot in sorted(volumes_folder(folder).glob("*"))
@@ -281,7 +281,7 @@ def _entries(folder: Path, slots: Collection[Path] | None) -> Iterator[Path]:
 
 
 def scan(folder: Path, slots: Collection[Path] | None = None) -> list[DiskVolume]:
-    """Return the whole copies in these slots' folders, or in all, as far as they can be read."""
+    """Return the complete, readable copies in these slots' folders, or in all if None."""
     copies: list[DiskVolume] = []
     for path in _entries(folder, slots):
         if not (entry := _ENTRY.fullmatch(path.name)) or entry[3] == "partial":
@@ -308,7 +308,7 @@ def scan(folder: Path, slots: Collection[Path] | None = None) -> list[DiskVolume
 def rubbish(
     folder: Path, receiving: Collection[Path], slots: Collection[Path] | None = None
 ) -> list[Path]:
-    """Return what was set aside, and the partial copies but for those that are being received."""
+    """Return what was set aside, and the partial copies that are not being received."""
     return [
         path
         for path in _entries(folder, slots)
@@ -322,9 +322,9 @@ def rubbish(
 
 
 def sweep(paths: Collection[Path]) -> None:
-    """Delete rubbish, and the folders of slots that have nothing else."""
+    """Delete these paths, and any slot folders that are then empty."""
     for path in paths:
-        with _lock_of(path):  # A stream and the worker itself may both set out to delete it.
+        with _lock_of(path):  # A stream and the worker itself may both try to delete it.
             delete_or_defer(path.parents[3], path)  # It is in `work/volumes/SERVICE.SLOT`.
         remove_empty_slot(path.parent)
 

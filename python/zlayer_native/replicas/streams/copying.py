@@ -1,6 +1,6 @@
-"""The kind `cp`: the replica's own `tar`, run as its commands are: with its rights alone.
+"""The stream kind `cp`: runs `tar` like any command in the replica, with only its rights.
 
-An image need not have one, so `containers/copy_program.py` does the same for it, and
+An image may have no `tar`, so `containers/copy_program.py` stands in for it there, and
 `kept/copy_program.py` for a task that has ended.
 """
 
@@ -24,14 +24,14 @@ from zlayer_native.system.processes import own_package
 from zlayer_native.system.processes.interpreter import find_interpreter
 from zlayer_native.system.supervision import first_of, start, start_process
 
-#: GNU tar would read `\t` in a name as a tab; others ignore the variable. The caller reads its
-#: messages, so they are not translated.
+#: Without the options, GNU tar would read `\t` in a name as a tab; other tars ignore them. The
+#: caller parses tar's messages, so they must not be translated.
 _SETUP = "unset CDPATH; export LC_ALL=C TAR_OPTIONS='--no-unquote --anchored'"
-#: As in a shell: what is added to the number of a signal.
+#: The shell's offset for the exit code of a process killed by a signal.
 _SIGNALLED = 128
 
-#: Writes an archive whose one entry is $1, or what a link of that name leads to. The other
-#: arguments are options. The dot keeps a line break at the end of the name.
+#: Writes an archive whose only top entry is $1, or its target if it is a link. The other arguments
+#: are options. The `echo .` preserves a line break at the end of the name.
 _FROM = """
 [ -e "$1" ] || { printf '%s: no such file or folder in %s\\n' "${1#./}" "$PWD" >&2; exit 1; }
 path=$(realpath "$1" && echo .) && path=${path%??} && shift &&
@@ -73,12 +73,13 @@ async def serve(stream: Stream, call: Call) -> None:
         return
     way = "from" if "from" in request else "to"
     path = request[way]
-    path = path if path.startswith("/") else f"./{path}"  # No option, whatever it begins with.
+    # So that a leading `-` isn't read as an option.
+    path = path if path.startswith("/") else f"./{path}"
     more = excluded if way == "from" else [request.get("name", "")]
     if (replica := call.assignment(call.fence)) and replica["spec"].get("image"):
         await _in_image(stream, call, [way, path, *more])
         return
-    if way == "from":  # Below the one entry, at any depth.
+    if way == "from":  # Match below the top entry, at any depth.
         more = ["--exclude=./*/" + one.replace("\\", "\\\\") for one in excluded]
     script = _SETUP + (_FROM if way == "from" else _TO)
     await run(stream, call, ["/bin/sh", "-c", script, "cp", path, *more])
@@ -102,7 +103,7 @@ async def _from_ended(stream: Stream, call: Call, request: Head, excluded: list[
 
 
 async def _run_program(stream: Stream, package: str, arguments: list[str], *passed: int) -> None:
-    """Run a package's `copy_program`. It ends by itself, and cleans up, when its pipes close."""
+    """Run a package's `copy_program`. When its pipes close, it cleans up and exits by itself."""
     program = own_package.current(Path(__file__).parents[1] / package / "copy_program.py")
     with contextlib.closing(Stdio(None, None)) as stdio:
         stdin, stdout, stderr = stdio.theirs

@@ -1,4 +1,4 @@
-"""The kind `image`: a server has a tag looked up. Servers need no Podman, and reach no registry."""
+"""The stream kind `image`: resolves a tag for a server, which needs no Podman or registry."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from zlayer_native.replicas.preparing.helper import run_step
 from zlayer_native.replicas.streams.call import Call
 from zlayer_native.system.files.deletion import delete_tree
 
-#: Look-ups at a time; each takes 50 MB.
+#: Maximum concurrent lookups; each takes 50 MB.
 _AT_ONCE = 8
 
 _open: set[Path] = set()
@@ -37,6 +37,7 @@ async def serve(stream: Stream, call: Call) -> None:
     finally:
         _open.remove(folder)
         with contextlib.suppress(OSError):
-            for done in {*folder.parent.glob("lookup-*")} - _open:  # Also of a killed daemon.
+            # Including those left by a killed daemon.
+            for done in {*folder.parent.glob("lookup-*")} - _open:
                 delete_tree(done)
     await stream.send({"digests": digests})
