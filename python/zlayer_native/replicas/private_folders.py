@@ -87,7 +87,8 @@ class PrivateFolders:
 
     def write_for_image(self, fence: int, files: Mapping[str, bytes]) -> Path:
         """Create a folder that any user in an image can read, but no other host user. Blocks."""
-        (path := self.write(fence, {}, None) / "files").mkdir()
+        path = self.write(fence, {}, None) / "files"
+        path.mkdir()
         path.chmod(0o755)
         for name, content in files.items():
             (path / name).write_bytes(content)
@@ -175,7 +176,8 @@ class PrivateFolders:
         One that contains a mount keeps its name, by which an administrator knows the mount.
         """
         with self._lock:
-            root, unwanted = self._root(), []
+            root = self._root()
+            unwanted = []
             for path in {*(root.iterdir() if root else ())} - self._deleting:
                 if path.name.isdecimal() and int(path.name) in self._wanted:
                     self._fences.add(int(path.name))

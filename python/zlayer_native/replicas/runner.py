@@ -214,9 +214,11 @@ class ServiceRunner:
         """Wait for the stopped tasks' files to be stored, as long as a server is reachable."""
 
         async def give_up() -> bool:
-            last = (heard := time.monotonic()) + STORE_AT_STOP_SECS
+            heard = time.monotonic()
+            last = heard + STORE_AT_STOP_SECS
             while (now := time.monotonic()) < min(last, heard + _STORE_ALONE_SECS):
-                heard = now if self._session.state()["state"] == "connected" else heard
+                if self._session.state()["state"] == "connected":
+                    heard = now
                 await asyncio.sleep(_LOOK_SECS)
             _log.warning("stopping before the checkpoints and outputs of all tasks are stored")
             return True

@@ -62,7 +62,8 @@ async def find_support(folder: Path, secs: float | None = None) -> ContainerSupp
 
 async def keep_testing(folder: Path, announce: Callable[[ContainerSupport], None]) -> None:
     """Repeat a test that timed out, doubling its timeout, and announce the result."""
-    secs, found = _TEST_SECS, None
+    secs = _TEST_SECS
+    found = None
     while found is None:
         found = await find_support(folder, secs := min(2 * secs, _TEST_SECS_MAX))
     _log.info("the test container has ended in time", containers=found)
@@ -86,7 +87,8 @@ async def why_no_pulls() -> str:
 
 async def _test_once(folder: Path, crun: Path, secs: float | None) -> str:
     """Test once per boot and crun binary; a success is cached, so a restart does not wait."""
-    note, facts = folder / ".containers-tested", ""
+    note = folder / ".containers-tested"
+    facts = ""
     with contextlib.suppress(OSError, ValueError):
         facts = f"{_boot()} {os.geteuid()} {os.stat(crun).st_ctime_ns}"  # noqa: PTH116
         if note.read_text() == facts:
@@ -113,7 +115,8 @@ async def try_container(folder: Path, *, with_overlay: bool, secs: float | None 
     # The leading dot makes the data folder's check ignore what a kill leaves behind.
     own = folder / f".container-test-{os.urandom(4).hex()}"
     config = oci.configuration(Ids(0, 0, []), "/", oci.system_folders())
-    made = oci.container(own, config, ["../layer"] * with_overlay) | {"scratch": ["layer"]}
+    layers = ["../layer"] if with_overlay else []
+    made = oci.container(own, config, layers) | {"scratch": ["layer"]}
     try:
         with oci.launcher(made, ["/bin/sh", "-c", _TEST], {}) as (command, descriptor):
             child = await start_process(

@@ -106,11 +106,13 @@ class AttendedLanes:
         *,
         faults: Faults,
     ) -> None:
-        self._files, self._folders = folder / "tasks", workdir.work_folder(folder) / "tasks"
+        self._files = folder / "tasks"
+        self._folders = workdir.work_folder(folder) / "tasks"
         self._session, self._kept, self._max_bytes = session, kept, max_bytes
         self._wake, self._write_log = wake, write_log
         self._lanes: dict[int, _Lane] = {}
-        self._faults, self.damaged = faults, set[int]()
+        self._faults = faults
+        self.damaged: set[int] = set()
         for file in self._files.glob("*.json"):
             if not file.stem.isdecimal():
                 continue
@@ -140,9 +142,12 @@ class AttendedLanes:
         """
         job, fence = replica["spec"].get("job") or {}, replica["fence"]
         self.damaged.discard(fence)
-        own, outputs = replica["spec"]["workdir"] is None, job.get("outputs", [])
+        own = replica["spec"]["workdir"] is None
+        outputs = job.get("outputs", [])
         if place is not None:
-            own, artifact, spec["workdir"] = place[0] is None, None, place[0] or spec["workdir"]
+            own = place[0] is None
+            artifact = None
+            spec["workdir"] = place[0] or spec["workdir"]
         if (checkpoint := job.get("checkpoint", [])) and not own:
             raise ZLayerError(
                 "checkpoint: the image's working directory is in a volume, whose files it would"
@@ -400,7 +405,8 @@ class AttendedLanes:
 
         Its outcome is reported afterwards, even on failure.
         """
-        facts, fence, additions = lane.facts, outcome["fence"], dict[str, Any]()
+        facts, fence = lane.facts, outcome["fence"]
+        additions: dict[str, Any] = {}
         try:
             additions = await self._store(lane, outcome)
         except Exception as error:

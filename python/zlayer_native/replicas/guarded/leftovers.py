@@ -86,7 +86,8 @@ class Leftovers:
         #: Slots whose folder is being deleted.
         self._removing: set[str] = set()
         self.mounted: set[Path] = set()
-        self._loading, self._is_loaded = asyncio.Lock(), False
+        self._loading = asyncio.Lock()
+        self._is_loaded = False
         self._asking = asyncio.Semaphore(_ASKING_MAX)
         self._has_lanes = asyncio.Event()
         self._tasks: set[asyncio.Task[object]] = set()

@@ -74,7 +74,8 @@ def _skip(*_: object) -> None:
 
 def manifest_of(root: Folder) -> bytes:
     """Return a folder's manifest, after waiting until any write would change a file's mtime."""
-    hashes, newest = bytearray(), 0
+    hashes = bytearray()
+    newest = 0
     for entry in root.walk(on_error=_skip):
         changed = entry.status.st_mtime_ns
         # Where times are whole seconds, a write in this second would not show.
@@ -96,7 +97,8 @@ def count(
     root: Folder, is_new: IsNew, skipped: Container[str] = (), within_secs: float = math.inf
 ) -> Figures:
     """Count the new files within a time limit, excluding `skipped` and everything below it."""
-    files, size, deadline = 0, 0, time.monotonic() + within_secs
+    files = size = 0
+    deadline = time.monotonic() + within_secs
     largest: list[tuple[int, str]] = []
 
     def counts(entry: Entry) -> bool:
@@ -104,7 +106,8 @@ def count(
 
     for entry in root.walk(enters=counts, on_error=_skip):
         if stat.S_ISREG(entry.status.st_mode) and counts(entry) and is_new(entry):
-            files, size = files + 1, size + entry.status.st_size
+            files += 1
+            size += entry.status.st_size
             if entry.name.isprintable() and len(entry.name.encode()) <= _NAME_BYTES_MAX:
                 largest = heapq.nsmallest(
                     NAMES_MAX, [*largest, (-entry.status.st_size, entry.name)]

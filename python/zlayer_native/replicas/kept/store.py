@@ -85,7 +85,8 @@ class Store:
         may_delete: Callable[[str], bool],
         on_change: Callable[[KeptLane], None],
     ) -> None:
-        self._folder, self.records = folder, folder / "kept"
+        self._folder = folder
+        self.records = folder / "kept"
         self._data = workdir.work_folder(folder.absolute()) / "kept"
         self._bytes_max, self._may_delete, self._on_change = bytes_max, may_delete, on_change
         self.lanes: dict[str, KeptLane] = {}
@@ -171,7 +172,8 @@ class Store:
             return
         try:
             if record.kind != "slot":
-                self._move(record.path, target := self._data / record.name)
+                target = self._data / record.name
+                self._move(record.path, target)
                 record.path = str(target)
             with record.open() as root:
                 is_empty = root.is_empty()
@@ -216,7 +218,9 @@ class Store:
         if disk is None:
             self.forget(record)
             return
-        record.state, record.disk, record.ended = "kept", disk, time.time()
+        record.state = "kept"
+        record.disk = disk
+        record.ended = time.time()
         self.set_figures(record, figures)
         self._save(record)
         record.manifest(self.records).unlink(missing_ok=True)
@@ -238,7 +242,8 @@ class Store:
             await self.settled(record)
         if (newest := self.newest_of_slot(path)) is None or not self._may_delete(Path(path).name):
             return
-        self._move(path, target := self._data / newest.name)
+        target = self._data / newest.name
+        self._move(path, target)
         self._uncount(path)
         self._sharing[str(target)] = self._sharing.pop(path)
         for record in self._sharing[str(target)]:
@@ -312,7 +317,8 @@ class Store:
 
     def _oldest(self, excess: int, reserved: int = 0) -> list[Record]:
         """Return the folders to evict. A project with at most `reserved` bytes loses no files."""
-        going, held = [], self._by_project.copy()
+        going = []
+        held = self._by_project.copy()
         for size, record in self._deletable() if excess > 0 else ():
             if record.path in self._queues[True]:
                 if held[project := project_of(record.lane)] <= reserved:
@@ -328,7 +334,9 @@ class Store:
         for _, record in reversed(self._queues[True].values()):
             if newest and (record.lane != newest[0].lane or record.kind == newest[0].kind):
                 break
-            newest += [record] * (record.figures.files > 0)  # Includes its lane's other folder.
+            newest += (
+                [record] if record.figures.files > 0 else []
+            )  # Includes its lane's other folder.
         return newest
 
     def _deletable(self) -> Iterator[tuple[int, Record]]:
@@ -355,7 +363,8 @@ class Store:
         if lane.has_lost or not record.figures.files:
             self.forget(record)
             return
-        record.state, lane.has_lost = "deleted", True
+        record.state = "deleted"
+        lane.has_lost = True
         self.set_figures(record, Figures())
 
     def forget(self, record: Record) -> None:
@@ -369,7 +378,8 @@ class Store:
         del lane.records[record.number]
         if not lane.records:
             del self.lanes[lane.name]
-        (others := self._sharing.get(record.path, {})).pop(record, None)
+        others = self._sharing.get(record.path, {})
+        others.pop(record, None)
         if not others and record.state != "deleted":
             self._sharing.pop(record.path, None)
             self._uncount(record.path)
@@ -401,6 +411,7 @@ class Store:
             self._deleting -= 1
 
     def _in_background(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        self._tasks.add(task := spawn(work, "zlayer-kept-files"))
+        task = spawn(work, "zlayer-kept-files")
+        self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task

@@ -126,7 +126,8 @@ class Hub:
 
     def _load(self, wanted: Wanted, node: NodeAddresses) -> None:
         """Create the hub's namespace if needed, and load its rules."""
-        places, known = self._places, self._applied
+        places = self._places
+        known = self._applied
         if known and (known["map"]["node"] != node or not kernel.is_namespace(places.hub)):
             self._take_down()
         if not kernel.is_namespace(places.hub):
@@ -150,7 +151,8 @@ class Hub:
                 self._rules = rules
             if self._applied:
                 kernel.forget_flows(stale_flows(self._applied["map"], wanted["map"]))
-        (new := self._file.with_suffix(".new")).write_text(json.dumps(wanted))
+        new = self._file.with_suffix(".new")
+        new.write_text(json.dumps(wanted))
         new.replace(self._file)
         self._applied = wanted
 
@@ -189,11 +191,12 @@ class Hub:
         self._remove_namespaces({*replicas, *alive})
 
     def _attach(self, fence: int, address: str, gateway: str, *, has_link: bool) -> None:
-        link, namespace = _link(fence), self._places.namespace(fence)
+        link = _link(fence)
+        namespace = self._places.namespace(fence)
+        add_link = f"link add {link} type veth peer name eth0 netns {namespace.name}"
         with kernel.inside(self._places.hub):
             kernel.ip(
-                *[f"link add {link} type veth peer name eth0 netns {namespace.name}"]
-                * (not has_link),
+                *([] if has_link else [add_link]),
                 f"link set {link} mtu {self._mtu} up",
                 f"route replace {address} dev {link}",
             )
@@ -211,7 +214,9 @@ class Hub:
 
     def _take_down(self) -> None:
         self.close()
-        self._applied, self._rules, self._attached = None, "", set()
+        self._applied = None
+        self._rules = ""
+        self._attached = set()
         if kernel.is_namespace(self._places.hub):
             # Deleting the namespace would remove them too, but only after a delay.
             with kernel.inside(self._places.hub):

@@ -160,14 +160,18 @@ class Cache:
         and to uv. Return whether the cache is still over its limit because something is too new or
         busy to go.
         """
-        claimed, now, is_over = self._release(fences), time.time(), False
+        claimed = self._release(fences)
+        now = time.time()
+        is_over = False
         ages = {path: now - path.stat().st_mtime for path in self._entries.glob("*.json")}
         reserved = min(sum(self.uv_bytes.values()), int(self._bytes_max * _UV_SHARE))
-        room, kept = self._bytes_max - reserved, set(self._busy)
+        room = self._bytes_max - reserved
+        kept = set(self._busy)
         for path in sorted(ages, key=lambda path: (path.stem not in claimed, ages[path])):
             record = self._record(path.stem)
             if record is not None and path.stem not in claimed:
-                fits, is_busy = record["bytes"] <= room, self._entries / record["folder"] in kept
+                fits = record["bytes"] <= room
+                is_busy = self._entries / record["folder"] in kept
                 age_max = -1 if is_disk_full else _KEPT_MAX_SECS if fits else _KEPT_MIN_SECS
                 if ages[path] > age_max and not is_busy:
                     record = None
@@ -215,7 +219,8 @@ class Cache:
 
     def _release(self, fences: AbstractSet[int]) -> set[str]:
         """Remove the copies and claims of all other replicas; return the keys that are claimed."""
-        claimed, alive = set(), {*map(str, fences)}
+        claimed = set()
+        alive = {*map(str, fences)}
         for path in [*self._replicas.iterdir()]:
             keys = path.read_text(errors="replace").split() if path.suffix == ".uses" else []
             if path.name.partition(".")[0] in alive:

@@ -153,7 +153,8 @@ def _last_causes(text: str) -> str:
 def resolve(folder: str, image: str, login: str | None) -> dict[str, str]:
     """Return the digests that a tag refers to, by architecture. `folder` must be empty."""
     prepare_store(Path(folder))
-    podman, listed = _Podman(folder, str(Path(folder, "tmp")), image, login), None
+    podman = _Podman(folder, str(Path(folder, "tmp")), image, login)
+    listed = None
     with contextlib.suppress(Failure):  # This works only for multi-architecture images.
         listed = json.loads(podman.run("manifest", "inspect", image)).get("manifests")
     if not listed:
@@ -181,7 +182,8 @@ def pull(
     stall_secs: float = _STALL_SECS,
 ) -> dict[str, Any]:
     """Pull an image; return its `id`, `size`, `layers` and `config`. `output` gets the progress."""
-    name, seen, since = image.partition("@")[0], 0, time.monotonic()
+    name = image.partition("@")[0]
+    seen, since = 0, time.monotonic()
     limit = f"this node's services.image_cache_size of {size_text(max_bytes)}"
     too_large = Failure(f"{name} is larger than {limit}", "unsupported")
 
@@ -203,7 +205,8 @@ def pull(
         pulled = podman.run("pull", "--quiet", f"docker://{image}", watch=watch).split()[-1]
         (found,) = json.loads(podman.run("image", "inspect", pulled))
         trees.sweep(str(scratch), must_sync=True)
-    arch, own = _ARCHES.get(found["Architecture"], found["Architecture"]), os.uname().machine
+    arch = _ARCHES.get(found["Architecture"], found["Architecture"])
+    own = os.uname().machine
     if arch != own:
         raise Failure(f"{name} is built for {arch}, and this node is {own}", "unsupported")
     if found["Size"] > max_bytes:

@@ -46,7 +46,8 @@ def restore(
     Raises:
         Failure: the archive can't be read.
     """
-    delete_tree(staged := Path(staging))
+    staged = Path(staging)
+    delete_tree(staged)
     staged.mkdir(0o700)
     try:
         if ids is not None:
@@ -100,7 +101,8 @@ def _make_folders(
                 continue
             made = os.open(base, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=parent)
         try:
-            mode, owner = 0o755, ids and (ids["uid"], ids["gid"])
+            mode = 0o755
+            owner = ids and (ids["uid"], ids["gid"])
             if layers and depth == 1:
                 owner = None
             elif found := _in_image(layers, "/".join(parts[1:depth])):

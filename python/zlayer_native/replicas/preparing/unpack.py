@@ -50,7 +50,7 @@ def unpack(
         The bytes used, and notes for the replica's log.
     """
     is_kept = name.lower().endswith(formats.KEPT_TARS)
-    own_bytes = Path(file).stat().st_size * is_kept  # The limits apply to its contents.
+    own_bytes = Path(file).stat().st_size if is_kept else 0  # The limits apply to its contents.
     tree = _Tree(Path(target), name, max_bytes, max_files)
     try:
         _fill(tree, file, name)
@@ -83,7 +83,7 @@ def _fill(tree: _Tree, file: str, name: str) -> None:
             raise tree.refusal(f"{tree.current[:100]!r}: {error.strerror}") from None
         if not formats.is_bad_data(error):
             raise
-        place = f" at or after {tree.current[:100]!r}" * bool(tree.current)
+        place = f" at or after {tree.current[:100]!r}" if tree.current else ""
         why = str(error) or "its headers are too large"
         raise tree.failure(f"it can't be read{place}: {why}") from None
 

@@ -133,7 +133,8 @@ class StoredVolume:
                     return identity
             if not self._record.exists() and self._is_empty():
                 return None  # An administrator has created the empty folder in advance.
-            self.mark(new := Identity(int.from_bytes(os.urandom(6)) + 1))
+            new = Identity(int.from_bytes(os.urandom(6)) + 1)
+            self.mark(new)
             return new
 
     def mark(self, identity: Identity) -> None:

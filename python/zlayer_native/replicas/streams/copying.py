@@ -116,6 +116,7 @@ async def _run_program(stream: Stream, package: str, arguments: list[str], *pass
 
         async def answer() -> None:
             await stdio.send_output(stream, ended)
-            await stream.send({"exit": code if (code := await ended) >= 0 else _SIGNALLED - code})
+            code = await ended
+            await stream.send({"exit": code if code >= 0 else _SIGNALLED - code})
 
         await first_of(stdio.take_input(stream), answer())

@@ -28,7 +28,8 @@ async def serve(stream: Stream, call: Call) -> None:
     while len(_open) >= _AT_ONCE:  # noqa: ASYNC110 - a process may have several event loops
         await asyncio.sleep(0.05)
     call.processes.folder.mkdir(0o700, parents=True, exist_ok=True)
-    _open.add(folder := call.processes.folder / f"lookup-{os.urandom(4).hex()}")
+    folder = call.processes.folder / f"lookup-{os.urandom(4).hex()}"
+    _open.add(folder)
     try:
         digests = await run_step("resolve", {"folder": folder, **order})
     except Failure as failure:
