@@ -48,7 +48,7 @@ class PrivateFolders:
         self._folder, self._data_dir = folder.absolute(), (data_dir or folder).absolute()
         self._link = private_link(self._folder, kind)
         #: Whether we have scanned for folders left by an earlier process.
-        self._has_looked = False
+        self._has_scanned = False
         #: Fences whose folders must be kept.
         self._wanted: set[int] = set()
         #: The wanted fences that have a folder.
@@ -75,7 +75,7 @@ class PrivateFolders:
             # The folder changes owner last, so that its user can't plant a link in it.
             path.mkdir(mode=0o700)
         for name, content in files.items():
-            with open(path / name, "xb", opener=_read_only) as file:
+            with open(path / name, "xb", opener=_open_read_only) as file:
                 file.write(content)
                 if ids is not None:
                     os.fchown(file.fileno(), ids.uid, ids.gid)
@@ -145,12 +145,12 @@ class PrivateFolders:
             try:
                 await Bulkhead("").call("deleting private files", self._sweep, secs=BULK_SECS)
             except OSError:  # No thread is available; try again on the next call.
-                self._has_looked = False
+                self._has_scanned = False
 
         self._wanted = {*fences}
-        if (ended := self._fences - self._wanted) or not self._has_looked:
+        if (ended := self._fences - self._wanted) or not self._has_scanned:
             self._fences -= ended
-            self._has_looked = True
+            self._has_scanned = True
             self._removals.add(removal := spawn(remove(), "zlayer-private-files"))
             removal.add_done_callback(self._removals.discard)
 
@@ -160,9 +160,9 @@ class PrivateFolders:
             await asyncio.wait(self._removals, timeout=_CLOSE_SECS)
 
     def _sweep(self) -> None:
-        with _warning_of_errors():
+        with _warn_on_error():
             for path in self._set_aside():
-                with _warning_of_errors():
+                with _warn_on_error():
                     delete_or_defer(self._folder, path)
                 self._deleting.discard(path)
             with self._lock:
@@ -184,7 +184,7 @@ class PrivateFolders:
                 elif path.name.startswith(".") or has_mount(path):
                     unwanted.append(path)
                 else:
-                    with _warning_of_errors(), contextlib.suppress(FileNotFoundError):
+                    with _warn_on_error(), contextlib.suppress(FileNotFoundError):
                         unwanted.append(path.rename(path.with_name(f".{os.urandom(8).hex()}")))
             self._deleting.update(unwanted)
             return unwanted
@@ -193,18 +193,20 @@ class PrivateFolders:
         """Return the link's target if it is ours. After a reboot it is gone, or someone else's."""
         try:
             root = self._link.readlink()
-            found = root.lstat()
+            status = root.lstat()
         except OSError:
             return None
-        is_own = stat.S_ISDIR(found.st_mode) and found.st_uid == os.geteuid()
-        return root if is_own and root.name.startswith(_PREFIX) else None
+        is_ours = stat.S_ISDIR(status.st_mode) and status.st_uid == os.geteuid()
+        return root if is_ours and root.name.startswith(_PREFIX) else None
 
     def _make_root(self) -> Path:
         for folder in (self._folder, self._link.parent):
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         # /run comes first: logind may clear a user's files from /dev/shm at logout.
         places = ("/run", "/dev/shm", os.environ.get("XDG_RUNTIME_DIR", ""))  # noqa: S108
-        for place in (Path(one) for one in places if one and _is_in_memory(Path(one))):
+        for place in (
+            Path(candidate) for candidate in places if candidate and _is_in_memory(Path(candidate))
+        ):
             with contextlib.suppress(OSError):
                 root = Path(tempfile.mkdtemp(prefix=_PREFIX, dir=place))
                 break
@@ -217,14 +219,14 @@ class PrivateFolders:
 
 
 @contextlib.contextmanager
-def _warning_of_errors() -> Iterator[None]:
+def _warn_on_error() -> Iterator[None]:
     try:
         yield
     except OSError as error:
         _log.warning("the files of an ended replica can't be removed", why=str(error))
 
 
-def _read_only(path: str, flags: int) -> int:
+def _open_read_only(path: str, flags: int) -> int:
     return os.open(path, flags, 0o400)
 
 
@@ -235,6 +237,6 @@ def _is_in_memory(path: Path) -> bool:
         mounts = Path("/proc/self/mountinfo").read_text(errors="replace")
     except OSError:
         return False
-    line = rf"^\d+ \d+ {os.major(device)}:{os.minor(device)} .* - (\S+) "
-    found = re.search(line, mounts, re.MULTILINE)
-    return found is not None and found[1] in _MEMORY_TYPES
+    pattern = rf"^\d+ \d+ {os.major(device)}:{os.minor(device)} .* - (\S+) "
+    match = re.search(pattern, mounts, re.MULTILINE)
+    return match is not None and match[1] in _MEMORY_TYPES

@@ -55,13 +55,13 @@ from zlayer_native.system.supervision import first_of, spawn, start
 #: of the shortest default TTL.
 _RETRY_SECS = 1.0
 #: Seconds between checks while a stop waits for replicas to move.
-_LOOK_SECS = 0.2
+_POLL_SECS = 0.2
 #: Seconds that announcing a restart may take, and between checks for the acknowledgement.
-_ANNOUNCE_SECS, _ANNOUNCE_LOOK_SECS = 1.0, 0.02
+_ANNOUNCE_SECS, _ACK_POLL_SECS = 1.0, 0.02
 #: Seconds that a stop waits for the last task outcomes to be recorded: enough for an election.
 _RECORD_SECS = 3.0
 #: Seconds that a stop waits for checkpoints and outputs to be stored while no server is reachable.
-_STORE_ALONE_SECS = 10.0
+_STORE_OFFLINE_SECS = 10.0
 
 _log = get_logger(__name__)
 
@@ -170,7 +170,10 @@ class ServiceRunner:
 
     def _assignment(self, fence: int) -> NewReplica | None:
         plan = self._session.plan(sorted(self._driver.fences() - {fence}))
-        return next((one for one in (plan["start"] if plan else ()) if one["fence"] == fence), None)
+        return next(
+            (replica for replica in (plan["start"] if plan else ()) if replica["fence"] == fence),
+            None,
+        )
 
     async def send_logs(self, asked: LogsAsked) -> None:
         """Answer the cluster's request for output of a replica."""
@@ -190,7 +193,7 @@ class ServiceRunner:
                 self._is_draining = True
                 while self.has_replicas:
                     await self._try_step()
-                    await asyncio.sleep(_LOOK_SECS)
+                    await asyncio.sleep(_POLL_SECS)
         await self._operations.close()
         if self.has_replicas:
             _log.warning("stopping replicas that could not move to another node")
@@ -205,7 +208,7 @@ class ServiceRunner:
         if self._preparer is not None:
             self._preparer.keep_only(set(), self._driver.live_names().keys())
         # Report that nothing is left, so that the cluster needn't wait after our goodbye.
-        self._unstarted = {fence: _stopping(fence) for fence in self._starts_under_way()}
+        self._unstarted = {fence: _stopping_status(fence) for fence in self._starts_under_way()}
         if (plan := self._session.plan(sorted(self._driver.statuses()))) is not None:
             self._report(plan)
             await self._wait_until_recorded()
@@ -214,12 +217,12 @@ class ServiceRunner:
         """Wait for the stopped tasks' files to be stored, as long as a server is reachable."""
 
         async def give_up() -> bool:
-            heard = time.monotonic()
-            last = heard + STORE_AT_STOP_SECS
-            while (now := time.monotonic()) < min(last, heard + _STORE_ALONE_SECS):
+            last_connected = time.monotonic()
+            deadline = last_connected + STORE_AT_STOP_SECS
+            while (now := time.monotonic()) < min(deadline, last_connected + _STORE_OFFLINE_SECS):
                 if self._session.state()["state"] == "connected":
-                    heard = now
-                await asyncio.sleep(_LOOK_SECS)
+                    last_connected = now
+                await asyncio.sleep(_POLL_SECS)
             _log.warning("stopping before the checkpoints and outputs of all tasks are stored")
             return True
 
@@ -233,7 +236,7 @@ class ServiceRunner:
                 while outcomes and (plan := self._session.plan([])) is not None:
                     if not is_any_awaited(plan.get("lanes", ()), outcomes):
                         return
-                    await asyncio.sleep(_ANNOUNCE_LOOK_SECS)
+                    await asyncio.sleep(_ACK_POLL_SECS)
 
     async def _leave_endpoints(self) -> None:
         """Report all replicas as stopping, and wait for as long as their services ask."""
@@ -253,9 +256,9 @@ class ServiceRunner:
         with contextlib.suppress(TimeoutError):
             async with time_limit(_ANNOUNCE_SECS):
                 acks = self._session.state()["acks"]
-                while (now := self._session.state())["state"] == "connected":
-                    await asyncio.sleep(_ANNOUNCE_LOOK_SECS)
-                    if now["beats"] > sent and now["acks"] > acks:
+                while (state := self._session.state())["state"] == "connected":
+                    await asyncio.sleep(_ACK_POLL_SECS)
+                    if state["beats"] > sent and state["acks"] > acks:
                         return
 
     async def close(self) -> None:
@@ -280,7 +283,7 @@ class ServiceRunner:
             self._streams.has_adopted.set()
         # Read before planning: an operation in progress may finish at any time after that.
         busy = {*self._operations.fences}
-        ended = (fence for fence, one in self._unstarted.items() if one["state"] == "ended")
+        ended = (fence for fence, status in self._unstarted.items() if status["state"] == "ended")
         plan = self._session.plan(sorted({*self._driver.fences(), *ended}))
         losses = self._guard_losses
         if self._networks is not None:
@@ -294,9 +297,9 @@ class ServiceRunner:
             fence: status
             for fence, status in self._unstarted.items()
             if fence in (assigned if status["state"] == "ended" else wanted)
-        } | {fence: _stopping(fence) for fence in self._starts_under_way().keys() - wanted}
+        } | {fence: _stopping_status(fence) for fence in self._starts_under_way().keys() - wanted}
         await self._stop_unwanted(plan, assigned)
-        is_fenced = await self._hold_lease(plan["start"])
+        needs_lease = await self._hold_lease(plan["start"])
         for replica in plan["start"]:
             if replica["fence"] not in busy:
                 self._begin_start(replica, assigned)
@@ -304,8 +307,8 @@ class ServiceRunner:
         if address := plan.get("address"):
             follow = partial(self._driver.follow_address, address)
             await self._faults.wait(NODE, "passing on the node's address", follow)
-        hand = partial(self._driver.hand_tasks, plan.get("lanes", ()))
-        await self._faults.wait(NODE, "handing out tasks", hand)
+        hand_out = partial(self._driver.hand_tasks, plan.get("lanes", ()))
+        await self._faults.wait(NODE, "handing out tasks", hand_out)
         knows_disk = await self._read_disk(plan)
         is_preparing = self._faults.call(NODE, "preparing", self._follow_preparations, plan)
         # If the guard has died since the plan, this report would list its replicas as ended,
@@ -313,9 +316,9 @@ class ServiceRunner:
         if knows_disk and losses == self._guard_losses:
             self._report(plan)
         return (
-            is_fenced
+            needs_lease
             or is_preparing
-            or any(s["state"] != "ended" for s in self._unstarted.values())
+            or any(status["state"] != "ended" for status in self._unstarted.values())
         )
 
     @property
@@ -347,7 +350,7 @@ class ServiceRunner:
         """Keep the preparations that the plan needs; return whether a successor is pending."""
         if self._preparer is None:
             return False
-        waiting = {fence for fence, one in self._unstarted.items() if one["state"] != "ended"}
+        waiting = {fence for fence, status in self._unstarted.items() if status["state"] != "ended"}
         self._preparer.keep_only(waiting, self._driver.live_names().keys())
         return self._preparer.prepare_successors(plan.get("successors", ()))
 
@@ -396,7 +399,7 @@ class ServiceRunner:
 
     def _begin_start(self, replica: NewReplica, assigned: set[int]) -> None:
         fence = replica["fence"]
-        with self._failing_only(replica):
+        with self._catch_start_failure(replica):
             prepared = NOTHING if self._preparer is None else self._preparer.prepare(replica)
             if not isinstance(prepared, Additions):
                 self._unstarted[fence] = prepared
@@ -407,18 +410,18 @@ class ServiceRunner:
             # Keep the last attempt's failure during this one, because the leader measures how long
             # it lasts.
             if "cause" not in self._unstarted.get(fence, ()):
-                self._unstarted[fence] = {**_stopping(fence), "state": "starting"}
+                self._unstarted[fence] = {**_stopping_status(fence), "state": "starting"}
             self._starting[fence] = name_of(replica)
             self._operations.begin(fence, "starting it", partial(self._start, replica, prepared))
 
     async def _start(self, replica: NewReplica, prepared: Additions) -> None:
-        with self._failing_only(replica):
+        with self._catch_start_failure(replica):
             await self._driver.start(replica, prepared)
             self._unstarted.pop(replica["fence"], None)
             _log.info("a replica is started", replica=name_of(replica), version=replica["version"])
 
     @contextlib.contextmanager
-    def _failing_only(self, replica: NewReplica) -> Iterator[None]:
+    def _catch_start_failure(self, replica: NewReplica) -> Iterator[None]:
         """Record any error from the block as the status of the replica that failed to start."""
         try:
             yield
@@ -434,9 +437,11 @@ class ServiceRunner:
             if replica.get("lane") and error.cause == "node" and not error.is_early:
                 # Otherwise its task counts as lost, and the message is dropped.
                 status["cause"] = "version"
-            is_new_volume = not all(one["made"] for one in replica.get("volumes", {}).values())
-            is_usual = is_new_volume and error.is_early and error.cause == "version"
-            if status != self._unstarted.get(fence) and not is_usual:  # Don't log every attempt.
+            is_new_volume = not all(
+                volume["made"] for volume in replica.get("volumes", {}).values()
+            )
+            is_expected = is_new_volume and error.is_early and error.cause == "version"
+            if status != self._unstarted.get(fence) and not is_expected:  # Don't log every attempt.
                 name = f"{replica['service']}.{replica['slot']}.{fence}"
                 _log.warning("a replica can't be started", replica=name, why=str(error))
             self._unstarted[fence] = status
@@ -458,7 +463,7 @@ class ServiceRunner:
         wanted = set(plan["assigned"]) - set(plan["stop"])
         statuses = self._driver.statuses()
         replicas = [
-            _unwanted(status) if fence not in wanted else status
+            _unwanted_status(status) if fence not in wanted else status
             for fence, status in statuses.items()
         ]
         if self._preparer is not None:
@@ -470,7 +475,7 @@ class ServiceRunner:
         faults, slow = self._faults.by_fence(), slow_activities()
         report: NodeReport = {
             "revision": plan["revision"],
-            "replicas": [_explained(status, faults, slow) for status in replicas],
+            "replicas": [_with_explanation(status, faults, slow) for status in replicas],
             "draining": self._is_draining,
         }
         if outcomes := self._driver.outcomes():
@@ -488,12 +493,12 @@ class ServiceRunner:
             self._reported = report
 
 
-def _stopping(fence: int) -> ReplicaStatus:
+def _stopping_status(fence: int) -> ReplicaStatus:
     """Return the status of a replica whose start is cancelled but may have reached the guard."""
     return {"fence": fence, "state": "stopping", "restarts": 0, "detail": ""}
 
 
-def _explained(
+def _with_explanation(
     status: ReplicaStatus, faults: dict[int, str], slow: dict[int, str]
 ) -> ReplicaStatus:
     """Add a replica's fault or slow operation to its detail.
@@ -508,6 +513,6 @@ def _explained(
     return status if detail.isascii() else {**status, "detail": printable(detail)}
 
 
-def _unwanted(status: ReplicaStatus) -> ReplicaStatus:
+def _unwanted_status(status: ReplicaStatus) -> ReplicaStatus:
     """Return the status of a replica that the cluster wants stopped."""
     return status if status["state"] == "ended" else {**status, "state": "stopping"}

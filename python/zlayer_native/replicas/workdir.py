@@ -56,8 +56,8 @@ def images_folder(folder: Path) -> Path:
 def make_workdir(folder: Path, slot: str, ids: Ids | None) -> Path:
     """Create a slot's folder, which is kept for the next replica, and give it to this user."""
     path = folder / _WORK / slot
-    for one in (folder, path.parent, path):
-        one.mkdir(mode=0o700, parents=True, exist_ok=True)
+    for level in (folder, path.parent, path):
+        level.mkdir(mode=0o700, parents=True, exist_ok=True)
     # A replica may have mounted other data over its folder.
     if ids is not None and Path(without_own_links(path)) not in mounts_within(
         path.parent.resolve()
@@ -98,8 +98,8 @@ def is_empty(folder: Path, slot: str) -> bool:
 
 def slot_around(folder: Path, path: str) -> str | None:
     """Return the slot whose folder contains a path, if any."""
-    work, found = (folder / _WORK).resolve(), Path(os.path.realpath(path))
-    return found.relative_to(work).parts[0] if work in found.parents else None
+    work, resolved = (folder / _WORK).resolve(), Path(os.path.realpath(path))
+    return resolved.relative_to(work).parts[0] if work in resolved.parents else None
 
 
 def remove_workdir(folder: Path, name: str) -> None:
@@ -136,7 +136,7 @@ def let_users_through(folder: Path, data_dir: Path, *, always: bool = False) -> 
     owned = itertools.chain(
         work.iterdir(), cache_folder(folder).glob("uv/*"), work.glob("volumes/*/*")
     )
-    if not always and all(one.st_uid == os.geteuid() for one in _statuses(owned)):
+    if not always and all(status.st_uid == os.geteuid() for status in _statuses(owned)):
         return
     inner = None
     for path in (work, *work.parents):
@@ -155,7 +155,7 @@ def let_users_through(folder: Path, data_dir: Path, *, always: bool = False) -> 
 
 def _has_open_entry(folder: Path, *, but: Path) -> bool:
     others = stat.S_IRWXG | stat.S_IRWXO
-    return any(one.st_mode & others for one in _statuses({*folder.iterdir()} - {but}))
+    return any(status.st_mode & others for status in _statuses({*folder.iterdir()} - {but}))
 
 
 def _statuses(paths: Iterable[Path]) -> Iterator[os.stat_result]:

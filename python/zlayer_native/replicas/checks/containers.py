@@ -31,37 +31,37 @@ async def check_containers(subject: Subject) -> list[Check]:
         folder = subject.guard_folder.parent
         if not os.access(folder, os.W_OK):
             folder = exits.enter_context(temporary_folder(parent=Path("/var/tmp")))  # noqa: S108
-        why = await support.try_container(folder, with_overlay=True)
-        if why and (simpler := await support.try_container(folder, with_overlay=False)):
-            detail, fix = _explained(subject, f"a test container did not start: {simpler}")
+        reason = await support.try_container(folder, with_overlay=True)
+        if reason and (plain_reason := await support.try_container(folder, with_overlay=False)):
+            detail, fix = _explained(subject, f"a test container did not start: {plain_reason}")
             return [failed("sandboxes", detail, fix), failed("images", detail, fix)]
     sandboxes = passed("sandboxes", "a test container ran")
     if missing:
         return [sandboxes, images]
-    if why:
-        detail = f"an overlay can't be mounted ({why}): put data_dir on ext4, XFS or Btrfs"
+    if reason:
+        detail = f"an overlay can't be mounted ({reason}): put data_dir on ext4, XFS or Btrfs"
         return [sandboxes, failed("images", detail)]
-    if why := await support.why_no_pulls():
-        return [sandboxes, failed("images", *_explained(subject, why))]
+    if reason := await support.why_no_pulls():
+        return [sandboxes, failed("images", *_explained(subject, reason))]
     users = "" if os.geteuid() == 0 else "; each has one user, so no subordinate ids are needed"
     return [sandboxes, passed("images", f"Podman and crun can run them{users}")]
 
 
-def _explained(subject: Subject, why: str) -> tuple[str, str]:
+def _explained(subject: Subject, reason: str) -> tuple[str, str]:
     """Return a failure with its cause, where the kernel's settings show one, and the fix."""
     if os.geteuid() == 0:
-        return why, ""
+        return reason, ""
     for name, value in _SWITCHES.items():
         if _sysctl(name) == "0":
             file = f"/etc/sysctl.d/90-zlayer-{name}.conf"
             fix = subject.and_restart(f"echo {name}={value} > {file}", f"sysctl -p {file}")
-            return f"user namespaces are turned off by {name}; {why}", fix
+            return f"user namespaces are turned off by {name}; {reason}", fix
     if is_kept_by_apparmor():
         steps = [command("zlayerd", "setup", subject.role)]
         if subject.unit:  # The guard gets the profile only when it starts.
             steps += [command("systemctl", verb, subject.unit) for verb in ("stop", "start")]
-        return f"AppArmor keeps this account from user namespaces; {why}", " && ".join(steps)
-    return why, ""
+        return f"AppArmor keeps this account from user namespaces; {reason}", " && ".join(steps)
+    return reason, ""
 
 
 def _sysctl(name: str) -> str:

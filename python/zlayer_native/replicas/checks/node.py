@@ -29,11 +29,11 @@ _FREE_MIN, _FREE_SHARE = 256 << 20, 20
 async def check_node(**fields: Any) -> list[Check]:
     """Run all checks for the `Subject` with these fields."""
     subject = Subject(**fields)
-    found = [check_restart(subject)] if subject.pid else []
-    found += [_data_folder(subject), _disk(Path(subject.data_dir))]
+    checks = [check_restart(subject)] if subject.pid else []
+    checks += [_check_data_folder(subject), _disk(Path(subject.data_dir))]
     if subject.runs_replicas:
-        found += [check_executables(subject.guard_folder), *await check_replicas(subject)]
-    return found
+        checks += [check_executables(subject.guard_folder), *await check_replicas(subject)]
+    return checks
 
 
 def check_executables(folder: Path) -> Check:
@@ -50,35 +50,37 @@ def check_executables(folder: Path) -> Check:
 
 async def check_replicas(subject: Subject) -> list[Check]:
     """Run the checks that concern replicas."""
-    found = [_guard(), _replica_account(subject)]
+    checks = [_guard(), _check_replica_account(subject)]
     if subject.replica_user and os.geteuid() == 0:
-        found.append(check_installation(subject.replica_user))
+        checks.append(check_installation(subject.replica_user))
     sandboxes, images = await check_containers(subject)
     gpus = await check_gpus(subject, runs_images=images["status"] == "ok")
-    return [*found, sandboxes, images, *check_networks(subject), await check_limits(subject), gpus]
+    return [*checks, sandboxes, images, *check_networks(subject), await check_limits(subject), gpus]
 
 
 def useradd(name: str) -> list[str]:
     """Return the command that makes a system account without a home or a login."""
-    shell = next((one for one in ("/usr/sbin/nologin", "/sbin/nologin") if Path(one).exists()), "")
+    shell = next(
+        (path for path in ("/usr/sbin/nologin", "/sbin/nologin") if Path(path).exists()), ""
+    )
     options = ["--system", "--no-create-home", "--home-dir", "/nonexistent"]
     return ["useradd", *options, "--shell", shell or "/bin/false", "--", name]
 
 
-def _data_folder(subject: Subject) -> Check:
+def _check_data_folder(subject: Subject) -> Check:
     folder = files.behind_link(Path(subject.data_dir))
     if not files.exists(folder) and subject.unit:
         return failed("data-folder", f"{folder} is missing")
     try:
         files.check_usable_dir(folder)
     except IdentityError as error:
-        return failed("data-folder", str(error), _mend_folder(subject, folder))
-    if why := why_passing(folder):
-        return warned("data-folder", f"{folder} will be lost: {why}")
+        return failed("data-folder", str(error), _folder_fix(subject, folder))
+    if reason := why_passing(folder):
+        return warned("data-folder", f"{folder} will be lost: {reason}")
     return passed("data-folder", f"{folder} is private to the daemon")
 
 
-def _mend_folder(subject: Subject, folder: Path) -> str:
+def _folder_fix(subject: Subject, folder: Path) -> str:
     """Return the commands that restore the ownership and privacy of the daemon's files."""
     try:
         owner = folder.stat().st_uid
@@ -111,10 +113,14 @@ def _guard() -> Check:
         find_guard()
     except ZLayerError as error:
         return failed("guard", str(error))
-    return failed("guard", why) if (why := why_no_pidfd()) else passed("guard", "it can run here")
+    return (
+        failed("guard", reason)
+        if (reason := why_no_pidfd())
+        else passed("guard", "it can run here")
+    )
 
 
-def _replica_account(subject: Subject) -> Check:
+def _check_replica_account(subject: Subject) -> Check:
     name, user = "replica-account", subject.replica_user
     try:
         account = account_of(user)

@@ -24,7 +24,7 @@ from zlayer_native.system.files.deletion import try_delete_tree
 from zlayer_native.system.files.folders import Folder
 
 #: `_LINUX_CAPABILITY_VERSION_3`, and the bits of CAP_DAC_OVERRIDE and CAP_FOWNER.
-_CAPABILITIES_VERSION, _OF_ROOT = 0x20080522, 0b1010
+_CAPABILITIES_VERSION, _ROOT_CAPABILITIES = 0x20080522, 0b1010
 _BUFFER_BYTES = 128 << 10
 
 
@@ -44,8 +44,11 @@ def _enter(folder: str) -> None:
         os.setgroups(user["additionalGids"])
         os.setgid(user["gid"])
         os.setuid(user["uid"])
-    kept = _OF_ROOT if user["uid"] == 0 else 0
-    header, sets = (ctypes.c_uint32 * 2)(_CAPABILITIES_VERSION), (ctypes.c_uint32 * 6)(kept, kept)
+    capabilities = _ROOT_CAPABILITIES if user["uid"] == 0 else 0
+    header, sets = (
+        (ctypes.c_uint32 * 2)(_CAPABILITIES_VERSION),
+        (ctypes.c_uint32 * 6)(capabilities, capabilities),
+    )
     _check(libc.capset(header, sets))
     os.umask(user["umask"])
     os.chdir(process["cwd"])
@@ -76,7 +79,9 @@ def _receive(path: str, name: str) -> None:
     try:
         with tarfile.open(fileobj=sys.stdin.buffer, mode="r|", bufsize=_BUFFER_BYTES) as archive:
             # The caller may write wherever the replica may, and the files become the replica's.
-            vars(archive).update(extraction_filter=lambda one, _: one, chown=lambda *_, **__: None)
+            vars(archive).update(
+                extraction_filter=lambda member, _: member, chown=lambda *_, **__: None
+            )
             archive.extractall(stage)  # noqa: S202
         if not any((stage / last).exists() for last in ("complete", "partial")):
             sys.exit("the copy was cut short")

@@ -40,22 +40,26 @@ async def find_support(folder: Path, secs: float | None = None) -> ContainerSupp
     if (crun := shutil.which("crun")) is None:
         _log.info("this node runs no images or sandboxes", hint="install crun and podman")
         return "no_crun"
-    if why := await _test_once(folder, Path(crun), secs):
-        is_slow = why.startswith(_TOO_SLOW)
-        simpler = why if is_slow else await try_container(folder, with_overlay=False, secs=secs)
-        if simpler.startswith(_TOO_SLOW):
-            _log.warning("this node runs no images or sandboxes yet; trying again", why=simpler)
+    if reason := await _test_once(folder, Path(crun), secs):
+        is_slow = reason.startswith(_TOO_SLOW)
+        plain_reason = (
+            reason if is_slow else await try_container(folder, with_overlay=False, secs=secs)
+        )
+        if plain_reason.startswith(_TOO_SLOW):
+            _log.warning(
+                "this node runs no images or sandboxes yet; trying again", why=plain_reason
+            )
             return None
-        if simpler:
-            _log.warning("this node can't run images or sandboxes", why=simpler, hint=_REMEDY)
+        if plain_reason:
+            _log.warning("this node can't run images or sandboxes", why=plain_reason, hint=_REMEDY)
             return "failed"
-        _log.info("this node runs no images", why=why, hint="put data_dir on ext4, XFS or Btrfs")
+        _log.info("this node runs no images", why=reason, hint="put data_dir on ext4, XFS or Btrfs")
         return "no_overlay"
     if shutil.which("podman") is None:
         _log.info("this node runs no images", hint="install podman")
         return "no_podman"
-    if why := await why_no_pulls():
-        _log.warning("this node runs no images", why=why, hint=_REMEDY)
+    if reason := await why_no_pulls():
+        _log.warning("this node runs no images", why=reason, hint=_REMEDY)
         return "no_podman"
     return "images"
 
@@ -63,11 +67,11 @@ async def find_support(folder: Path, secs: float | None = None) -> ContainerSupp
 async def keep_testing(folder: Path, announce: Callable[[ContainerSupport], None]) -> None:
     """Repeat a test that timed out, doubling its timeout, and announce the result."""
     secs = _TEST_SECS
-    found = None
-    while found is None:
-        found = await find_support(folder, secs := min(2 * secs, _TEST_SECS_MAX))
-    _log.info("the test container has ended in time", containers=found)
-    announce(found)
+    support = None
+    while support is None:
+        support = await find_support(folder, secs := min(2 * secs, _TEST_SECS_MAX))
+    _log.info("the test container has ended in time", containers=support)
+    announce(support)
 
 
 async def why_no_pulls() -> str:
@@ -78,29 +82,29 @@ async def why_no_pulls() -> str:
     except OSError as error:
         return f"pulls need `unshare` of util-linux: {error.strerror}"
     try:
-        _, said = await child.communicate()
+        _, stderr = await child.communicate()
     finally:
         await end_process(child)
-    why = said.decode(errors="replace").strip()
-    return f"pulls need `{' '.join(words)}`, which fails: {why}" if child.returncode else ""
+    reason = stderr.decode(errors="replace").strip()
+    return f"pulls need `{' '.join(words)}`, which fails: {reason}" if child.returncode else ""
 
 
 async def _test_once(folder: Path, crun: Path, secs: float | None) -> str:
     """Test once per boot and crun binary; a success is cached, so a restart does not wait."""
-    note = folder / ".containers-tested"
-    facts = ""
+    marker = folder / ".containers-tested"
+    cache_key = ""
     with contextlib.suppress(OSError, ValueError):
-        facts = f"{_boot()} {os.geteuid()} {os.stat(crun).st_ctime_ns}"  # noqa: PTH116
-        if note.read_text() == facts:
+        cache_key = f"{_boot()} {os.geteuid()} {os.stat(crun).st_ctime_ns}"  # noqa: PTH116
+        if marker.read_text() == cache_key:
             return ""
     with contextlib.suppress(OSError):
-        for left in note.parent.glob(".container-test-*"):
+        for left in marker.parent.glob(".container-test-*"):
             delete_tree(left)
-    if not (why := await try_container(folder, with_overlay=True, secs=secs)):
+    if not (reason := await try_container(folder, with_overlay=True, secs=secs)):
         with contextlib.suppress(OSError):
-            note.touch(0o600)
-            note.write_text(facts)
-    return why
+            marker.touch(0o600)
+            marker.write_text(cache_key)
+    return reason
 
 
 def _boot() -> str:
@@ -113,12 +117,12 @@ async def try_container(folder: Path, *, with_overlay: bool, secs: float | None 
 
     secs = secs or _TEST_SECS
     # The leading dot makes the data folder's check ignore what a kill leaves behind.
-    own = folder / f".container-test-{os.urandom(4).hex()}"
+    test_folder = folder / f".container-test-{os.urandom(4).hex()}"
     config = oci.configuration(Ids(0, 0, []), "/", oci.system_folders())
     layers = ["../layer"] if with_overlay else []
-    made = oci.container(own, config, layers) | {"scratch": ["layer"]}
+    container = oci.container(test_folder, config, layers) | {"scratch": ["layer"]}
     try:
-        with oci.launcher(made, ["/bin/sh", "-c", _TEST], {}) as (command, descriptor):
+        with oci.launcher(container, ["/bin/sh", "-c", _TEST], {}) as (command, descriptor):
             child = await start_process(
                 *command,
                 pass_fds=[descriptor],
@@ -129,7 +133,7 @@ async def try_container(folder: Path, *, with_overlay: bool, secs: float | None 
             )
         try:
             async with time_limit(secs):
-                _, said = await child.communicate()
+                _, stderr = await child.communicate()
         except asyncio.CancelledError:
             with contextlib.suppress(TimeoutError):  # It is about to delete its folder.
                 async with time_limit(1):
@@ -139,5 +143,5 @@ async def try_container(folder: Path, *, with_overlay: bool, secs: float | None 
             await end_process(child)
     except OSError as error:
         return str(error) or f"{_TOO_SLOW} {secs:g} s"
-    last = said.decode(errors="replace").strip().rpartition("\n")[2]
+    last = stderr.decode(errors="replace").strip().rpartition("\n")[2]
     return last or f"exit code {child.returncode}" if child.returncode else ""

@@ -142,20 +142,20 @@ class AttendedLanes:
         """
         job, fence = replica["spec"].get("job") or {}, replica["fence"]
         self.damaged.discard(fence)
-        own = replica["spec"]["workdir"] is None
+        is_own_folder = replica["spec"]["workdir"] is None
         outputs = job.get("outputs", [])
         if place is not None:
-            own = place[0] is None
+            is_own_folder = place[0] is None
             artifact = None
             spec["workdir"] = place[0] or spec["workdir"]
-        if (checkpoint := job.get("checkpoint", [])) and not own:
+        if (checkpoint := job.get("checkpoint", [])) and not is_own_folder:
             raise ZLayerError(
                 "checkpoint: the image's working directory is in a volume, whose files it would"
                 " overwrite: mount the volume elsewhere"
             )
         keeps = outputs or checkpoint or (place is not None and keeps_changes(replica))
-        is_fresh = own and bool(keeps)
-        shared = spec["workdir"] if own and place is None and not is_fresh else None
+        is_fresh = is_own_folder and bool(keeps)
+        shared = spec["workdir"] if is_own_folder and place is None and not is_fresh else None
         if not (outputs or job.get("interactive") or is_fresh):
             return shared
         if is_fresh:
@@ -163,12 +163,12 @@ class AttendedLanes:
             self._folders.chmod(0o711)
             (self._folders / str(fence)).mkdir(0o700, exist_ok=True)
             spec["workdir"] = os.path.realpath(self._folders / str(fence))
-        if checkpoint and self._goes_on(replica):
+        if checkpoint and self._recover_interrupted_task(replica):
             return None
         facts: LaneFacts = {
             "outputs": outputs,
             "folder": spec["workdir"],
-            "is_own": own,
+            "is_own": is_own_folder,
             "ids": spec["user"],
             "artifact": str(artifact) if artifact else None,
             "since": time.time(),
@@ -192,7 +192,7 @@ class AttendedLanes:
             asyncio.get_running_loop().call_later(CALLER_SECS + 0.1, self._wake)
         return shared
 
-    def _goes_on(self, replica: NewReplica) -> bool:
+    def _recover_interrupted_task(self, replica: NewReplica) -> bool:
         """Record a task that ended with its guard, so that its checkpoint is still stored.
 
         Not after a crash of the machine, which may have left files that only look complete.
@@ -226,7 +226,7 @@ class AttendedLanes:
 
     async def wait_until_stored(self) -> None:
         """Wait for the steps that store the files of tasks which have ended."""
-        if storing := [one.work for one in self._lanes.values() if one.work and one.is_storing]:
+        if storing := [lane.work for lane in self._lanes.values() if lane.work and lane.is_storing]:
             await asyncio.wait(storing)
 
     def trouble(self, fence: int) -> dict[str, Any]:
@@ -265,7 +265,7 @@ class AttendedLanes:
         facts, first = lane.facts, tasks[0]["seq"]
         may_start = True
         if lane.is_fresh and facts["clean_for"] != first:
-            may_start = any(one["seq"] == first for one in state["outcomes"])
+            may_start = any(outcome["seq"] == first for outcome in state["outcomes"])
             if not may_start and state["phase"] == "idle":
                 self._begin(fence, lambda: self._clean(fence, tasks[0]))
         if facts["interactive"] and not lane.has_caller:
@@ -273,8 +273,10 @@ class AttendedLanes:
         if may_start and not (facts["outputs"] or lane.is_fresh):
             return assigned
         end = max(first + may_start, assigned["lane"]["recall_below"])
-        kept: list[Any] = [{**one, "count": min(one["count"], end - one["seq"])} for one in tasks]
-        limited = {**assigned["lane"], "tasks": [one for one in kept if one["count"] > 0]}
+        kept: list[Any] = [
+            {**task, "count": min(task["count"], end - task["seq"])} for task in tasks
+        ]
+        limited = {**assigned["lane"], "tasks": [task for task in kept if task["count"] > 0]}
         return cast("AssignedLane", {"fence": fence, "lane": limited})
 
     def completed(self, outcomes: Sequence[TaskOutcome]) -> list[TaskOutcome]:
@@ -285,7 +287,7 @@ class AttendedLanes:
             if outcome["fence"] in self.damaged and end == "succeeded":
                 ready.append({**outcome, "end": "interrupted"})
             elif lane is None or any(
-                one in _WITHOUT_OUTPUTS for one in ([end] if isinstance(end, str) else end)
+                kind in _WITHOUT_OUTPUTS for kind in ([end] if isinstance(end, str) else end)
             ):
                 ready.append(outcome)
             elif lane.done[0] == outcome["seq"]:
@@ -300,7 +302,7 @@ class AttendedLanes:
         """Yield the outcomes of the tasks that have ended with their guard."""
         for fence, lane in self._lanes.items():
             if (task := lane.facts.get("cut_short")) and not any(
-                (one["fence"], one["seq"]) == (fence, task["seq"]) for one in known
+                (outcome["fence"], outcome["seq"]) == (fence, task["seq"]) for outcome in known
             ):
                 ended = {"fence": fence, "count": 1, "end": "interrupted", "busy_ms": 0}
                 yield cast("TaskOutcome", {**task, **ended})
@@ -356,8 +358,8 @@ class AttendedLanes:
                     if not lane.trouble:
                         log_if_unexpected(error, fence=fence)
                     what = "folder or checkpoint" if "checkpoint" in lane.facts else "folder"
-                    why = f"a task's {what}: {text_of(error)}; trying again"
-                    self._set_trouble(lane, "node", why)
+                    reason = f"a task's {what}: {text_of(error)}; trying again"
+                    self._set_trouble(lane, "node", reason)
                 else:
                     return True
                 await asyncio.sleep(pause)

@@ -117,7 +117,13 @@ class GuardDriver:
         wake = self.changed.set
         self.kept = KeptFiles(folder, kept_bytes, self._leftovers.is_jobs_own, wake)
         self.attended = AttendedLanes(
-            folder, session, self.kept, outputs_bytes, wake, self._note, faults=self.faults
+            folder,
+            session,
+            self.kept,
+            outputs_bytes,
+            wake,
+            self._write_guard_line,
+            faults=self.faults,
         )
 
     def fences(self) -> KeysView[int]:  # noqa: D102 - see Driver
@@ -127,7 +133,7 @@ class GuardDriver:
         self.outcomes()  # Begins to store the outputs of tasks that have just ended.
         return {
             fence: self.faults.call(fence, "reading its state", self._status, state)
-            or _unread(state)
+            or _fallback_status(state)
             for fence, state in self._states.items()
         }
 
@@ -151,7 +157,7 @@ class GuardDriver:
 
     def main_pids(self) -> dict[int, int]:
         """Return the id of the main process of each replica that has one, by fence."""
-        return {fence: one["pid"] for fence, one in self._states.items() if one.get("pid")}
+        return {fence: state["pid"] for fence, state in self._states.items() if state.get("pid")}
 
     def uid_of(self, fence: int) -> int | None:
         """Return the user that a replica runs as, where this process may give it a file."""
@@ -160,7 +166,7 @@ class GuardDriver:
                 return Path(f"/proc/{self._states[fence]['pid']}").stat().st_uid
         return self.attended.uid_of(fence)
 
-    async def _note(self, fence: int, text: str) -> None:
+    async def _write_guard_line(self, fence: int, text: str) -> None:
         with contextlib.suppress(ZLayerError):
             if self._guard is not None and fence in self._states:
                 await self._guard.write(self._states[fence]["replica"], fence, "guard", text)
@@ -240,13 +246,13 @@ class GuardDriver:
             await self._ask_to_start(guard, fill_address(spec, address) if address else spec)
             if address != self._address and not additions.private_address:
                 self._address = None
-            self._note_log(replica)
+            self._record_log(replica)
             root = additions.account and additions.account.root
             image = root.image if root else {}
             warnings = (health_warning(replica, image), uncovered(replica, image))
             if warning := "; ".join(filter(None, warnings)):
                 self._warnings[replica["fence"]] = warning
-                await self._note(replica["fence"], f"{warning}\n")
+                await self._write_guard_line(replica["fence"], f"{warning}\n")
         except (GuardGone, CannotStart, Unsupported):
             raise
         except ZLayerError as error:
@@ -325,7 +331,7 @@ class GuardDriver:
         )
         await bulkhead.call(doing, configure)
 
-    def _note_log(self, replica: NewReplica) -> None:
+    def _record_log(self, replica: NewReplica) -> None:
         if replica.get("lane") is not None:
             self._leftovers.note_log(slot_of(replica), replica["fence"])
 
@@ -335,8 +341,10 @@ class GuardDriver:
         for fence in self.attended.damaged & self._states.keys():
             if fence in self.live_names():
                 await self.faults.wait(fence, "stopping it", functools.partial(self.stop, fence))
-        own = {fence: state for fence, state in self._states.items() if "is_survivor" not in state}
-        await self._lanes.hand(self._guard, own, self.attended.startable(lanes, own))
+        current = {
+            fence: state for fence, state in self._states.items() if "is_survivor" not in state
+        }
+        await self._lanes.hand(self._guard, current, self.attended.startable(lanes, current))
 
     def outcomes(self) -> list[TaskOutcome]:  # noqa: D102 - see Driver
         completed = self.attended.completed(self._lanes.outcomes(self._states))
@@ -367,7 +375,7 @@ class GuardDriver:
     def is_in_use(self, slot: str) -> bool:  # noqa: D102 - see LaneHost
         if slot in self._preparing.values():
             return True
-        return any(one["replica"].rpartition(".")[0] == slot for one in self._states.values())
+        return any(state["replica"].rpartition(".")[0] == slot for state in self._states.values())
 
     def drop_files(self, name: str) -> None:  # noqa: D102 - see LaneHost
         self.kept.drop(name)
@@ -400,7 +408,7 @@ class GuardDriver:
             guard = await self._connected()
             name, fence = name_of(replica), replica["fence"]
             await guard.write(name, fence, stream, text, keep_ms(replica, guard))
-            self._note_log(replica)
+            self._record_log(replica)
 
     async def stop_all(self) -> None:
         """Shut down the guard and all its replicas."""
@@ -456,7 +464,7 @@ class GuardDriver:
                 return self._guard
             guard = await GuardClient.open(self.folder)
             try:
-                await _keep_up_to_date(guard)
+                await _upgrade_if_outdated(guard)
                 self._states = {state["fence"]: state for state in await guard.list()}
             except BaseException:
                 await guard.close()
@@ -492,13 +500,13 @@ class GuardDriver:
             self.changed.set()
 
 
-def _unread(state: Mapping[str, Any]) -> ReplicaStatus:
+def _fallback_status(state: Mapping[str, Any]) -> ReplicaStatus:
     """Return a minimal status for a replica whose state could not be read."""
     shown: Any = "ended" if state["phase"] == "ended" else "starting"
     return {"fence": state["fence"], "state": shown, "restarts": 0, "detail": ""}
 
 
-async def _keep_up_to_date(guard: GuardClient) -> None:
+async def _upgrade_if_outdated(guard: GuardClient) -> None:
     """Make the guard re-exec as the installed program, if it runs another.
 
     Replicas keep running.

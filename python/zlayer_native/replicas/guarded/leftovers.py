@@ -95,7 +95,7 @@ class Leftovers:
     def begin(self) -> None:
         """Start querying the cluster, unless that has started already."""
         if self._session is not None and not self._tasks:
-            self._keep(spawn(self._run(self._session), "zlayer-leftovers"))
+            self._track(spawn(self._run(self._session), "zlayer-leftovers"))
 
     def end(self) -> None:
         """Stop querying the cluster, permanently."""
@@ -110,9 +110,13 @@ class Leftovers:
             CannotStart: that folder is being deleted.
             OSError: it can't be recorded.
         """
-        slot, fence, chosen = slot_of(replica), replica["fence"], replica["spec"]["workdir"]
+        slot, fence, declared_workdir = (
+            slot_of(replica),
+            replica["fence"],
+            replica["spec"]["workdir"],
+        )
         # An image's `workdir` is not a path of the host.
-        chosen = None if replica["spec"].get("image") else chosen
+        declared_workdir = None if replica["spec"].get("image") else declared_workdir
         is_lane = replica.get("lane") is not None
         # Without records no folder is deleted, so the replica can still start.
         with contextlib.suppress(OSError):
@@ -122,16 +126,18 @@ class Leftovers:
             self._add(slot, fence)
             self._without_log.add(fence)
         used: str | None = slot
-        if chosen is not None:
+        if declared_workdir is not None:
             bulkhead = Bulkhead.of(replica)
-            used = await bulkhead.look_up(chosen, workdir.slot_around, self._folder, chosen)
+            used = await bulkhead.look_up(
+                declared_workdir, workdir.slot_around, self._folder, declared_workdir
+            )
         if used in self._removing:
             raise CannotStart(
                 f"waiting for a removed job's folder {used} to be deleted", is_early=True
             )
         if used is not None and self.mounted:
             self.mounted.discard(self._slot_folder(used))
-        if used is not None and (chosen is not None or not is_lane):
+        if used is not None and (declared_workdir is not None or not is_lane):
             self._record(used, _FOLDER).unlink(missing_ok=True)
         elif used is not None and self._is_loaded and workdir.is_empty(self._folder, used):
             self._record(used, _FOLDER).touch(0o600)
@@ -157,15 +163,15 @@ class Leftovers:
     def _slot_folder(self, slot: str) -> Path:
         return workdir.work_folder(self._folder).resolve() / slot
 
-    def _record(self, slot: str, what: int | str) -> Path:
-        return self._records / f"{slot}.{what}"
+    def _record(self, slot: str, suffix: int | str) -> Path:
+        return self._records / f"{slot}.{suffix}"
 
     def _add(self, slot: str, fence: int) -> None:
         if fence not in (fences := self._fences.setdefault(slot, [])):
             fences.append(fence)
         self._has_lanes.set()
 
-    def _keep(self, task: asyncio.Task[object]) -> asyncio.Task[object]:
+    def _track(self, task: asyncio.Task[object]) -> asyncio.Task[object]:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
@@ -176,9 +182,9 @@ class Leftovers:
                 for name in await Bulkhead("", claims=["leftovers"]).call(
                     "reading records", self._read_records
                 ):
-                    slot, _, what = name.rpartition(".")
-                    if what.isdecimal() or what == _FOLDER:
-                        self._add(slot, _UNKNOWN if what == _FOLDER else int(what))
+                    slot, _, suffix = name.rpartition(".")
+                    if suffix.isdecimal() or suffix == _FOLDER:
+                        self._add(slot, _UNKNOWN if suffix == _FOLDER else int(suffix))
                 self._is_loaded = True
 
     def _read_records(self) -> list[str]:
@@ -234,7 +240,7 @@ class Leftovers:
                     await self._check(session, [slot])
 
             async with self._asking:
-                task = self._keep(spawn(check(), "zlayer-leftovers"))
+                task = self._track(spawn(check(), "zlayer-leftovers"))
                 await asyncio.wait({task}, timeout=_START_WAIT_SECS)
 
     async def _check(self, session: Session, slots: Sequence[str]) -> bool:
@@ -243,12 +249,12 @@ class Leftovers:
         for first in range(0, len(lanes), _BATCH):
             batch = lanes[first : first + _BATCH]
             with contextlib.closing(session.client()) as client:
-                asked = [(slot.rpartition(".")[0], fence) for slot, fence in batch]
-                found = await client.unlisted_lanes(asked)
-            for at in found["of_services"]:
-                self._record(batch[at][0], _FOLDER).unlink(missing_ok=True)
-            for at in found["unlisted"]:
-                await self._drop(*batch[at])
+                query = [(slot.rpartition(".")[0], fence) for slot, fence in batch]
+                response = await client.unlisted_lanes(query)
+            for index in response["of_services"]:
+                self._record(batch[index][0], _FOLDER).unlink(missing_ok=True)
+            for index in response["unlisted"]:
+                await self._drop(*batch[index])
         return sum(slot not in self._fences for slot in slots) > _BATCH // 8
 
     async def _drop(self, slot: str, fence: int) -> None:

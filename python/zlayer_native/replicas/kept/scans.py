@@ -62,9 +62,11 @@ def file_clock_ns() -> int:
 def _hash(entry: Entry) -> bytes:
     import hashlib  # Imported late: an idle worker doesn't need it.
 
-    found = entry.status
-    facts = () if stat.S_ISDIR(found.st_mode) else (found.st_ino, found.st_size, found.st_mtime_ns)
-    text = os.fsencode(f"{entry.name}\0{found.st_mode}{facts}")
+    status = entry.status
+    facts = (
+        () if stat.S_ISDIR(status.st_mode) else (status.st_ino, status.st_size, status.st_mtime_ns)
+    )
+    text = os.fsencode(f"{entry.name}\0{status.st_mode}{facts}")
     return hashlib.blake2b(text, digest_size=_HASH_BYTES).digest()
 
 
@@ -89,7 +91,9 @@ def manifest_of(root: Folder) -> bytes:
 
 def not_in(manifest: bytes) -> IsNew:
     """Return a predicate for the entries that differ from a manifest."""
-    known = {manifest[at : at + _HASH_BYTES] for at in range(0, len(manifest), _HASH_BYTES)}
+    known = {
+        manifest[offset : offset + _HASH_BYTES] for offset in range(0, len(manifest), _HASH_BYTES)
+    }
     return lambda entry: not known or _hash(entry) not in known
 
 

@@ -107,15 +107,15 @@ class Store:
 
     async def load(self) -> list[Record]:
         """Read the records; return those whose folders were still in use."""
-        found = await Bulkhead("").call("reading records", self._read)
-        for record in sorted(found, key=lambda one: one.ended or math.inf):
-            self._enter(record)
+        records = await Bulkhead("").call("reading records", self._read)
+        for record in sorted(records, key=lambda record: record.ended or math.inf):
+            self._register(record)
             if record.state == "kept":
                 self._count(record)
         if (self._data / ".trash").is_dir():
             for path in (self._data / ".trash").iterdir():
                 self._in_background(self._delete(path.name))
-        return [record for record in found if record.state == "used"]
+        return [record for record in records if record.state == "used"]
 
     def _read(self) -> list[Record]:
         return [*filter(None, map(Record.read, self.records.glob("*.json")))]
@@ -135,18 +135,18 @@ class Store:
         for folder in (self.records, self._data, self._data / ".trash"):
             folder.mkdir(0o700, exist_ok=True)
         record.save(self.records)
-        self._enter(record)
+        self._register(record)
 
-    def _enter(self, record: Record) -> None:
+    def _register(self, record: Record) -> None:
         lane = self.lanes.setdefault(record.lane, KeptLane(record.lane))
         lane.records[record.number] = record
         lane.has_lost |= record.state == "deleted"
         if record.kind == "slot" and record.state != "deleted":
             self._sharing.setdefault(record.path, {})[record] = None
         figures, record.figures = record.figures, Figures()
-        self._sum_up(lane, record, figures)
+        self._update_totals(lane, record, figures)
 
-    def _sum_up(self, lane: KeptLane, record: Record, figures: Figures) -> None:
+    def _update_totals(self, lane: KeptLane, record: Record, figures: Figures) -> None:
         lane.files += figures.files - record.figures.files
         lane.size += figures.size - record.figures.size
         record.figures = figures
@@ -158,7 +158,7 @@ class Store:
         """Record what a folder has that is worth reporting."""
         lane = self.lanes.get(record.lane)
         if lane and lane.records.get(record.number) is record and figures != record.figures:
-            self._sum_up(lane, record, figures)
+            self._update_totals(lane, record, figures)
             self._save(record)
             self._on_change(lane)
 
@@ -191,8 +191,8 @@ class Store:
     def _move(self, path: str, target: Path) -> None:
         if os.path.lexists(target):  # An earlier process has already moved it.
             return
-        above, name = os.path.split(path)
-        with Folder.own(above) as parent:
+        parent_path, name = os.path.split(path)
+        with Folder.own(parent_path) as parent:
             if os.geteuid() != 0:  # A folder that is read-only can't be moved.
                 with parent.folder(name) as folder:
                     if "." not in folder.mounts():
@@ -284,12 +284,12 @@ class Store:
 
     async def _relieve_disk(self) -> None:
         """Empty the caches, then evict kept files if the disk still needs the space."""
-        if self._for_disk() or time.monotonic() >= self._caches_due:
+        if self._victims_for_disk() or time.monotonic() >= self._caches_due:
             self._caches_due = time.monotonic() + _CACHES_SECS
             with contextlib.suppress(TimeoutError):
                 async with time_limit(_CACHES_SECS):
                     await self.empty_caches()
-            self._evict(self._for_disk())
+            self._evict(self._victims_for_disk())
 
     def _disk(self) -> _Disk:
         try:
@@ -302,7 +302,7 @@ class Store:
             lacking=max(wanted - disk.f_bavail * disk.f_frsize, 0),
         )
 
-    def _for_disk(self) -> list[Record]:
+    def _victims_for_disk(self) -> list[Record]:
         """Return the folders to evict for a nearly full disk; none if that wouldn't help."""
         used, lacking = self._disk()
         if self._deleting or not lacking:
@@ -317,17 +317,17 @@ class Store:
 
     def _oldest(self, excess: int, reserved: int = 0) -> list[Record]:
         """Return the folders to evict. A project with at most `reserved` bytes loses no files."""
-        going = []
+        victims = []
         held = self._by_project.copy()
         for size, record in self._deletable() if excess > 0 else ():
             if record.path in self._queues[True]:
                 if held[project := project_of(record.lane)] <= reserved:
                     continue
                 held[project] -= size
-            going.append(record)
+            victims.append(record)
             if (excess := excess - size) <= 0:
                 break
-        return going
+        return victims
 
     def _newest(self) -> list[Record]:
         newest: list[Record] = []

@@ -23,9 +23,14 @@ from zlayer_native.system.files.deletion import delete_tree
 from zlayer_native.system.files.state_files import read_state
 
 #: Settings that a new namespace inherits from the host, with the values that we need.
-_INHERITED = {"arp_ignore": "0", "arp_filter": "0", "send_redirects": "0", "route_localnet": "0"}
+_INHERITED_SYSCTLS = {
+    "arp_ignore": "0",
+    "arp_filter": "0",
+    "send_redirects": "0",
+    "route_localnet": "0",
+}
 #: As in Docker: any user may bind any port, and may ping.
-_OF_REPLICA = {"ip_unprivileged_port_start": "0", "ping_group_range": "0 2147483647"}
+_REPLICA_SYSCTLS = {"ip_unprivileged_port_start": "0", "ping_group_range": "0 2147483647"}
 
 
 class Wanted(TypedDict):
@@ -127,8 +132,8 @@ class Hub:
     def _load(self, wanted: Wanted, node: NodeAddresses) -> None:
         """Create the hub's namespace if needed, and load its rules."""
         places = self._places
-        known = self._applied
-        if known and (known["map"]["node"] != node or not kernel.is_namespace(places.hub)):
+        previous = self._applied
+        if previous and (previous["map"]["node"] != node or not kernel.is_namespace(places.hub)):
             self._take_down()
         if not kernel.is_namespace(places.hub):
             if route := overlapping_route(range_of(node)):
@@ -201,7 +206,7 @@ class Hub:
                 f"route replace {address} dev {link}",
             )
         with kernel.inside(namespace):
-            for name, value in _OF_REPLICA.items():
+            for name, value in _REPLICA_SYSCTLS.items():
                 with contextlib.suppress(OSError):  # A user namespace has fewer groups.
                     kernel.sysctl(f"ipv4/{name}").write_text(value)
             _reset_settings("eth0")
@@ -247,7 +252,7 @@ def _link(fence: int) -> str:
 def _reset_settings(link: str) -> None:
     """Undo the settings that a new namespace inherits from a hardened host, and disable IPv6."""
     for scope in ("all", link):
-        for name, value in _INHERITED.items():
+        for name, value in _INHERITED_SYSCTLS.items():
             kernel.sysctl(f"ipv4/conf/{scope}/{name}").write_text(value)
     with contextlib.suppress(FileNotFoundError):
         kernel.sysctl(f"ipv6/conf/{link}/disable_ipv6").write_text("1")

@@ -162,7 +162,7 @@ class Cache:
         """
         claimed = self._release(fences)
         now = time.time()
-        is_over = False
+        is_over_limit = False
         ages = {path: now - path.stat().st_mtime for path in self._entries.glob("*.json")}
         reserved = min(sum(self.uv_bytes.values()), int(self._bytes_max * _UV_SHARE))
         room = self._bytes_max - reserved
@@ -176,7 +176,7 @@ class Cache:
                 if ages[path] > age_max and not is_busy:
                     record = None
                     self.uv_bytes.clear()  # The entry may have shared files with uv's folders.
-                is_over |= record is not None and not fits
+                is_over_limit |= record is not None and not fits
             if record is None:
                 path.unlink()
             else:
@@ -191,16 +191,16 @@ class Cache:
         ):
             room += reserved if folder == "uv" else 0
             for path in sorted((self._root / folder).iterdir(), key=os.path.getmtime, reverse=True):
-                found = path.lstat()
-                size = self.uv_bytes.get(path, 0) if folder == "uv" else found.st_size
+                status = path.lstat()
+                size = self.uv_bytes.get(path, 0) if folder == "uv" else status.st_size
                 age_max = -1 if is_disk_full else secs if size <= room else secs_min
-                if now - found.st_mtime > age_max and path not in self._busy:
+                if now - status.st_mtime > age_max and path not in self._busy:
                     self.discard(path)
                     self.uv_bytes.pop(path, None)
                 else:
-                    is_over |= size > room
+                    is_over_limit |= size > room
                     room = max(room - size, 0)
-        return is_over
+        return is_over_limit
 
     def unmeasured(self) -> list[Path]:
         """Return uv's folders that are missing from `uv_bytes`."""
@@ -209,7 +209,9 @@ class Cache:
     def unsynced(self) -> dict[str, str]:
         """Return the names of the folders that may not be synced yet, by key."""
         records = {path.stem: self._record(path.stem) for path in self._entries.glob("*.json")}
-        return {key: one["folder"] for key, one in records.items() if one and one["boot"]}
+        return {
+            key: record["folder"] for key, record in records.items() if record and record["boot"]
+        }
 
     def mark_synced(self, folders: dict[str, str]) -> None:
         """Record that these entries will survive a crash of the machine."""
@@ -236,8 +238,8 @@ class Cache:
         record: _Record | None = read_state(self._entries / f"{key}.json", _Record)
         if record is None:
             return None
-        is_whole = record["boot"] in (None, self._boot)
-        return record if is_whole and (self._entries / record["folder"]).is_dir() else None
+        is_intact = record["boot"] in (None, self._boot)
+        return record if is_intact and (self._entries / record["folder"]).is_dir() else None
 
     def _write(self, key: str, record: _Record) -> None:
         new = self._entries / f"{key}.new"

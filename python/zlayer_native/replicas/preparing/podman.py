@@ -24,7 +24,7 @@ from zlayer_native.system.files.state_files import read_state
 _STALL_SECS = 120.0
 #: Bytes that count as progress: an idle Podman writes a few to itself.
 _PROGRESS_BYTES = 4096
-_LOOK_SECS = 0.5
+_POLL_SECS = 0.5
 _PASSED = re.compile(
     r"(?i:(HTTPS?|ALL|NO)_PROXY)|SSL_CERT_(FILE|DIR)|PATH|CONTAINERS_REGISTRIES_CONF"
 )
@@ -64,7 +64,7 @@ class _Podman:
     ) -> None:
         self._folder, self._scratch, self._login = folder, scratch, login
         self._name, self._registry = image.partition("@")[0], image.partition("/")[0]
-        self._env = {name: one for name, one in os.environ.items() if _PASSED.fullmatch(name)}
+        self._env = {name: value for name, value in os.environ.items() if _PASSED.fullmatch(name)}
         # A separate home: the worker account's logins must not be available to everyone's services.
         self._env |= {"HOME": f"{folder}/run", "XDG_RUNTIME_DIR": f"{folder}/run"}
         self._env |= {"TMPDIR": scratch, "CONTAINERS_CONF": f"{folder}/containers.conf"}
@@ -109,7 +109,7 @@ class _Podman:
             exits.callback(child.kill)
             while True:
                 with contextlib.suppress(subprocess.TimeoutExpired):
-                    output, errors = child.communicate(timeout=_LOOK_SECS)
+                    output, errors = child.communicate(timeout=_POLL_SECS)
                     break
                 watch(child.pid)
         if child.returncode:
@@ -125,23 +125,27 @@ class _Podman:
         with contextlib.suppress(ValueError, TypeError, KeyError):
             if any((logins := dict(json.loads(text)["auths"])).values()):
                 return logins
-            why = "the secret's config.json has no login, as when Docker uses a credential helper"
-            raise Failure(f"{why}: store USER:PASSWORD instead", "version")
+            reason = (
+                "the secret's config.json has no login, as when Docker uses a credential helper"
+            )
+            raise Failure(f"{reason}: store USER:PASSWORD instead", "version")
         raise Failure("the secret must be USER:PASSWORD, or Docker's config.json", "version")
 
     def _failure(self, text: str) -> Failure:
         if "no space left" in text or "quota exceeded" in text:
             return Failure(f"{self._name}: the disk is full", "disk")
         if _MISSING.search(text):
-            why = "the registry has no such image, tag or digest"
+            reason = "the registry has no such image, tag or digest"
         elif not _REFUSED.search(text):
             blame: Any = "unsupported" if _UNUSABLE.search(text) else "node"
             return Failure(f"{self._name}: {_last_causes(text)}", blame)
         elif self._login is None:
-            why = "the registry wants a login, or has no such image: check it, or set image_secret"
+            reason = (
+                "the registry wants a login, or has no such image: check it, or set image_secret"
+            )
         else:
-            why = "the registry refuses the login of image_secret, or has no such image"
-        return Failure(f"{self._name}: {why}", "version")
+            reason = "the registry refuses the login of image_secret, or has no such image"
+        return Failure(f"{self._name}: {reason}", "version")
 
 
 def _last_causes(text: str) -> str:
@@ -158,15 +162,17 @@ def resolve(folder: str, image: str, login: str | None) -> dict[str, str]:
     with contextlib.suppress(Failure):  # This works only for multi-architecture images.
         listed = json.loads(podman.run("manifest", "inspect", image)).get("manifests")
     if not listed:
-        made = podman.run("manifest", "create", "localhost/list").strip()
-        podman.run("manifest", "add", "--all", made, f"docker://{image}")
-        listed = json.loads(podman.run("manifest", "inspect", made))["manifests"]
+        list_id = podman.run("manifest", "create", "localhost/list").strip()
+        podman.run("manifest", "add", "--all", list_id, f"docker://{image}")
+        listed = json.loads(podman.run("manifest", "inspect", list_id))["manifests"]
     digests: dict[str, str] = {}
     # The lowest variant runs on all processors of its architecture.
-    for one in sorted(listed or (), key=lambda one: one.get("platform", {}).get("variant", "")):
-        if one.get("platform", {}).get("os") == "linux":
-            arch = one["platform"]["architecture"]
-            digests.setdefault(_ARCHES.get(arch, arch), one["digest"])
+    for manifest in sorted(
+        listed or (), key=lambda manifest: manifest.get("platform", {}).get("variant", "")
+    ):
+        if manifest.get("platform", {}).get("os") == "linux":
+            arch = manifest["platform"]["architecture"]
+            digests.setdefault(_ARCHES.get(arch, arch), manifest["digest"])
     if not digests:
         raise Failure(f"{image} is not an image for Linux", "version")
     return digests
@@ -203,19 +209,24 @@ def pull(
     with temporary_folder(parent=Path(folder, "tmp")) as scratch:
         podman = _Podman(folder, str(scratch), image, login)
         pulled = podman.run("pull", "--quiet", f"docker://{image}", watch=watch).split()[-1]
-        (found,) = json.loads(podman.run("image", "inspect", pulled))
+        (details,) = json.loads(podman.run("image", "inspect", pulled))
         trees.sweep(str(scratch), must_sync=True)
-    arch = _ARCHES.get(found["Architecture"], found["Architecture"])
-    own = os.uname().machine
-    if arch != own:
-        raise Failure(f"{name} is built for {arch}, and this node is {own}", "unsupported")
-    if found["Size"] > max_bytes:
+    arch = _ARCHES.get(details["Architecture"], details["Architecture"])
+    node_arch = os.uname().machine
+    if arch != node_arch:
+        raise Failure(f"{name} is built for {arch}, and this node is {node_arch}", "unsupported")
+    if details["Size"] > max_bytes:
         raise too_large
-    data = found["GraphDriver"]["Data"] or {}
+    data = details["GraphDriver"]["Data"] or {}
     listed = f"{data.get('UpperDir')}:{data.get('LowerDir')}"
     if not (layers := re.findall(r"/(overlay/\w+/diff)(?::|$)", listed)):
         raise Failure(f"{name} has no files", "version")
-    return {"id": pulled, "size": found["Size"], "layers": layers, "config": found["Config"] or {}}
+    return {
+        "id": pulled,
+        "size": details["Size"],
+        "layers": layers,
+        "config": details["Config"] or {},
+    }
 
 
 def health_check_of(folder: Path, image_id: str) -> Any:

@@ -74,13 +74,17 @@ def restore(
 
 def _matched(root: Folder, patterns: Sequence[str]) -> dict[str, str]:
     """Return the names that the patterns match. `.` expands to everything in the folder."""
-    found = {a: b for one in patterns for a, b in listing.matches(root, one, {}).items()}
-    return {name: name for name in root.names()} if "" in found else found
+    matched = {
+        name: real
+        for pattern in patterns
+        for name, real in listing.matches(root, pattern, {}).items()
+    }
+    return {name: name for name in root.names()} if "" in matched else matched
 
 
 def _outermost(names: set[str]) -> Iterator[str]:
     for name in sorted(names):
-        if not any(str(above) in names for above in Path(name).parents):
+        if not any(str(parent) in names for parent in Path(name).parents):
             yield name
 
 
@@ -99,25 +103,25 @@ def _make_folders(
                 os.mkdir(base, 0o700, dir_fd=parent)
             except FileExistsError:
                 continue
-            made = os.open(base, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=parent)
+            descriptor = os.open(base, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=parent)
         try:
             mode = 0o755
             owner = ids and (ids["uid"], ids["gid"])
             if layers and depth == 1:
                 owner = None
-            elif found := _in_image(layers, "/".join(parts[1:depth])):
-                mode, owner = stat.S_IMODE(found.st_mode), (found.st_uid, found.st_gid)
+            elif status := _in_image(layers, "/".join(parts[1:depth])):
+                mode, owner = stat.S_IMODE(status.st_mode), (status.st_uid, status.st_gid)
             if owner and os.geteuid() == 0:
-                os.fchown(made, *owner)
-            os.fchmod(made, mode)
+                os.fchown(descriptor, *owner)
+            os.fchmod(descriptor, mode)
         finally:
-            os.close(made)
+            os.close(descriptor)
 
 
 def _in_image(layers: Sequence[str], name: str) -> os.stat_result | None:
     """Return the status of a folder in an image, if it exists."""
     for layer in layers:
         with contextlib.suppress(OSError), Folder.own(layer) as root:
-            found = root.status(name)
-            return found if stat.S_ISDIR(found.st_mode) else None
+            status = root.status(name)
+            return status if stat.S_ISDIR(status.st_mode) else None
     return None

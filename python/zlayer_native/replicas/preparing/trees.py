@@ -31,21 +31,21 @@ def copy(source: str, target: str, owner: list[int] | None, *, shares: bool = Tr
     """
     shares &= owner is not None and owner[0] != os.geteuid()
     with Folder(without_own_links(source)) as folder:
-        for name, found, parent, base in folder.walk():
+        for name, status, parent, base in folder.walk():
             path = Path(target, name)
-            if stat.S_ISLNK(found.st_mode):
+            if stat.S_ISLNK(status.st_mode):
                 path.symlink_to(os.readlink(base, dir_fd=parent))
-            elif stat.S_ISDIR(found.st_mode):
+            elif stat.S_ISDIR(status.st_mode):
                 path.mkdir()
-            elif not stat.S_ISREG(found.st_mode):  # A socket or a pipe that a build has left.
+            elif not stat.S_ISREG(status.st_mode):  # A socket or a pipe that a build has left.
                 continue
-            elif shares and found.st_size >= _SHARED_FROM_BYTES:
+            elif shares and status.st_size >= _SHARED_FROM_BYTES:
                 os.link(base, path, src_dir_fd=parent, follow_symlinks=False)
                 continue
             else:
                 with folder.read(name) as old, path.open("xb") as new:
                     _copy_file(old, new)
-                    os.fchmod(new.fileno(), stat.S_IMODE(found.st_mode))
+                    os.fchmod(new.fileno(), stat.S_IMODE(status.st_mode))
             if owner is not None:
                 os.lchown(path, *owner)
     # Last, so that its user can't reach into it while it is filled.
@@ -74,11 +74,11 @@ def _path_files(folder: Folder) -> list[str]:
     """Return the files that may name the folder in which the packages were installed."""
     with contextlib.suppress(FileNotFoundError, NotADirectoryError, LinkRefused):
         return [
-            one.name
-            for one in folder.walk("packages/lib", enters=lambda one: one.name.count("/") < 4)
-            if Path(one.name).match("packages/lib/*/site-packages/*")
-            and stat.S_ISREG(one.status.st_mode)
-            and (one.base.endswith(".pth") or "editable" in one.base)
+            entry.name
+            for entry in folder.walk("packages/lib", enters=lambda entry: entry.name.count("/") < 4)
+            if Path(entry.name).match("packages/lib/*/site-packages/*")
+            and stat.S_ISREG(entry.status.st_mode)
+            and (entry.base.endswith(".pth") or "editable" in entry.base)
         ]
     return []
 
@@ -127,12 +127,12 @@ def size_of(folder: Path, *, unshared: bool = False) -> int:
     links: Counter[tuple[int, int]] = Counter()
     with contextlib.suppress(OSError), Folder.own(folder) as opened:
         # Errors are ignored, since uv may be at work in it.
-        for _, found, _, _ in opened.walk(crosses_mounts=False, on_error=lambda *_: None):
-            if found.st_nlink > 1 and stat.S_ISREG(found.st_mode):
-                links[found.st_dev, found.st_ino] += 1
-                if links[found.st_dev, found.st_ino] != (found.st_nlink if unshared else 1):
+        for _, status, _, _ in opened.walk(crosses_mounts=False, on_error=lambda *_: None):
+            if status.st_nlink > 1 and stat.S_ISREG(status.st_mode):
+                links[status.st_dev, status.st_ino] += 1
+                if links[status.st_dev, status.st_ino] != (status.st_nlink if unshared else 1):
                     continue
-            total += found.st_blocks * 512
+            total += status.st_blocks * 512
     return total
 
 

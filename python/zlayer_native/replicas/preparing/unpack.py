@@ -29,7 +29,7 @@ _LINK_BYTES_MAX = 4096
 #: Maximum nesting of folders, because functions that walk a tree are recursive.
 _DEPTH_MAX = 100
 #: System errors that are caused by an archive's names.
-_OF_NAMES = (errno.EEXIST, errno.EISDIR, errno.ENOTDIR, errno.ENAMETOOLONG, errno.EMLINK)
+_NAME_ERRORS = (errno.EEXIST, errno.EISDIR, errno.ENOTDIR, errno.ENAMETOOLONG, errno.EMLINK)
 #: Types of GNU tar's members: the label of `tar -V`, and a folder of `tar -g`.
 _LABEL, _LISTED_FOLDER = b"V", b"D"
 
@@ -50,12 +50,12 @@ def unpack(
         The bytes used, and notes for the replica's log.
     """
     is_kept = name.lower().endswith(formats.KEPT_TARS)
-    own_bytes = Path(file).stat().st_size if is_kept else 0  # The limits apply to its contents.
+    archive_bytes = Path(file).stat().st_size if is_kept else 0  # The limits apply to its contents.
     tree = _Tree(Path(target), name, max_bytes, max_files)
     try:
         _fill(tree, file, name)
     except _Refusal as refusal:
-        if not is_kept or own_bytes > max_bytes:
+        if not is_kept or archive_bytes > max_bytes:
             raise
         # Keep just the file, so that a program that unpacks it itself still works.
         delete_tree(target)
@@ -65,27 +65,27 @@ def unpack(
     if is_kept and not os.path.lexists(kept := Path(target, name)):
         kept.hardlink_to(file)
         kept.chmod(0o755)
-    return tree.bytes + own_bytes, tree.notes
+    return tree.bytes + archive_bytes, tree.notes
 
 
 def _fill(tree: _Tree, file: str, name: str) -> None:
-    suffixed, tars = name.lower(), formats.TARS + formats.KEPT_TARS
+    lowered, tars = name.lower(), formats.TARS + formats.KEPT_TARS
     try:
-        if suffixed.endswith(tars):
+        if lowered.endswith(tars):
             _untar(file, tree)
-        elif suffixed.endswith(formats.ZIPS):
+        elif lowered.endswith(formats.ZIPS):
             _unzip(file, tree)
-        if not suffixed.endswith((*tars, ".zip")):
+        if not lowered.endswith((*tars, ".zip")):
             tree.adopt(Path(file), name)
         tree.make_links()
     except Exception as error:
-        if isinstance(error, OSError) and error.errno in _OF_NAMES:
+        if isinstance(error, OSError) and error.errno in _NAME_ERRORS:
             raise tree.refusal(f"{tree.current[:100]!r}: {error.strerror}") from None
         if not formats.is_bad_data(error):
             raise
         place = f" at or after {tree.current[:100]!r}" if tree.current else ""
-        why = str(error) or "its headers are too large"
-        raise tree.failure(f"it can't be read{place}: {why}") from None
+        reason = str(error) or "its headers are too large"
+        raise tree.failure(f"it can't be read{place}: {reason}") from None
 
 
 class _Member(tarfile.TarInfo):
@@ -181,11 +181,11 @@ class _Tree:
         self.current = ""
         self.notes: list[str] = []
 
-    def failure(self, why: str, kind: type[Failure] = Failure) -> Failure:
-        return kind(f"the artifact {self._name} is refused: {why}", "version")
+    def failure(self, reason: str, kind: type[Failure] = Failure) -> Failure:
+        return kind(f"the artifact {self._name} is refused: {reason}", "version")
 
-    def refusal(self, why: str) -> Failure:
-        return self.failure(why, _Refusal)
+    def refusal(self, reason: str) -> Failure:
+        return self.failure(reason, _Refusal)
 
     def add_folder(self, name: str) -> None:
         self._make_folders(self._parts(name.rstrip("/")))

@@ -39,11 +39,11 @@ _TAG = "user.zlayer.volume"
 
 #: One lock per path rather than a global one, since a volume may be a mount that hangs.
 _locks: weakref.WeakValueDictionary[Path, threading.RLock] = weakref.WeakValueDictionary()
-_finding_lock = threading.Lock()
+_locks_guard = threading.Lock()
 
 
-def _lock_of(path: Path) -> threading.RLock:
-    with _finding_lock:
+def _path_lock(path: Path) -> threading.RLock:
+    with _locks_guard:
         return _locks.setdefault(path, threading.RLock())
 
 
@@ -85,7 +85,7 @@ class StoredVolume:
             raise ValueError(name)
         self.path = volumes_folder(folder) / parts[1] / parts[4]
         #: Held while an identity of its slot is read or changed, by a start, a stream or a scan.
-        self.changing = _lock_of(self.path.parent)
+        self.changing = _path_lock(self.path.parent)
         self._id_file = self.path.with_name(f".{parts[4]}.id")
         #: Contains `disk` or `folder`. It is outside `work/`, so it remains if that is not mounted.
         self._record = folder / "volumes-made" / name
@@ -105,14 +105,14 @@ class StoredVolume:
         """Return what a volume that was once used here has lost: its `folder` or its `disk`."""
         if not self._record.exists():
             return None
-        before = "folder" if self._record.read_bytes() in (b"folder", b"") else "disk"
+        kind = "folder" if self._record.read_bytes() in (b"folder", b"") else "disk"
         if not self.path.is_dir():
-            return before
+            return kind
         # A folder with files may be a copy that an administrator has put there.
         if not self._is_empty():
             return None
-        is_other = self._tagged.exists() and _TAG not in syscalls.listxattr(self.path)
-        return before if is_other or (before == "disk" and not self.is_mounted()) else None
+        is_replaced = self._tagged.exists() and _TAG not in syscalls.listxattr(self.path)
+        return kind if is_replaced or (kind == "disk" and not self.is_mounted()) else None
 
     def is_mounted(self) -> bool:
         """Return whether a file system is mounted at or below the volume."""
@@ -168,10 +168,10 @@ class StoredVolume:
     def make_parents(self) -> None:
         """Create the parent folders. The slot's folder is closed to other accounts at first."""
         self.path.parents[2].mkdir(0o700, parents=True, exist_ok=True)
-        for above in (self.path.parents[1], self.path.parent):
-            if not above.is_dir():
-                above.mkdir(0o700, exist_ok=True)
-                sync_folder(above.parent)
+        for parent in (self.path.parents[1], self.path.parent):
+            if not parent.is_dir():
+                parent.mkdir(0o700, exist_ok=True)
+                sync_folder(parent.parent)
         self.path.parents[1].chmod(0o711)
 
     def close_parent(self) -> None:
@@ -212,10 +212,10 @@ class StoredVolume:
 
     def note_use(self) -> None:
         """Record its kind, so that a bare mount point or a new disk isn't mistaken for it."""
-        now = "disk" if self.is_mounted() else "folder"
-        if not self._record.exists() or self._record.read_bytes() != now.encode():
+        kind = "disk" if self.is_mounted() else "folder"
+        if not self._record.exists() or self._record.read_bytes() != kind.encode():
             self._record.parent.mkdir(0o700, exist_ok=True)
-            self._record.write_text(now)
+            self._record.write_text(kind)
         try:
             syscalls.setxattr(self.path, _TAG, b"")
         except OSError:
@@ -325,12 +325,12 @@ def rubbish(
 def sweep(paths: Collection[Path]) -> None:
     """Delete these paths, and any slot folders that are then empty."""
     for path in paths:
-        with _lock_of(path):  # A stream and the worker itself may both try to delete it.
+        with _path_lock(path):  # A stream and the worker itself may both try to delete it.
             delete_or_defer(path.parents[3], path)  # It is in `work/volumes/SERVICE.SLOT`.
         remove_empty_slot(path.parent)
 
 
 def remove_empty_slot(slot: Path) -> None:
     """Remove the folder of a slot, unless something is in it."""
-    with _lock_of(slot), contextlib.suppress(OSError):
+    with _path_lock(slot), contextlib.suppress(OSError):
         slot.rmdir()

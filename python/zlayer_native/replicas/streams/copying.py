@@ -71,18 +71,18 @@ async def serve(stream: Stream, call: Call) -> None:
     if "left" in request:
         await _from_ended(stream, call, request, excluded)
         return
-    way = "from" if "from" in request else "to"
-    path = request[way]
+    direction = "from" if "from" in request else "to"
+    path = request[direction]
     # So that a leading `-` isn't read as an option.
     path = path if path.startswith("/") else f"./{path}"
-    more = excluded if way == "from" else [request.get("name", "")]
+    arguments = excluded if direction == "from" else [request.get("name", "")]
     if (replica := call.assignment(call.fence)) and replica["spec"].get("image"):
-        await _in_image(stream, call, [way, path, *more])
+        await _in_image(stream, call, [direction, path, *arguments])
         return
-    if way == "from":  # Match below the top entry, at any depth.
-        more = ["--exclude=./*/" + one.replace("\\", "\\\\") for one in excluded]
-    script = _SETUP + (_FROM if way == "from" else _TO)
-    await run(stream, call, ["/bin/sh", "-c", script, "cp", path, *more])
+    if direction == "from":  # Match below the top entry, at any depth.
+        arguments = ["--exclude=./*/" + pattern.replace("\\", "\\\\") for pattern in excluded]
+    script = _SETUP + (_FROM if direction == "from" else _TO)
+    await run(stream, call, ["/bin/sh", "-c", script, "cp", path, *arguments])
 
 
 async def _in_image(stream: Stream, call: Call, arguments: list[str]) -> None:
