@@ -1,7 +1,7 @@
-"""Logging of a daemon to standard error: one line a record, and no secret.
+"""A daemon's logging to standard error: one line per record, with secrets masked.
 
-Text on a terminal, one JSON object a line elsewhere. Records of plain `logging` take the same way,
-so a library's warning looks like our own.
+The format is text on a terminal, and one JSON object per line elsewhere. Records from plain
+`logging` are formatted the same way, so a library's warning looks like our own.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ Format = Literal["auto", "text", "json"]
 #: Parents of this project's loggers: of the daemon and of the library.
 _OURS = ("zlayer", "zlayer_native")
 
-#: Levels of `logging` by our words.
+#: The `logging` level of each level name.
 _NUMBERS = {
     "trace": 5,
     "debug": logging.DEBUG,
@@ -30,17 +30,17 @@ _NUMBERS = {
     "error": logging.ERROR,
     "off": logging.CRITICAL + 1,
 }
-#: Loggers whose level was set last.
+#: Loggers whose level the last call of `set_level` changed.
 _changed: list[str] = []
 
-#: Nobody should ever log one of these. The last look, on the finished line, catches who does:
-#: bootstrap tokens, API secrets, private keys.
+#: Bootstrap tokens, API secrets and private keys. They should never be logged; as a last line of
+#: defence, they are masked in the finished line.
 _SECRETS = re.compile(
     r"(?:zlt1|zlat_)[\w-]{16,}"
     r"|-----BEGIN [A-Z ]*PRIVATE KEY-----(?:[^\"']*?-----END [A-Z ]+-----|[^\"']*)"
 )
 
-#: Codes of a terminal: dim, bold, colours.
+#: ANSI codes: dim, bold, colours.
 _COLORS = {
     "dim": "\x1b[2m",
     "bold": "\x1b[1m",
@@ -54,9 +54,9 @@ _COLORS = {
     "critical": "\x1b[31m\x1b[1m",
 }
 _RESET = "\x1b[0m"
-#: Width of a level's word.
+#: Width of the level column.
 _LEVEL_CHARACTERS = 9
-#: Characters that text needs quotes for, beside `key=`.
+#: Characters that require quotes around a `key=value` value.
 _QUOTED = re.compile(r"[\s=\"']")
 
 
@@ -81,7 +81,7 @@ def set_level(text: str) -> None:
     Raises:
         ValueError: the level can't be read; nothing has changed.
     """
-    from zlayer_native._bridge import logs as core_logs  # The core is loaded by daemons alone.
+    from zlayer_native._bridge import logs as core_logs  # Only daemons load the core.
 
     level = LogLevel.parse(text)
     core_logs.start(level.core_filter())
@@ -99,7 +99,7 @@ def set_level(text: str) -> None:
 
 
 def _has_colors() -> bool:
-    """Whether standard error is a terminal that takes colours, and nobody has asked for none."""
+    """Whether standard error is a colour terminal, and `NO_COLOR` is not set."""
     is_plain = os.environ.get("NO_COLOR") or os.environ.get("TERM") == "dumb"
     return sys.stderr.isatty() and not is_plain
 
@@ -120,7 +120,7 @@ def _fields(record: logging.LogRecord) -> dict[str, Any]:
 
 
 def _message(record: logging.LogRecord) -> str:
-    """Return the text, also where it doesn't fit its arguments.
+    """Return the formatted message, even if its format string doesn't match its arguments.
 
     `logging` would print both after such an error, and nothing would hide their secrets.
     """
@@ -141,7 +141,7 @@ class _JsonFormatter(logging.Formatter):
 
 
 class _TextFormatter(logging.Formatter):
-    """Text for people, and below it the traceback, if there is one."""
+    """Human-readable text, followed by the traceback if there is one."""
 
     def __init__(self, has_colors: bool) -> None:
         super().__init__()
