@@ -19,10 +19,10 @@ from zlayer_native.system.log_level import LogLevel
 Format = Literal["auto", "text", "json"]
 
 #: Parents of this project's loggers: of the daemon and of the library.
-_OURS = ("zlayer", "zlayer_native")
+_PROJECT_LOGGERS = ("zlayer", "zlayer_native")
 
 #: The `logging` level of each level name.
-_NUMBERS = {
+_LEVEL_NUMBERS = {
     "trace": 5,
     "debug": logging.DEBUG,
     "info": logging.INFO,
@@ -89,12 +89,12 @@ def set_level(text: str) -> None:
         logging.getLogger(name).setLevel(logging.NOTSET)
     logging.getLogger().setLevel(logging.INFO if level.base == "debug" else logging.WARNING)
     levels = {
-        **dict.fromkeys(_OURS, level.base),
+        **dict.fromkeys(_PROJECT_LOGGERS, level.base),
         core_logs.LOGGER: "trace",  # The core has its own filter.
         **level.modules,
     }
     for name, word in levels.items():
-        logging.getLogger(name).setLevel(_NUMBERS[word])
+        logging.getLogger(name).setLevel(_LEVEL_NUMBERS[word])
     _changed[:] = levels
 
 
@@ -109,13 +109,13 @@ def _fields(record: logging.LogRecord) -> dict[str, Any]:
     when = datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds")
     message: object = record.msg
     has_fields = isinstance(message, dict) and "event" in message
-    own = cast("dict[str, Any]", message) if has_fields else {"event": _message(record)}
+    event_fields = cast("dict[str, Any]", message) if has_fields else {"event": _message(record)}
     return {
         "timestamp": when.replace("+00:00", "Z"),
         "level": record.levelname.lower(),
         "logger": record.name,
-        "event": own["event"],
-        **own,
+        "event": event_fields["event"],
+        **event_fields,
     }
 
 
@@ -155,7 +155,10 @@ class _TextFormatter(logging.Formatter):
             f"[{paint(level, level.ljust(_LEVEL_CHARACTERS))}]",
             paint("bold", str(fields.pop("event"))),
             f"[{paint('logger', fields.pop('logger'))}]",
-            *(f"{paint('key', key)}={paint('value', _shown(fields[key]))}" for key in fields),
+            *(
+                f"{paint('key', key)}={paint('value', _format_value(fields[key]))}"
+                for key in fields
+            ),
         ]
         lines = [" ".join(parts)]
         if record.exc_info:
@@ -166,7 +169,7 @@ class _TextFormatter(logging.Formatter):
         return f"{_COLORS.get(what, '')}{text}{_RESET}" if self._has_colors else text
 
 
-def _shown(value: object) -> str:
+def _format_value(value: object) -> str:
     return value if isinstance(value, str) and not _QUOTED.search(value) else repr(value)
 
 
