@@ -45,7 +45,7 @@ def delete_or_defer(guard_folder: Path, path: Path) -> None:
 
 def defer(guard_folder: Path, path: Path) -> None:
     """Record a folder, to be deleted once nothing is mounted in it."""
-    import hashlib  # An idle worker does without it.
+    import hashlib  # Imported late: an idle worker doesn't need it.
 
     (records := guard_folder / _RECORDS).mkdir(0o700, exist_ok=True)
     name = hashlib.blake2b(bytes(path), digest_size=8).hexdigest()

@@ -18,7 +18,7 @@ from typing import TextIO, cast
 
 from zlayer_native.system.log import get_logger
 
-#: Characters that wait to be written, at most. Chosen: about 5,000 lines.
+#: Maximum characters that wait to be written: about 5,000 lines.
 _QUEUED_MAX = 1 << 20
 #: Seconds that the end of a daemon waits for its last lines.
 _DRAIN_SECS = 5.0

@@ -31,7 +31,7 @@ def try_delete_tree(path: str | Path) -> None:
 @contextlib.contextmanager
 def temporary_folder(prefix: str = "zlayerd-", parent: Path | None = None) -> Iterator[Path]:
     """Provide a new private folder, and delete it afterwards with `delete_tree`."""
-    import tempfile  # An idle worker does without it.
+    import tempfile  # Imported late: an idle worker doesn't need it.
 
     folder = Path(tempfile.mkdtemp(prefix=prefix, dir=parent))
     try:
