@@ -127,10 +127,10 @@ async def _enrol(daemon: Daemon, line: str) -> None:
 
 
 def _join_as_server(daemon: Daemon, line: str, servers: list[str]) -> None:
-    found = daemon.resolve()
-    if not isinstance(cluster := found.config.cluster, WorkerTierServer):
+    resolved = daemon.resolve()
+    if not isinstance(cluster := resolved.config.cluster, WorkerTierServer):
         raise NotSupported(f"servers of mode {cluster.mode} do not join with a token")
     reader, writer = os.pipe()
     os.write(writer, line.encode())  # A token fits into a pipe's buffer.
     os.close(writer)
-    join_cluster.join(found, cluster, token_file=f"/dev/fd/{reader}", servers=servers)
+    join_cluster.join(resolved, cluster, token_file=f"/dev/fd/{reader}", servers=servers)
