@@ -1,7 +1,9 @@
-//! Desired state of a cluster without a vote: what its nodes copy to each other, and which of two copies counts.
+//! Desired state of a cluster in mode `static`, which has no consensus: the items that nodes
+//! replicate to each other, and how conflicts are resolved.
 //!
-//! Each item has a [`Lineage`]. One that has seen all of another's changes takes its place; of two that were changed
-//! apart, in parts of a cut network, that of the larger part wins, or else the one with more changes. All nodes decide alike.
+//! Each item has a [`Lineage`]. A copy that includes all changes of another copy replaces it. If
+//! two copies diverged during a network partition, the copy from the majority side wins, or else
+//! the copy with more changes. All nodes decide alike.
 
 use std::collections::BTreeMap;
 
@@ -13,15 +15,16 @@ use crate::record::{DrainRecord, NodeId};
 use crate::service::{ServiceRecord, ServiceVolumes, Spec};
 use crate::time::UnixMs;
 
-/// Changes that a decisive one counts for. Chosen: more than an item sees while a network is cut.
+/// Weight of a decisive change, counted in ordinary changes. It exceeds the changes that an item
+/// sees during a network partition.
 const DECISIVE_WEIGHT: u64 = 1 << 20;
 
-/// A change of an item. Of two, the larger one counts.
+/// A change of an item. In a conflict, the greater value wins.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LineageChange {
-    /// Number of changes up to this one that were made while most nodes were alive: a small part of a cut network does not
-    /// outvote the rest.
+    /// Number of changes up to this one that were made while a majority of the nodes was alive, so
+    /// that a minority partition cannot win.
     pub backed: u64,
     /// Number of changes up to this one.
     pub generation: u64,
@@ -38,26 +41,28 @@ impl Lineage {
         self.0.iter().map(|(leader, change)| (*change, *leader)).max().unwrap_or_default()
     }
 
-    /// Add a change of this leader, made while most nodes were alive or not.
+    /// Record a change by this leader. `is_backed` says whether it saw a majority of the nodes
+    /// alive.
     pub fn advance(&mut self, leader: NodeId, is_backed: bool) {
         let (LineageChange { backed, generation }, _) = self.last();
         let generation = generation + 1;
         self.0.insert(leader, LineageChange { backed: backed + u64::from(is_backed), generation });
     }
 
-    /// Make this leader's last change win over whatever another part of a cut network has changed meanwhile.
+    /// Make this leader's last change win over whatever another network partition has changed
+    /// meanwhile.
     pub fn make_decisive(&mut self, leader: NodeId) {
         if let Some(change) = self.0.get_mut(&leader) {
             change.backed = change.backed.saturating_add(DECISIVE_WEIGHT);
         }
     }
 
-    /// Whether all changes of the other one are in this one.
+    /// Whether this lineage includes all changes of `other`.
     pub fn covers(&self, other: &Self) -> bool {
         other.0.iter().all(|(leader, last)| self.0.get(leader).is_some_and(|own| own >= last))
     }
 
-    /// Add the changes of the other one.
+    /// Add the changes of `other`.
     pub fn merge(&mut self, other: &Self) {
         for (leader, last) in &other.0 {
             let own = self.0.entry(*leader).or_default();
@@ -98,7 +103,7 @@ pub enum DesiredItem {
     Node {
         /// Id of the node.
         id: NodeId,
-        /// New replicas are kept from it.
+        /// Whether the node is closed to new replicas.
         cordoned: bool,
         /// What runs there is moved to other nodes, if this is set.
         drain: Option<DrainRecord>,
@@ -131,14 +136,14 @@ impl DesiredItem {
     }
 }
 
-/// What a part of a cut network had declared of a service, and what did not count.
+/// A service declaration that was made during a network partition and lost the conflict.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Superseded {
-    /// Id of the leader of that part.
+    /// Id of that partition's leader.
     pub leader: NodeId,
-    /// Time at which the parts met again.
+    /// Time at which the partition healed.
     pub at_ms: UnixMs,
     /// Replicas that were wanted; none if the service had been removed.
     pub wanted: Option<u32>,
@@ -147,7 +152,7 @@ pub struct Superseded {
 }
 
 impl Superseded {
-    /// Keep what is declared in a record.
+    /// Capture the declaration in a service record.
     pub fn of(record: Option<&ServiceRecord>, leader: NodeId, at_ms: UnixMs) -> Self {
         let spec = record.and_then(|record| record.spec(record.rollout.target()).ok()).cloned();
         Self { leader, at_ms, wanted: record.map(|record| record.wanted), spec }
@@ -167,7 +172,8 @@ pub struct DesiredState {
     pub item: DesiredItem,
     /// Its changes.
     pub lineage: Lineage,
-    /// What did not count of a service. It is copied along, since any node may be the one at which two parts meet.
+    /// The service's declaration that lost a conflict. It is replicated too, because any node may
+    /// be the one that merges two partitions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub superseded: Option<Superseded>,
 }

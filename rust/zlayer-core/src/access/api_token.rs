@@ -1,4 +1,5 @@
-//! API tokens: who may do what through the HTTP API of any server. Only hashes of their secrets are known here.
+//! API tokens, which authorize requests to the HTTP API of any server. Only hashes of their
+//! secrets are stored.
 
 use serde::{Deserialize, Serialize};
 
@@ -29,7 +30,7 @@ pub enum ApiScope {
 pub struct ApiSecret {
     /// SHA-256 of the secret, 64 lower-case hex digits. The secret has 256 random bits, so it needs no salt.
     pub hash: String,
-    /// End of validity; none: until it is revoked.
+    /// Expiry time; none means valid until revoked.
     pub expires_ms: Option<UnixMs>,
 }
 
@@ -37,11 +38,11 @@ pub struct ApiSecret {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ApiTokenRecord {
-    /// Name, by which people and the audit log know it.
+    /// Name of the token, as shown to users and in the audit log.
     pub name: String,
-    /// What it may do.
+    /// What the token may do.
     pub scope: ApiScope,
-    /// What it may do besides, with values, locks and elections.
+    /// Additional permissions for values, locks and elections.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub grants: Vec<Grant>,
     /// The project that it is limited to; none for the whole cluster.
@@ -54,13 +55,13 @@ pub struct ApiTokenRecord {
     pub created_ms: UnixMs,
     /// The secret.
     pub secret: ApiSecret,
-    /// Secrets before the last rotations that may still be used, the newest last.
+    /// Secrets from before the latest rotations that are still valid, the newest last.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub previous: Vec<ApiSecret>,
 }
 
 impl ApiTokenRecord {
-    /// Return the secret of this token that has a hash.
+    /// Return the current or previous secret that has this hash.
     pub fn secret_with(&self, hash: &str) -> Option<&ApiSecret> {
         self.previous.iter().chain([&self.secret]).find(|secret| secret.hash == hash)
     }

@@ -8,29 +8,29 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// Most grants of one identity. Chosen.
+/// Maximum number of grants per identity.
 pub const GRANTS_MAX: usize = 32;
 
-/// Most bytes of a grant's prefix. Derived: as long as a key.
+/// Maximum length of a grant's prefix in bytes, the same as that of a key.
 const PREFIX_BYTES_MAX: usize = 256;
 
 /// Locks whose name begins with this are elections: `elect:` covers them, and `lock:` does not.
 pub const ELECTION_PREFIX: &str = "elect/";
 
-/// The forms of a grant, for people.
+/// The accepted grant formats, for error messages.
 pub const FORMS: &str = "kv:r:PREFIX, kv:rw:PREFIX, lock:PREFIX, elect:PREFIX, nodes:read, services:read or events:read";
 
 /// One grant, or what an operation needs. Written as text, such as `kv:rw:app/`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum Grant {
-    /// Read and watch the values whose keys begin so.
+    /// Read and watch the values whose keys start with this prefix.
     ReadValues(String),
-    /// Read, watch and change the values whose keys begin so.
+    /// Read, watch and change the values whose keys start with this prefix.
     WriteValues(String),
-    /// Acquire the locks whose names begin so.
+    /// Acquire the locks whose names start with this prefix.
     Lock(String),
-    /// Campaign in the elections whose names begin so.
+    /// Campaign in the elections whose names start with this prefix.
     Elect(String),
     /// Read and watch the nodes.
     ReadNodes,
@@ -40,13 +40,13 @@ pub enum Grant {
     ReadEvents,
 }
 
-/// A text that is no grant.
+/// Error for a string that is not a valid grant.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a valid grant: expected {FORMS}")]
 pub struct GrantError(String);
 
 impl Grant {
-    /// Return what acquiring the lock with this name needs.
+    /// Return the grant needed to acquire the lock with this name.
     pub fn of_lock(name: &str) -> Self {
         match name.strip_prefix(ELECTION_PREFIX) {
             Some(election) => Self::Elect(election.to_owned()),

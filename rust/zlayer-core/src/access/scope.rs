@@ -1,7 +1,8 @@
-//! The scope of a request: one project, or all. It decides what the request may reach, and how its answer names things.
+//! The scope of a request: one project, or all. It decides what the request may reach, and how
+//! names appear in the response.
 //!
-//! Only the *names* in an answer depend on the scope. A sentence about one service or job is worded from inside its project,
-//! whoever reads it, so nothing ever has to search a text for names.
+//! Only the *names* in a response depend on the scope. A message about a service or job always
+//! uses project-local names, whoever reads it, so no text ever has to be searched for names.
 
 use crate::names::qualified::{DEFAULT, QualifiedName, SEPARATOR};
 
@@ -37,14 +38,16 @@ impl Scope {
     /// Return the qualified form of a name in a request. Whatever the text, the result is within the scope.
     pub fn qualify(&self, name: &str) -> String {
         match self.project() {
-            // Left as it is, it would be a name of another project. Like this it names nothing.
+            // Unchanged, the name would refer to another project. With this prefix it matches
+            // nothing.
             Some(DEFAULT) if name.contains(SEPARATOR) => format!("{DEFAULT}{SEPARATOR}{name}"),
             Some(project) => QualifiedName { project, name }.to_string(),
             None => name.to_owned(),
         }
     }
 
-    /// Return a qualified name as programs get it: local within its project, and otherwise as it is.
+    /// Return a qualified name in machine-readable form: local within its project, otherwise
+    /// unchanged.
     pub fn name<'a>(&self, qualified: &'a str) -> &'a str {
         let QualifiedName { project, name } = QualifiedName::of(qualified);
         if self.project() == Some(project) { name } else { qualified }
@@ -55,7 +58,8 @@ impl Scope {
         QualifiedName::of(qualified).seen_from(self.project().unwrap_or(DEFAULT))
     }
 
-    /// Return the name of something that holds a part of a node. Of another project's, only the project is named.
+    /// Return the name of a workload that holds resources on a node. For a workload outside the
+    /// scope, name only its project.
     pub fn holder(&self, qualified: &str) -> String {
         if self.contains(qualified) {
             self.name(qualified).to_owned()

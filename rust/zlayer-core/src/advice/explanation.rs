@@ -1,20 +1,20 @@
-//! A text for people, together with the advice that it gives.
+//! A human-readable message, together with the commands that it suggests.
 
 use std::fmt;
 
 use super::piece::Advice;
 
-/// A text for people, together with the advice that it gives.
+/// A human-readable message, together with the commands that it suggests.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Explanation {
-    /// The text, which has the words of the advice in it.
+    /// The message, which includes the suggested commands.
     pub text: String,
     /// The same advice as data.
     pub advice: Vec<Advice>,
 }
 
 impl Explanation {
-    /// Make one without advice.
+    /// Create an explanation without advice.
     pub fn new(text: impl Into<String>) -> Self {
         Self { text: text.into(), advice: Vec::new() }
     }
@@ -26,14 +26,14 @@ impl Explanation {
         self
     }
 
-    /// Put words before the text.
+    /// Prepend a prefix to the text.
     #[must_use]
     pub fn after(mut self, start: &str) -> Self {
         self.text.insert_str(0, start);
         self
     }
 
-    /// Join those that there are with semicolons.
+    /// Join the explanations with semicolons, skipping `None`.
     pub fn joined(parts: impl IntoIterator<Item = Option<Self>>) -> Option<Self> {
         parts.into_iter().flatten().reduce(|mut all, next| {
             all.text = format!("{}; {}", all.text, next.text);

@@ -1,7 +1,7 @@
 //! Commands that the core suggests, as data: a verb, its subject, and its project.
 //!
-//! The words of a piece of advice name its project, even `default`. So they mean the same to every reader, whichever project
-//! that reader has chosen, and in a list of all projects.
+//! A suggested command always names its project, even `default`. It therefore means the same
+//! whichever project the user has selected, and in a list of all projects.
 
 mod explanation;
 mod piece;

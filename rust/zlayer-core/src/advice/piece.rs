@@ -1,4 +1,4 @@
-//! One piece of advice, and its words.
+//! A suggested command, and its command-line form.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -19,13 +19,13 @@ const ARGUMENT: &str = "{argument}";
 pub struct Advice {
     /// What to do.
     pub verb: AdviceVerb,
-    /// What to do it to, by its name within the project; empty if the verb takes none.
+    /// Project-local name of the command's target; empty if the verb takes none.
     pub subject: String,
     /// A further value that the verb takes, such as the number of a run; may be empty.
     pub argument: String,
     /// The project that it acts in; null if it concerns the cluster.
     pub project: Option<String>,
-    /// Whether it takes a token without a project.
+    /// Whether the command requires a token that is not limited to a project.
     pub needs_admin: bool,
     /// The command line. Words in upper case are for the reader to fill in.
     pub command: String,
@@ -55,7 +55,7 @@ impl Advice {
         advice.with("")
     }
 
-    /// Give it the further value that its verb takes.
+    /// Set the verb's additional argument.
     #[must_use]
     pub fn with(mut self, argument: impl fmt::Display) -> Self {
         let (about, _, words) = self.verb.row();
@@ -69,22 +69,23 @@ impl Advice {
         self
     }
 
-    /// Word it as the releases below feature level 6 do, which leave the project to the reader.
+    /// Format the command without `--project`, as releases below feature level 6 do.
     pub(crate) fn without_project(&self) -> String {
         format!("`{}`", self.command.split(PROJECT_OPTION).next().unwrap_or_default())
     }
 
-    /// Return the advice that an error message has, in order. Errors pass between servers, also those of earlier releases, as
-    /// text. This is not for texts that may quote a program's output, which could then pose as advice.
+    /// Extract the suggested commands from an error message, in order. Servers, including those of
+    /// earlier releases, exchange errors as text. Do not use this on text that may quote a
+    /// program's output, which could then pose as advice.
     pub fn quoted_in(message: &str) -> Vec<Self> {
-        // What follows the last backtick is no command, or one that was cut off.
+        // Text after the last backtick is either not a command or a truncated one.
         let closed = message.rsplit_once('`').map_or("", |(before, _)| before);
         let commands = closed.split('`').filter(|part| part.starts_with(PROGRAM));
         let read = |command| AdviceVerb::ALL.iter().find_map(|verb| Self::read(*verb, command));
         commands.filter_map(read).collect()
     }
 
-    /// Return the advice with this verb that is worded as `command`, if there is one.
+    /// Parse `command` as advice with this verb; return `None` if it does not match.
     fn read(verb: AdviceVerb, command: &str) -> Option<Self> {
         let given = command.strip_prefix(PROGRAM)?;
         let (given, project) = given.rsplit_once(PROJECT_OPTION).unwrap_or((given, ""));
@@ -105,7 +106,7 @@ impl fmt::Display for Advice {
     }
 }
 
-/// Return a word so that a shell reads it as one.
+/// Quote a word, if necessary, so that a shell reads it as a single argument.
 fn quoted(word: &str) -> Cow<'_, str> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"@%+=:,./_-".contains(&byte);
     if !word.is_empty() && word.bytes().all(is_plain) {

@@ -19,7 +19,7 @@ pub(super) enum About {
 /// Who may follow a piece of advice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Who {
-    /// Also the tokens of a project.
+    /// Any token, including one that is limited to a project.
     Member,
     /// Only a token without a project.
     Admin,
@@ -95,7 +95,7 @@ verbs! {
     VolumeAdoptAll => Cluster, Admin, "volume adopt --all";
     /// Delete the data that was found on a node, which is the argument.
     VolumeDiscardFound => Volume, Member, "volume rm {subject} --node {argument}";
-    /// Go on with an export of a volume whose data is gone.
+    /// Restore a volume whose data is lost from an exported archive.
     VolumeImport => Volume, Member, "volume import {subject} --node NODE --file ARCHIVE";
     /// Move a volume to the node of another.
     VolumeMove => Volume, Member, "volume move {subject} --to {argument}";
@@ -129,6 +129,6 @@ verbs! {
     FeatureLevelShow => Cluster, Admin, "raft feature-level show";
     /// Let the feature level rise again.
     FeatureLevelRelease => Cluster, Admin, "raft feature-level release";
-    /// Show how far a rotation of the CA has come.
+    /// Show the progress of a CA rotation.
     CaStatus => Cluster, Admin, "ca status";
 }

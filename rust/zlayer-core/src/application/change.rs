@@ -1,4 +1,4 @@
-//! The changes of an application, as the log has them.
+//! Changes to an application, as recorded in the log.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,9 +9,9 @@ use crate::service::{Spec, VersionNote};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum ApplicationChange {
-    /// Begin a release, in place of one that is under way.
+    /// Start a release, superseding any release in progress.
     Release {
-        /// Its services and jobs, in the order of their needs.
+        /// Its services and jobs, in dependency order.
         parts: Vec<NewPart>,
         /// Message and commit of the release.
         note: VersionNote,
@@ -31,7 +31,7 @@ pub enum ApplicationChange {
     Fail {
         /// The service that has failed.
         service: String,
-        /// How it failed, for people.
+        /// Human-readable reason for the failure.
         why: String,
     },
     /// Remove all members, and forget the application.
@@ -44,7 +44,7 @@ pub enum ApplicationChange {
 pub struct NewPart {
     /// Name of the service or job, within the project.
     pub name: String,
-    /// Replicas that are wanted; none keeps the number.
+    /// Desired number of replicas; none keeps the current number.
     pub replicas: Option<u32>,
     /// What is declared, with the project's settings.
     pub spec: Box<Spec>,

@@ -4,9 +4,11 @@
 //!  request ──> leader checks each part ──> one entry declares all ──> rollouts, needs ──> leader judges ──> one entry ends it
 //! ```
 //!
-//! A release is a single entry, so no caller and no election can leave half of it. Its services then roll out as they always do.
-//! The leader reads their records ([`Part::progress`]) and ends the release with a second entry, which prunes after a success,
-//! and returns all services after a failure. The leader keeps nothing about a release in memory.
+//! A release is a single entry, so neither a failed caller nor an election can leave it half
+//! applied. Its services then roll out as they always do. The leader reads their records
+//! ([`Part::progress`]) and ends the release with a second entry, which prunes after a success,
+//! and rolls back all services after a failure. The leader keeps nothing about a release in
+//! memory.
 
 mod change;
 mod progress;

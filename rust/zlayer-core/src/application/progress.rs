@@ -1,37 +1,41 @@
-//! How far the services of a release have come.
+//! Progress of the services of a release.
 
 use super::record::Part;
 use crate::rollout::Phase;
 use crate::service::{Intent, ServiceRecord};
 
-/// How far a service of a release has come.
+/// Progress of one service of a release.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Progress {
-    /// It rolls out, or waits for its needs.
+    /// The service is rolling out, or waiting for its dependencies.
     Pending,
-    /// It has rolled out.
+    /// The service has rolled out.
     Done,
-    /// It has failed, as the text says after its name.
+    /// The service has failed. The text completes a sentence that starts with the service's name.
     Failed(String),
 }
 
 impl Part {
-    /// Whether a release waits for it. A job counts only through the services that need it.
+    /// Whether the release waits for this part. A job counts only through the services that need
+    /// it.
     pub fn decides(&self) -> bool {
         self.is_changed && !self.spec.is_job()
     }
 
-    /// Whether a service has this declaration. Its number does not tell: restarts and secrets make new versions of it.
+    /// Whether the service runs this part's spec. Version numbers cannot show that, because
+    /// restarts and secret changes create new versions of the same spec.
     pub fn is_declared_by(&self, service: &ServiceRecord) -> bool {
         service.spec(service.declared()) == Ok(&*self.spec)
     }
 
-    /// Whether an operator has taken all replicas from its service, whose rollout then ends whether or not the version works.
+    /// Whether an operator has stopped the service or scaled it to zero. Its rollout then ends
+    /// whether or not the version works.
     pub fn is_suspended(&self, service: &ServiceRecord) -> bool {
         service.intent == Intent::Stop || service.wanted == 0 && self.replicas > Some(0)
     }
 
-    /// Judge its service. This reads the record alone, so a new leader comes to the same result at any later time.
+    /// Return the progress of this part's service. This reads the record alone, so a new leader
+    /// comes to the same result at any later time.
     pub fn progress(&self, service: Option<&ServiceRecord>) -> Progress {
         let Some(service) = service.filter(|one| one.intent != Intent::Remove) else {
             return Progress::Failed("was removed".to_owned());

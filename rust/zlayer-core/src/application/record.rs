@@ -11,25 +11,28 @@ use crate::resources::ServiceId;
 use crate::service::{ServiceRecord, Spec, VersionNote};
 use crate::time::UnixMs;
 
-/// Level that brought applications.
+/// Feature level that introduced applications.
 pub const APPLICATIONS_LEVEL: FeatureLevel = 6;
 
-/// Most applications of a cluster. The leader looks at each in every pass.
+/// Maximum number of applications in a cluster. The leader checks each in every pass.
 pub const APPLICATIONS_MAX: usize = 1_000;
 
-/// Most services and jobs of one release, which is one entry of the log.
+/// Maximum number of services and jobs in one release, which is a single log entry.
 pub const PARTS_MAX: usize = 100;
 
-/// Most members of an application: those of a release, and as many that have left its files.
+/// Maximum number of members of an application: those of one release, plus as many that its files
+/// no longer declare.
 pub const MEMBERS_MAX: usize = 2 * PARTS_MAX;
 
 /// Releases that are kept. The newest success, and the release that a rollback goes to, are always among them.
 pub const RELEASES_KEPT: usize = 10;
 
-/// Most bytes of the declarations of one release, as JSON: its entry stays below the log's limit of a megabyte.
+/// Maximum size of the declarations of one release, as JSON: its entry stays below the log's limit
+/// of a megabyte.
 pub const RELEASE_BYTES_MAX: usize = 768 << 10;
 
-/// Most bytes of all applications with their kept releases, as JSON: every snapshot holds them. The leader checks it.
+/// Maximum size of all applications with their kept releases, as JSON: every snapshot holds them.
+/// The leader checks it.
 pub const APPLICATIONS_BYTES_MAX: usize = 64 << 20;
 
 /// An application. Its services and jobs have their names within the project.
@@ -40,11 +43,13 @@ pub struct ApplicationRecord {
     pub name: String,
     /// Index of the log entry that changed it last.
     pub revision: u64,
-    /// Its services and jobs. With its id, a later service of the same name is not taken for one that was removed.
+    /// Its services and jobs, by name. The id distinguishes a removed service from a later one with
+    /// the same name.
     pub members: BTreeMap<String, ServiceId>,
     /// The kept releases, oldest first. There is at least one.
     pub releases: Vec<Arc<Release>>,
-    /// What the release under way, and those that it has superseded, have changed; none for what they have created.
+    /// Previous state of each member that the current release, or a release that it superseded, has
+    /// changed; none for a member that they created.
     pub before: BTreeMap<String, Option<Before>>,
     /// Highest number that a release may have had before a restore; 0 without one. Of feature level 7.
     #[serde(default, skip_serializing_if = "is_zero")]
@@ -86,7 +91,7 @@ pub struct Release {
     pub ended_ms: Option<UnixMs>,
     /// If it is a rollback: the release that first had these declarations.
     pub rollback_of: Option<u64>,
-    /// Its services and jobs, in the order of their needs.
+    /// Its services and jobs, in dependency order.
     pub parts: Vec<Part>,
     /// Members that are removed once it has succeeded.
     pub prune: Vec<String>,
@@ -102,9 +107,10 @@ pub struct Part {
     pub spec: Arc<Spec>,
     /// Replicas that were declared, if any.
     pub replicas: Option<u32>,
-    /// The version that it got. A restart or a changed secret gives the same declaration another one.
+    /// The version that the release assigned. A restart or a changed secret gives the same spec a
+    /// new version.
     pub version: u64,
-    /// Of a job without a schedule: its newest run then.
+    /// For a job without a schedule: its newest run at the time of the release.
     pub run: Option<u64>,
     /// The release has changed it. Only such a service can fail the release.
     pub is_changed: bool,
@@ -112,17 +118,17 @@ pub struct Part {
     pub is_new: bool,
 }
 
-/// How a release stands.
+/// State of a release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReleaseState {
     /// Some of its services have yet to roll out.
     Rolling,
-    /// All have rolled out.
+    /// All services have rolled out.
     Succeeded,
-    /// One has failed.
+    /// A service has failed.
     Failed(Failure),
-    /// Another release began before it had ended.
+    /// Another release started before this one ended.
     Superseded,
 }
 
@@ -132,11 +138,11 @@ pub enum ReleaseState {
 pub struct Failure {
     /// The service that failed.
     pub service: String,
-    /// How it failed, for people.
+    /// Human-readable reason for the failure.
     pub why: String,
-    /// The release that the services returned to; none if none had succeeded.
+    /// The release that the services were rolled back to; none if none had succeeded.
     pub returned_to: Option<u64>,
-    /// The members that did not return, each with the reason.
+    /// The members that were not rolled back, each with the reason.
     pub stayed: BTreeMap<String, String>,
 }
 
@@ -154,7 +160,8 @@ impl Release {
         self.parts.iter().find(|part| part.name == name)
     }
 
-    /// Whether a rollback from one to the other would change nothing. It leaves jobs without a schedule alone.
+    /// Whether a rollback between the two releases would change nothing. Rollbacks ignore jobs
+    /// without a schedule.
     fn runs_as(&self, other: &Self) -> bool {
         let covers = |one: &Self, other: &Self| {
             one.parts.iter().filter(|part| !part.spec.runs_once()).all(|part| {
@@ -202,7 +209,7 @@ impl ApplicationRecord {
         })
     }
 
-    /// Whether the version that a member has turned back from is that of a release which another member has failed.
+    /// Whether this member was rolled back because another member failed the newest release.
     pub fn took_back(&self, member: &ServiceRecord) -> bool {
         let name = local_name(&member.name);
         self.newest().is_some_and(|release| {
@@ -211,7 +218,8 @@ impl ApplicationRecord {
         })
     }
 
-    /// Return the last success that differs from the current one, and is older than what that one went back to.
+    /// Return the newest successful release that differs from the current release and is older than
+    /// it. If the current release is a rollback, its target counts instead.
     fn former(&self) -> Option<&Release> {
         let current = self.current()?;
         let origin = |release: &Release| release.rollback_of.unwrap_or(release.number);
@@ -222,7 +230,7 @@ impl ApplicationRecord {
     /// back, and never forward.
     ///
     /// # Errors
-    /// Why there is none, for people.
+    /// A human-readable reason why there is no such release.
     pub fn rollback_target(&self, to: Option<u64>) -> Result<&Release, String> {
         let name = local_name(&self.name);
         let (Some(newest), Some(current)) = (self.newest(), self.current()) else {
@@ -234,7 +242,8 @@ impl ApplicationRecord {
                 format!("release {to} of {name} did not succeed, or is not kept"),
             ),
             (None, ReleaseState::Rolling) => return Ok(current),
-            // Whoever asks now means the failed release, and would lose a good one.
+            // The caller means to undo the failed release. Going further back would drop a good
+            // one.
             (None, ReleaseState::Failed(failure)) => (
                 Some(current).filter(|_| !failure.stayed.is_empty()),
                 format!(
@@ -253,7 +262,8 @@ impl ApplicationRecord {
         })
     }
 
-    /// Return the hash and the size of the artifacts that a rollback or a return may need, each with its member's name.
+    /// Return the hash and the size of the artifacts that a manual or automatic rollback may need,
+    /// each with its member's name.
     pub fn stored(&self) -> impl Iterator<Item = (&str, (&str, u64))> {
         let parts = self.successes().flat_map(|release| &release.parts);
         let released = parts.map(|part| (&part.name, &part.spec));
@@ -269,7 +279,8 @@ impl ApplicationRecord {
         }
     }
 
-    /// Add a release, and drop the oldest one that neither a return nor a rollback goes to.
+    /// Add a release. At the limit, drop the oldest release that is not the target of a manual or
+    /// automatic rollback.
     pub(crate) fn add(&mut self, release: Release) {
         if self.newest().is_some_and(|newest| newest.state == ReleaseState::Rolling) {
             self.end(ReleaseState::Superseded, release.at_ms);

@@ -24,10 +24,11 @@ pub struct Plan {
 }
 
 impl Desired {
-    /// Take an update.
+    /// Apply an update.
     ///
     /// # Errors
-    /// [`UpdateError`]: it does not follow what is known. Nothing has changed; resume from [`Desired::revision`].
+    /// [`UpdateError`]: the update does not follow the current revision. Nothing has changed;
+    /// resume from [`Desired::revision`].
     pub fn apply(&mut self, update: Update) -> Result<(), UpdateError> {
         let has = self.revision;
         match update {
@@ -40,7 +41,7 @@ impl Desired {
                 self.items.retain(|fence, _| !removed.contains(fence));
                 self.items.extend(set.into_iter().map(|item| (item.fence, item)));
             }
-            // A snapshot may lead back: to the history of a log that was restored.
+            // A snapshot may lower the revision, after the log was restored from a backup.
             Update::Snapshot { to, set } => {
                 self.revision = to;
                 self.items = set.into_iter().map(|item| (item.fence, item)).collect();
@@ -49,7 +50,7 @@ impl Desired {
         Ok(())
     }
 
-    /// What to do, given the fences of the replicas of which any process is left.
+    /// Return what to stop and start, given the fences of the replicas that still have a process.
     pub fn plan(&self, running: &BTreeSet<u64>) -> Plan {
         let runs = |fence: &u64| self.items.get(fence).is_some_and(|item| !item.stopping);
         let stop = running.iter().copied().filter(|fence| !runs(fence)).collect();
@@ -71,7 +72,7 @@ impl Desired {
         others.collect::<BTreeMap<_, _>>().into_values().flatten().collect()
     }
 
-    /// Revision that is known.
+    /// Return the current revision.
     pub fn revision(&self) -> u64 {
         self.revision
     }

@@ -10,7 +10,7 @@ use crate::service::{ReplicaRecord, ServiceRecord, StopCause};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Assignment {
-    /// Fence of the replica: a number that grows with each start in the log. No two replicas have the same.
+    /// Fence of the replica: a unique number that grows with each start recorded in the log.
     pub fence: u64,
     /// Id of the service that the replica belongs to.
     pub service: ServiceId,
@@ -28,7 +28,7 @@ pub struct Assignment {
     /// Version that will replace it, which its worker fetches and installs meanwhile.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub successor: Option<u64>,
-    /// Its tasks, if it is a job's.
+    /// The replica's tasks, if it belongs to a job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lane: Option<Box<Lane>>,
 }

@@ -1,9 +1,10 @@
 //! What each node has to run, and how it learns of it.
 //!
-//! [`NodeAssignments`] is the server's side: the replicas of one node, each change under a revision, with enough history to
-//! answer a worker that resumes with what changed since, or with everything when its revision is too old. [`Desired`] is the
-//! worker's side: it takes updates in any order of luck and says what to stop and what to start. There is no other way
-//! back after a loss: whoever returns resumes, stops, then starts.
+//! [`NodeAssignments`] is the server's side: the replicas of one node, each change under a
+//! revision, with enough history to send a resuming worker a delta, or a snapshot if its revision
+//! is too old. [`Desired`] is the worker's side: it detects missing or reordered updates, and
+//! computes what to stop and start. This is the only recovery path: a returning worker resumes,
+//! then stops replicas, then starts replicas.
 
 mod desired;
 mod item;

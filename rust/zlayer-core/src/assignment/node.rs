@@ -5,10 +5,12 @@ use std::collections::{BTreeSet, VecDeque};
 use super::item::Assignment;
 use super::update::Update;
 
-/// Changes of one node that are remembered. Chosen: a worker that was away for longer gets everything, which is seldom more.
+/// Number of changes retained per node. A worker that missed more gets a snapshot, which is seldom
+/// larger.
 pub const HISTORY_MAX: usize = 256;
 
-/// Full vectors grow by one in this many parts. Chosen: doubling would leave a third of a server's largest table unused.
+/// A full vector grows by its length divided by this. Doubling would leave a third of a server's
+/// largest table unused.
 const GROWTH_SHARE: usize = 8;
 
 /// Replicas that one node has to run, with their history.
@@ -27,7 +29,7 @@ pub struct NodeAssignments {
 }
 
 impl NodeAssignments {
-    /// Make them as they were at their last change, without what was before: from a snapshot of the log.
+    /// Restore a node's assignments from a log snapshot, without their change history.
     pub fn restored(revision: u64, items: impl IntoIterator<Item = Assignment>) -> Self {
         let mut items: Vec<Assignment> = items.into_iter().collect();
         items.sort_by_key(|item| item.fence);
@@ -59,7 +61,7 @@ impl NodeAssignments {
         }
     }
 
-    /// Assign these replicas no more, in one pass over all.
+    /// Unassign these replicas in a single pass.
     pub fn remove(&mut self, revision: u64, fences: &BTreeSet<u64>) {
         for fence in fences {
             if let Some(item) = self.get(*fence) {
@@ -85,12 +87,12 @@ impl NodeAssignments {
         self.history.push_back((self.revision, fence));
     }
 
-    /// What a worker that has this revision lacks; nothing if it has all.
+    /// Return the update for a worker at this revision; none if the worker is up to date.
     pub fn since(&self, revision: u64) -> Option<Update> {
         if revision == self.revision {
             return None;
         }
-        // One from the future has seen another history: of a log that was restored.
+        // A revision ahead of ours dates from before the log was restored from a backup.
         if revision < self.compacted || revision > self.revision {
             return Some(self.snapshot());
         }
@@ -102,7 +104,7 @@ impl NodeAssignments {
         Some(Update::Delta { from: revision, to: self.revision, set, removed })
     }
 
-    /// Everything.
+    /// Return a snapshot of all assignments.
     pub fn snapshot(&self) -> Update {
         Update::Snapshot { to: self.revision, set: self.items.clone() }
     }

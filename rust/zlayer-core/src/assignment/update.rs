@@ -1,4 +1,4 @@
-//! What a worker is sent.
+//! Assignment updates that servers send to a worker.
 
 use super::item::Assignment;
 
@@ -13,10 +13,10 @@ pub enum Update {
         to: u64,
         /// Replicas that are new or changed, in order of their fences.
         set: Vec<Assignment>,
-        /// Fences of replicas that are assigned no more.
+        /// Fences of replicas that are no longer assigned.
         removed: Vec<u64>,
     },
-    /// Everything.
+    /// The complete set of assignments.
     Snapshot {
         /// Revision that the worker has afterwards.
         to: u64,
@@ -34,23 +34,23 @@ impl Update {
     }
 }
 
-/// An update that a worker can't take; it resumes from what it has.
+/// An update that a worker cannot apply. The worker resumes from its current revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum UpdateError {
-    /// Something between is missing.
+    /// An earlier update is missing.
     #[error("the update begins at revision {from}, but the worker is at revision {has}")]
     Gap {
-        /// Where the update begins.
+        /// Revision at which the update starts.
         from: u64,
-        /// What is known.
+        /// The worker's current revision.
         has: u64,
     },
-    /// It is older than what is known.
+    /// The update is older than the worker's current revision.
     #[error("the update leads to revision {to}, but the worker is at revision {has}")]
     Old {
-        /// Where the update leads.
+        /// Revision at which the update ends.
         to: u64,
-        /// What is known.
+        /// The worker's current revision.
         has: u64,
     },
 }

@@ -7,15 +7,15 @@ use crate::record::Binding;
 /// Feature level from which the log takes a [`Command::Batch`].
 pub const BATCH_LEVEL: FeatureLevel = 4;
 
-/// Most writes of one batch. Chosen: beyond this, the entry's own cost no longer shows.
+/// Maximum number of writes per batch. Beyond this, the per-entry overhead is negligible.
 pub const BATCH_WRITES_MAX: usize = 128;
 
-/// Most bytes of one batch, by [`Command::write_bytes`]. Chosen: far below the log's limit for an entry, so that only a write
-/// that is sent alone can exceed that limit.
+/// Maximum size of a batch, by [`Command::write_bytes`]. This is far below the log's limit for an
+/// entry, so that only a write that is sent alone can exceed that limit.
 pub const BATCH_BYTES_MAX: usize = 128 * 1024;
 
-/// Bytes counted for a command, a condition or a key, beside texts and values. Derived: more than field names and numbers take
-/// in the log.
+/// Overhead counted for each command, condition or key, in addition to strings and values. It
+/// exceeds the size of the field names and numbers in the log.
 const FIELDS_BYTES: usize = 96;
 
 impl Command {

@@ -54,14 +54,14 @@ pub struct DeclaredNode {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(tag = "type", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Command {
-    /// Makes a token. Answers `Done`.
+    /// Creates an enrolment token. Returns `Done`.
     CreateToken {
         /// Token id, 32 lower-case hex digits; must be new.
         jti: String,
-        /// Name for people.
+        /// Display name.
         #[serde(default)]
         name: String,
-        /// End of validity.
+        /// Expiry time.
         expires_ms: UnixMs,
         /// Role of the machines that it admits.
         #[serde(default)]
@@ -78,7 +78,7 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         grants: Vec<Grant>,
     },
-    /// Revokes a token for good. Answers `Done`; revoking twice is no error.
+    /// Revokes a token permanently. Returns `Done`; revoking twice is not an error.
     RevokeToken {
         /// Token id.
         jti: String,
@@ -87,13 +87,13 @@ pub enum Command {
     Redeem {
         /// Token id.
         jti: String,
-        /// Name for people; empty: `worker-<id>`.
+        /// Display name; empty: `worker-<id>`.
         #[serde(default)]
         name: String,
         /// Labels that the worker asks for.
         #[serde(default)]
         labels: Labels,
-        /// Self-description.
+        /// The machine's description of itself.
         #[serde(default)]
         profile: Profile,
         /// The certificate that will be signed once this is committed.
@@ -109,12 +109,12 @@ pub enum Command {
         /// The certificate that will be signed once this is committed.
         certificate: CertificateRecord,
     },
-    /// Records a certificate that a node or client has and its record lacks, because the cluster went on from a backup that is
-    /// older. Answers `Done`.
+    /// Records a certificate that a node or client holds but that is missing from its record,
+    /// because the cluster was restored from an older backup. Returns `Done`.
     NoteCertificate {
         /// Id of the node or client.
         node_id: NodeId,
-        /// The certificate. It has to end later than those that are recorded.
+        /// The certificate. It has to expire later than those that are recorded.
         certificate: CertificateRecord,
     },
     /// Liveness changes that the leader decided, in order. Answers `Transitioned`.
@@ -122,7 +122,7 @@ pub enum Command {
         /// Each is applied only where `epoch` still holds.
         items: Vec<Transition>,
     },
-    /// Switches draining. Answers `Done`.
+    /// Starts or stops draining a node. Returns `Done`.
     SetDraining {
         /// Id of the node.
         node_id: NodeId,
@@ -134,11 +134,12 @@ pub enum Command {
         /// Wait for replicas that have no other place, instead of stopping them. Of feature level 7.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         keep_serving: bool,
-        /// Why, for people; may be empty. Of feature level 2.
+        /// Human-readable reason; may be empty. Of feature level 2.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         reason: String,
     },
-    /// Removes a node for good: the id is not reused and its certificates are refused. Answers `Done`.
+    /// Removes a node permanently: the id is not reused and its certificates are refused. Answers
+    /// `Done`.
     RemoveNode {
         /// Id of the node.
         node_id: NodeId,
@@ -146,14 +147,15 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         force: bool,
     },
-    /// Records that the mass-expiry brake holds. Answers `Done`.
+    /// Records that the mass-expiry brake is delaying lease expiry. Returns `Done`.
     HoldExpiry {
         /// Leases that came due.
         due: u64,
-        /// Leases held in all.
+        /// Total number of leases.
         leases: u64,
     },
-    /// Records that nodes without a vote follow several leaders. Answers `Done`. Of feature level 2.
+    /// Records that the nodes of a cluster in mode `static` follow several leaders. Answers `Done`.
+    /// Of feature level 2.
     NoteLeaders {
         /// Ids of the leaders, the lowest first.
         leaders: Vec<NodeId>,
@@ -164,7 +166,7 @@ pub enum Command {
         jti: String,
         /// 1..=999, never given before; 0: the next one.
         id: NodeId,
-        /// Name for people; empty: `server-<id>`.
+        /// Display name; empty: `server-<id>`.
         #[serde(default)]
         name: String,
         /// `host:port` for the other servers.
@@ -173,11 +175,12 @@ pub enum Command {
         api_addr: String,
         /// The certificate that will be signed once this is committed.
         certificate: CertificateRecord,
-        /// Feature levels that it speaks; `None`: it announces them once it is a member.
+        /// Feature levels that the server supports; `None`: it announces them once it is a member.
         #[serde(default)]
         levels: Option<LevelRange>,
     },
-    /// Records a server that is a member already, new addresses of it, or the levels that it speaks. Answers `Done`.
+    /// Records an existing member server, its new addresses, or its supported feature levels.
+    /// Returns `Done`.
     NoteServer {
         /// Id of the server.
         id: NodeId,
@@ -185,7 +188,7 @@ pub enum Command {
         raft_addr: String,
         /// `host:port` of its HTTP API.
         api_addr: String,
-        /// Feature levels that it speaks; `None` keeps what is recorded.
+        /// Feature levels that the server supports; `None` keeps what is recorded.
         #[serde(default)]
         levels: Option<LevelRange>,
     },
@@ -193,7 +196,7 @@ pub enum Command {
     NameServer {
         /// Id of the server.
         id: NodeId,
-        /// Its name, for people.
+        /// The new display name.
         name: String,
     },
     /// Records which software a worker runs now. Answers `Done`. Of feature level 5.
@@ -212,7 +215,8 @@ pub enum Command {
         /// `host:port` that workers dial.
         worker_addr: String,
     },
-    /// Removes a server for good: the id is not given again. Answers `Done`; twice is no error.
+    /// Removes a server permanently; its id is never reused. Returns `Done`; removing twice is not
+    /// an error.
     RemoveServer {
         /// Id of the server.
         id: NodeId,
@@ -221,27 +225,29 @@ pub enum Command {
     JoinPeer {
         /// 1..=999.
         id: NodeId,
-        /// Name for people.
+        /// Display name.
         name: String,
-        /// Labels of a new node, for placement. One that is there keeps its own.
+        /// Labels of a new node, for placement. An existing node keeps its labels.
         #[serde(default)]
         labels: Labels,
     },
-    /// Makes the nodes those that a configuration lists, with its labels: adds and removes what differs. Answers `Done`.
+    /// Adds and removes nodes, and sets their labels, to match a configuration's list. Returns
+    /// `Done`.
     DeclareNodes {
         /// The nodes, each once.
         nodes: Vec<DeclaredNode>,
     },
-    /// Applies a command that a leader without a vote has decided. Answers what the command does.
+    /// Applies a command from a leader in mode `static`, which is not elected by vote. Returns the
+    /// inner command's outcome.
     ByLeader {
         /// Id of the leader.
         leader: NodeId,
-        /// Whether most nodes were alive for it.
+        /// Whether the leader saw a majority of the nodes alive.
         is_backed: bool,
         /// The command.
         command: Box<Command>,
     },
-    /// Takes over desired state of another node, where it is newer. Answers `Done`.
+    /// Merges another node's desired state, where that is newer. Returns `Done`.
     Adopt {
         /// The items.
         items: Vec<DesiredState>,
@@ -288,7 +294,7 @@ pub enum Command {
         /// Description of the holder, for people.
         #[serde(default)]
         owner: String,
-        /// Time without a renewal after which it is free again, milliseconds.
+        /// Time without a renewal after which the lock is released, milliseconds.
         ttl_ms: u64,
         /// Wait in the queue while another holder has the lock. Of feature level 3.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -300,21 +306,23 @@ pub enum Command {
         /// The locks.
         items: Vec<HeldLock>,
     },
-    /// Sets the cluster's time back, after entries were stamped by a clock that was ahead. Times that were recorded
-    /// meanwhile are cut to it. Answers `Done`; does nothing where the cluster's time is not ahead of `to_ms`.
+    /// Sets the cluster's time back, after entries were stamped by a clock that was ahead. Times
+    /// that were recorded meanwhile are clamped to the new time. Answers `Done`; does nothing where
+    /// the cluster's time is not ahead of `to_ms`.
     CorrectClock {
         /// The right time, by the clocks of a majority of the servers.
         to_ms: UnixMs,
     },
-    /// Applies a command for somebody, whose name its events then have. Answers as that command does.
+    /// Applies a command on behalf of an actor, whose name is recorded in the resulting events.
+    /// Returns the inner command's outcome.
     By {
         /// Name of the API token that the command came with, or of the program: 1 to 128 bytes, no control characters.
         actor: String,
         /// The command; not another `By`.
         command: Box<Command>,
     },
-    /// Raises the active feature level, once every server has announced that it speaks it. Answers `Done`; does nothing
-    /// where the level is as high already.
+    /// Raises the active feature level, once every server has announced support for it. Answers
+    /// `Done`; does nothing where the level is as high already.
     RaiseFeatureLevel {
         /// The new level.
         to: FeatureLevel,
@@ -324,7 +332,8 @@ pub enum Command {
         /// Whether the level is held.
         held: bool,
     },
-    /// Keeps new replicas from a node, or lets them come again; those that run there stay. Answers `Done`.
+    /// Cordons or uncordons a node. A cordoned node keeps its replicas but gets no new ones.
+    /// Returns `Done`.
     SetCordoned {
         /// Id of the node.
         node_id: NodeId,
@@ -346,7 +355,7 @@ pub enum Command {
     SetName {
         /// Id of the worker or client.
         node_id: NodeId,
-        /// The new name, for people: others may have it, too.
+        /// The new display name, which need not be unique.
         name: String,
     },
     /// Changes what a worker or a client may ask the cluster for. Answers `Done`.
@@ -384,9 +393,9 @@ pub enum Command {
     CreateApiToken {
         /// Name; must be new.
         name: String,
-        /// What it may do.
+        /// What the token may do.
         scope: ApiScope,
-        /// What it may do besides.
+        /// Additional permissions.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         grants: Vec<Grant>,
         /// The project that it is limited to. Of feature level 5.
@@ -395,16 +404,16 @@ pub enum Command {
         /// The account that its work runs as, in place of its project's. Of feature level 6.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         user: Option<String>,
-        /// Hash and end of its secret.
+        /// Hash and expiry time of the token's secret.
         secret: ApiSecret,
     },
     /// Gives an API token another secret. Answers `Done`, also to a repeat.
     RotateApiToken {
         /// Name of the token.
         name: String,
-        /// Hash and end of the new secret.
+        /// Hash and expiry time of the new secret.
         secret: ApiSecret,
-        /// Until when the secret that it had may be used.
+        /// Time until which the previous secret remains valid.
         keep_until_ms: UnixMs,
     },
     /// Revokes an API token: its secret is refused from then on, and its name is free. Answers `Done`.
@@ -433,7 +442,8 @@ pub enum Command {
         /// The copies of each slot.
         slots: Vec<SlotCopies>,
     },
-    /// Forgets a named volume that no replica has; its folder is the caller's to delete. Answers `Done`.
+    /// Removes the record of a named volume that no replica uses. The caller deletes its directory.
+    /// Returns `Done`.
     RemoveVolume {
         /// Qualified name of its service.
         service: String,
@@ -453,7 +463,8 @@ pub enum Command {
         /// The step.
         change: VolumeChange,
     },
-    /// Records the data on workers' disks that is no volume's own. Answers `Done`. Of feature level 7.
+    /// Records the data on workers' disks that belongs to no volume. Returns `Done`. Requires
+    /// feature level 7.
     NoteDisks {
         /// What each of these nodes has.
         disks: Vec<DiskNote>,
@@ -488,7 +499,7 @@ pub enum Command {
         /// Its machine from now on.
         machine: Machine,
     },
-    /// Records that a second machine has claimed a node, and is refused. Answers `Done`.
+    /// Records that a second machine claimed a node and was rejected. Returns `Done`.
     RefuseMachine {
         /// Id of the node.
         node_id: NodeId,
@@ -515,7 +526,7 @@ pub enum Command {
         /// The new certificate.
         certificate: CertificateRecord,
     },
-    /// Records the admin secret of a server's machine, which is good at every server. Answers `Done`.
+    /// Records the admin secret of a server's machine, which every server accepts. Answers `Done`.
     NoteServerSecret {
         /// Id of the server.
         id: NodeId,
@@ -528,7 +539,7 @@ pub enum Command {
         previous: String,
         /// Certificate of the next CA, PEM.
         next: String,
-        /// Its private key, for those who have the key of the present one.
+        /// The next CA's private key, encrypted for holders of the current CA's key.
         sealed_key: String,
         /// Members renew their certificates at random times within this, milliseconds.
         spread_ms: u64,
@@ -540,24 +551,24 @@ pub enum Command {
     },
     /// Ends a rotation of the CA whose next CA has signed nothing yet. Answers `Done`.
     CancelCaRotation {},
-    /// Records that a server has taken a stage of a rotation of the CA. Answers `Done`.
+    /// Records that a server has applied a stage of a rotation of the CA. Answers `Done`.
     NoteServerCa {
         /// Id of the server.
         id: NodeId,
         /// The stage.
         stage: CaStage,
     },
-    /// Records that nodes and clients have come with the certificates that they were given last, for a rotation of the CA.
-    /// Answers `Done`.
+    /// Records that nodes and clients have connected with their newest certificates, for a rotation
+    /// of the CA. Answers `Done`.
     ConfirmCertificates {
         /// Their ids.
         node_ids: Vec<NodeId>,
     },
-    /// Records what a worker has for replicas. Answers `Done`.
+    /// Records the resources that a worker offers to replicas. Returns `Done`.
     NoteInventory {
         /// Id of the node.
         node_id: NodeId,
-        /// What it has; none for a worker that runs no services.
+        /// The worker's resources; none for a worker that runs no services.
         inventory: Option<Inventory>,
     },
     /// Begins or ends a release of an application, or removes it. Answers `Written`. Of feature level 6.
@@ -570,17 +581,17 @@ pub enum Command {
         /// The change.
         change: Box<ApplicationChange>,
     },
-    /// Changes a service: what somebody asks, and what follows from it for the replicas. Answers `Written` with the
-    /// service's new revision.
+    /// Changes a service: a user's request, and the resulting replica changes. Answers `Written`
+    /// with the service's new revision.
     ChangeService {
         /// Name of the service.
         name: String,
         /// Revision of the service on which the change was decided; 0: there is no such service.
         if_revision: u64,
-        /// What somebody asks; none for what the cluster does by itself.
+        /// The user's request; none for a change that the cluster makes automatically.
         #[serde(default)]
         verb: Option<ServiceVerb>,
-        /// What follows for the replicas.
+        /// The resulting replica changes.
         #[serde(default)]
         step: Box<ServiceStep>,
     },
@@ -606,7 +617,7 @@ pub struct Write {
     pub key: String,
     /// The value; none deletes the key.
     pub value: Option<Value>,
-    /// Delete the value when this ends.
+    /// The lease or lock whose end deletes the value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub binding: Option<Binding>,
 }
@@ -641,7 +652,7 @@ pub struct Transition {
     /// TTL handed out with it, milliseconds; 0 keeps the recorded one.
     #[serde(default)]
     pub ttl_ms: u64,
-    /// Details for people.
+    /// Human-readable details.
     #[serde(default)]
     pub detail: String,
     /// Changes since the last one of this node that were not proposed, because they came too fast.

@@ -25,8 +25,9 @@ pub enum Outcome {
         /// False for a repeat.
         first: bool,
     },
-    /// Outcome of `RenewCertificate` for a certificate that was renewed before, with another key: its identity was copied.
-    /// No certificate was recorded; an event was, at most once an hour for each node.
+    /// Outcome of `RenewCertificate` for a certificate that was renewed before, with another key:
+    /// its identity was copied. No certificate is recorded. An event is recorded at most once an
+    /// hour for each node.
     IdentityCopied,
     /// Outcome of `Transition`: one answer for each item, in order.
     Transitioned {
@@ -69,7 +70,8 @@ pub enum Outcome {
     },
     /// Outcome of `AcquireLock`.
     Locked {
-        /// Fencing number. It grows from holder to holder: what a lock protects refuses a smaller one than it has seen.
+        /// Fencing number. It grows from holder to holder: a protected resource should reject a
+        /// number below the highest that it has seen.
         fence: u64,
     },
     /// Outcome of `AcquireLock` for a lock that another holder has: the caller is in the queue.

@@ -14,7 +14,8 @@ use crate::record::NodeId;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(tag = "code", rename_all = "snake_case")]
 pub enum Refusal {
-    /// No such token, or it expired, or it was revoked: one answer for all, so that nobody can probe.
+    /// The token is unknown, expired or revoked. All three get the same response, to prevent
+    /// probing.
     #[error("the token is not valid")]
     TokenInvalid,
     /// The token is genuine and used up.
@@ -105,7 +106,7 @@ pub enum Refusal {
         /// The grant that is needed.
         grant: Grant,
     },
-    /// What a value was to be bound to has ended.
+    /// The lease or lock that a value was to be bound to has ended.
     #[error("{key} can't be bound to {to}, which has ended")]
     BindingEnded {
         /// The key.
@@ -137,7 +138,7 @@ pub enum Refusal {
         /// The active level.
         level: FeatureLevel,
     },
-    /// A server does not speak the active level, or the one to raise it to.
+    /// A server does not support the active level, or the one to raise it to.
     #[error(
         "server {id} supports feature {levels}, but the cluster needs level {level}: run a \
          version on it that supports that level, or remove the server"
@@ -145,7 +146,7 @@ pub enum Refusal {
     FeatureLevelNotSpoken {
         /// Id of the server; 0 for one that has none yet.
         id: NodeId,
-        /// Levels that it speaks.
+        /// Levels that the server supports.
         levels: LevelRange,
         /// The level.
         level: FeatureLevel,
@@ -214,7 +215,7 @@ pub enum Refusal {
         /// Versions that it has, joined by commas.
         known: String,
     },
-    /// Other changes of the service kept coming.
+    /// The change kept conflicting with concurrent changes to the service.
     #[error("{} is being changed by others; try again", local_name(name))]
     ServiceBusy {
         /// Name of the service.

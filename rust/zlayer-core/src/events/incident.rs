@@ -7,16 +7,19 @@ use serde::{Deserialize, Serialize};
 use crate::events::record::EventKind;
 use crate::level_range::FeatureLevel;
 
-/// Level from which a leader reads what workers say of their guards, and the log records incidents.
+/// Level from which a leader reads workers' reports about their guards, and the log records
+/// incidents.
 pub const INCIDENTS_LEVEL: FeatureLevel = 7;
 
 /// Level from which a leader reads that a daemon's event loop is stalled, and which deletions it has deferred.
 pub const DAEMON_REPORTS_LEVEL: FeatureLevel = 8;
 
-/// Most deferred deletions in one report. Chosen: tasks that each leave a mount must not displace all other events.
+/// Maximum number of deferred deletions per report. Tasks that each leave a mount must not
+/// displace all other events.
 pub const DEFERRED_DELETIONS_MAX: usize = 16;
 
-/// Time in which a daemon has to take up an assignment, and its event loop has to run, milliseconds. Chosen: both usually take a few.
+/// Time within which a daemon must process an assignment, and its event loop must run, in
+/// milliseconds. Both usually take a few milliseconds.
 pub const STALL_MS: u64 = 30_000;
 
 /// The part of a stalled worker that does not work.
@@ -24,7 +27,7 @@ pub const STALL_MS: u64 = 30_000;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Stall {
-    /// The daemon does not take up its assignments.
+    /// The daemon does not process its assignments.
     Daemon,
     /// The guard does not answer the daemon.
     Guard,
@@ -68,13 +71,13 @@ pub struct DeferredDeletion {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Incident {
-    /// It has stalled.
+    /// The worker has stalled.
     Stalled(Stall),
-    /// It works again.
+    /// The worker has recovered from a stall.
     StallEnded,
-    /// Its guard has died.
+    /// The worker's guard has died.
     GuardDied(GuardDeath),
-    /// It keeps a folder that contains a mount.
+    /// The worker has postponed deleting a directory that contains a mount.
     DeletionDeferred(DeferredDeletion),
 }
 

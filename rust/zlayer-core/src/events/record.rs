@@ -7,7 +7,8 @@ use crate::names::qualified::project_of;
 use crate::record::{NodeId, Reason};
 use crate::time::UnixMs;
 
-/// Class of an event. Each class is kept by itself, so that much of one does not displace another.
+/// Class of an event. Each class is retained separately, so that a flood in one does not displace
+/// another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -51,15 +52,15 @@ pub enum EventKind {
     Enrolled,
     /// First session of a process of this node.
     Joined,
-    /// Its connection was lost.
+    /// The node's connection was lost.
     Suspect,
-    /// Its lease ended.
+    /// The node's lease expired.
     Unreachable,
-    /// It is Ready again.
+    /// The node is Ready again.
     Recovered,
-    /// It stopped on purpose.
+    /// The node shut down on purpose.
     Left,
-    /// An operator removed it; its certificate is of no use.
+    /// An operator removed the node; its certificate is no longer accepted.
     Removed,
     /// Draining was switched on.
     DrainStarted,
@@ -69,7 +70,8 @@ pub enum EventKind {
     TokenCreated,
     /// A token was revoked. `node_id` is 0.
     TokenRevoked,
-    /// More leases than the set share came due at once: expiry is held. `node_id` is 0.
+    /// More than the configured share of leases came due at the same time, so expiry is delayed.
+    /// `node_id` is 0.
     ExpiryHeld,
     /// A server enrolled, or was recorded.
     ServerJoined,
@@ -81,7 +83,7 @@ pub enum EventKind {
     FeatureLevelReleased,
     /// A certificate was to be renewed a second time, with another key, or a second machine has claimed the node.
     IdentityCopied,
-    /// An operator keeps new replicas from a node.
+    /// An operator closed a node to new replicas.
     Cordoned,
     /// New replicas may come to a node again.
     Uncordoned,
@@ -101,11 +103,11 @@ pub enum EventKind {
     CaRotation,
     /// A client redeemed a token: it has an id and a certificate.
     ClientEnrolled,
-    /// An operator removed a client; its certificate is of no use.
+    /// An operator removed a client; its certificate is no longer accepted.
     ClientRemoved,
     /// An operator changed the name of a client.
     ClientRenamed,
-    /// A worker said for the first time, or anew, what it has for replicas.
+    /// A worker reported its resources for the first time, or reported a change.
     InventoryChanged,
     /// An operator changed a service. `service` names it.
     ServiceChanged,
@@ -117,9 +119,10 @@ pub enum EventKind {
     SecretChanged,
     /// A secret was removed. `node_id` is 0.
     SecretRemoved,
-    /// Two leaders of a cluster without a vote had changed the same service or node apart; one of the changes is kept.
+    /// Two leaders in mode `static` changed the same service or node independently; one of the
+    /// changes is kept.
     Conflict,
-    /// Parts of a cut network have leaders of their own, in a cluster without a vote.
+    /// Network partitions of a cluster in mode `static` each have their own leader.
     SplitBrain,
     /// The first task of a run was handed to a node. `service` names the job.
     RunStarted,
@@ -129,7 +132,7 @@ pub enum EventKind {
     RunFailed,
     /// A run that was cancelled has ended.
     RunCancelled,
-    /// An instant of a schedule got no run: it was too late for one, or an earlier one had not ended.
+    /// A scheduled run was not started: it was too late, or an earlier run had not ended.
     RunMissed,
     /// A caller has run a command in a replica, or copied files.
     ReplicaEntered,
@@ -156,7 +159,7 @@ pub enum EventKind {
 }
 
 impl EventKind {
-    /// Whether an event tells of a node what everybody may know who may list the nodes.
+    /// Whether events of this kind are visible to everyone who may list the nodes.
     pub fn is_of_nodes(self) -> bool {
         matches!(
             self,
@@ -255,12 +258,13 @@ pub struct EventRecord {
     pub service: String,
     /// Reason, for liveness events.
     pub reason: Option<Reason>,
-    /// Details for people; may be empty.
+    /// Human-readable details; may be empty.
     pub detail: String,
     /// Who caused it, by the name of the API token; empty for what the cluster did by itself.
     #[serde(default)]
     pub actor: String,
-    /// Changes of this node's liveness since its last event that have none of their own, because they came too fast.
+    /// Number of liveness changes since the node's last event that came too fast to get their own
+    /// events.
     #[serde(default)]
     pub folded: u32,
     /// The second word of `detail` is the qualified name of a secret. Of feature level 6.
@@ -283,7 +287,8 @@ impl EventRecord {
         }
     }
 
-    /// Return its detail with another form of the qualified name in it; none if it has no such name.
+    /// Return the detail with its qualified name rewritten by `form`; none if it contains no such
+    /// name.
     ///
     /// The kind says which word that is. All other words stay, whatever they look like.
     pub fn detail_with(&self, form: impl FnOnce(&str) -> String) -> Option<String> {

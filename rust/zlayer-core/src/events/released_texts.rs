@@ -1,8 +1,10 @@
-//! The only place where a text for people is read: what 0.2.0 and earlier releases send or have stored, without a code.
+//! The only place that parses human-readable text: messages without a code, which 0.2.0 and
+//! earlier releases send or have stored.
 //!
-//! Those releases do not change, so nothing here does, whatever today's wording is. New facts get a field or a code.
+//! Those releases are frozen, so this module must not follow changes to today's wording. New
+//! information gets a field or a code.
 
-/// What a worker that reports no cause has described.
+/// The failure described by a worker that reports no structured cause.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Trouble {
     /// Another process listens on this port.
@@ -48,7 +50,8 @@ pub(crate) fn names_secret(detail: &str) -> bool {
     detail.starts_with("secret ")
 }
 
-/// Whether a leader's error says that it could not read a request. These are the words of serde.
+/// Whether a leader's error says that it could not read a request. The matched text comes from
+/// serde.
 pub fn is_unreadable_request(why: &str) -> bool {
     why.starts_with("unknown variant") || why.starts_with("unknown field")
 }

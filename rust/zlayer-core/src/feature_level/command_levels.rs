@@ -161,7 +161,7 @@ impl Command {
             Self::NoteLeaders { .. } => ("note_leaders", 2),
             Self::ByLeader { command, .. } if command.changes_api_token() => ("by_leader", 4),
             Self::ByLeader { command, .. } => ("by_leader", command.min_level().max(2)),
-            // Of the level of the command that it applies.
+            // `By` has the level of the command that it wraps.
             Self::By { command, .. } => ("by", command.min_level()),
         }
     }

@@ -5,7 +5,8 @@
 //!
 //! # Adding a key, or a value of an enum
 //!
-//! 1. Use a level that no release has: raise [`MAX`](super::MAX) if the latest release already speaks it.
+//! 1. Use a level that no release has: raise [`MAX`](super::MAX) if the latest release already
+//!    supports it.
 //! 2. Give the field `#[serde(default, skip_serializing_if = "...")]`, with a default that keeps today's behaviour.
 //!    Never add that to a released field: state digests and older workers rely on its presence.
 //! 3. This file stops compiling, because its patterns have no `..` and its matches no `_`. Bind the field, and add
@@ -36,7 +37,7 @@ use crate::service::{
 use crate::workload::needs::{NEEDS_LEVEL, NEEDS_MAX, REVIVAL_LEVEL};
 use crate::workload::stop_cause::STOP_CAUSES_LEVEL;
 
-/// Level that brought services.
+/// Feature level that introduced services.
 pub(super) const FIRST: FeatureLevel = 2;
 
 /// Return the highest of these levels; [`FIRST`] if there are none.
@@ -248,7 +249,8 @@ fn update_level(update: &UpdatePolicy) -> FeatureLevel {
 }
 
 impl ServiceVerb {
-    /// Whether all that hold the job's record must have [`TASKS_LEVEL`], although any worker could run its tasks.
+    /// Whether all nodes that store the job's record must have [`TASKS_LEVEL`], although any worker
+    /// could run its tasks.
     pub fn needs_tasks_level(&self) -> bool {
         match self {
             Self::Apply { spec, .. } => spec.needs_tasks_level(),

@@ -1,7 +1,8 @@
 //! Feature levels of workers: which services a worker is new enough to run.
 //!
-//! An older worker ignores the keys of a spec that it does not know. So a worker announces the highest level that it speaks in
-//! its [`Inventory`], and placement skips it for a spec whose [`Spec::min_level`] is higher.
+//! An older worker ignores the keys of a spec that it does not know. So a worker announces the
+//! highest level that it supports in its [`Inventory`], and placement skips it for a spec whose
+//! [`Spec::min_level`] is higher.
 
 use std::borrow::Cow;
 
@@ -12,16 +13,16 @@ use crate::record::Inventory;
 use crate::resources::{Affinity, Demand};
 use crate::service::{Probe, Run, Spec};
 
-/// Level from which on workers set `REPLICA_ADDRESS`.
+/// Level from which workers set `REPLICA_ADDRESS`.
 const ADDRESS_FROM: FeatureLevel = 4;
 
-/// Level from which on the log has [`Inventory::address_in_doubt`].
+/// Level from which the log records [`Inventory::address_in_doubt`].
 pub const ADDRESS_DOUBT_FROM: FeatureLevel = 5;
 
-/// Level from which on the log has [`Inventory::containers`].
+/// Level from which the log records [`Inventory::containers`].
 pub(super) const CONTAINERS_FROM: FeatureLevel = 5;
 
-/// Level from which on the log has [`Inventory::gpu_model`].
+/// Level from which the log records [`Inventory::gpu_model`].
 pub(super) const GPU_MODEL_FROM: FeatureLevel = 6;
 
 impl Inventory {
@@ -58,7 +59,8 @@ impl Spec {
         }
     }
 
-    /// Return the spec without the keys that only servers act on, so that those keep no older worker from running it.
+    /// Return the spec without the keys that only servers act on, so that an older worker can still
+    /// run it.
     pub fn for_workers(&self) -> Cow<'_, Self> {
         let mut spec = Cow::Borrowed(self);
         if self.keeps_results() {

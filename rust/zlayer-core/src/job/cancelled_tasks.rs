@@ -5,13 +5,14 @@ use super::outcome::TaskEnd;
 use super::run::RunRecord;
 
 impl RunRecord {
-    /// Whether a cancelled task waits for a lane. One that a lane had comes back here first, unless it finishes in time.
+    /// Whether a cancelled task is pending. A task that was in a lane returns to pending first,
+    /// unless it finishes in time.
     pub(crate) fn has_cancelled_pending(&self) -> bool {
         !self.cancelled.is_empty()
             && self.pending.all().any(|tasks| self.cancelled.overlaps(tasks.first, tasks.last()))
     }
 
-    /// End those tasks.
+    /// Record the pending cancelled tasks as ended.
     pub(crate) fn end_cancelled(&mut self) {
         for tasks in self.pending.remove(&self.cancelled) {
             let (end, task, attempt) = (TaskEnd::Cancelled, tasks.first, tasks.attempt);
@@ -23,7 +24,7 @@ impl RunRecord {
         }
     }
 
-    /// Whether it has anything that the verbs on single tasks leave behind.
+    /// Whether the run has any state left by cancelling or requeueing individual tasks.
     pub(crate) fn has_task_marks(&self) -> bool {
         !self.cancelled.is_empty()
             || !self.requeued.is_empty()

@@ -1,4 +1,4 @@
-//! Tasks that failed for good, grouped by cause.
+//! Tasks that failed permanently, grouped by cause.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +8,8 @@ use super::past::Pasts;
 use super::pending::Tasks;
 use crate::record::NodeId;
 
-/// Most groups of a run; further causes are counted with the last. Chosen: more than anybody reads.
+/// Maximum number of failure groups per run, more than anybody reads. Further causes are added to
+/// the last group.
 const GROUPS_MAX: usize = 100;
 
 /// One attempt that failed.
@@ -45,7 +46,8 @@ pub(super) fn add(groups: &mut Vec<FailureGroup>, tasks: Tasks, failure: &Failed
     groups[at].tasks.insert(tasks.first, tasks.last());
 }
 
-/// Drop the groups that have lost all their tasks, and give those that have lost their first attempt another.
+/// Drop empty groups. Where a group no longer contains its example attempt's task, pick a new
+/// example.
 pub(super) fn tidy(groups: &mut Vec<FailureGroup>, pasts: &Pasts) {
     groups.retain_mut(|FailureGroup { first, tasks }| {
         let Some(&(lowest, _)) = tasks.ranges().first() else { return false };

@@ -20,7 +20,8 @@ pub const HISTORY_LEVEL: FeatureLevel = 5;
 /// Different tasks that have to fail on a node before it is blamed.
 const BLAMING_TASKS: usize = 3;
 
-/// Nodes that a run tries for a program that has started nowhere so far. A misspelt name must not go through a whole fleet.
+/// Maximum number of nodes that a run tries for a program that has not started anywhere. A
+/// misspelt name must not be tried on the whole fleet.
 const SEARCHED_NODES_MAX: usize = 20;
 
 /// What a run remembers of its attempts.
@@ -33,10 +34,10 @@ pub struct History {
     pub succeeded_on: BTreeSet<NodeId>,
     /// Nodes on which tasks have failed and none has succeeded, or on which the last one could not start.
     pub troubles: BTreeMap<NodeId, Trouble>,
-    /// What the attempts have used, as far as their workers say.
+    /// Resource usage of the attempts, as reported by their workers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub usage: Option<Usage>,
-    /// The outputs of each task's latest attempt that ran to an end of its own.
+    /// The outputs of each task's latest attempt that ran to completion.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub outputs: BTreeMap<u32, Arc<Output>>,
     /// The latest checkpoint of each task that has stored one and has not succeeded. This field needs [`super::RESUME_LEVEL`].
@@ -81,7 +82,8 @@ impl History {
         self.outputs.values().chain(self.checkpoints.values()).map(AsRef::as_ref)
     }
 
-    /// Note what tasks have used, and what they leave. Of an outcome that is partly recorded already, they are a part.
+    /// Record the resource usage and outputs of tasks. If part of `outcome` is already recorded,
+    /// `tasks` is only the remaining part.
     pub fn add_results(&mut self, tasks: Tasks, outcome: &TaskOutcome) {
         if let Some(usage) = outcome.usage {
             let share = usage.cpu_ms.saturating_mul(tasks.count.into()) / u64::from(outcome.count);
@@ -152,7 +154,8 @@ impl History {
         let is_broken = |trouble: &Trouble| match (trouble.is_unstarted(), trouble.tasks.len()) {
             (false, count) => count >= BLAMING_TASKS && has_succeeded,
             (true, BLAMING_TASKS..) => may_search || has_succeeded || runs_elsewhere,
-            // It may have been a passing fault: the node gets another chance once these tasks have succeeded.
+            // It may have been a transient fault: the node gets another chance once these tasks
+            // have succeeded.
             (true, _) => {
                 may_search && trouble.tasks.iter().any(|task| self.pasts.get(*task).is_some())
             }
@@ -160,7 +163,8 @@ impl History {
         self.troubles.iter().filter(|(_, one)| is_broken(one)).map(|(node, _)| *node).collect()
     }
 
-    /// Start counting failures anew, and return the most that a task had excused. Programs may have been installed since.
+    /// Reset the failure counts, and return the highest number of excused failures of any task.
+    /// Start failures are forgotten, because the program may have been installed since.
     pub(super) fn reopen(&mut self, at_ms: UnixMs) -> u32 {
         self.troubles.retain(|_, trouble| !trouble.is_unstarted());
         let excused = self.pasts.all().map(|past| past.excused).max().unwrap_or(0);

@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Most ranges of tasks in a request. Chosen: a run keeps track of as many ranges of failed tasks.
+/// Maximum number of task ranges in a request. A run tracks the same number of ranges of failed
+/// tasks.
 pub const RANGES_MAX: usize = 10_000;
 
 /// Indexes of tasks: the first and the last of each range, in order. Ranges neither overlap nor touch.
@@ -14,7 +15,7 @@ impl IndexSet {
     /// Make the set of the ranges of a request, each with its first and last index, for a run of `count` tasks.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// A description of what is wrong with the ranges.
     pub fn checked(ranges: &[[u32; 2]], count: u32) -> Result<Self, String> {
         if ranges.is_empty() || ranges.len() > RANGES_MAX {
             return Err(format!("1 to {RANGES_MAX} indexes or ranges, got {}", ranges.len()));

@@ -6,7 +6,8 @@ use super::index_set::IndexSet;
 use super::outcome::TaskOutcome;
 use super::pending::Tasks;
 
-/// Most tasks of a lane: the one that runs, and those handed ahead. Chosen: a quarter of a second of the shortest programs.
+/// Maximum number of tasks in a lane: the running task plus the prefetched ones. This is about a
+/// quarter of a second of work for the shortest programs.
 pub const LANE_TASKS_MAX: u32 = 257;
 
 /// What a replica of a job has to run.
@@ -20,7 +21,7 @@ pub struct Lane {
     pub tasks: Vec<TaskRange>,
     /// Sequence number of the next task that is handed to it.
     pub next_seq: u64,
-    /// Tasks with a lower sequence number are given back unless they have started.
+    /// Tasks with a lower sequence number are returned to the run unless they have started.
     pub recall_below: u64,
     /// Its place in a gang.
     pub gang: Option<GangMember>,
@@ -42,7 +43,8 @@ pub struct TaskRange {
     pub count: u32,
     /// Number of the attempt, from 1.
     pub attempt: u32,
-    /// How often each was restarted without using a retry; absent if never. Of feature level 7.
+    /// Number of times that each task was restarted without using a retry; absent if never. Of
+    /// feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restarts: Option<u32>,
 }
@@ -88,8 +90,8 @@ impl TaskRange {
         })
     }
 
-    /// Return the tasks that an outcome is about. After a cut network in mode `static`, a worker may have had other tasks under
-    /// the same numbers.
+    /// Return the tasks that an outcome is about. After a network partition in mode `static`, a
+    /// worker may have had other tasks under the same numbers.
     fn covered_by(self, outcome: &TaskOutcome) -> Option<Self> {
         let end = outcome.seq.saturating_add(outcome.count.into());
         let part = self.part(self.seq.max(outcome.seq), self.end().min(end))?;

@@ -11,7 +11,8 @@
 //!                        waiting
 //! ```
 //!
-//! Each task is in exactly one of these places. This module keeps the books; the scheduler's `reconcile` decides.
+//! Each task is in exactly one of these places. This module does the bookkeeping; the scheduler's
+//! `reconcile` decides.
 
 mod cancelled_tasks;
 mod failures;

@@ -29,7 +29,7 @@ impl Only {
         IndexSet::checked(ranges, count).map(drop)
     }
 
-    /// Return the tasks that it stands for after this run, which has ended.
+    /// Return the tasks that this selects, given the earlier run, which has ended.
     pub fn tasks_after(&self, earlier: &RunRecord) -> IndexSet {
         match self {
             Self::Tasks(ranges) => ranges.iter().map(|&[first, last]| (first, last)).collect(),
@@ -46,7 +46,7 @@ impl RunRecord {
     /// Limit a new run to the `chosen` tasks. The others have the outcomes and the outputs that they have in `earlier`, which has
     /// ended and has as many tasks. Those that never finished there count as failed.
     ///
-    /// Checkpoints stay behind: other code has written them.
+    /// Checkpoints are not carried over, because different code wrote them.
     pub fn carry_over(&mut self, earlier: &Self, chosen: &IndexSet) {
         let range =
             |&(first, last): &(u32, u32)| Tasks { first, count: last - first + 1, attempt: 1 };
@@ -77,7 +77,8 @@ impl RunRecord {
         self.history = Some(History { outputs, ..History::default() });
     }
 
-    /// List the lanes of an earlier run as its own, so that their logs and files stay as long as this run does.
+    /// Adopt the lanes of an earlier run, so that their logs and files are retained as long as this
+    /// run.
     pub fn adopt_lanes(&mut self, earlier: &Self) {
         self.traces.clone_from(&earlier.traces);
         self.results.clone_from(&earlier.results);

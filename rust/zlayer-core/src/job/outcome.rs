@@ -1,4 +1,4 @@
-//! What became of tasks, as their worker reports it.
+//! Task outcomes, as workers report them.
 
 use std::fmt;
 
@@ -15,24 +15,25 @@ pub enum TaskEnd {
     Exit(i32),
     /// The task was killed by the signal with this number.
     Signal(u8),
-    /// It was stopped at its timeout.
+    /// The task was stopped at its timeout.
     TimedOut,
-    /// The kernel killed it at its memory limit.
+    /// The kernel killed the task at its memory limit.
     OutOfMemory,
     /// The task's program could not be started, for this reason.
     NotStarted(String),
-    /// It exited with 0, but its outputs could not be kept, for this reason.
+    /// The task exited with 0, but its outputs could not be stored, for this reason.
     NoOutput(String),
-    /// It was stopped from outside. This costs no retry.
+    /// The task was stopped from outside. This costs no retry.
     Interrupted,
-    /// Its lane gave it back without starting it.
+    /// The lane returned the task without starting it.
     Returned,
     /// It was cancelled by itself, without its run. No worker reports this. Of feature level 7.
     Cancelled,
 }
 
 impl TaskEnd {
-    /// Whether the task ran to an end of its own, so that its run time says something about the others.
+    /// Whether the task actually ran, without interruption, so that its run time helps to estimate
+    /// that of other tasks.
     pub fn has_run(&self) -> bool {
         !matches!(self, Self::NotStarted(_) | Self::Interrupted | Self::Returned | Self::Cancelled)
     }
@@ -78,7 +79,7 @@ pub struct TaskOutcome {
     /// Sum of their run times, milliseconds.
     #[serde(default)]
     pub busy_ms: u64,
-    /// What they used. This field and the next need [`super::HISTORY_LEVEL`].
+    /// Resource usage of the tasks. This field and the next need [`super::HISTORY_LEVEL`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<Usage>,
     /// The outputs of a single task; they are on a majority of the servers.
@@ -90,7 +91,7 @@ pub struct TaskOutcome {
 }
 
 impl TaskOutcome {
-    /// Make the outcome of tasks of which nothing is known but their end.
+    /// Create an outcome without run time, usage or outputs.
     pub const fn new(fence: u64, seq: u64, first: u32, count: u32, end: TaskEnd) -> Self {
         Self {
             fence,
@@ -106,7 +107,7 @@ impl TaskOutcome {
     }
 }
 
-/// What attempts have used.
+/// Resource usage of attempts.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -122,7 +123,7 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// Take in what other attempts have used.
+    /// Add the usage of other attempts.
     pub fn add(&mut self, other: Self) {
         self.cpu_ms = self.cpu_ms.saturating_add(other.cpu_ms);
         self.peak_bytes = self.peak_bytes.max(other.peak_bytes);

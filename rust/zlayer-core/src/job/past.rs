@@ -8,14 +8,15 @@ use super::pending::Tasks;
 use crate::record::NodeId;
 use crate::time::UnixMs;
 
-/// Most nodes that a task remembers having failed on. It forgets the earliest first.
+/// Maximum number of nodes recorded as places where a task failed. The oldest is dropped first.
 const FAILED_ON_MAX: usize = 8;
 
 /// The earlier attempts of a task.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Past {
-    /// Fence of the last attempt; the next one needs a lane with a higher fence. 0 once the task has failed for good.
+    /// Fence of the last attempt; the next one needs a lane with a higher fence. 0 once the task
+    /// has failed permanently.
     pub fence: u64,
     /// When the back-off after its last failure ends.
     pub ready_ms: UnixMs,
@@ -39,7 +40,8 @@ impl Past {
     }
 }
 
-/// The first and the last index of each range of tasks with the same past, in order.
+/// Attempt histories by range of tasks, in order: first index, last index, and the history that
+/// they share.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Pasts(pub(super) Vec<(u32, u32, Past)>);
@@ -72,7 +74,8 @@ impl Pasts {
         parts
     }
 
-    /// Return the same ranges, each with a copy of its past or an empty one.
+    /// Split `tasks` into ranges with the same history, each with a copy of that history or an
+    /// empty one.
     pub(super) fn copies(&self, tasks: Tasks) -> Vec<(Tasks, Past)> {
         let parts = self.split(tasks).into_iter();
         parts.map(|(part, past)| (part, past.cloned().unwrap_or_default())).collect()

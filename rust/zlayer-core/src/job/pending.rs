@@ -5,24 +5,24 @@ use serde::{Deserialize, Serialize};
 use super::index_set::IndexSet;
 use crate::time::UnixMs;
 
-/// Waiting ranges from which on no further task is begun until some are tried again. Chosen: it bounds the record of a run in
-/// which every other task fails.
+/// Number of waiting ranges at which no fresh task is started until some are retried. This bounds
+/// the record of a run in which every other task fails.
 const WAITING_MAX: usize = 2_000;
 
 /// Consecutive tasks in the same attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Tasks {
-    /// Index of the first.
+    /// Index of the first task.
     pub first: u32,
-    /// Their number; at least 1.
+    /// Number of tasks; at least 1.
     pub count: u32,
     /// Number of the attempt, from 1.
     pub attempt: u32,
 }
 
 impl Tasks {
-    /// Return the index of the last one.
+    /// Return the index of the last task.
     pub fn last(self) -> u32 {
         self.first + self.count - 1
     }
@@ -32,7 +32,7 @@ impl Tasks {
         (self.first..=self.last()).contains(&index)
     }
 
-    /// Remove up to `most` of the first ones, and return them. The count may fall to 0.
+    /// Remove up to `most` tasks from the front, and return them. The count may fall to 0.
     #[must_use]
     pub fn take(&mut self, most: u32) -> Self {
         let taken = Self { count: self.count.min(most), ..*self };
@@ -46,9 +46,10 @@ impl Tasks {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Pending {
-    /// Those that were never handed out: the last ones of the run.
+    /// Tasks that were never assigned to a lane. They are the last tasks of the run.
     fresh: Option<Tasks>,
-    /// Those that came back or precede a cancelled one, by index, each with the end of its back-off.
+    /// Tasks that came back from a lane or precede a cancelled task, by index, each with the end of
+    /// its back-off.
     waiting: Vec<(Tasks, UnixMs)>,
 }
 
@@ -59,19 +60,19 @@ impl Pending {
         Self { fresh, waiting: Vec::new() }
     }
 
-    /// Return all of them, in no order.
+    /// Return all pending tasks, in no particular order.
     pub fn all(&self) -> impl Iterator<Item = Tasks> {
         self.waiting.iter().map(|(tasks, _)| *tasks).chain(self.fresh)
     }
 
-    /// Return those that may be handed out at this time, by index.
+    /// Return the tasks that may be assigned at this time, by index.
     pub fn ready_tasks(&self, at: UnixMs) -> impl Iterator<Item = Tasks> {
         let again = self.waiting.iter().filter(move |(_, not_before)| *not_before <= at);
         let fresh = self.fresh.filter(|_| self.waiting.len() < WAITING_MAX);
         again.map(|(tasks, _)| *tasks).chain(fresh)
     }
 
-    /// Return the number of those.
+    /// Return the number of tasks that may be assigned at this time.
     pub fn ready(&self, at: UnixMs) -> u32 {
         self.ready_tasks(at).map(|tasks| tasks.count).sum()
     }
@@ -115,7 +116,7 @@ impl Pending {
         Some(taken)
     }
 
-    /// Remove those that are among `chosen`, and return them.
+    /// Remove the pending tasks that are in `chosen`, and return them.
     pub(super) fn remove(&mut self, chosen: &IndexSet) -> Vec<Tasks> {
         let (mut removed, mut kept) = (Vec::new(), Vec::new());
         let waiting = self.waiting.iter().map(|&(tasks, not_before)| (tasks, not_before, false));
@@ -155,7 +156,7 @@ impl Pending {
         }
     }
 
-    /// Make all of them ready, for this attempt.
+    /// Make all pending tasks ready immediately, with this attempt number.
     pub fn renew(&mut self, attempt: u32) {
         self.fresh = self.fresh.map(|tasks| Tasks { attempt, ..tasks });
         for (tasks, _) in std::mem::take(&mut self.waiting) {

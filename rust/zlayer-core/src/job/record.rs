@@ -1,4 +1,4 @@
-//! The runs of a job, and where its schedule stands.
+//! The runs of a job, and the state of its schedule.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use super::step::Firing;
 use crate::schedule::Overlap;
 use crate::time::UnixMs;
 
-/// Most runs of a job that have not ended. Chosen.
+/// Maximum number of unfinished runs per job.
 pub const UNFINISHED_RUNS_MAX: usize = 100;
 
-/// What a job has beyond a service.
+/// The job-specific part of a service record.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct JobRecord {
@@ -27,11 +27,11 @@ pub struct JobRecord {
     /// Numbers up to this one may have been given to runs that a restore has lost; 0 if there was none.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub lost_up_to: u64,
-    /// The next instant of the schedule.
+    /// Time of the next scheduled run.
     pub next_run_ms: Option<UnixMs>,
-    /// When that was decided; none if it is yet to be.
+    /// When `next_run_ms` was computed; none if it has not been yet.
     pub planned_ms: Option<UnixMs>,
-    /// What became of runs so far.
+    /// Counts of run outcomes so far.
     pub totals: RunTotals,
     /// When a scheduled run was last missed or skipped.
     pub last_missed_ms: Option<UnixMs>,
@@ -68,8 +68,8 @@ impl JobRecord {
         runs.filter(|(_, run)| run.ended_ms.is_none())
     }
 
-    /// Return the runs whose turn it is: all unfinished ones if they may overlap, else the one that has begun, or the oldest.
-    /// One that waits for its needs has no turn.
+    /// Return the runs that may execute now: all unfinished runs if they may overlap, else the one
+    /// that has started, or the oldest. A run that waits for its dependencies is excluded.
     pub fn current(&self, spec: &JobSpec) -> Vec<u64> {
         let has_begun = self.unfinished().any(|(_, run)| run.started_ms.is_some());
         let has_turn = |(at, (_, run)): &(usize, (u64, &RunRecord))| {
@@ -104,7 +104,7 @@ impl JobRecord {
         self.unfinished().count() < UNFINISHED_RUNS_MAX
     }
 
-    /// Add a run. Those that have ended lose the times of their tasks, which are only listed for the newest.
+    /// Add a run. Finished runs drop their task times, which are listed only for the newest run.
     pub fn add(&mut self, run: RunRecord) {
         for earlier in self.runs.values_mut().filter(|earlier| earlier.ended_ms.is_some()) {
             if earlier.timeline.as_ref().is_some_and(|timeline| !timeline.tasks.is_empty())
@@ -168,7 +168,8 @@ impl JobRecord {
         }
     }
 
-    /// Move the schedule on, and add the run of this version that is due. It replaces none of the runs `spared`.
+    /// Advance the schedule, and add the run of this version that is due. The new run replaces none
+    /// of the runs in `spared`.
     pub fn fire(
         &mut self,
         firing: Firing,

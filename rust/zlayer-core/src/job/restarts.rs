@@ -8,7 +8,8 @@ use super::timeline::TIMED_TASKS_MAX;
 use crate::record::NodeId;
 use crate::time::UnixMs;
 
-/// Restarts after which an exit code of `requeue_on` is a failure like any other. Chosen: as many as there can be retries.
+/// Number of restarts after which an exit code in `requeue_on` counts as an ordinary failure. It
+/// equals the maximum number of retries.
 pub const REQUEUES_MAX: u32 = 1_000;
 
 impl RunRecord {
@@ -41,7 +42,8 @@ impl RunRecord {
         }
     }
 
-    /// Note that the lane of these tasks is gone. Only the one that it was running is restarted.
+    /// Record that the lane of these tasks was lost. Only the task that was running counts as
+    /// restarted.
     pub(super) fn note_loss(&mut self, tasks: Tasks) {
         if self.timeline.as_mut().is_some_and(|timeline| timeline.end(tasks.first, None, 0)) {
             self.count_restart(tasks.first);
@@ -57,8 +59,8 @@ impl RunRecord {
         }
     }
 
-    /// Queue tasks again that have asked for it with their exit code. The back-off keeps a program that always asks from
-    /// flooding the log.
+    /// Requeue tasks whose exit code requests it. The back-off keeps a program that always asks
+    /// from flooding the log.
     pub(crate) fn requeue(
         &mut self,
         tasks: Tasks,

@@ -11,10 +11,11 @@ use crate::time::UnixMs;
 /// Feature level from which runs have [`Results`], and jobs `keep_results_for_ms`.
 pub const RESULTS_LEVEL: FeatureLevel = 6;
 
-/// Most names of [`LeftFiles`], and most bytes of one.
+/// Maximum number of names in [`LeftFiles`], and maximum length of a name in bytes.
 pub const LEFT_NAMES_MAX: (usize, usize) = (3, 200);
 
-/// What a worker says of the files that the tasks of one lane have left, other than their stored outputs.
+/// A worker's report of the files that the tasks of one lane have left, other than their stored
+/// outputs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -60,13 +61,13 @@ pub struct FileSample {
     pub names: Vec<String>,
 }
 
-/// What a run knows of its results, beside its stored outputs.
+/// A run's results other than its stored outputs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Results {
     /// The lanes that have left files, by fence; only those that the run remembers.
     pub lanes: BTreeMap<u64, LaneFiles>,
-    /// Files of the newest lane that has named some.
+    /// Sample from the newest lane that reported file names.
     pub sample: Option<FileSample>,
     /// When all outputs were first fetched, after the run had ended.
     pub fetched_ms: Option<UnixMs>,

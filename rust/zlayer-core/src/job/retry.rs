@@ -3,9 +3,9 @@
 /// How often and when a failed task is tried again.
 #[derive(Debug, Clone, Copy)]
 pub struct RetryPolicy {
-    /// Most retries.
+    /// Maximum number of retries.
     pub retries: u32,
-    /// Time before the first, milliseconds.
+    /// Delay before the first retry, in milliseconds.
     pub delay_ms: u64,
     /// Factor of the delay after each further failure, thousandths.
     pub factor_thousandths: u32,

@@ -19,17 +19,18 @@ use crate::time::UnixMs;
 use crate::workload::needs::{Needs, NeedsState};
 use crate::workload::stop_cause::StopCause;
 
-/// Attempts in a row that could not start, after which a run gives up. Chosen: a million tasks with a misspelt program fail
-/// at once, and a few on one bad node do not end the run.
+/// Number of consecutive start failures after which a run gives up. A million tasks with a
+/// misspelt program fail quickly, while a few failures on one bad node do not end the run.
 const UNSTARTED_MAX: u32 = 20;
 
-/// Separate ranges of failed tasks at which a run gives up. Chosen: it bounds the record.
+/// Separate ranges of failed tasks at which a run gives up. This bounds the size of the record.
 const FAILED_RANGES_MAX: usize = 10_000;
 
-/// Lanes that a run remembers, for their output. Chosen.
+/// Maximum number of lanes that a run records, so that their output can be found.
 const TRACES_MAX: usize = 1_000;
 
-/// Ranges of a history from which on it forgets tasks that fail for good: if their node may yet be blamed, and otherwise.
+/// Number of ranges in a history at which permanently failed tasks are no longer recorded: first
+/// for tasks whose node may still be blamed, then for all others.
 const PASTS_MAX: (usize, usize) = (5_000, 100);
 
 /// One run of a job.
@@ -44,7 +45,7 @@ pub struct RunRecord {
     pub by: String,
     /// The time for which the run was scheduled.
     pub scheduled_ms: Option<UnixMs>,
-    /// When it was made or reopened: its age in the queue.
+    /// When the run was created or reopened. This determines its age in the queue.
     pub created_ms: UnixMs,
     /// When its first task was handed out.
     pub started_ms: Option<UnixMs>,
@@ -54,9 +55,10 @@ pub struct RunRecord {
     pub halt: Option<Halt>,
     /// Tasks that wait for a lane.
     pub pending: Pending,
-    /// Number of tasks that succeeded. They are those that are nowhere else.
+    /// Number of tasks that succeeded. Their indexes are not stored: they are the tasks that are
+    /// not pending, in a lane or failed.
     pub succeeded: u32,
-    /// Tasks that failed for good.
+    /// Tasks that failed permanently.
     pub failures: Vec<FailureGroup>,
     /// Number of failed attempts that were followed by another.
     pub retried: u64,
@@ -64,7 +66,7 @@ pub struct RunRecord {
     pub earlier_attempts: u32,
     /// Number of attempts that ran to their end, and the sum of their run times in milliseconds.
     pub measured: (u64, u64),
-    /// Latest attempts that could not start, in a row.
+    /// Current number of consecutive attempts that could not start.
     pub unstarted: u32,
     /// The attempt of a gang that is under way.
     pub gang: Option<GangAttempt>,
@@ -73,19 +75,21 @@ pub struct RunRecord {
     /// Where its attempts have failed and succeeded; none below [`super::HISTORY_LEVEL`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<History>,
-    /// How its needs stand; none if its version has none.
+    /// State of the run's dependencies; none if its version declares none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub needs: Option<Box<Needs>>,
     /// The outputs of the needed runs that have succeeded, by job and task, while tasks may still read them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub needed_outputs: BTreeMap<String, Arc<BTreeMap<u32, Arc<Output>>>>,
-    /// What is known of its results; none if nothing is, and below [`super::RESULTS_LEVEL`].
+    /// Left files and fetch status; none if nothing is known, or below [`super::RESULTS_LEVEL`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub results: Option<Box<Results>>,
-    /// It was retried, so the runs that were cancelled for it come back. This field needs [`crate::workload::needs::REVIVAL_LEVEL`].
+    /// The run was retried, so dependent runs that were cancelled because of it are revived. This
+    /// field needs [`crate::workload::needs::REVIVAL_LEVEL`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub revives: bool,
-    /// It came back in that way, and nobody has retried it since. Such a run also has `revives`.
+    /// The run was revived by the retry of a dependency, and has not been retried itself since.
+    /// Such a run also has `revives`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_revived: bool,
     /// The times and restarts of its tasks. This field and the next two need [`super::TASKS_LEVEL`].
@@ -106,7 +110,7 @@ pub struct LanePlace {
     pub node: NodeId,
     /// Fence of the lane.
     pub fence: u64,
-    /// It was told to stop.
+    /// The lane was told to stop.
     pub was_told: bool,
 }
 
@@ -122,14 +126,14 @@ pub enum Halt {
     TooManyFailures,
 }
 
-/// Where a run is.
+/// State of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum RunState {
     /// No task was handed out yet.
     Queued,
-    /// It has begun.
+    /// The run has started.
     Running,
     /// It was cancelled, and tasks are being stopped.
     Cancelling,
@@ -151,7 +155,8 @@ pub struct GangAttempt {
     pub finished: u32,
     /// The first member that failed.
     pub failure: Option<FailedAttempt>,
-    /// A member went with its node. Others usually fail before that is known, and it costs no retry all the same.
+    /// A member was lost with its node. Other members usually fail before that is known, but the
+    /// attempt still costs no retry.
     pub is_lost: bool,
     /// A member has asked to be requeued, so the attempt counts as lost, and the next one waits until then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -190,7 +195,8 @@ impl fmt::Display for Halt {
 }
 
 impl RunRecord {
-    /// Whether its owner would miss it: it is meant to go on, or has outputs, checkpoints or files on nodes.
+    /// Whether the owner would miss this run: it is still meant to continue, or has outputs,
+    /// checkpoints or files on nodes.
     pub fn is_wanted(&self) -> bool {
         let has_archives = self.history.iter().flat_map(History::archives).next().is_some();
         has_archives || self.has_left_files() || self.ended_ms.is_none() && self.halt.is_none()
@@ -228,7 +234,7 @@ impl RunRecord {
         }
     }
 
-    /// Return where it is.
+    /// Return the run's state.
     pub fn state(&self) -> RunState {
         let is_cancelled = self.halt == Some(Halt::Cancelled);
         match (self.started_ms, self.ended_ms) {
@@ -243,7 +249,7 @@ impl RunRecord {
         }
     }
 
-    /// Whether it may not begin until its needs are met.
+    /// Whether the run is waiting for its dependencies.
     pub fn waits_for_needs(&self) -> bool {
         self.halt.is_none() && self.needs.as_ref().is_some_and(|one| one.state != NeedsState::Met)
     }
@@ -253,7 +259,7 @@ impl RunRecord {
         self.needs.as_ref()?.failure()
     }
 
-    /// Record how its needs stand. A failed one cancels it.
+    /// Record the state of the run's dependencies. A failed dependency cancels the run.
     pub fn set_needs(&mut self, needs: Needs) {
         if needs.failure().is_some() {
             self.halt = Some(Halt::Cancelled);
@@ -261,7 +267,7 @@ impl RunRecord {
         self.needs = Some(Box::new(needs));
     }
 
-    /// Return the number of tasks that failed for good.
+    /// Return the number of tasks that failed permanently.
     pub fn failed(&self) -> u32 {
         self.failures.iter().map(|group| group.tasks.count()).sum()
     }
@@ -288,7 +294,7 @@ impl RunRecord {
         });
         match (&mut self.gang, failure) {
             (Some(gang), None) if *end == TaskEnd::Succeeded => gang.finished += tasks.count,
-            // The member that asked for a requeue had only seen this one die.
+            // The member that requested a requeue was only reacting to this member's death.
             (Some(gang), Some(failure))
                 if gang.ready_ms.is_some() && *end == TaskEnd::OutOfMemory =>
             {
@@ -309,7 +315,8 @@ impl RunRecord {
         }
     }
 
-    /// Take back tasks that will get no outcome, at no cost to them. They may have started under this fence.
+    /// Take back tasks that will get no outcome, without using a retry. They may have started under
+    /// this fence.
     pub fn lose(&mut self, tasks: Tasks, fence: u64) {
         if let Some(gang) = &mut self.gang {
             gang.is_lost = true;
@@ -360,7 +367,7 @@ impl RunRecord {
         self.history = Some(history);
     }
 
-    /// Give back the retries that failures on a node have cost, also to tasks that have failed for good.
+    /// Refund the retries used by failures on a node, including those of permanently failed tasks.
     pub fn excuse(&mut self, node: NodeId, retries: u32, at_ms: UnixMs) {
         let Some(History { pasts, troubles, .. }) = &mut self.history else { return };
         let Some(trouble) = troubles.get_mut(&node) else { return };
@@ -424,7 +431,7 @@ impl RunRecord {
         next
     }
 
-    /// Draw the conclusions from the fact that no lane has tasks of the run: end the attempt of a gang, and the run itself if
+    /// Called once no lane has tasks of the run: end the attempt of a gang, and the run itself if
     /// nothing is left to do.
     pub fn conclude(&mut self, policy: &RetryPolicy, at_ms: UnixMs) {
         if let Some(GangAttempt { attempt, finished, failure, is_lost, ready_ms }) =
@@ -453,7 +460,8 @@ impl RunRecord {
             if let Some(timeline) = &mut self.timeline {
                 timeline.tasks.shrink_to_fit(); // Finished jobs are kept by the thousand.
             }
-            // A retry reads what the tasks before it have read. Without any success, it begins with the newest runs.
+            // A retry reads the same inputs as the earlier attempts. If no task succeeded, it
+            // starts from the newest runs of its dependencies.
             if self.succeeded == 0 || self.succeeded == self.count {
                 self.needed_outputs.clear();
             }
@@ -517,7 +525,7 @@ impl RunRecord {
     /// Check that each task is in one place; `handed` are those that lanes have.
     ///
     /// # Errors
-    /// The promise that is broken.
+    /// A description of the violated invariant.
     pub fn check_invariants(&self, handed: impl Iterator<Item = Tasks>) -> Result<(), String> {
         let of_gang = self.gang.as_ref().map(|_| (0, u64::from(self.count)));
         let unfinished = self.pending.all().chain(handed.filter(|_| of_gang.is_none()));
