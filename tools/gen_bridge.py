@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import bridge_overloads
 from bridge_schemas import REF, Definitions, Schema
 from datamodel_code_generator import (
     DataModelType,
@@ -49,6 +50,9 @@ def modules(core: dict[str, Any]) -> Iterator[tuple[str, str]]:
     for module, docstring, roots in core["modules"]:
         own: dict[str, Schema] = {}
         waiting = list(roots)
+        if module == "admin":
+            responses = _references([schema for _, schema in core["responses"]])
+            waiting += (reference["$ref"].removeprefix(REF) for reference in responses)
         while waiting:
             name = waiting.pop(0)
             if name in homes:
@@ -64,6 +68,7 @@ def modules(core: dict[str, Any]) -> Iterator[tuple[str, str]]:
                         type="object", customTypePath=f"{PACKAGE}.{homes[used]}.{used}"
                     )
         yield module, _source(own, docstring)
+    yield "overloads", bridge_overloads.source(core["responses"], homes, PACKAGE, _NOTICE)
     yield "constants", _constants()
     yield "__init__", f'"""The types of what crosses the bridge.\n\n{_NOTICE}\n"""\n'
 

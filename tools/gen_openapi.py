@@ -18,7 +18,7 @@ from openapi_schemas import Schemas, prose
 # isort: split
 from zlayer_native.api import ApiOptions, Scope, create_app
 from zlayer_native.api.document import PATH
-from zlayer_native.api.messages.consistency import HEADER, Consistency
+from zlayer_native.api.messages.consistency import HEADER, Consistency, Reads
 from zlayer_native.api.messages.parsing import Parameters
 from zlayer_native.api.messages.problem import ProblemDocument, ProblemResponse
 from zlayer_native.api.middleware import OPEN_PATHS
@@ -113,6 +113,8 @@ def _operation(route: ApiRoute, schemas: Schemas) -> dict[str, Any]:
     }
     if route.reach is not Reach.CLUSTER:
         operation["x-project-tokens"] = True
+    if route.reads is not None:
+        operation["x-consistency"] = route.reads.value
     if description:
         operation["description"] = description
     if "body" in route.hints:
@@ -179,6 +181,8 @@ def _headers(route: ApiRoute) -> dict[str, Any]:
     told = {}
     if issubclass(query, Consistency):
         told[HEADER] = "The consistency level of the read."
+    elif route.reads not in (None, Reads.NOTHING):
+        told[HEADER] = "`stale` if the response may lack an acknowledged write; otherwise omitted."
     if "after" in query.model_fields:
         told["link"] = 'The next page, as `<address>; rel="next"`; omitted on the last page.'
     if route.is_conditional:

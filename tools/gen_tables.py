@@ -1,4 +1,4 @@
-"""Writes the manual's tables of keys, limits and options; `--check` fails if they differ.
+"""Writes the manual's tables of keys, limits, options and reads; `--check` fails if they differ.
 
 They are committed, unlike the other references, because no command of the package prints them.
 """
@@ -9,11 +9,12 @@ import argparse
 import sys
 from pathlib import Path
 
-from references import compose_keys, file_keys, limits, slurm_options
+from references import compose_keys, consistency, file_keys, limits, slurm_options
 
 ROOT = Path(__file__).resolve().parent.parent
 _KEYS, _LIMITS = ROOT / "docs/reference/file-keys.md", ROOT / "docs/reference/limits.md"
 _SLURM, _COMPOSE = ROOT / "docs/reference/sbatch.md", ROOT / "docs/reference/compose.md"
+_HTTP = ROOT / "docs/reference/http.md"
 
 
 def main() -> int:
@@ -24,6 +25,7 @@ def main() -> int:
     pages = {_KEYS: file_keys.page(), _LIMITS: limits.updated(_LIMITS.read_text(), ROOT)}
     pages[_SLURM] = slurm_options.updated(_SLURM.read_text())
     pages[_COMPOSE] = compose_keys.updated(_COMPOSE.read_text())
+    pages[_HTTP] = consistency.updated(_HTTP.read_text())
     for path, text in pages.items():
         if not is_check:
             path.write_text(text)

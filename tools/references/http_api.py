@@ -39,6 +39,9 @@ def _of_operation(title: str, operation: dict[str, Any]) -> Iterator[str]:
     if "description" in operation:
         yield f"{operation['description']}\n\n"
     yield f"Needs a token of scope `{scopes[-1]}`.\n\n" if scopes else "Needs no token.\n\n"
+    if "x-consistency" in operation:
+        kind = operation["x-consistency"]
+        yield f"[Consistency](http.md#consistency-of-reads): `{kind}`.\n\n"
     yield table(
         ("parameter", "type", "meaning"),
         (

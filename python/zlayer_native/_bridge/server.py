@@ -10,21 +10,14 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from typing import cast, overload
 
+from zlayer_native._bridge.calls import Administers
 from zlayer_native._bridge.documents import Document, Metrics, T, parse
 from zlayer_native._bridge.requests import DRAIN_MAX, Requests
 from zlayer_native._bridge.settling import once_settled
 from zlayer_native._bridge.threads import in_thread
 from zlayer_native._native import ServerNode
 from zlayer_native.errors import CoreStopped, InvalidRequest, RemovedFromCluster, ServerCopied
-from zlayer_native.model.generated import (
-    admin,
-    applications,
-    commands,
-    jobs,
-    queue,
-    services,
-    views,
-)
+from zlayer_native.model.generated import admin, commands, views
 from zlayer_native.model.generated.coordination import (
     Claim,
     LockTurn,
@@ -74,7 +67,7 @@ class _Progress:
     is_stopped: bool = False
 
 
-class Server(Requests):
+class Server(Requests, Administers):
     """Owner of a `ServerNode` on one event loop. Make it with `await Server.start(options)`.
 
     Attributes:
@@ -153,86 +146,7 @@ class Server(Requests):
         """Commit a command and return its outcome; see `calls.Proposes`."""
         return cast("commands.Outcome", await self._send_settled(self._node.submit, command))
 
-    @overload
-    async def admin_request(self, request: admin.AdminRequestTransfer) -> admin.Transferred: ...
-    @overload
-    async def admin_request(self, request: admin.AdminRequestMembers) -> admin.MembersView: ...
-    @overload
-    async def admin_request(self, request: admin.AdminRequestHealth) -> admin.ClusterHealth: ...
-    @overload
-    async def admin_request(
-        self, request: admin.AdminRequestObserved
-    ) -> dict[str, views.Observed]: ...
-    @overload
-    async def admin_request(self, request: admin.AdminRequestClock) -> admin.WallClock: ...
-    @overload
-    async def admin_request(self, request: admin.AdminRequestArtifact) -> admin.ArtifactFile: ...
-    @overload
-    async def admin_request(self, request: admin.AdminRequestArtifacts) -> admin.ArtifactsInUse: ...
-    @overload
-    async def admin_request(self, request: admin.AdminRequestRenewLocks) -> admin.LocksRenewed: ...
-    @overload
-    async def admin_request(self, request: admin.AdminRequestSnapshot) -> admin.BackupHeader: ...
-    @overload
-    async def admin_request(
-        self, request: admin.AdminRequestChangeService
-    ) -> services.ServiceChanged: ...
-    @overload
-    async def admin_request(self, request: admin.AdminRequestServices) -> services.ServicesPage: ...
-    @overload
-    async def admin_request(self, request: admin.AdminRequestService) -> services.ServiceView: ...
-    @overload
-    async def admin_request(
-        self, request: admin.AdminRequestReadLogs
-    ) -> services.LogsPart | None: ...
-    @overload
-    async def admin_request(
-        self, request: admin.AdminRequestServiceWatch
-    ) -> services.ServicesPart: ...
-    @overload
-    async def admin_request(
-        self, request: admin.AdminRequestNodeReplicas
-    ) -> services.ReplicasOnNode: ...
-    @overload
-    async def admin_request(self, request: admin.AdminRequestReplicaCounts) -> list[list[int]]: ...
-    @overload
-    async def admin_request(self, request: admin.AdminRequestOpenStream) -> bool | None: ...
-    @overload
-    async def admin_request(self, request: admin.AdminRequestTakeCode) -> str | None: ...
-    @overload
-    async def admin_request(self, request: admin.AdminRequestJobs) -> jobs.JobsPage: ...
-    @overload
-    async def admin_request(self, request: admin.AdminRequestQueue) -> queue.QueueView: ...
-    @overload
-    async def admin_request(self, request: admin.AdminRequestUsage) -> queue.UsageReport: ...
-    @overload
-    async def admin_request(self, request: admin.AdminRequestVolumes) -> admin.DisksView: ...
-    @overload
-    async def admin_request(
-        self, request: admin.AdminRequestPreviewDrain
-    ) -> admin.DrainPreview: ...
-    @overload
-    async def admin_request(
-        self, request: admin.AdminRequestChangeApplication
-    ) -> applications.ApplicationChanged: ...
-    @overload
-    async def admin_request(
-        self, request: admin.AdminRequestApplications
-    ) -> applications.ApplicationsPage: ...
-    @overload
-    async def admin_request(
-        self, request: admin.AdminRequestApplication
-    ) -> applications.ApplicationView: ...
-    @overload
-    async def admin_request(
-        self, request: admin.AdminRequestSources
-    ) -> applications.SourcesPage: ...
-    @overload
-    async def admin_request(self, request: admin.AdminRequestJob) -> jobs.JobView: ...
-    @overload
-    async def admin_request(self, request: admin.AdminRequest) -> object: ...
-    async def admin_request(self, request: admin.AdminRequest) -> object:
-        """Send a request to the servers and return the answer; see `calls.Administers`."""
+    async def _send_admin_request(self, request: admin.AdminRequest) -> object:
         send = functools.partial(self._node.admin_request, project=self.scope)
         return await self._send_settled(send, request)
 

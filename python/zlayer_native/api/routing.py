@@ -13,6 +13,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from zlayer_native.api.messages.answers import Json
+from zlayer_native.api.messages.consistency import STALE, Reads
 from zlayer_native.api.messages.etag import unless_known
 from zlayer_native.api.messages.parsing import Body, Parameters, read_body, read_object, read_query
 from zlayer_native.api.messages.problem import Problem, problem_of, unexpected_problem
@@ -40,6 +41,7 @@ class ApiRoute(Route):
         is_audited: whether reads leave an audit line. All that need more than the scope read do.
         grant: names the grant of a token that is enough without the scope; None for none.
         reach: what it is about. Unless a route says otherwise, a project's token is refused.
+        reads: consistency of a GET route, which must declare it; None for other methods.
     """
 
     def __init__(
@@ -48,6 +50,7 @@ class ApiRoute(Route):
         path: str,
         needed: Scope | None,
         handler: Callable[..., Any],
+        reads: Reads | None = None,
         *,
         grant: NeededGrant | None = None,
         is_audited: bool = False,
@@ -55,6 +58,11 @@ class ApiRoute(Route):
     ) -> None:
         if needed is None and path not in {*OPEN_PATHS, SIGN_IN_PATH}:
             raise ValueError(f"the route {path} must declare a scope")
+        if (reads is None) == (method == "GET"):
+            raise ValueError(
+                f"{method} {path}: exactly the GET routes must declare `reads`"
+            )
+        self.reads = reads
         self.method, self.needed, self.handler = method, needed, handler
         self.is_audited = is_audited or (needed is not None and needed > Scope.READ)
         self.grant, self.reach = grant, reach
@@ -101,6 +109,8 @@ class ApiRoute(Route):
         if "body" in self.hints:
             arguments["body"] = await _body(request, self.hints["body"])
         answer: Response = await self.handler(request, **arguments)
+        if self.reads is not None and self.reads.is_always_stale:
+            answer.headers.update(STALE)
         if self.is_conditional and answer.status_code == HTTPStatus.OK and isinstance(answer, Json):
             if self.reach is Reach.PROJECT:
                 answer.headers.update(access.other_projects(request))

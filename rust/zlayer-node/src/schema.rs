@@ -1,16 +1,16 @@
 //! JSON schemas of all that crosses the bridge to Python; `tools/gen_bridge.py` makes Python's types of them.
 //!
-//! Only whole requests and answers are listed here: the types of their fields come along.
+//! Only whole requests and answers are listed here: the types of their fields come along. Admin requests and their responses
+//! come from their declarations in `requests/admin.rs`, and need no entry.
 
 use schemars::generate::SchemaSettings;
-use schemars::{JsonSchema, SchemaGenerator};
+use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Value, json};
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::Inventory;
 use zlayer_core::record::ca_rotation::CaWaiting;
 use zlayer_core::service::{ServiceVerb, Spec};
 use zlayer_core::state::EventsQuery;
-use zlayer_raft::backup::BackupHeader;
 use zlayer_scheduler::scheduling::NodeReport;
 
 use crate::answers::{
@@ -29,6 +29,8 @@ pub struct Schemas {
     written: SchemaGenerator,
     /// Name and docstring of each module, and the names of its requests and answers.
     modules: Vec<(&'static str, &'static str, Vec<String>)>,
+    /// Name of each admin request, and the schema of its response.
+    responses: Vec<(&'static str, Schema)>,
 }
 
 impl Schemas {
@@ -41,6 +43,7 @@ impl Schemas {
             read: settings.clone().for_deserialize().into_generator(),
             written: settings.for_serialize().into_generator(),
             modules: Vec::new(),
+            responses: Vec::new(),
         };
         all.module("inventory", "What a machine offers to replicas.").takes::<Inventory>();
         all.module("spec", "The spec of a service, and its blocks.").takes::<Spec>();
@@ -130,19 +133,12 @@ impl Schemas {
             .gives::<status::StatusView>();
         self.module("admin", "Administrative requests to the servers, and their answers.")
             .takes::<requests::AdminRequest>()
-            .gives::<members::MembersView>()
-            .gives::<zlayer_scheduler::verdict::ClusterHealth>()
-            .gives::<crate::answers::disks::DisksView>()
-            .gives::<zlayer_scheduler::scheduling::DrainPreview>()
-            .gives::<members::Transferred>()
-            .gives::<members::WallClock>()
-            .gives::<crate::answers::artifacts::ArtifactFile>()
-            .gives::<crate::answers::artifacts::ArtifactsInUse>()
             .gives::<members::BackupTrust>()
             .gives::<crate::BackupWork>()
-            .takes::<zlayer_core::record::secret::SecretRecord>()
-            .gives::<coordination::LocksRenewed>()
-            .gives::<BackupHeader>();
+            .takes::<zlayer_core::record::secret::SecretRecord>();
+        for response in requests::RESPONSE_TYPES {
+            self.responses.push((response.request, (response.schema)(&mut self.written)));
+        }
         self.module("client", "Options, requests and watches of a client, and their answers.")
             .takes::<ClientOptions>()
             .takes::<ClientRequest>()
@@ -178,6 +174,7 @@ impl Schemas {
     pub fn to_json(&self) -> Value {
         json!({
             "modules": self.modules,
+            "responses": self.responses,
             "read": self.read.definitions(),
             "written": self.written.definitions(),
         })

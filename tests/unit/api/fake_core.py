@@ -4,26 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import json
-import time
-from collections.abc import Collection
 from pathlib import Path
 from typing import Any
 
-from tests.unit.api.fake_values import FakeValues
+from tests.unit.api.fake_reads import FakeReads, as_json
 from tests.unit.core_views import event_view, health_view, status_view
-from tests.unit.model.jobs.fake_jobs import is_about_jobs, job_answer
 from tests.unit.model.services.fake_services import FakeServices
-from zlayer_native.errors import CoreStopped, Refused
 
 
-class FakeCore(FakeValues):
+class FakeCore(FakeReads):
     """Follows `zlayer_native._bridge.server.Server`. Make it in a running loop."""
-
-    project = "default"
 
     def __init__(self) -> None:
         super().__init__()
-        self.failed: asyncio.Future[CoreStopped] = asyncio.get_running_loop().create_future()
         self.proposed: list[dict[str, Any]] = []
         #: Where uploads are stored; a test that uploads sets it.
         self.artifact_dir = Path("/nonexistent")
@@ -50,8 +43,6 @@ class FakeCore(FakeValues):
         #: What the leader observes of nodes.
         self.observed: dict[int, dict[str, Any]] = {}
         self.metric_values: dict[str, float] = {"beats_total": 3}
-        #: Pages of events that were read: (after, limit).
-        self.pages: list[tuple[int, int]] = []
         self._changed = asyncio.Event()
 
     # --- what a test does -----------------------------------------------------------------------
@@ -71,25 +62,6 @@ class FakeCore(FakeValues):
 
     # --- what the API does ----------------------------------------------------------------------
 
-    def cluster_time_s(self) -> float:
-        return time.time()
-
-    def within(self, project: str | None) -> FakeCore:
-        return self
-
-    def project_count(self) -> int:
-        return 1
-
-    def service_spec(self, name: str, version: int) -> bytes | None:
-        spec = self.services.specs.get(name, {}).get(version)
-        return spec and json.dumps(spec).encode()
-
-    def member_access(self, name: str, fence: int | None, token: str, user: str | None) -> bytes:
-        return b'{"exists": true, "refusal": null, "lanes": []}'
-
-    def owned_work(self, owner: str) -> bytes:
-        return b'{"items": [], "total": 0}'
-
     async def propose(self, command: dict[str, Any]) -> dict[str, Any]:
         self.proposed.append(json.loads(json.dumps(command)))
         await asyncio.sleep(0)
@@ -103,20 +75,10 @@ class FakeCore(FakeValues):
         await asyncio.sleep(0)
         if self.refusal is not None:
             raise self.refusal
-        if is_about_jobs(request):
-            return job_answer(request)
         if "node_replicas" in request:
             return {"items": []}
-        if "service_watch" in request:
-            return self.services.news(request["service_watch"]["after"])
-        if request.keys() & {"change_service", "services", "service", "read_logs"}:
-            return self.services.ask(request)
-        if "snapshot" in request:
-            await asyncio.to_thread(Path(request["snapshot"]["path"]).write_bytes, self.backup)
         if "health" in request:
             return json.loads(json.dumps(self.health_view))
-        if "transfer" in request:
-            return {"leader": request["transfer"]["to"] or 3}
         if "observed" in request:
             return {str(id_): self.observed[id_] for id_ in request["observed"]["ids"]}
         if "artifact" in request:
@@ -127,36 +89,21 @@ class FakeCore(FakeValues):
             self.codes[request["keep_code"]["hash"]] = request["keep_code"]["session"]
         if "take_code" in request:
             return self.codes.pop(request["take_code"]["hash"], None)
-        if "artifacts" in request:
-            return {"items": []}
         if "preview_drain" in request:
             return {"items": [], "omitted": 0}
         if "renew_locks" in request:
             return {"gone": []}
-        return self.servers_view if "members" in request else {"type": "done"}
-
-    def expect_stream(self, node_id: int, number: int) -> int:
-        raise Refused("its worker is older than 0.2.0: upgrade it", code="older_worker")
-
-    async def read_barrier(self) -> None:
-        await self.admin_request({"barrier": {}})
-
-    def members(self) -> dict[str, Any]:
-        return {**self.servers_view, "is_changing": False}
+        return await self._common_response(request)
 
     def nodes(self, query: dict[str, Any]) -> bytes:
         self.queries.append(query)
-        return _bytes({"items": list(self.node_views.values()), "revision": self.revision})
-
-    def node(self, node_id: int) -> bytes | None:
-        view = self.node_views.get(node_id)
-        return None if view is None else _bytes(view)
+        return as_json({"items": list(self.node_views.values()), "revision": self.revision})
 
     def has_project(self, name: str) -> bool:
         return False
 
     def api_tokens(self) -> bytes:
-        return _bytes({"items": [], "revision": self.revision})
+        return as_json({"items": [], "revision": self.revision})
 
     def ca(self) -> dict[str, Any]:
         rotation = {"stage": "trust", "started_ms": 1}
@@ -169,35 +116,13 @@ class FakeCore(FakeValues):
         self.queries.append(query)
         prefix = query.get("prefix", "")
         items = [view for jti, view in self.token_views.items() if jti.startswith(prefix)]
-        return _bytes({"items": items, "revision": self.revision})
-
-    def token(self, jti: str) -> bytes | None:
-        view = self.token_views.get(jti)
-        return None if view is None else _bytes(view)
+        return as_json({"items": items, "revision": self.revision})
 
     def token_nodes(self, jti: str, after: int, limit: int) -> bytes | None:
         if jti not in self.token_views:
             return None
         self.queries.append({"after": after, "limit": limit})
-        return _bytes({"items": [1000, 1001], "revision": self.revision})
-
-    def events(
-        self,
-        after: int,
-        limit: int,
-        classes: Collection[str] = (),
-        *,
-        before: int | None = None,
-    ) -> bytes:
-        self.pages.append((after, limit))
-        items = [
-            event
-            for event in self.kept
-            if after < event["revision"] < (before or self.revision + 1)
-            and (not classes or event["class"] in classes)
-        ]
-        items = items[:limit] if before is None else items[max(len(items) - limit, 0) :]
-        return _bytes({"items": items, "revision": self.revision, "first_kept": self.first_kept})
+        return as_json({"items": [1000, 1001], "revision": self.revision})
 
     async def wait_revision(self, after: int, timeout: float) -> int:
         try:
@@ -209,11 +134,7 @@ class FakeCore(FakeValues):
         return self.revision
 
     def status(self) -> bytes:
-        return _bytes(self.status_view)
+        return as_json(self.status_view)
 
     def metrics(self) -> dict[str, float]:
         return self.metric_values
-
-
-def _bytes(document: object) -> bytes:
-    return json.dumps(document).encode()

@@ -6,68 +6,53 @@ import asyncio
 import json
 import socket
 import threading
-import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from typing import Any
 
 import uvicorn
 
 from tests.ports import free_port
 from tests.unit.api.documented import Documented
+from tests.unit.api.fake_reads import FakeReads
 from tests.unit.cli.fake_state import FakeState
 from zlayer_native.api import ApiOptions, ApiTokens, Scope, create_app, new_secret
 from zlayer_native.api.protocol import TokenIssuer
 from zlayer_native.api.security.auth import ApiToken
-from zlayer_native.errors import CoreStopped, Refused
 
 JOIN_ADDRESS = "10.0.0.1:3670"
 
 
-class FakeCore:
-    """Follows `zlayer_native._bridge.server.Server`; lives as long as one event loop."""
+def _of_state(name: str) -> Any:
+    """A property that reads an attribute of the state, which a fixture resets for each test."""
+    return property(lambda core: getattr(core._state, name))
 
-    project = "default"
+
+class StatefulCore(FakeReads):
+    """A fake core that applies commands to a `FakeState`. It lives as long as one event loop."""
+
+    node_views = _of_state("nodes")
+    token_views = _of_state("tokens")
+    servers_view = _of_state("servers")
+    services = _of_state("services")
+    kept = _of_state("events")
+    first_kept = _of_state("first_kept")
+    revision = _of_state("revision")
+    backup = _of_state("backup")
 
     def __init__(self, state: FakeState) -> None:
-        self.failed: asyncio.Future[CoreStopped] = asyncio.get_running_loop().create_future()
+        super().__init__()
         self.changed = asyncio.Event()
         self._state = state
-
-    def within(self, project: str | None) -> FakeCore:
-        return self
-
-    def project_count(self) -> int:
-        return 1
-
-    def service_spec(self, name: str, version: int) -> bytes | None:
-        spec = self._state.services.specs.get(name, {}).get(version)
-        return spec and json.dumps(spec).encode()
-
-    def owned_work(self, owner: str) -> bytes:
-        return b'{"items": [], "total": 0}'
 
     async def propose(self, command: dict[str, Any]) -> dict[str, Any]:
         self._state.propose(command)
         return {"type": "done"}
 
     async def admin_request(self, request: dict[str, Any]) -> dict[str, Any]:
-        return self._state.ask(request)
-
-    def expect_stream(self, node_id: int, number: int) -> int:
-        raise Refused("its worker is older than 0.2.0: upgrade it", code="older_worker")
-
-    async def read_barrier(self) -> None:
-        self._state.ask({"barrier": {}})
-
-    def members(self) -> dict[str, Any]:
-        return {**self._state.servers, "is_changing": False}
+        return self._state.ask(request) or await self._common_response(request)
 
     def nodes(self, query: dict[str, Any]) -> bytes:
         return json.dumps(self._state.page(query)).encode()
-
-    def node(self, node_id: int) -> bytes | None:
-        node = self._state.nodes.get(node_id)
-        return None if node is None else json.dumps(node).encode()
 
     def volumes(self) -> bytes:
         unreported = self._state.unreported
@@ -75,40 +60,14 @@ class FakeCore:
             {"items": []} | ({"unreported": unreported} if unreported else {})
         ).encode()
 
-    def clients(self, after: int, limit: int) -> bytes:
-        return json.dumps({"items": [], "revision": self._state.revision}).encode()
-
     def tokens(self, query: dict[str, Any]) -> bytes:
         return json.dumps(self._state.tokens_page(query)).encode()
-
-    def token(self, jti: str) -> bytes | None:
-        token = self._state.tokens.get(jti)
-        return None if token is None else json.dumps(token).encode()
 
     def token_nodes(self, jti: str, after: int, limit: int) -> bytes | None:
         if jti not in self._state.tokens:
             return None
         ids = sorted(node_id for node_id in self._state.admitted.get(jti, ()) if node_id > after)
         return json.dumps({"items": ids[:limit], "revision": self._state.revision}).encode()
-
-    def events(
-        self,
-        after: int,
-        limit: int,
-        classes: Collection[str] = (),
-        *,
-        before: int | None = None,
-    ) -> bytes:
-        state = self._state
-        items = [
-            event
-            for event in state.events
-            if after < event["revision"] < (before or state.revision + 1)
-            and (not classes or event["class"] in classes)
-        ]
-        items = items[:limit] if before is None else items[max(len(items) - limit, 0) :]
-        page = {"items": items, "revision": state.revision, "first_kept": state.first_kept}
-        return json.dumps(page).encode()
 
     async def wait_revision(self, after: int, timeout: float) -> int:
         self._state.streams.put(after)
@@ -127,9 +86,6 @@ class FakeCore:
     def metrics(self) -> dict[str, float]:
         return {}
 
-    def cluster_time_s(self) -> float:
-        return time.time()
-
 
 class FakeCluster:
     """A server that can be stopped and started again on the same port, with the same state."""
@@ -143,7 +99,7 @@ class FakeCluster:
         self._thread: threading.Thread | None = None
         self._started = threading.Event()
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._core: FakeCore | None = None
+        self._core: StatefulCore | None = None
         self._end: Callable[[], None] | None = None
 
     @property
@@ -183,7 +139,7 @@ class FakeCluster:
             self._thread = self._loop = None
 
     async def _serve(self) -> None:
-        self._core = FakeCore(self.state)
+        self._core = StatefulCore(self.state)
         options = ApiOptions(join_address=JOIN_ADDRESS, is_ready=lambda: self.state.is_ready)
         tokens = _Now(
             ApiTokens(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import queue
 from collections.abc import Sequence
-from pathlib import Path
 from typing import Any
 
 from tests.unit.core_views import (
@@ -15,7 +14,6 @@ from tests.unit.core_views import (
     status_view,
     token_view,
 )
-from tests.unit.model.jobs.fake_jobs import is_about_jobs, job_answer
 from tests.unit.model.services.fake_services import FakeServices
 from zlayer_native._bridge.selector import Selector
 from zlayer_native.errors import InvalidRequest, NodeNotFound, TokenNotFound
@@ -123,7 +121,8 @@ class FakeState:
             case unknown:
                 raise AssertionError(unknown)
 
-    def ask(self, request: dict[str, Any]) -> dict[str, Any]:
+    def ask(self, request: dict[str, Any]) -> dict[str, Any] | None:
+        """Records a request. Returns its response, or None to leave that to `FakeReads`."""
         if "health" in request:
             return self.health
         if "preview_drain" in request:
@@ -134,19 +133,7 @@ class FakeState:
             self.asked.append(request)
         if self.refusal is not None:
             raise self.refusal
-        if is_about_jobs(request):
-            return job_answer(request)
-        if "service_watch" in request:
-            return self.services.news(request["service_watch"]["after"])
-        if request.keys() & {"change_service", "services", "service", "read_logs"}:
-            return self.services.ask(request)
-        if "snapshot" in request:
-            Path(request["snapshot"]["path"]).write_bytes(self.backup)
-        if "artifacts" in request:
-            return {"items": []}
-        if "transfer" in request:
-            return {"leader": request["transfer"]["to"]}
-        return self.servers if "members" in request else {"type": "done"}
+        return None
 
     def _node(self, node_id: int) -> dict[str, Any]:
         if node_id not in self.nodes:

@@ -1,13 +1,12 @@
-"""Consistency of reads: `?consistency=stale` (the default) or `linearizable`.
+"""Consistency of reads: whether a response reflects every write that was acknowledged before.
 
-A stale read answers at once with what the asked server knows, even without a leader. Before a
-linearizable read the leader confirms its leadership and this server catches up with it; where that
-fails the answer is 503, never old data. The header `zlayer-consistency` of the answer names the
-level.
+Each GET route declares its kind of `Reads`. A response that may lack such a write has the header
+`zlayer-consistency: stale`.
 """
 
 from __future__ import annotations
 
+import enum
 from typing import Annotated, Literal
 
 from zlayer_native._bridge.server import Server
@@ -15,6 +14,36 @@ from zlayer_native.api.messages.fields import Expected
 from zlayer_native.api.messages.parsing import Parameters
 
 HEADER = "zlayer-consistency"
+STALE = {HEADER: "stale"}
+
+
+class Reads(enum.Enum):
+    """Where a route gets its data. The table in `docs/reference/http.md` lists these values."""
+
+    #: From the leader, or from this server after it has caught up with the leader.
+    LINEARIZABLE = "linearizable"
+    #: As `LINEARIZABLE`; without a leader, from this server's state.
+    LEADER_FIRST = "leader-first"
+    #: From this server's feed of services, after a limited wait for the feed to catch up.
+    FEED = "feed"
+    #: As `LOCAL`, or as `LINEARIZABLE` if the parameter `consistency` asks for that.
+    SELECTABLE = "selectable"
+    #: From this server's state.
+    LOCAL = "local"
+    #: From an index or cache that is refreshed in the background.
+    CACHED = "cached"
+    #: The response does not depend on the cluster's state.
+    NOTHING = "none"
+
+    @property
+    def is_always_stale(self) -> bool:
+        """Whether no response of the route is known to be current."""
+        return self in (Reads.LOCAL, Reads.CACHED)
+
+
+def stale_if(is_stale: bool) -> dict[str, str]:
+    """Return the header that marks a response as stale, or no header."""
+    return dict(STALE) if is_stale else {}
 
 
 class Consistency(Parameters):

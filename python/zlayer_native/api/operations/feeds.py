@@ -57,7 +57,8 @@ async def services_of_core(
     """Yield the state of these services, or of all, for as long as the core runs.
 
     With `all_projects`, also those of other projects that the core shows, by qualified names.
-    `port` and `names_only` are described at `ServiceWatchQuery`.
+    `port` and `names_only` are described at `ServiceWatchQuery`. Parts have `stale` until the
+    watch has caught up with the leader.
 
     Raises:
         CoreStopped: the core ended.
@@ -70,13 +71,19 @@ async def services_of_core(
         "names_only": names_only,
     }
     wanted = set(names)
+    is_stale = False
     while True:
         try:
             part = await core.admin_request({"service_watch": query})
         except PASSING:
             await asyncio.sleep(_RETRY_SECS)
             continue
+        # Only the first request, and those with `catch_up`, compare the feed with the leader's.
+        is_stale = part.get("stale", False) or (is_stale and not query.get("catch_up"))
         query["after"] = part["position"]
+        query["catch_up"] = is_stale and not part["more"]
         changes = [change for change in part["changes"] if not names or change["service"] in wanted]
         part = {**part, "changes": changes}
+        if is_stale:
+            part["stale"] = True
         yield part

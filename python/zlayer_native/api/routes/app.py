@@ -16,6 +16,7 @@ from zlayer_native._bridge.server import Server
 from zlayer_native.api import document
 from zlayer_native.api.catching_up import CatchUp
 from zlayer_native.api.dashboard.live_view import Dashboard
+from zlayer_native.api.messages.consistency import Reads
 from zlayer_native.api.messages.problem import Problem
 from zlayer_native.api.middleware import SIGN_IN_PATH, SecurityMiddleware
 from zlayer_native.api.protocol import ApiOptions, TokenIssuer
@@ -104,17 +105,27 @@ def create_app(
     node = f"{cluster}/nodes/{{node_id}}"
     value, lock = "/api/v1/values/{key:path}", "/api/v1/locks/{lock:path}"
     routes = [
-        ApiRoute("GET", "/", None, document.index),
-        ApiRoute("GET", "/health", None, overview.health),
-        ApiRoute("GET", "/readyz", None, overview.ready),
-        _in_project("GET", "/metrics", Scope.MONITOR, overview.metrics),
-        _in_project("GET", "/metrics/usage", Scope.MONITOR, Usages(core, options).metrics),
-        _shared("GET", "/api/v1/openapi.json", Scope.READ, document.openapi),
-        _in_project("GET", "/api/v1/status", Scope.MONITOR, overview.status),
-        _in_project("GET", f"{cluster}/health", Scope.MONITOR, overview.cluster_health),
-        _in_project("GET", f"{cluster}/nodes", Scope.READ, nodes.index, grant=read_nodes),
-        _in_project("GET", node, Scope.READ, nodes.show, grant=read_nodes),
-        _in_project("GET", f"{node}/checks", Scope.READ, Checks(core, options).show),
+        ApiRoute("GET", "/", None, document.index, Reads.NOTHING),
+        ApiRoute("GET", "/health", None, overview.health, Reads.NOTHING),
+        ApiRoute("GET", "/readyz", None, overview.ready, Reads.NOTHING),
+        _in_project("GET", "/metrics", Scope.MONITOR, overview.metrics, Reads.LOCAL),
+        _in_project(
+            "GET",
+            "/metrics/usage",
+            Scope.MONITOR,
+            Usages(core, options).metrics,
+            Reads.LINEARIZABLE,
+        ),
+        _shared("GET", "/api/v1/openapi.json", Scope.READ, document.openapi, Reads.NOTHING),
+        _in_project("GET", "/api/v1/status", Scope.MONITOR, overview.status, Reads.SELECTABLE),
+        _in_project(
+            "GET", f"{cluster}/health", Scope.MONITOR, overview.cluster_health, Reads.LEADER_FIRST
+        ),
+        _in_project(
+            "GET", f"{cluster}/nodes", Scope.READ, nodes.index, Reads.SELECTABLE, grant=read_nodes
+        ),
+        _in_project("GET", node, Scope.READ, nodes.show, Reads.SELECTABLE, grant=read_nodes),
+        _in_project("GET", f"{node}/checks", Scope.READ, Checks(core, options).show, Reads.LOCAL),
         ApiRoute("DELETE", node, Scope.OPERATE, nodes.remove),
         ApiRoute("PUT", f"{node}/drain", Scope.OPERATE, nodes.drain),
         ApiRoute("POST", f"{cluster}/drain-preview", Scope.OPERATE, nodes.preview_drain),
@@ -123,60 +134,108 @@ def create_app(
         ApiRoute("PUT", f"{node}/name", Scope.OPERATE, nodes.rename),
         ApiRoute("POST", f"{node}/choose", Scope.ADMIN, nodes.choose_machine),
         ApiRoute("PUT", f"{node}/grants", Scope.ADMIN, nodes.grant),
-        ApiRoute("GET", f"{cluster}/clients", Scope.READ, nodes.clients),
-        _in_project("GET", f"{cluster}/events", Scope.READ, events.index, grant=read_events),
-        ApiRoute("GET", f"{cluster}/tokens", Scope.OPERATE, bootstrap.index),
+        ApiRoute("GET", f"{cluster}/clients", Scope.READ, nodes.clients, Reads.SELECTABLE),
+        _in_project(
+            "GET",
+            f"{cluster}/events",
+            Scope.READ,
+            events.index,
+            Reads.SELECTABLE,
+            grant=read_events,
+        ),
+        ApiRoute("GET", f"{cluster}/tokens", Scope.OPERATE, bootstrap.index, Reads.SELECTABLE),
         ApiRoute("POST", f"{cluster}/tokens", Scope.ADMIN, bootstrap.create),
-        ApiRoute("GET", f"{cluster}/tokens/{{jti}}", Scope.OPERATE, bootstrap.show),
-        ApiRoute("GET", f"{cluster}/tokens/{{jti}}/nodes", Scope.OPERATE, bootstrap.nodes),
+        ApiRoute(
+            "GET", f"{cluster}/tokens/{{jti}}", Scope.OPERATE, bootstrap.show, Reads.SELECTABLE
+        ),
+        ApiRoute(
+            "GET",
+            f"{cluster}/tokens/{{jti}}/nodes",
+            Scope.OPERATE,
+            bootstrap.nodes,
+            Reads.SELECTABLE,
+        ),
         ApiRoute("DELETE", f"{cluster}/tokens/{{jti}}", Scope.ADMIN, bootstrap.revoke),
-        ApiRoute("GET", f"{cluster}/api-tokens", Scope.OPERATE, api_tokens.index),
+        ApiRoute("GET", f"{cluster}/api-tokens", Scope.OPERATE, api_tokens.index, Reads.SELECTABLE),
         ApiRoute("POST", f"{cluster}/api-tokens", Scope.ADMIN, api_tokens.create),
         ApiRoute("POST", f"{cluster}/api-tokens/{{name}}/rotate", Scope.ADMIN, api_tokens.rotate),
         ApiRoute("DELETE", f"{cluster}/api-tokens/{{name}}", Scope.ADMIN, api_tokens.revoke),
-        _shared("GET", "/api/v1/projects", Scope.READ, projects.index),
+        _shared("GET", "/api/v1/projects", Scope.READ, projects.index, Reads.LINEARIZABLE),
         ApiRoute("POST", "/api/v1/projects", Scope.ADMIN, projects.create),
-        _shared("GET", project, Scope.READ, projects.show),
+        _shared("GET", project, Scope.READ, projects.show, Reads.LINEARIZABLE),
         ApiRoute("PUT", project, Scope.ADMIN, projects.update),
         ApiRoute("DELETE", project, Scope.ADMIN, projects.remove),
-        ApiRoute("GET", f"{cluster}/ca", Scope.READ, authority.show),
+        ApiRoute("GET", f"{cluster}/ca", Scope.READ, authority.show, Reads.SELECTABLE),
         ApiRoute("POST", f"{cluster}/ca/rotate", Scope.ADMIN, authority.rotate),
         ApiRoute("POST", f"{cluster}/ca/advance", Scope.ADMIN, authority.advance),
         ApiRoute("DELETE", f"{cluster}/ca/rotation", Scope.ADMIN, authority.cancel),
-        ApiRoute("GET", f"{cluster}/certificates", Scope.READ, certificates.index),
-        _shared("GET", f"{raft}/peers", Scope.MONITOR, servers.index),
+        ApiRoute("GET", f"{cluster}/certificates", Scope.READ, certificates.index, Reads.LOCAL),
+        _shared("GET", f"{raft}/peers", Scope.MONITOR, servers.index, Reads.LEADER_FIRST),
         ApiRoute("POST", f"{raft}/peers", Scope.ADMIN, servers.add),
         ApiRoute("DELETE", f"{raft}/peers/{{server_id}}", Scope.ADMIN, servers.remove),
         ApiRoute("POST", f"{raft}/leader", Scope.OPERATE, servers.transfer),
-        ApiRoute("GET", f"{raft}/feature-level", Scope.READ, servers.feature_level),
+        ApiRoute(
+            "GET", f"{raft}/feature-level", Scope.READ, servers.feature_level, Reads.SELECTABLE
+        ),
         ApiRoute("PUT", f"{raft}/feature-level", Scope.ADMIN, servers.hold_feature_level),
-        ApiRoute("GET", f"{raft}/snapshot", Scope.ADMIN, servers.snapshot),
+        ApiRoute("GET", f"{raft}/snapshot", Scope.ADMIN, servers.snapshot, Reads.LINEARIZABLE),
         _shared(
-            "GET", "/api/v1/values", Scope.OPERATE, values.index, grant=needed_grants.read_values
+            "GET",
+            "/api/v1/values",
+            Scope.OPERATE,
+            values.index,
+            Reads.LINEARIZABLE,
+            grant=needed_grants.read_values,
         ),
         _shared("POST", "/api/v1/values", Scope.OPERATE, values.transact),
-        _shared("GET", value, Scope.OPERATE, values.show, grant=needed_grants.read_value),
+        _shared(
+            "GET",
+            value,
+            Scope.OPERATE,
+            values.show,
+            Reads.LINEARIZABLE,
+            grant=needed_grants.read_value,
+        ),
         _shared("PUT", value, Scope.OPERATE, values.put, grant=needed_grants.write_value),
         _shared("DELETE", value, Scope.OPERATE, values.delete, grant=needed_grants.write_value),
-        _shared("GET", "/api/v1/locks", Scope.READ, locks.index),
+        _shared("GET", "/api/v1/locks", Scope.READ, locks.index, Reads.SELECTABLE),
         _shared("POST", lock, Scope.OPERATE, locks.acquire, grant=needed_grants.take_lock),
         _shared("PUT", lock, Scope.OPERATE, locks.renew, grant=needed_grants.take_lock),
         _shared("DELETE", lock, Scope.OPERATE, locks.release, grant=needed_grants.take_lock),
-        _in_project("GET", "/api/v1/services", Scope.READ, services.index, grant=read_services),
-        _in_project("GET", service, Scope.READ, services.show, grant=read_services),
         _in_project(
-            "GET", f"{service}/endpoints", Scope.MONITOR, discovery.endpoints, grant=read_services
+            "GET",
+            "/api/v1/services",
+            Scope.READ,
+            services.index,
+            Reads.LINEARIZABLE,
+            grant=read_services,
+        ),
+        _in_project(
+            "GET", service, Scope.READ, services.show, Reads.LINEARIZABLE, grant=read_services
+        ),
+        _in_project(
+            "GET",
+            f"{service}/endpoints",
+            Scope.MONITOR,
+            discovery.endpoints,
+            Reads.FEED,
+            grant=read_services,
         ),
         _in_project(
             "GET",
             "/api/v1/discovery/prometheus",
             Scope.MONITOR,
             discovery.prometheus,
+            Reads.FEED,
             grant=read_services,
         ),
         # What programs print may be anything.
-        _in_project("GET", f"{service}/logs", Scope.READ, logs.show, is_audited=True),
-        _in_project("GET", f"{service}/versions/{{version}}", Scope.READ, services.version),
+        _in_project(
+            "GET", f"{service}/logs", Scope.READ, logs.show, Reads.LINEARIZABLE, is_audited=True
+        ),
+        _in_project(
+            "GET", f"{service}/versions/{{version}}", Scope.READ, services.version, Reads.LOCAL
+        ),
         _in_project("PUT", service, Scope.OPERATE, services.apply),
         _in_project("DELETE", service, Scope.OPERATE, services.remove),
         _in_project("POST", f"{service}/scale", Scope.OPERATE, services.scale),
@@ -188,9 +247,11 @@ def create_app(
         _in_project("POST", f"{service}/resume", Scope.OPERATE, services.resume),
         _in_project("POST", f"{service}/rollback", Scope.OPERATE, services.roll_back),
         _in_project("POST", f"{service}/rebalance", Scope.OPERATE, services.rebalance),
-        _in_project("GET", "/api/v1/jobs", Scope.READ, jobs.index),
-        _in_project("GET", job, Scope.READ, jobs.show),
-        _in_project("GET", f"{job}/logs", Scope.READ, jobs.logs, is_audited=True),
+        _in_project("GET", "/api/v1/jobs", Scope.READ, jobs.index, Reads.LINEARIZABLE),
+        _in_project("GET", job, Scope.READ, jobs.show, Reads.LINEARIZABLE),
+        _in_project(
+            "GET", f"{job}/logs", Scope.READ, jobs.logs, Reads.LINEARIZABLE, is_audited=True
+        ),
         _in_project("PUT", job, Scope.OPERATE, jobs.apply),
         _in_project("DELETE", job, Scope.OPERATE, jobs.remove),
         _in_project("POST", f"{job}/trigger", Scope.OPERATE, jobs.trigger),
@@ -198,37 +259,51 @@ def create_app(
         _in_project("POST", f"{job}/requeue", Scope.OPERATE, jobs.requeue),
         _in_project("POST", f"{job}/retry", Scope.OPERATE, jobs.retry),
         _in_project("POST", f"{job}/fetched", Scope.OPERATE, jobs.fetched),
-        _in_project("GET", "/api/v1/applications", Scope.READ, applications.index),
-        _in_project("GET", application, Scope.READ, applications.show),
+        _in_project(
+            "GET", "/api/v1/applications", Scope.READ, applications.index, Reads.LINEARIZABLE
+        ),
+        _in_project("GET", application, Scope.READ, applications.show, Reads.LINEARIZABLE),
         _in_project("DELETE", application, Scope.OPERATE, applications.remove),
         _in_project("POST", f"{application}/releases", Scope.OPERATE, applications.release),
         _in_project("POST", f"{application}/rollback", Scope.OPERATE, applications.roll_back),
-        _in_project("GET", "/api/v1/sources/{name}", Scope.READ, applications.sources),
-        _in_project("GET", "/api/v1/queue", Scope.READ, queue),
-        _in_project("GET", "/api/v1/accounting", Scope.READ, accounting),
-        _in_project("GET", "/api/v1/usage", Scope.READ, Usages(core, options).index),
-        _in_project("GET", "/api/v1/artifacts", Scope.READ, artifacts.index),
-        _in_project("GET", artifact, Scope.OPERATE, artifacts.download),
+        _in_project(
+            "GET", "/api/v1/sources/{name}", Scope.READ, applications.sources, Reads.LINEARIZABLE
+        ),
+        _in_project("GET", "/api/v1/queue", Scope.READ, queue, Reads.LINEARIZABLE),
+        _in_project("GET", "/api/v1/accounting", Scope.READ, accounting, Reads.LINEARIZABLE),
+        _in_project(
+            "GET", "/api/v1/usage", Scope.READ, Usages(core, options).index, Reads.LINEARIZABLE
+        ),
+        _in_project("GET", "/api/v1/artifacts", Scope.READ, artifacts.index, Reads.LINEARIZABLE),
+        _in_project("GET", artifact, Scope.OPERATE, artifacts.download, Reads.LOCAL),
         _in_project("PUT", artifact, Scope.OPERATE, artifacts.upload),
         _in_project("POST", f"{artifact}/offer", Scope.OPERATE, artifacts.offer),
-        _in_project("GET", ROUTES_PATH, Scope.MONITOR, traefik.show, grant=read_services),
-        _in_project("GET", "/api/v1/routes", Scope.READ, traefik.index, grant=read_services),
-        _in_project("GET", "/api/v1/discovery/servers", Scope.MONITOR, traefik.servers),
-        _in_project("GET", "/api/v1/volumes", Scope.READ, volumes.index),
-        _in_project("GET", "/api/v1/volumes/{volume}", Scope.READ, volumes.show),
+        _in_project(
+            "GET", ROUTES_PATH, Scope.MONITOR, traefik.show, Reads.CACHED, grant=read_services
+        ),
+        _in_project(
+            "GET", "/api/v1/routes", Scope.READ, traefik.index, Reads.CACHED, grant=read_services
+        ),
+        _in_project(
+            "GET", "/api/v1/discovery/servers", Scope.MONITOR, traefik.servers, Reads.LOCAL
+        ),
+        _in_project("GET", "/api/v1/volumes", Scope.READ, volumes.index, Reads.LINEARIZABLE),
+        _in_project(
+            "GET", "/api/v1/volumes/{volume}", Scope.READ, volumes.show, Reads.LINEARIZABLE
+        ),
         _in_project("DELETE", "/api/v1/volumes/{volume}", Scope.OPERATE, volumes.remove),
         _in_project("POST", "/api/v1/volumes/{volume}/move", Scope.OPERATE, volumes.move),
         _in_project("POST", "/api/v1/volumes/{volume}/adopt", Scope.ADMIN, volumes.adopt),
         _in_project("POST", "/api/v1/volume-checks", Scope.OPERATE, volumes.check),
         ApiRoute("POST", "/api/v1/cluster/volumes/adopt", Scope.ADMIN, volumes.adopt_all),
-        _in_project("GET", "/api/v1/secrets", Scope.READ, secrets.index),
+        _in_project("GET", "/api/v1/secrets", Scope.READ, secrets.index, Reads.LINEARIZABLE),
         _in_project("POST", "/api/v1/secrets", Scope.OPERATE, secrets.put_many),
         _in_project("PUT", "/api/v1/secrets/{name}", Scope.OPERATE, secrets.put),
         _in_project("DELETE", "/api/v1/secrets/{name}", Scope.OPERATE, secrets.remove),
         ApiRoute("PUT", "/api/v1/log-level", Scope.ADMIN, levels.put),
         _shared("POST", f"{SIGN_IN_PATH}/codes", Scope.READ, sign_in.new_code),
         ApiRoute("POST", SIGN_IN_PATH, None, sign_in.use_code),
-        _in_project("GET", "/api/v1/whoami", Scope.NONE, sign_in.whoami),
+        _in_project("GET", "/api/v1/whoami", Scope.NONE, sign_in.whoami, Reads.LOCAL),
         *_dashboard_routes(core, dashboard, options),
     ]
     app = Starlette(
@@ -259,17 +334,19 @@ def _dashboard_routes(core: Server, dashboard: Dashboard, options: ApiOptions) -
     nodes, services = dashboard_nodes, dashboard_services
     base = "/api/v1/dashboard"
     return [
-        _in_project("GET", f"{base}/summary", Scope.READ, whole.summary),
-        _in_project("GET", f"{base}/stream", Scope.READ, whole.stream),
-        _in_project("GET", f"{base}/history", Scope.READ, whole.history),
-        _in_project("GET", f"{base}/events", Scope.READ, DashboardEvents().index),
-        _in_project("GET", f"{base}/map", Scope.READ, nodes.map),
-        _in_project("GET", f"{base}/nodes", Scope.READ, nodes.index),
-        _in_project("GET", f"{base}/nodes/{{node_id}}/replicas", Scope.READ, nodes.replicas),
-        _in_project("GET", f"{base}/services", Scope.READ, services.index),
-        _in_project("GET", f"{base}/services/{{name}}", Scope.READ, services.show),
-        _in_project("GET", f"{base}/services/{{name}}/why", Scope.READ, services.why),
-        _in_project("GET", f"{base}/jobs", Scope.READ, dashboard_jobs.index),
+        _in_project("GET", f"{base}/summary", Scope.READ, whole.summary, Reads.CACHED),
+        _in_project("GET", f"{base}/stream", Scope.READ, whole.stream, Reads.CACHED),
+        _in_project("GET", f"{base}/history", Scope.READ, whole.history, Reads.CACHED),
+        _in_project("GET", f"{base}/events", Scope.READ, DashboardEvents().index, Reads.LOCAL),
+        _in_project("GET", f"{base}/map", Scope.READ, nodes.map, Reads.CACHED),
+        _in_project("GET", f"{base}/nodes", Scope.READ, nodes.index, Reads.CACHED),
+        _in_project(
+            "GET", f"{base}/nodes/{{node_id}}/replicas", Scope.READ, nodes.replicas, Reads.CACHED
+        ),
+        _in_project("GET", f"{base}/services", Scope.READ, services.index, Reads.CACHED),
+        _in_project("GET", f"{base}/services/{{name}}", Scope.READ, services.show, Reads.CACHED),
+        _in_project("GET", f"{base}/services/{{name}}/why", Scope.READ, services.why, Reads.CACHED),
+        _in_project("GET", f"{base}/jobs", Scope.READ, dashboard_jobs.index, Reads.CACHED),
     ]
 
 

@@ -11,6 +11,7 @@ from starlette.types import Send
 
 from zlayer_native.api.messages import fields, parsing
 from zlayer_native.api.messages.answers import Json, narrowed
+from zlayer_native.api.messages.consistency import stale_if
 from zlayer_native.api.operations.feeds import services_of_core
 from zlayer_native.api.routes.events import Events, EventStream, accepts_stream, frame, send_chunk
 from zlayer_native.api.routes.services import service_name
@@ -18,6 +19,8 @@ from zlayer_native.api.security import access
 from zlayer_native.client.library import endpoints
 from zlayer_native.errors import InvalidRequest
 from zlayer_native.model.scalars.projects import DEFAULT, local_name, project_of, qualify
+
+_STALE_NOTE = "these endpoints may be stale: the server could not catch up with the leader in time"
 
 
 class EndpointsParameters(parsing.Parameters):
@@ -58,8 +61,12 @@ class EndpointsShown(TypedDict):
     #: Name of the port; null if none was requested and the service has no replicas.
     port: str | None
     items: list[EndpointShown]
-    #: Why other machines may not reach some of them, once for each node. Not in a stream.
+    #: Warnings: why other machines may not reach some endpoints, once for each node, and whether
+    #: the endpoints are stale. Not in a stream.
     notes: NotRequired[list[str]]
+    #: True if the server could not catch up with the leader in time, so these are the endpoints
+    #: that it last knew; otherwise left out. A stream sends the document again once it has.
+    stale: NotRequired[bool]
 
 
 class TargetGroup(TypedDict):
@@ -96,7 +103,9 @@ class Discovery:
         )
         if notes := {one.node_id: f"node {one.node}: {one.detail}" for one in warned}:
             shown["notes"] = list(notes.values())
-        return Json(shown)
+        if service.stale:
+            shown.setdefault("notes", []).append(_STALE_NOTE)
+        return Json(shown, stale_if(service.stale))
 
     async def _watch(self, request: Request, name: str, port: str | None, send: Send) -> None:
         changes = endpoints.follow_endpoints(services_of_core(access.core(request), [name]), port)
@@ -119,20 +128,24 @@ class Discovery:
         """
         names = [query.service] if query.service else []
         parts = services_of_core(access.core(request), names, all_projects=True, port=query.port)
+        services = await endpoints.read_services(parts)
         groups: list[TargetGroup] = [
             {
                 "targets": [str(one)],
                 "labels": _labels(qualify(access.project(request), service.name), query.port, one),
             }
-            for service in await endpoints.read_services(parts)
+            for service in services
             for one in endpoints.endpoints_of(service, query.port)
         ]
-        return Json(groups)
+        return Json(groups, stale_if(any(service.stale for service in services)))
 
 
 def _shown(name: str, port: str | None, found: Sequence[endpoints.Endpoint]) -> EndpointsShown:
     items = [narrowed(EndpointShown, {"endpoint": str(one), **vars(one)}) for one in found]
-    return {"service": name, "port": port, "items": items}
+    shown: EndpointsShown = {"service": name, "port": port, "items": items}
+    if any(endpoint.stale for endpoint in found):
+        shown["stale"] = True
+    return shown
 
 
 def _labels(service: str, port: str, one: endpoints.Endpoint) -> dict[str, str]:

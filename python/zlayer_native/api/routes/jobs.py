@@ -13,6 +13,7 @@ from starlette.requests import Request
 from zlayer_native.api.dashboard.search import JobSearch, SearchedCopy, next_link
 from zlayer_native.api.messages import fields, parsing
 from zlayer_native.api.messages.answers import Created, Json
+from zlayer_native.api.messages.consistency import STALE
 from zlayer_native.api.messages.fields import DocumentedAs
 from zlayer_native.api.messages.links import next_page
 from zlayer_native.api.messages.problem import Problem
@@ -182,7 +183,7 @@ class Jobs:
             if filters:
                 raise parsing.invalid_field(min(filters), "can't be combined with a search")
             found = await query.find(request)
-            return Json(cast("JobsListed", found), next_link(request, found))
+            return Json(cast("JobsListed", found), next_link(request, found) | STALE)
         core, is_all = access.core(request), access.lists_all(request, query)
         if is_all:
             await core.read_barrier()  # A project may have been created through another server.

@@ -16,7 +16,7 @@ from zlayer_native.api.dashboard.leader_list import pages_of
 from zlayer_native.api.handlers import Handlers
 from zlayer_native.api.messages import compat, prometheus
 from zlayer_native.api.messages.answers import Json, Unavailable
-from zlayer_native.api.messages.consistency import Consistency, wait_until_fresh
+from zlayer_native.api.messages.consistency import Consistency, stale_if, wait_until_fresh
 from zlayer_native.api.protocol import ApiOptions
 from zlayer_native.api.routes import health_metrics, metric_families
 from zlayer_native.api.routes.certificates import NodeCertificates
@@ -101,7 +101,8 @@ class Overview(Handlers):
             for finding in health["findings"]:
                 if finding["kind"] in ("service", "job"):
                     finding["verdict"]["reason"] = ""  # It may quote the declaration.
-        return Json(self._options.with_proxy_alarms(health, access.named(request)))
+        health = self._options.with_proxy_alarms(health, access.named(request))
+        return Json(health, stale_if(not health["by_leader"]))
 
     async def metrics(self, request: Request) -> Metrics:
         """Get metrics in the Prometheus text format.

@@ -15,7 +15,7 @@ from zlayer_native._bridge.documents import parse
 from zlayer_native.api.handlers import Handlers
 from zlayer_native.api.messages import fields, parsing
 from zlayer_native.api.messages.answers import Created, Json
-from zlayer_native.api.messages.consistency import Consistency, wait_until_fresh
+from zlayer_native.api.messages.consistency import Consistency, stale_if, wait_until_fresh
 from zlayer_native.api.security import actor
 from zlayer_native.errors import NoLeader, OutcomeUnknown, ZLayerError
 from zlayer_native.model.generated import admin
@@ -94,7 +94,7 @@ class Servers(Handlers):
         answer = cast("ServerList", dict(members))
         if notes := self._options.peer_notes(members):
             answer["notes"] = notes
-        return Json(answer)
+        return Json(answer, stale_if(members["leader"] is None))
 
     async def add(self, request: Request, body: NewServer) -> Created[ServerAdded]:
         """Add a server as a learner, then promote it to voter once it has caught up."""

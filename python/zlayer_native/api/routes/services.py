@@ -16,6 +16,7 @@ from zlayer_native._bridge.documents import parse
 from zlayer_native.api.dashboard.search import SearchedCopy, ServiceSearch, next_link
 from zlayer_native.api.messages import fields, parsing
 from zlayer_native.api.messages.answers import Created, Json
+from zlayer_native.api.messages.consistency import STALE
 from zlayer_native.api.messages.fields import DocumentedAs
 from zlayer_native.api.messages.links import next_page
 from zlayer_native.api.messages.problem import Problem
@@ -164,7 +165,9 @@ class Services:
                 raise parsing.invalid_field("Accept", "a stream can't be searched or sorted")
             found = await query.find(request)
             published = published_ports(access.core(request), found["items"])
-            return Json(cast("ServicesListed", {**found, **published}), next_link(request, found))
+            return Json(
+                cast("ServicesListed", {**found, **published}), next_link(request, found) | STALE
+            )
         core, is_all = access.core(request), access.lists_all(request, query)
         if accepts_stream(request):
             return self._events.new_stream(lambda send: self._watch(request, (), send, is_all))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from zlayer_native._public import public
 from zlayer_native.client.library.service_watch import ServiceState, follow_services
@@ -28,6 +28,8 @@ class Endpoint:
         version: version of the service that it runs.
         node: name of its node.
         node_id: id of its node.
+        stale: the server could not catch up with the leader in time, and last knew of this
+            endpoint. Comparisons ignore it.
     """
 
     address: str
@@ -36,6 +38,7 @@ class Endpoint:
     version: int
     node: str
     node_id: int
+    stale: bool = field(default=False, compare=False, repr=False)
 
     def __str__(self) -> str:
         host = f"[{self.address}]" if ":" in self.address else self.address
@@ -52,6 +55,7 @@ def endpoints_of(service: ServiceState, port: str | None) -> tuple[Endpoint, ...
             replica.version,
             replica.node,
             replica.node_id,
+            service.stale,
         )
         for replica in service.replicas
         if replica.is_endpoint and port is not None and port in replica.ports
@@ -78,21 +82,31 @@ def chosen_port(service: ServiceState, port: str | None) -> str | None:
 async def read_services(parts: AsyncGenerator[ServicesNews]) -> list[ServiceState]:
     """Return the services from the start of a watch, and close the watch.
 
+    A stale listing without any endpoint is of no use, so that waits for the server to catch up.
+
     Raises:
         NoLeader: no leader sent the services in time.
     """
+    services: dict[str, ServiceState] = {}
 
     async def listing() -> AsyncIterator[ServicesNews]:
         async for part in parts:
             yield part
-            if not part["more"]:
+            is_usable = not part.get("stale") or any(map(_has_endpoints, services.values()))
+            if is_usable and not part["more"]:
                 return
 
     try:
         async with contextlib.aclosing(parts), time_limit(_READ_SECS):
-            return [service async for service in follow_services(listing())]
+            async for service in follow_services(listing()):
+                services[service.name] = service
     except TimeoutError:
         raise NoLeader(f"the leader did not list the services within {_READ_SECS:g} s") from None
+    return [service for _, service in sorted(services.items()) if service.phase != "removed"]
+
+
+def _has_endpoints(service: ServiceState) -> bool:
+    return any(replica.is_endpoint for replica in service.replicas)
 
 
 async def read_service(parts: AsyncGenerator[ServicesNews], name: str) -> ServiceState:
@@ -129,6 +143,8 @@ async def follow_endpoints(
     The port is chosen once, from the first replicas, so a version with other ports does not end the
     watch.
 
+    Stale endpoints are yielded again once they are current, and a stale empty list is skipped.
+
     Raises:
         InvalidRequest: as `chosen_port`.
     """
@@ -137,6 +153,7 @@ async def follow_endpoints(
         async for service in follow_services(parts):
             if service.replicas and not is_settled:
                 port, is_settled = chosen_port(service, port), True
-            if (now := endpoints_of(service, port)) != previous:
-                previous = now
+            now = endpoints_of(service, port)
+            if (now, service.stale) != previous and (now or not service.stale):
+                previous = now, service.stale
                 yield now

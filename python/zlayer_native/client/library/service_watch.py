@@ -28,6 +28,8 @@ class ServiceState:
         ready: number of them that are healthy.
         phase: `rolling`, `done`, `rolling_back`, `rolled_back` or `held`; `removed` is final.
         replicas: its replicas, in order of slot.
+        stale: the server could not catch up with the leader when the watch started, so this is its
+            last known state. The watch yields the service again once the server has caught up.
     """
 
     name: str
@@ -36,6 +38,7 @@ class ServiceState:
     ready: int
     phase: str
     replicas: tuple[Replica, ...]
+    stale: bool = False
 
     @property
     def healthy(self) -> tuple[Replica, ...]:
@@ -48,6 +51,7 @@ async def follow_services(parts: AsyncIterator[ServicesNews]) -> AsyncGenerator[
     reported: dict[str, ServiceState] = {}
     items: dict[str, dict[int, ItemOfService]] = {}
     changed: set[str] = set()
+    is_stale = False
     async for part in parts:
         if part["reset"]:
             items = {}
@@ -61,8 +65,11 @@ async def follow_services(parts: AsyncIterator[ServicesNews]) -> AsyncGenerator[
                 items.setdefault(name, {})[fence] = item
         if part["more"]:
             continue
+        if is_stale != part.get("stale", False):
+            is_stale = not is_stale
+            changed.update(reported)
         for name in sorted(changed):
-            state = _state(name, items.get(name, {}))
+            state = _state(name, items.get(name, {}), is_stale=is_stale)
             if state != reported.get(name):
                 yield state
             if state.phase == "removed":
@@ -73,10 +80,10 @@ async def follow_services(parts: AsyncIterator[ServicesNews]) -> AsyncGenerator[
         changed = set()
 
 
-def _state(name: str, items: dict[int, ItemOfService]) -> ServiceState:
+def _state(name: str, items: dict[int, ItemOfService], *, is_stale: bool) -> ServiceState:
     service = items.get(0)
     if service is None or "service" not in service:
-        return ServiceState(name, 0, 0, 0, "removed", ())
+        return ServiceState(name, 0, 0, 0, "removed", (), is_stale)
     summary = cast("ItemOfServiceService", service)["service"]
     by_fence = {
         fence: cast("ItemOfServiceReplica", item)["replica"]
@@ -95,4 +102,5 @@ def _state(name: str, items: dict[int, ItemOfService]) -> ServiceState:
         summary["ready"],
         summary["phase"],
         tuple(in_order),
+        is_stale,
     )

@@ -4,6 +4,8 @@ use serde::Serialize;
 use zlayer_core::time::UnixMs;
 use zlayer_scheduler::verdict::{MemberStanding, Verdict};
 
+use super::names::{Localize, Qualified, localize_fields};
+
 /// The applications.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -14,12 +16,14 @@ pub(crate) struct ApplicationsPage {
     pub(crate) revision: u64,
 }
 
+localize_fields!(ApplicationsPage { items });
+
 /// An application in a line.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ApplicationSummary {
     /// Name of the application.
-    pub(crate) name: String,
+    pub(crate) name: Qualified,
     /// Its health: that of its newest release, or of its worst member.
     pub(crate) verdict: Verdict,
     /// The application's newest release.
@@ -36,6 +40,8 @@ pub(crate) struct ApplicationSummary {
     pub(crate) jobs: usize,
 }
 
+localize_fields!(ApplicationSummary { name });
+
 /// An application with its releases and members.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -47,6 +53,8 @@ pub(crate) struct ApplicationView {
     /// Its services and jobs, by name.
     pub(crate) members: Vec<ApplicationMember>,
 }
+
+localize_fields!(ApplicationView { ..summary });
 
 /// How a release stands.
 #[derive(Debug, Clone, Copy, Serialize)]
@@ -143,7 +151,7 @@ pub(crate) struct ApplicationMember {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ApplicationChanged {
     /// Name of the application.
-    pub(crate) name: String,
+    pub(crate) name: Qualified,
     /// Number of the new release; null after a removal.
     pub(crate) release: Option<u64>,
     /// If that is a rollback, the release that first had its declarations; otherwise null.
@@ -157,6 +165,8 @@ pub(crate) struct ApplicationChanged {
     /// Remarks for people.
     pub(crate) notes: Vec<String>,
 }
+
+localize_fields!(ApplicationChanged { name });
 
 /// What a request has done to a service or job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -202,6 +212,8 @@ pub(crate) struct SourcesPage {
     /// The first thousand, by name.
     pub(crate) items: Vec<Sourced>,
 }
+
+impl Localize for SourcesPage {}
 
 /// A service or job with the file that it was last applied from.
 #[derive(Debug, Serialize)]

@@ -3,6 +3,10 @@
 use std::path::PathBuf;
 
 use serde::Serialize;
+use serde_json::Value;
+use zlayer_core::access::scope::Scope;
+
+use super::names::{Localize, Qualified, localize_fields};
 
 /// An artifact, and its place on this server's disk.
 #[derive(Debug, Serialize)]
@@ -23,9 +27,18 @@ pub(crate) struct ArtifactInUse {
     /// Size in bytes.
     pub(crate) size: u64,
     /// Names of the services that use it.
-    pub(crate) services: Vec<String>,
+    pub(crate) services: Vec<Qualified>,
     /// Whether the responding server has a copy.
     pub(crate) is_here: bool,
+}
+
+impl Localize for ArtifactInUse {
+    /// An artifact is visible to a project if one of the project's services uses it.
+    fn localize(json: &mut Value, scope: &Scope) -> bool {
+        let Some(services) = json.get_mut("services") else { return false };
+        Vec::<Qualified>::localize(services, scope);
+        services.as_array().is_some_and(|visible| !visible.is_empty())
+    }
 }
 
 /// The artifacts used by retained service versions.
@@ -35,3 +48,5 @@ pub(crate) struct ArtifactsInUse {
     /// Sorted by hash.
     pub(crate) items: Vec<ArtifactInUse>,
 }
+
+localize_fields!(ArtifactsInUse { items });

@@ -13,13 +13,14 @@ use zlayer_core::time::UnixMs;
 use zlayer_scheduler::verdict::Verdict;
 
 use super::job_listing::{DeclaredKeys, TaskRow};
+use super::names::{Qualified, localize_fields};
 use super::services::{NodeReason, ReasonCount, ShownState};
 
 /// A summary of a job.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct JobSummary {
-    pub(crate) name: String,
+    pub(crate) name: Qualified,
     /// Increases with each change to the job, its runs or its tasks.
     pub(crate) revision: u64,
     pub(crate) version: u64,
@@ -59,6 +60,8 @@ pub(crate) struct JobSummary {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) tasks: Option<Vec<TaskRow>>,
 }
+
+localize_fields!(JobSummary { name });
 
 /// A summary of a run. `succeeded`, `failed`, `running` and `pending` add up to `count`.
 #[derive(Serialize)]
@@ -154,6 +157,8 @@ pub(crate) struct JobsPage {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) more: bool,
 }
+
+localize_fields!(JobsPage { items });
 
 /// Tasks that failed in the same way.
 #[derive(Serialize)]
@@ -273,6 +278,8 @@ pub(crate) struct JobDetails {
     pub(crate) stored_checkpoints: BTreeMap<u32, Arc<Output>>,
 }
 
+localize_fields!(JobDetails { ..summary });
+
 /// Full details of a job and one of its runs.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -281,3 +288,5 @@ pub(crate) struct JobView {
     pub(crate) details: JobDetails,
     pub(crate) spec: Spec,
 }
+
+localize_fields!(JobView { ..details });

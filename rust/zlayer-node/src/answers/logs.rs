@@ -3,6 +3,8 @@
 use serde::Serialize;
 use zlayer_core::record::Value;
 
+use super::names::Localize;
+
 /// A piece of output, as it was read.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -39,3 +41,5 @@ pub(crate) struct LogsPart {
     pub(crate) error_code: Option<String>,
     pub(crate) records: Vec<LogLine>,
 }
+
+impl Localize for LogsPart {}

@@ -15,6 +15,7 @@ pub(crate) mod jobs;
 pub(crate) mod logs;
 pub(crate) mod material;
 pub(crate) mod members;
+pub(crate) mod names;
 pub(crate) mod nodes;
 pub(crate) mod page;
 pub(crate) mod projects;

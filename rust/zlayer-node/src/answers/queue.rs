@@ -7,6 +7,8 @@ use zlayer_core::resources::Amounts;
 use zlayer_core::time::UnixMs;
 use zlayer_scheduler::scheduling::ProjectTotals;
 
+use super::names::Localize;
+
 /// A run that has not ended, or a service that holds resources or waits for room.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -64,6 +66,8 @@ pub(crate) struct QueueView {
     pub(crate) now_ms: UnixMs,
 }
 
+impl Localize for QueueView {}
+
 /// What one owner has reserved in one project, times the time for which it was reserved.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -85,3 +89,5 @@ pub(crate) struct UsageReport {
     pub(crate) since_ms: UnixMs,
     pub(crate) until_ms: UnixMs,
 }
+
+impl Localize for UsageReport {}

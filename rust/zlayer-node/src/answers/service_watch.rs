@@ -7,7 +7,20 @@ use serde::{Deserialize, Serialize};
 use zlayer_core::record::NodeId;
 use zlayer_core::service::StopCause;
 
-use crate::requests::TablePosition;
+use super::names::{Qualified, localize_fields};
+
+/// How far somebody has read a table. All 0 for who has read none.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct TablePosition {
+    /// Random number of the table.
+    pub table: u64,
+    /// Number of the newest change that was read.
+    pub change: u64,
+    /// Changes up to this one did not concern who began to read after them.
+    pub begin: u64,
+}
 
 /// A service, without its replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,7 +81,7 @@ pub(crate) enum Item {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ItemChange {
-    pub(crate) service: Arc<str>,
+    pub(crate) service: Qualified<Arc<str>>,
     /// Fence of the replica; 0: the service itself.
     pub(crate) fence: u64,
     /// The item as it is now; none if it was removed.
@@ -86,6 +99,23 @@ pub(crate) struct TablePage {
     pub(crate) reset: bool,
     /// There is more to read already.
     pub(crate) more: bool,
+    /// The server could not catch up with the leader in time, so this is its last known state.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) stale: bool,
+}
+
+localize_fields!(TablePage { changes });
+localize_fields!(ItemChange { service });
+
+/// The leader's response to a follower that copies its table.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
+#[serde(untagged)]
+pub(crate) enum SelectedNews {
+    /// The changes after the requested position.
+    Changes(TablePage),
+    /// The end of the table; null if the leader could not bring the table up to date in time.
+    End(Option<TablePosition>),
 }
 
 /// A part of a watch of services.
@@ -97,13 +127,16 @@ pub(crate) struct ServicesNews {
     pub(crate) reset: bool,
     /// The next part goes on with this one.
     pub(crate) more: bool,
+    /// The server could not catch up with the leader in time, so this is its last known state.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) stale: bool,
 }
 
 /// A replica that is assigned to a node.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ReplicaOnNode {
-    pub(crate) service: Arc<str>,
+    pub(crate) service: Qualified<Arc<str>>,
     pub(crate) fence: u64,
     pub(crate) slot: u32,
     pub(crate) version: u64,
@@ -119,3 +152,6 @@ pub(crate) struct ReplicaOnNode {
 pub(crate) struct ReplicasOnNode {
     pub(crate) items: Vec<ReplicaOnNode>,
 }
+
+localize_fields!(ReplicasOnNode { items });
+localize_fields!(ReplicaOnNode { service });

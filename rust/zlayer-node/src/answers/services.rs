@@ -10,6 +10,7 @@ use zlayer_core::time::UnixMs;
 use zlayer_scheduler::placement::ReasonKind;
 use zlayer_scheduler::verdict::Verdict;
 
+use super::names::{Qualified, localize_fields};
 use super::service_watch::ReplicaSummary;
 
 /// Where a service's rollout is.
@@ -87,7 +88,7 @@ pub(crate) struct ReasonCount {
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ServiceChanged {
-    pub(crate) name: String,
+    pub(crate) name: Qualified,
     /// Revision of the service.
     pub(crate) revision: u64,
     pub(crate) version: u64,
@@ -120,6 +121,8 @@ pub(crate) struct ServiceChanged {
     pub(crate) revived: Vec<RevivedRun>,
 }
 
+localize_fields!(ServiceChanged { name });
+
 /// A run that a retry has brought back.
 #[derive(Clone, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -133,7 +136,7 @@ pub(crate) struct RevivedRun {
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ServiceSummary"))]
 pub(crate) struct ServiceOverview {
-    pub(crate) name: String,
+    pub(crate) name: Qualified,
     pub(crate) kind: Kind,
     pub(crate) intent: Intent,
     pub(crate) wanted: usize,
@@ -170,6 +173,8 @@ pub(crate) struct ServiceOverview {
     pub(crate) done_in_ms: Option<u64>,
 }
 
+localize_fields!(ServiceOverview { name });
+
 /// A version that is not rolled out until its needs are met.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -192,6 +197,8 @@ pub(crate) struct ServicesPage {
     pub(crate) revision: u64,
 }
 
+localize_fields!(ServicesPage { items });
+
 /// A retained version of a service.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -212,19 +219,21 @@ pub(crate) struct VersionView {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ReplicaView"))]
 pub(crate) struct ReplicaDetails {
     /// Service and slot, such as `web.3`.
-    pub(crate) name: String,
+    pub(crate) name: Qualified,
     pub(crate) fence: u64,
     #[serde(flatten)]
     pub(crate) summary: ReplicaSummary,
     pub(crate) since_ms_ago: Option<u64>,
 }
 
+localize_fields!(ReplicaDetails { name });
+
 /// A replica that has ended; its node keeps its output for a while.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "FormerReplica"))]
 pub(crate) struct FormerView {
     /// Service and slot, such as `web.3`.
-    pub(crate) name: String,
+    pub(crate) name: Qualified,
     pub(crate) slot: u32,
     pub(crate) fence: u64,
     pub(crate) version: u64,
@@ -235,6 +244,8 @@ pub(crate) struct FormerView {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) stop_cause: Option<StopCause>,
 }
+
+localize_fields!(FormerView { name });
 
 /// Why a replica is not placed on a node.
 #[derive(Serialize)]
@@ -266,6 +277,8 @@ pub(crate) struct ServiceDetails {
     pub(crate) nodes: Vec<NodeReason>,
 }
 
+localize_fields!(ServiceDetails { ..summary, replicas, former });
+
 /// Full details of a service.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -276,3 +289,5 @@ pub(crate) struct ServiceView {
     /// None unless a cut network left two declarations and nobody has changed the service since.
     pub(crate) superseded: Option<Superseded>,
 }
+
+localize_fields!(ServiceView { ..details });

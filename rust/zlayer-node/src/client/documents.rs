@@ -6,6 +6,7 @@ use zlayer_core::record::Value as Bytes;
 use zlayer_wire::v1::{self, service_item::Now};
 
 use crate::answers::client::{EventDocument, EventsNews, NodeDocument};
+use crate::answers::names::Qualified;
 use crate::answers::service_watch::{
     Item, ItemChange, ReplicaSummary, ServiceSummary, ServicesNews,
 };
@@ -93,9 +94,14 @@ pub(super) fn service_changes(news: v1::WatchServicesResponse) -> AdminResponse 
                 stop_cause: None,
             }),
         });
-        ItemChange { service: change.service.into(), fence: change.fence, item: item.map(Arc::new) }
+        ItemChange {
+            service: Qualified(change.service.into()),
+            fence: change.fence,
+            item: item.map(Arc::new),
+        }
     });
     AdminResponse::document(&ServicesNews {
+        stale: false,
         changes: changes.collect(),
         reset: news.reset,
         more: news.more,

@@ -1,44 +1,69 @@
-//! Requests about the cluster of servers, and their answers. As JSON between the embedding program and the servers.
+//! The admin requests. Each is declared once, with its handler, response type, routing, effect, time limit, feature level and
+//! scope; `declare.rs` explains the keys. The variants' names and fields are the JSON format between servers, and never change.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
-use zlayer_core::command::{HeldLock, Outcome};
-use zlayer_raft::{MembershipError, ProposeError};
-use zlayer_scheduler::scheduling::{ApplicationRequest, DrainQuery};
+use zlayer_core::command::{HeldLock, Refusal};
+use zlayer_core::feature_level::FeatureLevel;
+use zlayer_core::record::NodeId;
+use zlayer_raft::backup::BackupHeader;
+use zlayer_scheduler::scheduling::{ApplicationRequest, DrainPreview, DrainQuery};
+use zlayer_scheduler::verdict::ClusterHealth;
 
 use super::applications::{ApplicationQuery, ApplicationsQuery, SourcesQuery};
 use super::artifacts::ArtifactRequest;
+use super::declare::admin_requests;
 use super::jobs::{JobQuery, JobsQuery};
+use super::policy::{Effect, Policy, Route, TimeLimit};
 use super::queue::{AccountingQuery, QueueQuery};
+use super::response::{AdminError, AdminResponse, Done, Handled};
+use super::scoped::{InProject, Narrowing};
 use super::services::{
     LogsQuery, NodeReplicasQuery, SelectedNewsQuery, ServiceQuery, ServiceRequest,
-    ServiceWatchQuery, ServicesQuery, StreamQuery, TablePosition,
+    ServiceWatchQuery, ServicesQuery, StreamQuery,
 };
-use super::values::ValueAnswer;
+use super::sign_in::SignInCode;
 use super::volumes::VolumesQuery;
-use crate::artifacts::ArtifactError;
+use crate::answers::applications::{
+    ApplicationChanged, ApplicationView, ApplicationsPage, SourcesPage,
+};
+use crate::answers::artifacts::{ArtifactFile, ArtifactsInUse};
+use crate::answers::coordination::LocksRenewed;
+use crate::answers::disks::DisksView;
+use crate::answers::jobs::{JobView, JobsPage};
+use crate::answers::logs::LogsPart;
+use crate::answers::members::{MembersView, Transferred, WallClock};
+use crate::answers::names::Localize;
+use crate::answers::nodes::ObservedView;
+use crate::answers::queue::{QueueView, UsageReport};
+use crate::answers::service_watch::{ReplicasOnNode, SelectedNews, TablePage, TablePosition};
+use crate::answers::services::{ServiceChanged, ServiceView, ServicesPage};
 use crate::options::MemberOptions;
 
-/// A request to [`crate::server::ServerNode::admin_request`]. As JSON: `{"remove": {"id": 3}}`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(rename_all = "snake_case", deny_unknown_fields)]
-pub enum AdminRequest {
-    /// Form a cluster of these servers, this one among them. All others must be up and new.
+admin_requests! {
+    // The servers.
+
+    /// Form a cluster of these servers, including this one. All others must be running and new.
     Form {
         /// All servers of the cluster.
         members: Vec<MemberOptions>,
-    },
-    /// Add a new server as a learner: it gets the log and does not vote. Carried out by the leader, as those below.
-    Add(MemberOptions),
-    /// Make learners voters, once they have caught up.
+    } => fn form -> Done,
+        route: Local, effect: Once, limit: Long, since: 1, scope: Cluster;
+
+    /// Add a new server as a learner, which receives the log and does not vote.
+    Add(member: MemberOptions) => fn add_server -> Done,
+        route: RaftLeader, effect: Once, limit: Long, since: 1, scope: Cluster;
+
+    /// Promote learners to voters, once they have caught up.
     Promote {
         /// Ids of the learners.
         ids: Vec<u64>,
-    },
-    /// Remove a server for good.
+    } => fn promote_servers -> Done,
+        route: RaftLeader, effect: Once, limit: Long, since: 1, scope: Cluster;
+
+    /// Remove a server permanently.
     Remove {
         /// Id of the server.
         id: u64,
@@ -48,192 +73,216 @@ pub enum AdminRequest {
         /// Remove the server even if its node has named volumes.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         even_with_volumes: bool,
-        /// Who asked for it, for the event; may be empty.
+        /// Name of the caller, for the event; may be empty.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         actor: String,
-    },
+    } => fn remove_server -> Done,
+        route: RaftLeader, effect: EndsLeadership, limit: Long, since: 1, scope: Cluster;
+
     /// Change the addresses of a server.
-    Move(MemberOptions),
-    /// Transfer the leadership. Answered by a document: `leader` is the id of the new leader.
+    Move(member: MemberOptions) => fn move_server -> Done,
+        route: RaftLeader, effect: Once, limit: Long, since: 1, scope: Cluster;
+
+    /// Transfer the leadership.
     Transfer {
         /// Id of the new leader; the most up-to-date voter if absent.
         #[serde(default)]
         to: Option<u64>,
-    },
-    /// Wait until reads on this server see everything that any server acknowledged before. On any server.
-    Barrier {},
-    /// The members, as the leader sees them. Answered by a document.
-    Members {},
-    /// Judge the cluster's health. Answered by a document, also without a leader.
-    Health {
-        /// Of services and jobs, judge only those of this project.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        project: Option<String>,
-    },
-    /// Tell what the leader observes of nodes, such as heartbeats. Answered by a document, by the ids as text.
-    Observed {
-        /// Ids of the nodes.
-        ids: Vec<u64>,
-    },
-    /// Renew the leases of locks. Answered by a document: `gone` are the locks that are no longer held.
-    RenewLocks {
-        /// The locks.
-        items: Vec<HeldLock>,
-    },
-    /// Change a service. Answered by a document: what was changed, or would be.
-    ChangeService(ServiceRequest),
-    /// List the services. Answered by a document.
-    Services(ServicesQuery),
-    /// Look at one service. Answered by a document.
-    Service(ServiceQuery),
-    /// Release, roll back or remove an application. Answered by a document: what was changed, or would be.
-    ChangeApplication(ApplicationRequest),
-    /// List the applications. Answered by a document.
-    Applications(ApplicationsQuery),
-    /// Look at one application. Answered by a document.
-    Application(ApplicationQuery),
-    /// List what was applied from the files of a folder, as this server knows it. Answered by a document.
-    Sources(SourcesQuery),
-    /// List the jobs. Answered by a document.
-    Jobs(JobsQuery),
-    /// List what runs and waits. Answered by a document.
-    Queue(QueueQuery),
-    /// Sum up what projects and owners have used. Answered by a document.
-    Usage(AccountingQuery),
-    /// Tell which volumes are on the workers' disks. Answered by a document.
-    Volumes(VolumesQuery),
-    /// Tell which replicas a drain finds no other place for. Answered by a document.
-    PreviewDrain(DrainQuery),
-    /// Look at one job, or wait for its next change. Answered by a document.
-    Job(JobQuery),
-    /// Wait for changes of services since a position; all 0 for all services. Answered by a document.
-    ServiceNews(TablePosition),
-    /// The same for the services that are watched anywhere, from a leader that has feature level 7.
-    SelectedNews(SelectedNewsQuery),
-    /// The same from this server's copy, which all its watches share. Never sent to another server.
-    ServiceWatch(ServiceWatchQuery),
-    /// List the replicas of services on a node. Answered by a document.
-    NodeReplicas(NodeReplicasQuery),
-    /// Count the replicas of each node, as this server knows them. Answered by a document: pairs of id and count.
-    ReplicaCounts {},
-    /// Read a part of a replica's output. Answered by a document, of the server that the worker has a session with; null on
-    /// another one.
-    ReadLogs(LogsQuery),
-    /// Ask a worker to bring a stream. Answered by whether its version can; null if it has no session.
-    OpenStream(StreamQuery),
-    /// Ask a worker for a heartbeat, for another server. Answered by whether it has a session here, and sent one.
-    ProbeSession {
-        /// Id of its node.
-        node_id: u64,
-    },
-    /// Find, fetch, admit or replicate an artifact. Answered by a document.
-    Artifact(ArtifactRequest),
-    /// List the artifacts that are in use, as this server knows them. Answered by a document.
-    Artifacts {},
-    /// Keep a one-time code of the dashboard on this server.
-    KeepCode(SignInCode),
-    /// Use up a one-time code, on the server that keeps it. Answered by a document: its session, or null.
-    TakeCode {
-        /// Id of that server.
-        server: u64,
-        /// SHA-256 of the code.
-        hash: String,
-    },
-    /// Read this server's wall clock, for another server. Answered by a document: `wall_ms`.
-    Clock {},
-    /// Save a backup of everything acknowledged by now in a new file on this server's machine. Answered by a document.
+    } => fn transfer_leadership -> Transferred,
+        route: RaftLeader, effect: EndsLeadership, limit: Long, since: 1, scope: Cluster;
+
+    /// Wait until reads on this server see every write that any server acknowledged before.
+    Barrier {} => fn barrier -> Done,
+        route: Local, effect: Read, limit: Short, since: 1, scope: Shared;
+
+    /// List the servers, as the leader sees them.
+    Members {} => fn members -> MembersView,
+        route: RaftLeader, effect: Read, limit: Short, since: 1, scope: Cluster;
+
+    /// Read a server's wall clock. Servers send this to each other.
+    Clock {} => fn clock -> WallClock,
+        route: RaftLeader, effect: Read, limit: Long, since: 3, scope: Cluster;
+
+    /// Save a backup of all acknowledged writes in a new file on this server's machine.
     Snapshot {
         /// Path of the file.
         path: PathBuf,
-    },
+    } => fn snapshot -> BackupHeader,
+        route: Local, effect: Once, limit: Long, since: 1, scope: Cluster;
+
+    // Nodes and health.
+
+    /// Get the cluster's health. There is a response also without a leader.
+    Health {
+        /// Include only the services and jobs of this project.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        project: Option<String>,
+    } => fn health -> ClusterHealth,
+        route: Leader, effect: Read, limit: Short, since: 5, scope: Filter(project);
+
+    /// Get what the leader observes of nodes, such as their heartbeats, by node id.
+    Observed {
+        /// Ids of the nodes.
+        ids: Vec<u64>,
+    } => fn observed -> BTreeMap<String, ObservedView>,
+        route: Observer, effect: Read, limit: Long, since: 3, scope: Shared;
+
+    /// List the replicas for which a drain would find no other node.
+    PreviewDrain(query: DrainQuery) => fn preview_drain -> DrainPreview,
+        route: Leader, effect: Read, limit: Short, since: 7, scope: Cluster;
+
+    /// List the replicas of services on a node.
+    NodeReplicas(query: NodeReplicasQuery) => fn node_replicas -> ReplicasOnNode,
+        route: Leader, effect: Read, limit: Short, since: 7, scope: Filter(&mut query.project);
+
+    /// Count the replicas of each node in this server's state, as pairs of node id and count.
+    ReplicaCounts {} => fn replica_counts -> Vec<(NodeId, usize)>,
+        route: Local, effect: Read, limit: Long, since: 7, scope: Shared;
+
+    /// Ask a worker for a heartbeat. The response is true if the worker has a session with this server and sent one. Servers
+    /// send this to each other.
+    ProbeSession {
+        /// Id of the worker's node.
+        node_id: u64,
+    } => fn probe_session -> bool,
+        route: RaftLeader, effect: Once, limit: Long, since: 7, scope: Cluster;
+
+    /// List the volumes on the workers' disks.
+    Volumes(query: VolumesQuery) => fn volumes -> DisksView<'static>,
+        route: Leader, effect: Read, limit: Short, since: 6, scope: Cluster;
+
+    // Services and jobs.
+
+    /// Change a service or job. The response describes the change, also in a dry run.
+    ChangeService(request: ServiceRequest) => fn change_service -> ServiceChanged,
+        route: Leader, effect: Queued, limit: Long, since: 2, scope: Name(&mut request.name);
+
+    /// List the services.
+    Services(query: ServicesQuery) => fn services -> ServicesPage,
+        route: Leader, effect: Read, limit: Short, since: 2,
+        scope: Page(&mut query.after, &mut query.project);
+
+    /// Get one service.
+    Service(query: ServiceQuery) => fn service -> ServiceView,
+        route: Leader, effect: Read, limit: Short, since: 2, scope: Name(&mut query.name);
+
+    /// List the jobs.
+    Jobs(query: JobsQuery) => fn jobs -> JobsPage,
+        route: Leader, effect: Read, limit: Short, since: 4,
+        scope: Page(&mut query.after, &mut query.project);
+
+    /// Get one job, or wait for its next change.
+    Job(query: JobQuery) => fn job -> JobView,
+        route: Leader, effect: Read, limit: Long, since: 4, scope: Name(&mut query.name);
+
+    /// List the running and waiting work.
+    Queue(query: QueueQuery) => fn queue -> QueueView,
+        route: Leader, effect: Read, limit: Short, since: 5, scope: Filter(&mut query.project);
+
+    /// Sum up the usage of projects and owners.
+    Usage(query: AccountingQuery) => fn usage -> UsageReport,
+        route: Leader, effect: Read, limit: Short, since: 5, scope: Filter(&mut query.project);
+
+    /// Read a part of a replica's output. The response is null if no server has a session with its worker.
+    ReadLogs(query: LogsQuery) => fn read_logs -> Option<LogsPart>,
+        route: Worker(query.node_id), effect: Read, limit: Short, since: 2,
+        scope: Name(&mut query.service);
+
+    /// Ask a worker to open a stream. The response is false if the worker is too old, and null if it has no session.
+    OpenStream(query: StreamQuery) => fn open_stream -> Option<bool>,
+        route: Worker(query.node_id), effect: Once, limit: Short, since: 5, scope: Shared;
+
+    // The feed of services.
+
+    /// Wait for changes of some services in this server's copy of the feed.
+    ServiceWatch(query: ServiceWatchQuery) => fn watch_services -> TablePage,
+        route: Local, effect: Read, limit: Long, since: 5,
+        scope: Names(&mut query.names, &mut query.project);
+
+    /// Wait for changes of the watched services in the leader's feed. Followers send this.
+    SelectedNews(query: SelectedNewsQuery) => fn selected_news -> SelectedNews,
+        route: Leader, effect: Background, limit: Long, since: 7, scope: Cluster;
+
+    /// Wait for changes of all services in the leader's feed. Followers send this if they or the leader are older than 0.4.0.
+    ServiceNews(after: TablePosition) => fn service_news -> TablePage,
+        route: Leader, effect: Background, limit: Long, since: 3, scope: Cluster;
+
+    // Applications.
+
+    /// Release, roll back or remove an application. The response describes the change, also in a dry run.
+    ChangeApplication(request: ApplicationRequest) => fn change_application -> ApplicationChanged,
+        route: RaftLeader, effect: Once, limit: Long, since: 6, scope: Name(&mut request.name);
+
+    /// List the applications.
+    Applications(query: ApplicationsQuery) => fn applications -> ApplicationsPage,
+        route: RaftLeader, effect: Read, limit: Short, since: 6, scope: Filter(&mut query.project);
+
+    /// Get one application.
+    Application(query: ApplicationQuery) => fn application -> ApplicationView,
+        route: RaftLeader, effect: Read, limit: Short, since: 6, scope: Name(&mut query.name);
+
+    /// List the services and jobs that were applied from the files of a folder, from this server's state.
+    Sources(query: SourcesQuery) => fn sources -> SourcesPage,
+        route: Local, effect: Read, limit: Long, since: 6, scope: Filter(&mut query.project);
+
+    // Artifacts, locks and sign-in.
+
+    /// Find, fetch, admit or replicate an artifact. `server::within` checks which project it belongs to.
+    Artifact(request: ArtifactRequest) => fn artifact -> ArtifactFile,
+        route: Local, effect: Once, limit: Long, since: 4, scope: Shared;
+
+    /// List the artifacts that are in use, from this server's state.
+    Artifacts {} => fn artifacts -> ArtifactsInUse,
+        route: Local, effect: Read, limit: Long, since: 4, scope: ResponseOnly;
+
+    /// Renew the leases of locks. The response lists the locks that are no longer held.
+    RenewLocks {
+        /// The locks.
+        items: Vec<HeldLock>,
+    } => fn renew_locks -> LocksRenewed,
+        route: RaftLeader, effect: Read, limit: Long, since: 1, scope: Cluster;
+
+    /// Store a one-time sign-in code of the dashboard on this server.
+    KeepCode(code: SignInCode) => fn keep_code -> Done,
+        route: Local, effect: Once, limit: Long, since: 5, scope: Cluster;
+
+    /// Redeem a one-time sign-in code. The response is its session, or null.
+    TakeCode {
+        /// Id of the server that stores the code.
+        server: u64,
+        /// SHA-256 of the code.
+        hash: String,
+    } => fn take_code -> Option<String>,
+        route: Server(*server), effect: Once, limit: Short, since: 5, scope: Cluster;
 }
 
-/// A one-time code that signs a browser in.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "KeptCode"))]
-#[serde(deny_unknown_fields)]
-pub struct SignInCode {
-    /// SHA-256 of the code.
-    pub hash: String,
-    /// SHA-256 of the API token that asked for it.
-    pub owner: String,
-    /// Secret of the session that it is exchanged for.
-    pub session: String,
-    /// How long it can be used, milliseconds.
-    pub ttl_ms: u64,
-}
+/// Lowest level that added a field to a request of an earlier level.
+const FIRST_NEW_FIELDS: FeatureLevel = 4;
 
 impl AdminRequest {
-    /// Whether the server that gets the request carries it out, whichever server leads.
-    pub(crate) fn is_local(&self) -> bool {
-        matches!(
-            self,
-            Self::Form { .. }
-                | Self::Barrier {}
-                | Self::KeepCode(_)
-                | Self::Sources(_)
-                | Self::ReplicaCounts {}
-                | Self::Snapshot { .. }
-        )
+    /// Return the refusal for a request that a leader at the feature level `level` does not know, or knows without some field.
+    pub(crate) fn too_new_for(&self, level: FeatureLevel) -> Refusal {
+        if matches!(self, Self::PreviewDrain(_)) {
+            // Clients of 0.4.0 expect this code.
+            let why = "needs version 0.4.0 on the leader: upgrade the servers".into();
+            return Refusal::Invalid { field: "preview".into(), why };
+        }
+        let since = self.policy().since;
+        let needed = if since > level { since } else { FIRST_NEW_FIELDS.max(level + 1) };
+        Refusal::FeatureLevelTooLow { command: "this request".into(), needed, level }
     }
 }
 
-/// The answer to a command or an admin request.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum AdminResponse {
-    /// The outcome of the command; [`Outcome::Done`] for an admin request without a document.
-    Outcome(Outcome),
-    /// The document that was requested, as JSON.
-    Document(Value),
-    /// Values as bytes. Only for the embedding program: it is never sent to another server.
-    #[serde(skip)]
-    Values(ValueAnswer),
+/// The response type of a request.
+#[cfg(feature = "schema")]
+pub(crate) struct ResponseType {
+    /// Name of the request's variant.
+    pub(crate) request: &'static str,
+    pub(crate) schema: fn(&mut schemars::SchemaGenerator) -> schemars::Schema,
+    /// What is applied to the response within a project; `None` if the request is rejected there.
+    #[cfg_attr(not(test), expect(dead_code, reason = "a test compares it with the schema"))]
+    pub(crate) localizer: Option<crate::answers::names::Localizer>,
 }
 
-impl AdminResponse {
-    /// Answer with a type of `crate::answers`. That can't fail: keys are text and numbers are finite.
-    pub(crate) fn document(answer: &impl Serialize) -> Self {
-        Self::Document(serde_json::to_value(answer).unwrap_or_default())
-    }
-}
-
-impl From<ValueAnswer> for AdminResponse {
-    fn from(answer: ValueAnswer) -> Self {
-        Self::Values(answer)
-    }
-}
-
-impl From<Outcome> for AdminResponse {
-    fn from(outcome: Outcome) -> Self {
-        Self::Outcome(outcome)
-    }
-}
-
-/// Why a command or an admin request failed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[serde(rename_all = "snake_case")]
-pub enum AdminError {
-    /// The control log did not commit the command, or could not confirm the leader.
-    #[error(transparent)]
-    Log(#[from] ProposeError),
-    /// The membership was not changed.
-    #[error(transparent)]
-    Members(#[from] MembershipError),
-    /// An artifact is missing, or could not be stored.
-    #[error(transparent)]
-    Artifact(#[from] ArtifactError),
-    /// The backup was not made.
-    #[error("{why}")]
-    Backup {
-        /// The file, and the reason.
-        why: String,
-    },
-    /// This is a single server: it has no members.
-    #[error(
-        "this server was started without Raft, so servers can't be added or removed; in mode \
-         static, change cluster.peers on every node; on a single node, switch to another mode \
-         first"
-    )]
-    Alone,
-}
+#[cfg(test)]
+mod tests;

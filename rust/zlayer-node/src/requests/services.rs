@@ -6,6 +6,7 @@ use zlayer_scheduler::scheduling::NodeReport;
 pub use zlayer_scheduler::scheduling::ServiceRequest;
 
 use super::selection::ServiceSelection;
+use crate::answers::service_watch::TablePosition;
 
 /// A page of services, by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,19 +63,6 @@ pub struct LogsQuery {
     pub task: Option<u32>,
 }
 
-/// How far somebody has read a table. All 0 for who has read none.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub struct TablePosition {
-    /// Random number of the table.
-    pub table: u64,
-    /// Number of the newest change that was read.
-    pub change: u64,
-    /// Changes up to this one did not concern who began to read after them.
-    pub begin: u64,
-}
-
 /// Which changes of services a watch waits for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -93,6 +81,12 @@ pub struct ServiceWatchQuery {
     /// Only tell which services change, each as a change without an item. No server keeps any replicas for that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub names_only: bool,
+    /// Try again to catch up with the leader, after a stale page. The response then comes within a few seconds.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub catch_up: bool,
+    /// Set by the server if catching up has failed.
+    #[serde(skip)]
+    pub is_behind: bool,
 }
 
 /// What a follower wants of the leader's table of services.

@@ -1,16 +1,22 @@
 //! What servers can be asked for.
 
+#![warn(clippy::wildcard_enum_match_arm)]
+
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use zlayer_core::command::Command;
 use zlayer_core::desired::{DesiredState, ItemKey, Lineage};
+use zlayer_core::state::desired_key_of;
 use zlayer_raft::{MembershipError, ProposeError, pack_command, unpack_command};
 use zlayer_scheduler::scheduling::{ApplicationRequest, ServiceRequest, Submission};
 
 use crate::options::MemberOptions;
 use crate::peers::COMMAND_LIMIT;
-use crate::requests::{AdminError, AdminRequest, AdminResponse, WorkerReportsRequest};
+use crate::requests::{
+    AdminError, AdminRequest, AdminResponse, Effect, Policy, Route, TimeLimit,
+    WorkerReportsRequest, classify_command,
+};
 
 /// Time limit for the leader's answer to an admin request: a new server may have to get the whole log first.
 const ADMIN_LIMIT: Duration = Duration::from_secs(70);
@@ -46,27 +52,36 @@ pub(crate) enum ControlRequest {
 }
 
 impl ControlRequest {
-    /// The node that has to answer it, through whichever server has its session.
-    pub(crate) const fn worker(&self) -> Option<u64> {
+    /// Return how the request is routed and retried.
+    pub(crate) fn policy(&self) -> Policy {
+        let policy = |route, effect, limit| Policy { route, effect, limit, since: 1 };
         match self {
-            Self::Admin(AdminRequest::ReadLogs(query)) => Some(query.node_id),
-            Self::Admin(AdminRequest::OpenStream(query)) => Some(query.node_id),
-            _ => None,
+            Self::Admin(request) => request.policy(),
+            Self::Command(command) => {
+                // In mode `static` the leader decides only about the desired state.
+                let is_desired = desired_key_of(command).is_some();
+                let route = if is_desired { Route::Leader } else { Route::RaftLeader };
+                policy(route, classify_command(command).0, TimeLimit::Short)
+            }
+            Self::WorkerReports(_) => policy(Route::Leader, Effect::Background, TimeLimit::Short),
+            Self::Announce(_) | Self::Adopt(_) | Self::ReadDesired(_) | Self::Leave(_) => {
+                policy(Route::RaftLeader, Effect::Idempotent, TimeLimit::Notice)
+            }
         }
     }
 
     /// Encode the request for another server, as JSON. If that server `knows_packed`, writes of values are `MessagePack`, which
     /// has no need of base64.
     pub(super) fn encode(&self, knows_packed: bool) -> Result<Vec<u8>, String> {
-        match self {
-            Self::Command(
+        if knows_packed
+            && let Self::Command(
                 command @ (Command::Put { .. } | Command::Transact { .. } | Command::Batch { .. }),
-            ) if knows_packed => {
-                let mut bytes = PACKED_COMMAND.to_vec();
-                pack_command(&mut bytes, command).map(|()| bytes)
-            }
-            _ => serde_json::to_vec(self).map_err(|error| error.to_string()),
+            ) = self
+        {
+            let mut bytes = PACKED_COMMAND.to_vec();
+            return pack_command(&mut bytes, command).map(|()| bytes);
         }
+        serde_json::to_vec(self).map_err(|error| error.to_string())
     }
 
     /// Decode either form of [`ControlRequest::encode`].
@@ -79,31 +94,10 @@ impl ControlRequest {
 
     /// Time limit for the answer of another server.
     pub(super) fn limit(&self) -> Duration {
-        match self {
-            Self::Command(_)
-            | Self::WorkerReports(_)
-            | Self::Admin(
-                AdminRequest::Barrier {}
-                | AdminRequest::Members {}
-                | AdminRequest::Health { .. }
-                | AdminRequest::Services(_)
-                | AdminRequest::Service(_)
-                | AdminRequest::Applications(_)
-                | AdminRequest::Application(_)
-                | AdminRequest::Jobs(_)
-                | AdminRequest::Queue(_)
-                | AdminRequest::Usage(_)
-                | AdminRequest::Volumes(_)
-                | AdminRequest::PreviewDrain(_)
-                | AdminRequest::NodeReplicas(_)
-                | AdminRequest::TakeCode { .. }
-                | AdminRequest::OpenStream(_)
-                | AdminRequest::ReadLogs(_),
-            ) => COMMAND_LIMIT,
-            Self::Admin(_) => ADMIN_LIMIT,
-            Self::Announce(_) | Self::Adopt(_) | Self::ReadDesired(_) | Self::Leave(_) => {
-                ANNOUNCE_LIMIT
-            }
+        match self.policy().limit {
+            TimeLimit::Notice => ANNOUNCE_LIMIT,
+            TimeLimit::Short => COMMAND_LIMIT,
+            TimeLimit::Long => ADMIN_LIMIT,
         }
     }
 
@@ -123,122 +117,6 @@ impl ControlRequest {
             return None;
         };
         Some(Box::new(Self::Admin(request)))
-    }
-
-    /// Whether it changes a service, and so may wait in that service's queue.
-    pub(super) fn is_queued(&self) -> bool {
-        matches!(self, Self::Admin(AdminRequest::ChangeService(_)))
-    }
-
-    /// Whether the server that gets the request carries it out, whichever server leads: it is never forwarded.
-    pub(crate) fn is_local(&self) -> bool {
-        matches!(self, Self::Admin(request) if request.is_local())
-    }
-
-    /// Whether carrying it out twice has the effect and the answer of carrying it out once.
-    pub(super) fn is_idempotent(&self) -> bool {
-        match self {
-            Self::Command(command) => is_idempotent(command),
-            Self::Announce(_)
-            | Self::WorkerReports(_)
-            | Self::Adopt(_)
-            | Self::ReadDesired(_)
-            | Self::Leave(_) => true,
-            Self::Admin(request) => {
-                matches!(
-                    request,
-                    AdminRequest::Members {}
-                        | AdminRequest::Barrier {}
-                        | AdminRequest::Health { .. }
-                        | AdminRequest::Clock {}
-                        | AdminRequest::Observed { .. }
-                        | AdminRequest::RenewLocks { .. }
-                        | AdminRequest::Services(_)
-                        | AdminRequest::Service(_)
-                        | AdminRequest::Jobs(_)
-                        | AdminRequest::Queue(_)
-                        | AdminRequest::Usage(_)
-                        | AdminRequest::Volumes(_)
-                        | AdminRequest::PreviewDrain(_)
-                        | AdminRequest::Applications(_)
-                        | AdminRequest::Application(_)
-                        | AdminRequest::Job(_)
-                        | AdminRequest::ServiceNews(_)
-                        | AdminRequest::SelectedNews(_)
-                        | AdminRequest::NodeReplicas(_)
-                        | AdminRequest::ReadLogs(_)
-                )
-            }
-        }
-    }
-}
-
-/// Whether applying the command twice has the effect and the answer of applying it once.
-fn is_idempotent(command: &Command) -> bool {
-    match command {
-        // Repeated by key hash or holder they get the first answer; a switch stays as it is.
-        Command::Redeem { .. }
-        | Command::RenewCertificate { .. }
-        | Command::NoteCertificate { .. }
-        | Command::RevokeToken { .. }
-        | Command::SetDraining { .. }
-        | Command::RedeemServer { .. }
-        | Command::NoteServer { .. }
-        | Command::NameServer { .. }
-        | Command::NoteSoftware { .. }
-        | Command::NoteWorkerAddress { .. }
-        | Command::RemoveServer { .. }
-        | Command::JoinPeer { .. }
-        | Command::DeclareNodes { .. }
-        | Command::CorrectClock { .. }
-        | Command::Adopt { .. }
-        | Command::RaiseFeatureLevel { .. }
-        | Command::HoldFeatureLevel { .. }
-        | Command::SetCordoned { .. }
-        | Command::SetLabels { .. }
-        | Command::SetName { .. }
-        | Command::SetGrants { .. }
-        | Command::NoteUpload { .. }
-        | Command::NoteDisks { .. }
-        | Command::NoteIncident { .. }
-        | Command::ClaimNode { .. }
-        | Command::RefuseMachine { .. }
-        | Command::Readmit { .. }
-        | Command::CreateApiToken { .. }
-        | Command::StartCaRotation { .. }
-        | Command::NoteServerCa { .. }
-        | Command::ConfirmCertificates { .. }
-        | Command::RotateApiToken { .. }
-        | Command::NoteServerSecret { .. }
-        | Command::NoteInventory { .. }
-        | Command::ChangeVolumes { .. }
-        | Command::SwitchVolumes { .. }
-        | Command::AcquireLock { .. }
-        | Command::ReleaseLocks { .. } => true,
-        // The second one would be refused, or would be another event.
-        Command::CreateToken { .. }
-        | Command::PutProject { .. }
-        | Command::RemoveProject { .. }
-        | Command::RevokeApiToken { .. }
-        | Command::PutSecret { .. }
-        | Command::PutSecrets { .. }
-        | Command::RemoveSecret { .. }
-        | Command::NoteAccess { .. }
-        | Command::ChooseMachine { .. }
-        | Command::AdvanceCaRotation { .. }
-        | Command::CancelCaRotation {}
-        | Command::RemoveVolume { .. }
-        | Command::RemoveNode { .. }
-        | Command::Transition { .. }
-        | Command::HoldExpiry { .. }
-        | Command::NoteLeaders { .. }
-        | Command::ChangeService { .. }
-        | Command::ChangeApplication { .. }
-        | Command::Put { .. }
-        | Command::Transact { .. }
-        | Command::Batch { .. }
-        | Command::Delete { .. } => false,
-        Command::By { command, .. } | Command::ByLeader { command, .. } => is_idempotent(command),
     }
 }
 

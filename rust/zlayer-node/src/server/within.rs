@@ -93,8 +93,9 @@ async fn answer(
     scope: &Scope,
     mut request: AdminRequest,
 ) -> Result<AdminResponse, AdminError> {
-    let names = match request.limit(scope) {
-        Ok(names) => names,
+    let narrowed = scope.project().map(|project| request.in_project().apply(project));
+    let localizer = match narrowed.transpose() {
+        Ok(localizer) => localizer,
         Err(refusal) => return Ok(Outcome::Refused { refusal }.into()),
     };
     if let AdminRequest::Artifact(asked) = &request {
@@ -102,8 +103,8 @@ async fn answer(
         Box::pin(check_artifact(forwarder, project, asked)).await?;
     }
     let mut answer = forwarder.submit(ControlRequest::Admin(request)).await?;
-    if let AdminResponse::Document(document) = &mut answer {
-        names.word(scope, document);
+    if let (Some(localize), AdminResponse::Document(document)) = (localizer, &mut answer) {
+        localize(document, scope);
     }
     Ok(answer)
 }

@@ -518,5 +518,5 @@ def test_labels_are_read_back_once_a_follower_has_them(
             apply(committed.pop())
 
     monkeypatch.setattr(cluster.state, "propose", committed.append)
-    monkeypatch.setattr("tests.unit.cli.fake_cluster.FakeCore.read_barrier", catch_up)
+    monkeypatch.setattr("tests.unit.cli.fake_cluster.StatefulCore.read_barrier", catch_up)
     assert "rack=7" in zlayerd("node", "label", 1000, "rack=7").out

@@ -328,7 +328,55 @@ pub fn key_of(command: &Command) -> Option<ItemKey> {
         | Command::RotateApiToken { name, .. }
         | Command::RevokeApiToken { name } => Some(ItemKey::ApiToken(name.clone())),
         Command::By { command, .. } | Command::ByLeader { command, .. } => key_of(command),
-        _ => None,
+        // In mode static these stay on the node that gets them, or are refused.
+        Command::CreateToken { .. }
+        | Command::RevokeToken { .. }
+        | Command::Redeem { .. }
+        | Command::RenewCertificate { .. }
+        | Command::NoteCertificate { .. }
+        | Command::Transition { .. }
+        | Command::RemoveNode { .. }
+        | Command::HoldExpiry { .. }
+        | Command::NoteLeaders { .. }
+        | Command::RedeemServer { .. }
+        | Command::NoteServer { .. }
+        | Command::NameServer { .. }
+        | Command::NoteSoftware { .. }
+        | Command::NoteWorkerAddress { .. }
+        | Command::RemoveServer { .. }
+        | Command::JoinPeer { .. }
+        | Command::DeclareNodes { .. }
+        | Command::Adopt { .. }
+        | Command::Put { .. }
+        | Command::Delete { .. }
+        | Command::Transact { .. }
+        | Command::Batch { .. }
+        | Command::AcquireLock { .. }
+        | Command::ReleaseLocks { .. }
+        | Command::CorrectClock { .. }
+        | Command::RaiseFeatureLevel { .. }
+        | Command::HoldFeatureLevel { .. }
+        | Command::SetLabels { .. }
+        | Command::SetName { .. }
+        | Command::SetGrants { .. }
+        | Command::PutProject { .. }
+        | Command::RemoveProject { .. }
+        | Command::NoteUpload { .. }
+        | Command::NoteDisks { .. }
+        | Command::NoteAccess { .. }
+        | Command::NoteIncident { .. }
+        | Command::ClaimNode { .. }
+        | Command::RefuseMachine { .. }
+        | Command::ChooseMachine { .. }
+        | Command::Readmit { .. }
+        | Command::NoteServerSecret { .. }
+        | Command::StartCaRotation { .. }
+        | Command::AdvanceCaRotation { .. }
+        | Command::CancelCaRotation {}
+        | Command::NoteServerCa { .. }
+        | Command::ConfirmCertificates { .. }
+        | Command::NoteInventory { .. }
+        | Command::ChangeApplication { .. } => None,
     }
 }
 

@@ -1,217 +1,295 @@
-//! Carries out admin requests on this server. `relay::forward` finds the server that can.
+//! The handlers of admin requests. `relay::forward` brings each request to the server that its route names.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use zlayer_core::command::{Command, HeldLock, Outcome};
-use zlayer_core::record::ServerRecord;
+use zlayer_core::command::{Command, HeldLock};
+use zlayer_core::record::{NodeId, ServerRecord};
 use zlayer_core::state::State;
-use zlayer_raft::{ControlLog, MembershipError, ProposeError, Replicated, backup};
+use zlayer_raft::backup::{self, BackupHeader};
+use zlayer_raft::{ControlLog, MembershipError, ProposeError, Replicated};
+use zlayer_scheduler::scheduling::{ApplicationRequest, DrainPreview, DrainQuery};
+use zlayer_scheduler::verdict::ClusterHealth;
 
 use super::members::{addresses, document, joining, local_document, transfer_to_any};
 use super::state::Admin;
 use super::{health, views};
+use crate::answers::applications::{
+    ApplicationChanged, ApplicationView, ApplicationsPage, SourcesPage,
+};
+use crate::answers::artifacts::{ArtifactFile, ArtifactsInUse};
 use crate::answers::coordination::LocksRenewed;
-use crate::answers::members::{Transferred, WallClock};
+use crate::answers::disks::DisksView;
+use crate::answers::jobs::{JobView, JobsPage};
+use crate::answers::logs::LogsPart;
+use crate::answers::members::{MembersView, Transferred, WallClock};
+use crate::answers::nodes::ObservedView;
+use crate::answers::queue::{QueueView, UsageReport};
+use crate::answers::service_watch::{ReplicasOnNode, SelectedNews, TablePage, TablePosition};
+use crate::answers::services::{ServiceChanged, ServiceView, ServicesPage};
 use crate::clock::Clock;
 use crate::options::MemberOptions;
-use crate::requests::{AdminError, AdminRequest, AdminResponse};
+use crate::requests::artifacts::ArtifactRequest;
+use crate::requests::{
+    AccountingQuery, AdminError, ApplicationQuery, ApplicationsQuery, Done, Handled, Handlers,
+    JobQuery, JobsQuery, LogsQuery, NodeReplicasQuery, QueueQuery, Reply, SelectedNewsQuery,
+    ServiceQuery, ServiceRequest, ServiceWatchQuery, ServicesQuery, SignInCode, SourcesQuery,
+    StreamQuery, VolumesQuery,
+};
+use crate::server::services::leader_read::read_planner;
 use crate::server::services::{
-    application_queries, applications, drains, job_queries, news, node_replicas, queue_queries,
-    scheduler, volume_queries,
+    application_queries, applications, job_queries, news, node_replicas, queue_queries, scheduler,
+    service_queries, volume_queries,
 };
 use crate::server::session::claims::session_answers;
 use crate::server::session::state::Sessions;
 use crate::server::software::Software;
 
-/// Carry out a request on this server, which is the leader if the request needs it.
-#[expect(clippy::too_many_lines, reason = "one arm for each request")]
-pub(crate) async fn handle_admin_request(
-    admin: &Admin,
-    replicated: Option<&Arc<Replicated>>,
-    request: AdminRequest,
-) -> Result<AdminResponse, AdminError> {
-    let log = &admin.common.log;
-    match request {
-        AdminRequest::Barrier {} => {
-            log.read_barrier().await?;
-            return Ok(Outcome::Done.into());
-        }
-        AdminRequest::Snapshot { path } => return save_backup(log, path).await,
-        AdminRequest::Clock {} => return Ok(AdminResponse::document(&wall_clock(admin))),
-        AdminRequest::KeepCode(code) => {
-            admin.sign_in_codes.keep(code, admin.common.clock.now());
-            return Ok(Outcome::Done.into());
-        }
-        AdminRequest::TakeCode { hash, .. } => {
-            let session = admin.sign_in_codes.take(&hash, admin.common.clock.now());
-            return Ok(AdminResponse::document(&session));
-        }
-        AdminRequest::Health { project } => {
-            return health::judge(admin, replicated.map(Arc::as_ref), project).await;
-        }
-        AdminRequest::Observed { ids } => {
-            return Ok(AdminResponse::document(&views::observed(admin, &ids)));
-        }
-        AdminRequest::RenewLocks { items } => return renew(admin, &items).await,
-        AdminRequest::ChangeService(request) => {
-            return scheduler::change_service(&admin.services, request).await;
-        }
-        AdminRequest::Services(query) => return scheduler::services(&admin.services, query).await,
-        AdminRequest::Service(query) => return scheduler::service(&admin.services, &query).await,
-        AdminRequest::ChangeApplication(request) => {
-            return applications::change(&admin.services, request).await;
-        }
-        AdminRequest::Applications(query) => {
-            return application_queries::applications(&admin.services, query).await;
-        }
-        AdminRequest::Application(query) => {
-            return application_queries::application(&admin.services, query).await;
-        }
-        AdminRequest::Sources(query) => {
-            return Ok(application_queries::sources(&admin.common.state, &query));
-        }
-        AdminRequest::Queue(query) => return queue_queries::queue(&admin.services, query).await,
-        AdminRequest::Usage(query) => return queue_queries::usage(&admin.services, query).await,
-        AdminRequest::Volumes(query) => {
-            return volume_queries::volumes(&admin.services, query).await;
-        }
-        AdminRequest::PreviewDrain(query) => return drains::preview(&admin.services, query).await,
-        AdminRequest::Jobs(query) => return job_queries::jobs(&admin.services, query).await,
-        AdminRequest::Job(query) => return job_queries::job(&admin.services, query).await,
-        AdminRequest::ServiceNews(after) => {
-            return news::service_news(&admin.services, after).await;
-        }
-        AdminRequest::SelectedNews(query) => {
-            return news::selected_news(&admin.services, query).await;
-        }
-        AdminRequest::NodeReplicas(query) => {
-            return node_replicas::from_planner(&admin.services, query).await;
-        }
-        AdminRequest::ReplicaCounts {} => {
-            return Ok(AdminResponse::document(&views::replica_counts(admin)));
-        }
-        AdminRequest::ReadLogs(query) => {
-            let Sessions { log_requests, registry, .. } = &*admin.sessions;
-            let found = log_requests.ask(registry, &admin.common.limits, &query).await;
-            return Ok(AdminResponse::document(&found));
-        }
-        AdminRequest::OpenStream(query) => {
-            return Ok(AdminResponse::document(&admin.sessions.ask_for_stream(query)));
-        }
-        AdminRequest::ProbeSession { node_id } => {
-            let answers = session_answers(&admin.sessions.registry, node_id).await;
-            return Ok(AdminResponse::document(&answers));
-        }
-        AdminRequest::Members {} if replicated.is_none() => {
-            return Ok(AdminResponse::document(&local_document(admin)));
-        }
-        _ => {}
+/// Handles admin requests on this server.
+pub(crate) struct Handler {
+    pub(crate) admin: Arc<Admin>,
+    /// The Raft log; `None` on a single server and in mode `static`.
+    pub(crate) replicated: Option<Arc<Replicated>>,
+}
+
+impl Handler {
+    fn raft(&self) -> Result<&Arc<Replicated>, AdminError> {
+        self.replicated.as_ref().ok_or(AdminError::Alone)
     }
-    let Some(replicated) = replicated else { return Err(AdminError::Alone) };
-    match request {
-        AdminRequest::Form { members } => replicated.form(addresses(members)),
-        AdminRequest::Add(MemberOptions { id, raft_addr, api_addr }) => {
-            // Raft knows no server that was removed before it became a member; the control state does.
-            let is_removed = |server: &ServerRecord| server.removed;
-            if log.state().with_state(|state| state.server(id).is_some_and(is_removed)) {
-                return Err(MembershipError::Retired { id }.into());
-            }
-            replicated.add_learner(id, raft_addr, api_addr)
-        }
-        AdminRequest::Promote { ids } => replicated.promote(ids.into_iter().collect()),
-        AdminRequest::Remove { id, even_without_quorum, even_with_volumes, actor } => {
-            let check = |state: &State| state.check_no_volumes_on(id, "--abandon-volumes");
-            if !even_with_volumes && let Err(refusal) = log.state().with_state(check) {
-                return Ok(Outcome::Refused { refusal }.into());
-            }
-            remove(log, replicated, id, even_without_quorum, actor).await?;
-            return Ok(Outcome::Done.into());
-        }
-        AdminRequest::Move(MemberOptions { id, raft_addr, api_addr }) => {
-            replicated.move_member(id, raft_addr, api_addr)
-        }
-        AdminRequest::Transfer { to } => {
-            let to = match to {
-                Some(to) => replicated.transfer_leadership(to).await.map(|()| to)?,
-                None => transfer_to_any(replicated).await?,
-            };
-            return Ok(AdminResponse::document(&Transferred { leader: to }));
-        }
-        AdminRequest::Members {} => {
-            replicated.confirm_leader().await?;
-            let mut members = document(admin, replicated);
-            members.joining = Some(joining(admin, replicated));
-            return Ok(AdminResponse::document(&members));
-        }
-        // Answered above, or by the store of artifacts.
-        _ => return Ok(Outcome::Done.into()),
+}
+
+impl Handlers for Handler {
+    async fn form(&self, members: Vec<MemberOptions>) -> Handled<Done> {
+        self.raft()?.form(addresses(members)).await?;
+        Ok(Reply::DONE)
     }
-    .await?;
-    Ok(Outcome::Done.into())
-}
 
-/// This server's wall clock, disk and software, and the servers that it reaches.
-fn wall_clock(admin: &Admin) -> WallClock {
-    let (common, id) = (&admin.common, admin.common.node_id);
-    let Software { version, commit } = common.servers_software.of(id);
-    let reach = common.reach().report(common.clock.now());
-    WallClock { wall_ms: Clock::unix(), disk: common.disks.of(id), version, commit, reach }
-}
-
-/// Renew locks on the leader; answered once a quorum has confirmed the leader.
-async fn renew(admin: &Admin, items: &[HeldLock]) -> Result<AdminResponse, AdminError> {
-    let renewed = admin.common.state.with_state(|state| {
-        admin.sessions.leases.locks.renew(items, state, admin.common.clock.now())
-    });
-    let Some(gone) = renewed else { return Err(ProposeError::NoLeader.into()) };
-    admin.common.log.confirm_leader().await?;
-    Ok(AdminResponse::document(&LocksRenewed { gone }))
-}
-
-/// Save a backup of a state that has applied everything acknowledged before the call.
-async fn save_backup(
-    log: &Arc<dyn ControlLog>,
-    path: PathBuf,
-) -> Result<AdminResponse, AdminError> {
-    log.read_barrier().await?;
-    let state = log.state();
-    let saved = tokio::task::spawn_blocking(move || {
-        let copy = state.with_state(State::clone);
-        backup::save(&path, &copy, Clock::unix())
-    });
-    let failed = |why: String| AdminError::Backup { why };
-    let header = saved.await.map_err(|error| failed(error.to_string()))?;
-    let header = header.map_err(|error| failed(error.to_string()))?;
-    Ok(AdminResponse::document(&header))
-}
-
-/// Remove a server from the membership, then record it: what is refused leaves nothing behind.
-async fn remove(
-    log: &Arc<dyn ControlLog>,
-    replicated: &Replicated,
-    id: u64,
-    even_without_quorum: bool,
-    actor: String,
-) -> Result<(), AdminError> {
-    let is_recorded = log.state().with_state(|state| state.server(id).is_some());
-    let removed = if even_without_quorum {
-        replicated.remove_even_without_quorum(id).await
-    } else {
-        replicated.remove(id).await
-    };
-    match removed {
-        Ok(()) => {}
-        // It enrolled and is no member yet, or it was removed before.
-        Err(MembershipError::NotMember { .. }) if is_recorded => {}
-        Err(error) => return Err(error.into()),
+    async fn add_server(&self, member: MemberOptions) -> Handled<Done> {
+        let MemberOptions { id, raft_addr, api_addr } = member;
+        let raft = self.raft()?;
+        // Only the control state knows of a server that was removed before it became a Raft member.
+        let is_removed = |server: &ServerRecord| server.removed;
+        if self.admin.common.state.with_state(|state| state.server(id).is_some_and(is_removed)) {
+            return Err(MembershipError::Retired { id }.into());
+        }
+        raft.add_learner(id, raft_addr, api_addr).await?;
+        Ok(Reply::DONE)
     }
-    let command = Command::RemoveServer { id };
-    let command =
-        if actor.is_empty() { command } else { Command::By { actor, command: Box::new(command) } };
-    match log.propose(command).await {
-        // A leader that removed itself leads no more: the next one records it.
-        Err(ProposeError::NotLeader { .. } | ProposeError::NoLeader) => Ok(()),
-        recorded => Ok(recorded.map(drop)?),
+
+    async fn promote_servers(&self, ids: Vec<u64>) -> Handled<Done> {
+        self.raft()?.promote(ids.into_iter().collect()).await?;
+        Ok(Reply::DONE)
+    }
+
+    /// The membership changes before the removal is recorded, so a rejected removal leaves no record.
+    async fn remove_server(
+        &self,
+        id: u64,
+        even_without_quorum: bool,
+        even_with_volumes: bool,
+        actor: String,
+    ) -> Handled<Done> {
+        let raft = self.raft()?;
+        let common = &self.admin.common;
+        let check_volumes = |state: &State| state.check_no_volumes_on(id, "--abandon-volumes");
+        if !even_with_volumes && let Err(refusal) = common.state.with_state(check_volumes) {
+            return Ok(Reply::refused(refusal));
+        }
+        let is_recorded = common.state.with_state(|state| state.server(id).is_some());
+        let removed = if even_without_quorum {
+            raft.remove_even_without_quorum(id).await
+        } else {
+            raft.remove(id).await
+        };
+        match removed {
+            Ok(()) => {}
+            // The server has enrolled and is not a member yet, or was removed before.
+            Err(MembershipError::NotMember { .. }) if is_recorded => {}
+            Err(error) => return Err(error.into()),
+        }
+        let mut command = Command::RemoveServer { id };
+        if !actor.is_empty() {
+            command = Command::By { actor, command: Box::new(command) };
+        }
+        match common.log.propose(command).await {
+            // A leader that removed itself can't record that. The next leader does.
+            Ok(_) | Err(ProposeError::NotLeader { .. } | ProposeError::NoLeader) => Ok(Reply::DONE),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn move_server(&self, member: MemberOptions) -> Handled<Done> {
+        self.raft()?.move_member(member.id, member.raft_addr, member.api_addr).await?;
+        Ok(Reply::DONE)
+    }
+
+    async fn transfer_leadership(&self, to: Option<u64>) -> Handled<Transferred> {
+        let raft = self.raft()?;
+        let leader = match to {
+            Some(to) => raft.transfer_leadership(to).await.map(|()| to)?,
+            None => transfer_to_any(raft).await?,
+        };
+        Ok(Reply::new(&Transferred { leader }))
+    }
+
+    async fn barrier(&self) -> Handled<Done> {
+        self.admin.common.log.read_barrier().await?;
+        Ok(Reply::DONE)
+    }
+
+    async fn members(&self) -> Handled<MembersView> {
+        let Some(raft) = &self.replicated else {
+            return Ok(Reply::new(&local_document(&self.admin)));
+        };
+        raft.confirm_leader().await?;
+        let mut members = document(&self.admin, raft);
+        members.joining = Some(joining(&self.admin, raft));
+        Ok(Reply::new(&members))
+    }
+
+    async fn clock(&self) -> Handled<WallClock> {
+        let common = &self.admin.common;
+        let Software { version, commit } = common.servers_software.of(common.node_id);
+        let reach = common.reach().report(common.clock.now());
+        let disk = common.disks.of(common.node_id);
+        Ok(Reply::new(&WallClock { wall_ms: Clock::unix(), disk, version, commit, reach }))
+    }
+
+    async fn snapshot(&self, path: PathBuf) -> Handled<BackupHeader> {
+        let log = &self.admin.common.log;
+        log.read_barrier().await?;
+        let state = log.state();
+        let saved = tokio::task::spawn_blocking(move || {
+            let copy = state.with_state(State::clone);
+            backup::save(&path, &copy, Clock::unix())
+        });
+        let failed = |why: String| AdminError::Backup { why };
+        let header = saved.await.map_err(|error| failed(error.to_string()))?;
+        Ok(Reply::new(&header.map_err(|error| failed(error.to_string()))?))
+    }
+
+    async fn health(&self, project: Option<String>) -> Handled<ClusterHealth> {
+        health::judge(&self.admin, self.replicated.as_deref(), project).await
+    }
+
+    async fn observed(&self, ids: Vec<u64>) -> Handled<BTreeMap<String, ObservedView>> {
+        Ok(Reply::new(&views::observed(&self.admin, &ids)))
+    }
+
+    async fn preview_drain(&self, query: DrainQuery) -> Handled<DrainPreview> {
+        // Placing many replicas takes time, so the preview reads a copy of the state and does not hold up the log.
+        read_planner(&self.admin.services, None, move |planner, state, now| {
+            let preview = planner.preview_drain(&state.with_state(State::clone), &query, now);
+            Some(preview.map_or_else(Reply::refused, |preview| Reply::new(&preview)))
+        })
+        .await
+    }
+
+    async fn node_replicas(&self, query: NodeReplicasQuery) -> Handled<ReplicasOnNode> {
+        node_replicas::from_planner(&self.admin.services, query).await
+    }
+
+    async fn replica_counts(&self) -> Handled<Vec<(NodeId, usize)>> {
+        Ok(Reply::new(&views::replica_counts(&self.admin)))
+    }
+
+    async fn probe_session(&self, node_id: u64) -> Handled<bool> {
+        Ok(Reply::new(&session_answers(&self.admin.sessions.registry, node_id).await))
+    }
+
+    async fn volumes(&self, query: VolumesQuery) -> Handled<DisksView<'static>> {
+        volume_queries::volumes(&self.admin.services, query).await
+    }
+
+    async fn change_service(&self, request: ServiceRequest) -> Handled<ServiceChanged> {
+        scheduler::change_service(&self.admin.services, request).await
+    }
+
+    async fn services(&self, query: ServicesQuery) -> Handled<ServicesPage> {
+        service_queries::services(&self.admin.services, query).await
+    }
+
+    async fn service(&self, query: ServiceQuery) -> Handled<ServiceView> {
+        service_queries::service(&self.admin.services, &query).await
+    }
+
+    async fn jobs(&self, query: JobsQuery) -> Handled<JobsPage> {
+        job_queries::jobs(&self.admin.services, query).await
+    }
+
+    async fn job(&self, query: JobQuery) -> Handled<JobView> {
+        job_queries::job(&self.admin.services, query).await
+    }
+
+    async fn queue(&self, query: QueueQuery) -> Handled<QueueView> {
+        queue_queries::queue(&self.admin.services, query).await
+    }
+
+    async fn usage(&self, query: AccountingQuery) -> Handled<UsageReport> {
+        queue_queries::usage(&self.admin.services, query).await
+    }
+
+    async fn read_logs(&self, query: LogsQuery) -> Handled<Option<LogsPart>> {
+        let Sessions { log_requests, registry, .. } = &*self.admin.sessions;
+        Ok(Reply::new(&log_requests.ask(registry, &self.admin.common.limits, &query).await))
+    }
+
+    async fn open_stream(&self, query: StreamQuery) -> Handled<Option<bool>> {
+        Ok(Reply::new(&self.admin.sessions.ask_for_stream(query)))
+    }
+
+    async fn watch_services(&self, query: ServiceWatchQuery) -> Handled<TablePage> {
+        news::service_watch(&self.admin.services, &query).await
+    }
+
+    async fn selected_news(&self, query: SelectedNewsQuery) -> Handled<SelectedNews> {
+        news::selected_news(&self.admin.services, query).await
+    }
+
+    async fn service_news(&self, after: TablePosition) -> Handled<TablePage> {
+        news::service_news(&self.admin.services, after).await
+    }
+
+    async fn change_application(&self, request: ApplicationRequest) -> Handled<ApplicationChanged> {
+        applications::change(&self.admin.services, request).await
+    }
+
+    async fn applications(&self, query: ApplicationsQuery) -> Handled<ApplicationsPage> {
+        application_queries::applications(&self.admin.services, query).await
+    }
+
+    async fn application(&self, query: ApplicationQuery) -> Handled<ApplicationView> {
+        application_queries::application(&self.admin.services, query).await
+    }
+
+    async fn sources(&self, query: SourcesQuery) -> Handled<SourcesPage> {
+        Ok(Reply::new(&application_queries::sources(&self.admin.common.state, &query)))
+    }
+
+    async fn artifact(&self, request: ArtifactRequest) -> Handled<ArtifactFile> {
+        Ok(Reply::new(&self.admin.artifacts.handle(request).await?))
+    }
+
+    async fn artifacts(&self) -> Handled<ArtifactsInUse> {
+        Ok(Reply::new(&self.admin.artifacts.list_in_use().await?))
+    }
+
+    /// The response waits until a quorum has confirmed the leader.
+    async fn renew_locks(&self, items: Vec<HeldLock>) -> Handled<LocksRenewed> {
+        let Admin { common, sessions, .. } = &*self.admin;
+        let renew = |state: &State| sessions.leases.locks.renew(&items, state, common.clock.now());
+        let gone = common.state.with_state(renew).ok_or(ProposeError::NoLeader)?;
+        common.log.confirm_leader().await?;
+        Ok(Reply::new(&LocksRenewed { gone }))
+    }
+
+    async fn keep_code(&self, code: SignInCode) -> Handled<Done> {
+        self.admin.sign_in_codes.keep(code, self.admin.common.clock.now());
+        Ok(Reply::DONE)
+    }
+
+    async fn take_code(&self, _server: u64, hash: String) -> Handled<Option<String>> {
+        Ok(Reply::new(&self.admin.sign_in_codes.take(&hash, self.admin.common.clock.now())))
     }
 }

@@ -7,12 +7,14 @@ use zlayer_core::access::scope::Scope;
 use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::record::NodeId;
 use zlayer_raft::{ProposeError, Replicated};
-use zlayer_scheduler::verdict::{ClusterFacts, Disk, NodeFacts, ServerFacts, Survey};
+use zlayer_scheduler::verdict::{
+    ClusterFacts, ClusterHealth, Disk, NodeFacts, ServerFacts, Survey,
+};
 
 use super::members::{document, joining, local_document, local_facts};
 use super::state::Admin;
 use super::views::{replicas_on, sight};
-use crate::requests::{AdminError, AdminResponse};
+use crate::requests::{AdminError, AdminResponse, Handled, Reply};
 use crate::server::services::scheduler::{leader_or_error, plan};
 
 /// Feature level from which a leader gives verdicts.
@@ -39,7 +41,10 @@ pub(crate) async fn ask(
         cluster_facts(admin, None).under_older_leader()
     } else {
         match timeout(ANSWER_LIMIT, asking).await {
-            Ok(answer @ (Ok(_) | Err(AdminError::Log(ProposeError::Stopped { .. })))) => {
+            Ok(
+                answer @ (Ok(AdminResponse::Document(_))
+                | Err(AdminError::Log(ProposeError::Stopped { .. }))),
+            ) => {
                 return answer;
             }
             _ if has_leader(admin) => cluster_facts(admin, None).without_answer(),
@@ -63,14 +68,14 @@ pub(super) async fn judge(
     admin: &Admin,
     replicated: Option<&Replicated>,
     project: Option<String>,
-) -> Result<AdminResponse, AdminError> {
+) -> Handled<ClusterHealth> {
     admin.common.log.confirm_leader().await?;
     let leader = leader_or_error(&admin.services)?;
     let mut last = admin.last_health.lock().await;
     let begin = admin.common.clock.now();
     last.retain(|_, (of, end, _)| *of == leader && begin < *end);
     if let Some((.., answer)) = last.get(&project) {
-        return Ok(answer.clone());
+        return Ok(Reply::retyped(answer.clone()));
     }
     let (servers, facts) = (servers(admin, replicated), cluster_facts(admin, replicated));
     let (own, only) = (admin.clone(), project.clone());
@@ -81,7 +86,7 @@ pub(super) async fn judge(
         let listed = health.findings.iter().filter_map(|finding| finding.id);
         let full = listed.filter(|id| sight(&own, *id).disk.is_some_and(Disk::is_full)).collect();
         common.state.with_state(|state| health.name_kept_files(state, &Scope::of(only), &full));
-        AdminResponse::document(&health)
+        Reply::<ClusterHealth>::new(&health).untyped()
     });
     let answer = surveyed.await.map_err(|error| ProposeError::stopped(&error))?;
     let now = admin.common.clock.now();
@@ -90,7 +95,7 @@ pub(super) async fn judge(
         state.node_count() > SMALL || state.services_after("").nth(SMALL).is_some()
     });
     last.extend(is_large.then(|| (project, (leader, now.plus(reuse_ms), answer.clone()))));
-    Ok(answer)
+    Ok(Reply::retyped(answer))
 }
 
 fn servers(admin: &Admin, replicated: Option<&Replicated>) -> Vec<ServerFacts> {

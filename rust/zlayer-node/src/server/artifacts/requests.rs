@@ -1,6 +1,6 @@
 //! Carries out requests about artifacts, and prepares those requests that depend on one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, PoisonError};
 
@@ -13,10 +13,11 @@ use zlayer_scheduler::scheduling::{ApplicationRequest, ApplicationVerb};
 
 use super::state::{Artifacts, SPARE_BYTES, in_use};
 use crate::answers::artifacts::{ArtifactFile, ArtifactInUse, ArtifactsInUse};
+use crate::answers::names::Qualified;
 use crate::artifacts::error::{ArtifactError, Reason};
 use crate::artifacts::partial::{check_room, reserve};
 use crate::requests::artifacts::{ArtifactRequest, ArtifactVerb};
-use crate::requests::{AdminRequest, AdminResponse, ServiceRequest};
+use crate::requests::{AdminRequest, ServiceRequest};
 
 /// Level from which on every server takes part in transfers.
 const ARTIFACTS_FROM: FeatureLevel = 4;
@@ -42,53 +43,53 @@ fn files_of(state: &State, request: &ApplicationRequest) -> BTreeMap<String, (u6
 }
 
 impl Artifacts {
-    /// Look at a request on the server where it begins. Return the answer if it is about artifacts, or `None` once it
-    /// may go on to the leader.
-    pub(crate) async fn intercept(
+    /// Find, fetch, admit or replicate an artifact.
+    pub(crate) async fn handle(
+        self: &Arc<Self>,
+        request: ArtifactRequest,
+    ) -> Result<ArtifactFile, ArtifactError> {
+        let file = self.on_thread(move |this| this.carry_out(&request)).await;
+        file.map_err(|error| self.with_level(error))
+    }
+
+    /// List the artifacts that are in use.
+    pub(crate) async fn list_in_use(self: &Arc<Self>) -> Result<ArtifactsInUse, ArtifactError> {
+        *self.listed.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        self.on_thread(|this| Ok(this.list())).await
+    }
+
+    /// Copy the artifacts that a request depends on to a majority of the servers, before the request goes to the leader.
+    pub(crate) async fn prepare(
         self: &Arc<Self>,
         request: &AdminRequest,
-    ) -> Result<Option<AdminResponse>, ArtifactError> {
-        match request {
-            AdminRequest::Artifact(request) => {
-                let request = request.clone();
-                let file = self.on_thread(move |this| this.carry_out(&request)).await;
-                let file = file.map_err(|error| self.with_level(error))?;
-                return Ok(Some(AdminResponse::document(&file)));
+    ) -> Result<(), ArtifactError> {
+        if let AdminRequest::ChangeService(ServiceRequest {
+            verb: ServiceVerb::Apply { spec, .. },
+            dry_run: false,
+            ..
+        }) = request
+        {
+            let files: Vec<_> = spec.stored().map(|(hash, size)| (hash.to_owned(), size)).collect();
+            for (sha256, size) in files {
+                self.on_thread(move |this| this.replicate(&sha256, size, None))
+                    .await
+                    .map_err(|error| self.with_level(error))?;
             }
-            AdminRequest::Artifacts {} => {
-                *self.listed.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
-                let listed = self.on_thread(|this| Ok(this.list())).await?;
-                return Ok(Some(AdminResponse::document(&listed)));
+        } else if let AdminRequest::ChangeApplication(request) = request
+            && !request.dry_run
+        {
+            let files = self.common.state.with_state(|state| files_of(state, request));
+            for (sha256, (size, member)) in files {
+                let copied = self.on_thread(move |this| this.replicate(&sha256, size, None));
+                copied.await.map_err(|error| {
+                    let why = format!("{member}: {error}; nothing has changed");
+                    ArtifactError::new(error.reason, why)
+                })?;
             }
-            AdminRequest::ChangeService(ServiceRequest {
-                verb: ServiceVerb::Apply { spec, .. },
-                dry_run: false,
-                ..
-            }) => {
-                let files: Vec<_> =
-                    spec.stored().map(|(hash, size)| (hash.to_owned(), size)).collect();
-                for (sha256, size) in files {
-                    self.on_thread(move |this| this.replicate(&sha256, size, None))
-                        .await
-                        .map_err(|error| self.with_level(error))?;
-                }
-            }
-            AdminRequest::ChangeApplication(request) if !request.dry_run => {
-                let files = self.common.state.with_state(|state| files_of(state, request));
-                for (sha256, (size, member)) in files {
-                    let copied = self.on_thread(move |this| this.replicate(&sha256, size, None));
-                    copied.await.map_err(|error| {
-                        let why = format!("{member}: {error}; nothing has changed");
-                        ArtifactError::new(error.reason, why)
-                    })?;
-                }
-            }
-            &AdminRequest::Remove { id, even_without_quorum: false, .. } => {
-                self.on_thread(move |this| this.prepare_removal(id)).await?;
-            }
-            _ => {}
+        } else if let &AdminRequest::Remove { id, even_without_quorum: false, .. } = request {
+            self.on_thread(move |this| this.prepare_removal(id)).await?;
         }
-        Ok(None)
+        Ok(())
     }
 
     /// Name the likely cause of a failed transfer: servers that are too old for artifacts.
@@ -138,11 +139,11 @@ impl Artifacts {
     }
 
     fn list(&self) -> ArtifactsInUse {
-        let item = |(sha256, (size, services)): (String, _)| ArtifactInUse {
+        let item = |(sha256, (size, services)): (String, (u64, BTreeSet<String>))| ArtifactInUse {
             is_here: self.size(&sha256) == Some(size),
             sha256,
             size,
-            services: Vec::from_iter(services),
+            services: services.into_iter().map(Qualified).collect(),
         };
         ArtifactsInUse {
             items: self.common.state.with_state(in_use).into_iter().map(item).collect(),

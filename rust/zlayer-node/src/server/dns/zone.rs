@@ -76,7 +76,7 @@ impl Zone {
                     Some(item) => items.insert(change.fence, item),
                     None => items.remove(&change.fence),
                 };
-                changed.insert(change.service);
+                changed.insert(change.service.0);
             }
         }
         for name in changed {

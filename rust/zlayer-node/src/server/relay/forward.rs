@@ -3,6 +3,8 @@
 //! A request that was certainly not carried out is tried again with the next leader. One that may have been carried out
 //! is answered as unknown, unless it is idempotent.
 
+#![warn(clippy::wildcard_enum_match_arm)]
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +15,7 @@ use zlayer_core::command::batch::{BATCH_LEVEL, batches};
 use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_core::feature_level::{FeatureLevel, MAX};
 use zlayer_core::job::{JobVerb, KILL_LEVEL, TASKS_LEVEL};
-use zlayer_core::record::{KEEP_SERVING_LEVEL, NodeId};
+use zlayer_core::record::NodeId;
 use zlayer_core::service::ServiceVerb;
 use zlayer_core::state::State;
 use zlayer_raft::{MembershipError, ProposeError, Replicated, Target, TransportError};
@@ -23,7 +25,7 @@ use super::handle::handle_request;
 use super::{service_watch, static_requests};
 use crate::options::MemberOptions;
 use crate::peers::PeerTransport;
-use crate::requests::{AdminError, AdminRequest, AdminResponse};
+use crate::requests::{AdminError, AdminRequest, AdminResponse, Effect, Route};
 use crate::server::admin::health;
 use crate::server::admin::state::Admin;
 use crate::server::control_request::{ANNOUNCE_LIMIT, ControlRequest, decode_answer};
@@ -42,9 +44,6 @@ const REPLACED_WAIT: Duration = Duration::from_millis(500);
 
 /// Level that brought services.
 const SERVICES_FROM: FeatureLevel = 2;
-
-/// Level that brought jobs, and the first new keys of services.
-const JOBS_FROM: FeatureLevel = 4;
 
 /// Submits requests to the leader, here or on another server.
 pub(crate) struct Forwarder {
@@ -103,17 +102,8 @@ impl Forwarder {
         {
             return Ok(Outcome::Refused { refusal }.into());
         }
-        if let ControlRequest::Admin(request) = &request
-            && let Some(answer) = self.admin.artifacts.intercept(request).await?
-        {
-            return Ok(answer);
-        }
-        if matches!(request, ControlRequest::Admin(AdminRequest::PreviewDrain(_)))
-            && self.admin.sessions.mode.is_leader_below(&self.admin.common, KEEP_SERVING_LEVEL)
-        {
-            let why = "needs version 0.4.0 on the leader: upgrade the servers".into();
-            let refusal = Refusal::Invalid { field: "preview".into(), why };
-            return Ok(Outcome::Refused { refusal }.into());
+        if let ControlRequest::Admin(request) = &request {
+            self.admin.artifacts.prepare(request).await?;
         }
         if matches!(request, ControlRequest::Admin(AdminRequest::Health { .. })) {
             return health::ask(&self.admin, Box::pin(self.route(request))).await;
@@ -121,11 +111,13 @@ impl Forwarder {
         if let ControlRequest::Admin(AdminRequest::NodeReplicas(query)) = &request
             && !news::leader_selects(&self.admin.services)
         {
-            return Box::pin(node_replicas::from_feed(&self.admin.services, query)).await;
+            return Ok(Box::pin(node_replicas::from_feed(&self.admin.services, query))
+                .await?
+                .untyped());
         }
-        if let ControlRequest::Admin(AdminRequest::ServiceWatch(query)) = request {
+        if let ControlRequest::Admin(AdminRequest::ServiceWatch(query)) = &mut request {
             let ask_leader = |request| self.route(ControlRequest::Admin(request));
-            return Box::pin(service_watch::answer(&self.admin.services, query, ask_leader)).await;
+            Box::pin(service_watch::catch_up(&self.admin.services, query, ask_leader)).await?;
         }
         // Copying the artifacts of an apply may have taken a long time.
         if let Some(aged) = request.aged_by(received.elapsed()) {
@@ -151,21 +143,20 @@ impl Forwarder {
         if self.static_cluster.is_none() {
             change.suit_leader(level);
         }
-        Ok(match &change.verb {
-            ServiceVerb::Apply { spec, .. } if level < SERVICES_FROM => {
-                let (command, needed) = ("change_service".into(), spec.min_level());
-                Some(Refusal::FeatureLevelTooLow { command, needed, level })
-            }
-            ServiceVerb::Job(JobVerb::Kill { .. }) if level < KILL_LEVEL => {
-                let command = "change_service".into();
-                Some(Refusal::FeatureLevelTooLow { command, needed: KILL_LEVEL, level })
-            }
-            verb if level < TASKS_LEVEL && verb.needs_tasks_level() => {
-                let command = "change_service".into();
-                Some(Refusal::FeatureLevelTooLow { command, needed: TASKS_LEVEL, level })
-            }
-            _ => None,
-        })
+        let needed = if let ServiceVerb::Apply { spec, .. } = &change.verb
+            && level < SERVICES_FROM
+        {
+            spec.min_level()
+        } else if matches!(change.verb, ServiceVerb::Job(JobVerb::Kill { .. }))
+            && level < KILL_LEVEL
+        {
+            KILL_LEVEL
+        } else if change.verb.needs_tasks_level() && level < TASKS_LEVEL {
+            TASKS_LEVEL
+        } else {
+            return Ok(None);
+        };
+        Ok(Some(Refusal::FeatureLevelTooLow { command: "change_service".into(), needed, level }))
     }
 
     /// Bring a request to the server that carries it out.
@@ -173,13 +164,13 @@ impl Forwarder {
         if let Some(cluster) = &self.static_cluster {
             return static_requests::submit(cluster, &self.admin, request).await;
         }
-        if request.worker().is_some() {
-            return self.submit_to_any(request).await;
+        match request.policy().route {
+            Route::Worker(_) => self.submit_to_any(request).await,
+            Route::Server(server) => self.submit_to(server, request).await,
+            Route::Local | Route::Leader | Route::RaftLeader | Route::Observer => {
+                self.submit_to_leader(&request).await
+            }
         }
-        if let ControlRequest::Admin(AdminRequest::TakeCode { server, .. }) = request {
-            return self.submit_to(server, request).await;
-        }
-        self.submit_to_leader(&request).await
     }
 
     /// Carry out a request on one server, which may be this one.
@@ -245,8 +236,10 @@ impl Forwarder {
         &self,
         request: &ControlRequest,
     ) -> Result<AdminResponse, AdminError> {
+        let policy = request.policy();
+        let is_handled_here = self.others.is_none() || policy.route == Route::Local;
         // The time in a former leader's queue does not count as a wait for the next one.
-        let mut give_up = (!request.is_queued()).then(|| Instant::now() + LEADER_WAIT);
+        let mut give_up = (policy.effect != Effect::Queued).then(|| Instant::now() + LEADER_WAIT);
         // If an earlier try may have been carried out, a later "not the leader" does not change that.
         let mut lost = None;
         let mut leadership = self.admin.common.log.leadership();
@@ -256,7 +249,7 @@ impl Forwarder {
             let request = aged.as_deref().unwrap_or(request);
             let leader = leadership.borrow_and_update().leader;
             let result = match leader {
-                _ if self.is_handled_here(request) => self.handle_here(request.clone()).await,
+                _ if is_handled_here => self.handle_here(request.clone()).await,
                 Some(leader) if leader == self.admin.common.node_id => {
                     self.handle_here(request.clone()).await
                 }
@@ -275,7 +268,7 @@ impl Forwarder {
             };
             let give_up = *give_up.get_or_insert_with(|| Instant::now() + LEADER_WAIT);
             let may_retry =
-                is_not_leader(&result) || request.is_idempotent() && is_unknown(&result);
+                is_not_leader(&result) || policy.effect.may_retry() && is_unknown(&result);
             if is_unknown(&result) {
                 lost.get_or_insert_with(|| result.clone());
             }
@@ -283,7 +276,8 @@ impl Forwarder {
                 return match lost {
                     _ if !is_not_leader(&result) => result,
                     Some(lost) => lost,
-                    None => self.explain(request, result).await,
+                    None if policy.effect.is_write() => self.explain(result).await,
+                    None => result,
                 };
             }
             let again = (Instant::now() + RETRY_INTERVAL).min(give_up);
@@ -301,23 +295,15 @@ impl Forwarder {
         }
         self.admin.common.state.with_state(|state| match request {
             ControlRequest::Command(command) => state.check_level(command).err(),
-            ControlRequest::Admin(
-                AdminRequest::Jobs(_)
-                | AdminRequest::Job(_)
-                | AdminRequest::Queue(_)
-                | AdminRequest::Usage(_)
-                | AdminRequest::Volumes(_)
-                | AdminRequest::PreviewDrain(_)
-                | AdminRequest::Applications(_)
-                | AdminRequest::Application(_)
-                | AdminRequest::ChangeApplication(_)
-                | AdminRequest::ChangeService(_),
-            ) if state.feature_level() < MAX => Some(Refusal::FeatureLevelTooLow {
-                command: "this request".into(),
-                needed: (state.feature_level() + 1).max(JOBS_FROM),
-                level: state.feature_level(),
-            }),
-            _ => None,
+            ControlRequest::Admin(request) => {
+                let level = state.feature_level();
+                (level < MAX).then(|| request.too_new_for(level))
+            }
+            ControlRequest::Announce(_)
+            | ControlRequest::WorkerReports(_)
+            | ControlRequest::Adopt(_)
+            | ControlRequest::ReadDesired(_)
+            | ControlRequest::Leave(_) => None,
         })
     }
 
@@ -334,7 +320,7 @@ impl Forwarder {
         let answers = join_all(others.map(|id| self.send(id, &request))).await;
         let found = answers.into_iter().find_map(|answer| match answer {
             Forwarded::Answered(Ok(document)) if document != nothing => Some(document),
-            _ => None,
+            Forwarded::Answered(_) | Forwarded::Undelivered(_) | Forwarded::Lost(_) => None,
         });
         Ok(found.unwrap_or(nothing))
     }
@@ -342,42 +328,10 @@ impl Forwarder {
     /// Say which servers do not answer, if that is why no server leads.
     async fn explain(
         &self,
-        request: &ControlRequest,
         result: Result<AdminResponse, AdminError>,
     ) -> Result<AdminResponse, AdminError> {
-        let is_read = matches!(
-            request,
-            ControlRequest::Admin(
-                AdminRequest::Barrier {}
-                    | AdminRequest::Members {}
-                    | AdminRequest::Health { .. }
-                    | AdminRequest::Observed { .. }
-                    | AdminRequest::RenewLocks { .. }
-                    | AdminRequest::Services(_)
-                    | AdminRequest::Service(_)
-                    | AdminRequest::Jobs(_)
-                    | AdminRequest::Queue(_)
-                    | AdminRequest::Usage(_)
-                    | AdminRequest::Volumes(_)
-                    | AdminRequest::PreviewDrain(_)
-                    | AdminRequest::Applications(_)
-                    | AdminRequest::Application(_)
-                    | AdminRequest::Job(_)
-                    | AdminRequest::ServiceNews(_)
-                    | AdminRequest::SelectedNews(_)
-                    | AdminRequest::NodeReplicas(_)
-            ) | ControlRequest::WorkerReports(_)
-        );
-        match &self.others {
-            Some((replicated, _)) if !is_read => {
-                replicated.why_no_quorum().await.map_or(result, |why| Err(why.into()))
-            }
-            _ => result,
-        }
-    }
-
-    fn is_handled_here(&self, request: &ControlRequest) -> bool {
-        self.others.is_none() || request.is_local()
+        let Some((replicated, _)) = &self.others else { return result };
+        replicated.why_no_quorum().await.map_or(result, |why| Err(why.into()))
     }
 
     /// Send a request to the leader, and give it up soon after another server leads: the connection to one that is silent
@@ -389,11 +343,8 @@ impl Forwarder {
             sleep(REPLACED_WAIT).await;
             Some(())
         };
-        // These end a leadership, and are answered after that.
-        let ends_leadership = matches!(
-            request,
-            ControlRequest::Admin(AdminRequest::Transfer { .. } | AdminRequest::Remove { .. })
-        );
+        // Such a request gets its response only after another server leads.
+        let ends_leadership = request.policy().effect == Effect::EndsLeadership;
         tokio::select! {
             biased;
             forwarded = self.send(leader, request) => forwarded,
@@ -417,15 +368,16 @@ impl Forwarder {
         };
         let target = Target { id: leader, addr };
         let sent = async {
-            match request {
-                // A query may wait for long, and would hold up the answers to those that it went with.
-                ControlRequest::Command(_) => transport.forward_command(&target, body).await,
-                _ if request.is_queued() => {
-                    let _room = self.admin.services.forwarded.enter().await;
-                    Box::pin(transport.forward(&target, body)).await
-                }
-                _ => Box::pin(transport.forward(&target, body)).await,
+            // Only commands share a call: a query may wait for a long time, and would delay the other responses.
+            if matches!(request, ControlRequest::Command(_)) {
+                return transport.forward_command(&target, body).await;
             }
+            let _permit = if request.policy().effect == Effect::Queued {
+                Some(self.admin.services.forwarded.enter().await)
+            } else {
+                None
+            };
+            Box::pin(transport.forward(&target, body)).await
         };
         let answer = match timeout(request.limit(), sent).await {
             Ok(Ok(answer)) => answer,

@@ -8,7 +8,7 @@ use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_raft::{Replicated, SERVERS_MAX};
 
 use crate::requests::{AdminError, AdminResponse};
-use crate::server::admin::handler::handle_admin_request;
+use crate::server::admin::handler::Handler;
 use crate::server::admin::state::Admin;
 use crate::server::control_request::ControlRequest;
 use crate::server::services::scheduler;
@@ -29,9 +29,7 @@ pub(crate) async fn handle_request(
             }
             Ok(admin.common.log.propose(command).await?.into())
         }
-        ControlRequest::Admin(request) => {
-            handle_admin_request(&admin, replicated.as_ref(), request).await
-        }
+        ControlRequest::Admin(request) => request.dispatch(&Handler { admin, replicated }).await,
         ControlRequest::WorkerReports(request) => {
             scheduler::take_reports(&admin.services, request.reports).await
         }

@@ -14,7 +14,7 @@ use super::follower_stream::serve_follower;
 use super::handle::handle_request;
 use crate::batcher::ITEMS_MAX;
 use crate::peers::{BatchAnswers, PeerTransport, RequestHandler, ResponseStream};
-use crate::requests::{AdminError, AdminResponse};
+use crate::requests::{AdminError, AdminResponse, Route};
 use crate::server::admin::state::Admin;
 use crate::server::control_request::ControlRequest;
 
@@ -103,7 +103,7 @@ impl RequestHandler for PeerRpc {
                 return Ok(Bytes::new());
             }
             // A local request acts on this machine and is only for its own operator.
-            if request.is_local() {
+            if request.policy().route == Route::Local {
                 return Err(Status::invalid_argument(
                     "this request can't be forwarded to another server",
                 ));
@@ -119,11 +119,11 @@ impl RequestHandler for PeerRpc {
         if commands.len() > ITEMS_MAX {
             return Err(Status::invalid_argument(format!("more than {ITEMS_MAX} commands")));
         }
-        let answer = |command: &Bytes| match decode(command)? {
-            request @ ControlRequest::Command(_) => {
-                Ok(handle_request(Arc::clone(&admin), Some(Arc::clone(&replicated)), request))
-            }
-            _ => Err(Status::invalid_argument("a batch may contain only commands")),
+        let answer = |command: &Bytes| {
+            let request @ ControlRequest::Command(_) = decode(command)? else {
+                return Err(Status::invalid_argument("a batch may contain only commands"));
+            };
+            Ok(handle_request(Arc::clone(&admin), Some(Arc::clone(&replicated)), request))
         };
         // All are read before the first one is begun.
         let answers = commands.iter().map(answer).collect::<Result<Vec<_>, _>>()?;

@@ -1,7 +1,8 @@
-//! Answers a watch of services from this server's feed.
+//! Lets a new watch of services catch up with the leader.
 //!
-//! The feed follows the leader by a moment. A new watch first waits for it to catch up, so a script that has seen a replica become
-//! ready also finds it among the endpoints.
+//! A server's feed lags a moment behind the leader. A new watch first waits for the feed, so a script that has seen a replica
+//! become ready also finds it among the endpoints. If the feed does not catch up in time, the watch starts with the last known
+//! state, and its page is marked as stale.
 
 use tokio::time::timeout;
 
@@ -11,30 +12,27 @@ use crate::requests::{
 use crate::server::services::news::{self, CATCH_UP_LIMIT};
 use crate::server::services::state::Services;
 
-/// Wait for changes of some services since a position.
-pub(super) async fn answer<Answer: Future<Output = Result<AdminResponse, AdminError>>>(
+/// Wait for the feed if the watch is new or asks to catch up, and set `query.is_behind`.
+pub(super) async fn catch_up<Response: Future<Output = Result<AdminResponse, AdminError>>>(
     services: &Services,
-    query: ServiceWatchQuery,
-    ask_leader: impl Fn(AdminRequest) -> Answer,
-) -> Result<AdminResponse, AdminError> {
+    query: &mut ServiceWatchQuery,
+    ask_leader: impl Fn(AdminRequest) -> Response,
+) -> Result<(), AdminError> {
     let is_new = query.after == TablePosition::default();
     if is_new {
-        // The copy of a server that is cut off may be of any age.
+        // A server that is cut off fails here: its copy may be of any age.
         ask_leader(AdminRequest::Barrier {}).await?;
     }
-    let reader = news::reader_of(services, query);
-    if is_new && news::leader_selects(services) {
-        let query = SelectedNewsQuery { after: None, selection: reader.selection.clone() };
-        let caught_up = async {
-            if let Ok(AdminResponse::Document(end)) =
-                ask_leader(AdminRequest::SelectedNews(query)).await
-                && let Ok(end) = serde_json::from_value(end)
-            {
-                services.feed.reach(end).await;
-            }
-        };
-        // The last known endpoints are of more use than an error.
-        let _ = timeout(CATCH_UP_LIMIT, caught_up).await;
+    if !(is_new || query.catch_up) || !news::leader_selects(services) {
+        return Ok(());
     }
-    news::service_watch(services, reader).await
+    let selection = news::selection(services, query);
+    let caught_up = async {
+        let request = AdminRequest::SelectedNews(SelectedNewsQuery { after: None, selection });
+        let Ok(AdminResponse::Document(end)) = ask_leader(request).await else { return None };
+        services.feed.reach(serde_json::from_value(end).ok()?).await;
+        Some(())
+    };
+    query.is_behind = !matches!(timeout(CATCH_UP_LIMIT, caught_up).await, Ok(Some(())));
+    Ok(())
 }

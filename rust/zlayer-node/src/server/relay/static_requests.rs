@@ -3,6 +3,8 @@
 //! A node carries out what its operator asks if it leads, and passes it on to the leader that it sees if not. What another
 //! node asks is never passed on, and a leader is obeyed only by those who see it as such.
 
+#![warn(clippy::wildcard_enum_match_arm)]
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +21,9 @@ use zlayer_raft::ProposeError;
 
 use super::handle::handle_request;
 use super::static_reports;
-use crate::requests::{AdminError, AdminRequest, AdminResponse};
+use crate::requests::{
+    AdminError, AdminRequest, AdminResponse, Effect, InStaticMode, Route, classify_command,
+};
 use crate::server::admin::state::Admin;
 use crate::server::control_request::ControlRequest;
 use crate::server::static_cluster::cluster::StaticCluster;
@@ -50,20 +54,19 @@ pub(crate) async fn submit(
     admin: &Arc<Admin>,
     request: ControlRequest,
 ) -> Answer {
-    if let Some(node) = request.worker().filter(|node| *node != cluster.node_id) {
-        return cluster.ask(node, &request, ANSWER_LIMIT).await;
-    }
-    if let ControlRequest::Admin(AdminRequest::TakeCode { server, .. }) = request
-        && server != cluster.node_id
-    {
-        return cluster.ask(server, &request, ANSWER_LIMIT).await;
-    }
-    if matches!(request, ControlRequest::Admin(AdminRequest::Observed { .. })) {
-        // Only the leader knows of stalls. One of an earlier release refuses the question.
-        let leader = cluster.leader(&admin.common.state);
-        if leader != cluster.node_id && cluster.heard_level(leader) >= Some(INCIDENTS_LEVEL) {
-            return cluster.ask(leader, &request, OBSERVED_LIMIT).await;
+    let policy = request.policy();
+    match policy.route {
+        Route::Worker(node) | Route::Server(node) if node != cluster.node_id => {
+            return cluster.ask(node, &request, ANSWER_LIMIT).await;
         }
+        Route::Observer => {
+            // Only the leader knows of stalls. A leader of an earlier release rejects the request.
+            let leader = cluster.leader(&admin.common.state);
+            if leader != cluster.node_id && cluster.heard_level(leader) >= Some(INCIDENTS_LEVEL) {
+                return cluster.ask(leader, &request, OBSERVED_LIMIT).await;
+            }
+        }
+        Route::Worker(_) | Route::Server(_) | Route::Local | Route::Leader | Route::RaftLeader => {}
     }
     if let ControlRequest::Command(command) = &request {
         if let Command::NoteServerSecret { hash, .. } = command {
@@ -80,18 +83,18 @@ pub(crate) async fn submit(
     {
         return Ok(Outcome::Refused { refusal }.into());
     }
-    if !needs_leader(&request) {
+    if policy.route != Route::Leader {
         return handle_request(Arc::clone(admin), None, request).await;
     }
     // The time in a former leader's queue does not count as a wait for the next one.
-    let mut give_up = (!request.is_queued()).then(|| Instant::now() + LEADER_WAIT);
+    let mut give_up = (policy.effect != Effect::Queued).then(|| Instant::now() + LEADER_WAIT);
     let began = Instant::now();
     loop {
         let aged = request.aged_by(began.elapsed());
         let request = aged.as_deref().unwrap_or(&request);
         let leader = cluster.leader(&admin.common.state);
         let mut answer = submit_to(leader, cluster, admin, request).await;
-        if is_undone(&answer) && is_awaited(request) {
+        if is_undone(&answer) && policy.effect != Effect::Background {
             cluster.hurry();
             // This node has returned, and the others still follow the one that led meanwhile.
             if let Some(former) = cluster.rival().filter(|_| leader == cluster.node_id) {
@@ -121,6 +124,12 @@ async fn submit_to(
     if leader == cluster.node_id {
         return lead(cluster, admin, request.clone()).await;
     }
+    if let ControlRequest::Admin(request) = request
+        && let Some(level) = cluster.heard_level(leader)
+        && level < request.policy().since
+    {
+        return Ok(Outcome::Refused { refusal: request.too_new_for(level) }.into());
+    }
     let mut request = request.clone();
     if let ControlRequest::Admin(AdminRequest::ChangeService(change)) = &mut request {
         // A guess at its level would drop optional keys from a version for life.
@@ -134,15 +143,6 @@ async fn submit_to(
 /// Whether nothing was done, because the node did not act as the leader.
 fn is_undone(answer: &Answer) -> bool {
     matches!(answer, Err(AdminError::Log(ProposeError::NoLeader | ProposeError::NotLeader { .. })))
-}
-
-/// Whether somebody waits for the answer: nodes send the other requests by themselves, again and again.
-fn is_awaited(request: &ControlRequest) -> bool {
-    !matches!(
-        request,
-        ControlRequest::WorkerReports(_)
-            | ControlRequest::Admin(AdminRequest::ServiceNews(_) | AdminRequest::SelectedNews(_))
-    )
 }
 
 /// Answer a request of another node.
@@ -166,76 +166,46 @@ pub(super) async fn answer(
             let answer = admin.common.state.with_state(|state| desired::answer(state, known));
             Ok(AdminResponse::Document(serde_json::to_value(answer).unwrap_or_default()))
         }
-        ControlRequest::Admin(
-            AdminRequest::ReadLogs(_)
-            | AdminRequest::OpenStream(_)
-            | AdminRequest::TakeCode { .. }
-            | AdminRequest::Observed { .. },
-        ) => handle_request(Arc::clone(admin), None, request).await,
-        _ if needs_leader(&request) && leader == cluster.node_id => {
-            let is_awaited = is_awaited(&request);
-            let answer =
-                lead(cluster, admin, static_reports::incoming(&admin.common, request)).await;
-            if is_awaited && is_undone(&answer) {
-                cluster.hurry();
+        ControlRequest::Admin(_)
+        | ControlRequest::Command(_)
+        | ControlRequest::WorkerReports(_)
+        | ControlRequest::Announce(_) => {
+            let policy = request.policy();
+            match policy.route {
+                Route::Worker(_) | Route::Server(_) | Route::Observer => {
+                    handle_request(Arc::clone(admin), None, request).await
+                }
+                Route::Leader if leader == cluster.node_id => {
+                    let request = static_reports::incoming(&admin.common, request);
+                    let answer = lead(cluster, admin, request).await;
+                    if policy.effect != Effect::Background && is_undone(&answer) {
+                        cluster.hurry();
+                    }
+                    answer
+                }
+                Route::Leader | Route::RaftLeader | Route::Local => {
+                    Err(ProposeError::NotLeader { leader }.into())
+                }
             }
-            answer
         }
-        _ => Err(ProposeError::NotLeader { leader }.into()),
     }
 }
 
-/// Whether the leader carries the request out: it is about services, or about where they may run.
-fn needs_leader(request: &ControlRequest) -> bool {
-    match request {
-        ControlRequest::Command(command) => desired_key_of(command).is_some(),
-        ControlRequest::Admin(request) => matches!(
-            request,
-            AdminRequest::ChangeService(_)
-                | AdminRequest::Health { .. }
-                | AdminRequest::Services(_)
-                | AdminRequest::Service(_)
-                | AdminRequest::Jobs(_)
-                | AdminRequest::Queue(_)
-                | AdminRequest::Usage(_)
-                | AdminRequest::Volumes(_)
-                | AdminRequest::PreviewDrain(_)
-                | AdminRequest::Job(_)
-                | AdminRequest::ServiceNews(_)
-                | AdminRequest::SelectedNews(_)
-                | AdminRequest::NodeReplicas(_)
-        ),
-        ControlRequest::WorkerReports(_) => true,
-        ControlRequest::Announce(_)
-        | ControlRequest::Adopt(_)
-        | ControlRequest::ReadDesired(_)
-        | ControlRequest::Leave(_) => false,
-    }
-}
-
-/// Refuse what the configuration alone says: which nodes there are, and their labels.
+/// Refuse a command that this mode does not have.
 fn refuse(request: &ControlRequest) -> Option<Refusal> {
     let ControlRequest::Command(command) = request else { return None };
-    let command = if let Command::By { command, .. } = command { command } else { command };
-    let field = match command {
-        Command::RemoveNode { .. } => "node_id",
-        Command::SetLabels { .. } => "labels",
-        Command::Put { .. }
-        | Command::Delete { .. }
-        | Command::Transact { .. }
-        | Command::Batch { .. } => {
-            return Some(no_vote("values"));
+    match classify_command(command).1 {
+        InStaticMode::Supported => None,
+        InStaticMode::NeedsConsensus(feature) => {
+            let why = format!("mode static has no {feature}, which need consensus: use mode raft");
+            Some(Refusal::Invalid { field: "mode".into(), why })
         }
-        Command::AcquireLock { .. } | Command::ReleaseLocks { .. } => {
-            return Some(no_vote("locks"));
+        InStaticMode::Configured(field) => {
+            let why =
+                "mode static has this in its configuration: change cluster.peers on every node";
+            Some(Refusal::Invalid { field: field.into(), why: why.into() })
         }
-        Command::PutProject { .. } => return Some(no_vote("projects")),
-        Command::StartCaRotation { .. } => return Some(no_vote("rotation of the CA")),
-        _ => return None,
-    };
-    let why =
-        "mode static has this in its configuration: change cluster.peers on every node".into();
-    Some(Refusal::Invalid { field: field.into(), why })
+    }
 }
 
 /// Refuse the cluster's first API token or secret until every node is known to read it: an older node could not read any desired state.
@@ -290,12 +260,6 @@ fn refuse_job(cluster: &StaticCluster, request: &ControlRequest) -> Option<Refus
         );
         Refusal::Invalid { field: field.into(), why }
     })
-}
-
-/// Refuse what two parts of a cut network would each grant.
-fn no_vote(what: &str) -> Refusal {
-    let why = format!("mode static has no {what}, which need consensus: use mode raft");
-    Refusal::Invalid { field: "mode".into(), why }
 }
 
 /// Carry out a request as the leader.

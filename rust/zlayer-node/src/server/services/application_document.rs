@@ -12,6 +12,7 @@ use super::remarks::declared_scale;
 use crate::answers::applications::{
     ApplicationChanged, PartAction, PartChanged, PartKind, ReleasePart, ReleaseStatus, ReleaseView,
 };
+use crate::answers::names::Qualified;
 
 pub(super) fn kind(is_job: bool) -> PartKind {
     if is_job { PartKind::Job } else { PartKind::Service }
@@ -92,7 +93,7 @@ pub(super) fn changed(before: &State, after: &State, name: &str) -> ApplicationC
         notes.push(format!("the volumes of what is removed stay: {list} lists them"));
     }
     ApplicationChanged {
-        name: name.to_owned(),
+        name: Qualified(name.to_owned()),
         release: release.map(|release| release.number),
         rollback_of: release.and_then(|release| release.rollback_of),
         parts: concerned.into_iter().map(|one| part_changed(before, one)).collect(),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use zlayer_core::application::ApplicationRecord;
-use zlayer_core::command::{Outcome, Refusal};
+use zlayer_core::command::Refusal;
 use zlayer_core::names::qualified::{DEFAULT, local_name, project_of};
 use zlayer_core::service::{Intent, ServiceRecord};
 use zlayer_core::state::State;
@@ -15,16 +15,15 @@ use zlayer_scheduler::verdict::{MemberFacts, judge_application};
 
 use super::application_document::{kind, release};
 use super::job_document::JobDocument;
-use super::queue_queries::answer;
+use super::leader_read::read_planner;
 use super::state::Services;
 use super::verdicts::Judge;
 use crate::answers::applications::{
     ApplicationMember, ApplicationSummary, ApplicationView, ApplicationsPage, PartKind, Sourced,
     SourcesPage,
 };
-use crate::requests::{
-    AdminError, AdminResponse, ApplicationQuery, ApplicationsQuery, SourcesQuery,
-};
+use crate::answers::names::Qualified;
+use crate::requests::{ApplicationQuery, ApplicationsQuery, Handled, Reply, SourcesQuery};
 
 /// Services and jobs in one answer about sources.
 const SOURCED_MAX: usize = 1_000;
@@ -41,12 +40,12 @@ fn found(state: &State, app: &Arc<ApplicationRecord>) -> Found {
 pub(crate) async fn applications(
     services: &Arc<Services>,
     query: ApplicationsQuery,
-) -> Result<AdminResponse, AdminError> {
+) -> Handled<ApplicationsPage> {
     if !services.sessions.mode.has_common_log() {
         let revision = services.common.state.with_state(State::revision);
-        return Ok(AdminResponse::document(&ApplicationsPage { items: Vec::new(), revision }));
+        return Ok(Reply::new(&ApplicationsPage { items: Vec::new(), revision }));
     }
-    answer(services, query.project.clone(), move |planner, state, now| {
+    read_planner(services, query.project.clone(), move |planner, state, now| {
         let is_asked = |app: &&Arc<ApplicationRecord>| {
             query.project.as_deref().is_none_or(|project| project == project_of(&app.name))
         };
@@ -56,7 +55,7 @@ pub(crate) async fn applications(
         });
         let judge = Judge::new(planner, state, now);
         let items = all.iter().filter_map(|one| Some(view(planner, &judge, now, one)?.summary));
-        Some(AdminResponse::document(&ApplicationsPage { items: items.collect(), revision }))
+        Some(Reply::new(&ApplicationsPage { items: items.collect(), revision }))
     })
     .await
 }
@@ -65,18 +64,18 @@ pub(crate) async fn applications(
 pub(crate) async fn application(
     services: &Arc<Services>,
     ApplicationQuery { name }: ApplicationQuery,
-) -> Result<AdminResponse, AdminError> {
+) -> Handled<ApplicationView> {
     if !services.sessions.mode.has_common_log() {
-        return Ok(Outcome::Refused { refusal: Refusal::ApplicationNotFound { name } }.into());
+        return Ok(Reply::refused(Refusal::ApplicationNotFound { name }));
     }
-    answer(services, None, move |planner, state: &StateView, now| {
+    read_planner(services, None, move |planner, state: &StateView, now| {
         let one = state.with_state(|state| Ok(found(state, state.existing_application(&name)?)));
         Some(match one {
             Ok(one) => {
                 let judge = Judge::new(planner, state, now);
-                AdminResponse::document(&view(planner, &judge, now, &one)?)
+                Reply::new(&view(planner, &judge, now, &one)?)
             }
-            Err(refusal) => Outcome::Refused { refusal }.into(),
+            Err(refusal) => Reply::refused(refusal),
         })
     })
     .await
@@ -115,7 +114,7 @@ fn view(
     let newest = app.newest()?;
     let jobs = members.iter().filter(|member| member.kind == PartKind::Job).count();
     let summary = ApplicationSummary {
-        name: app.name.clone(),
+        name: Qualified(app.name.clone()),
         verdict: judge_application(app, &facts),
         release: release(newest),
         current: app.current().map(|current| current.number),
@@ -129,7 +128,7 @@ fn view(
 }
 
 /// Return what was applied from the files of a folder, as this server knows it.
-pub(crate) fn sources(state: &StateView, query: &SourcesQuery) -> AdminResponse {
+pub(crate) fn sources(state: &StateView, query: &SourcesQuery) -> SourcesPage {
     let is_asked = |one: &&Arc<ServiceRecord>| {
         let folder = one.source.split_once('/').map(|(folder, _)| folder);
         one.intent != Intent::Remove && folder == Some(&query.folder)
@@ -143,5 +142,5 @@ pub(crate) fn sources(state: &StateView, query: &SourcesQuery) -> AdminResponse 
         let all = state.services_in(query.project.as_deref().unwrap_or(DEFAULT), "");
         all.filter(is_asked).take(SOURCED_MAX).map(item).collect()
     });
-    AdminResponse::document(&SourcesPage { items })
+    SourcesPage { items }
 }

@@ -17,7 +17,7 @@ use super::application_document;
 use super::scheduler::{leader_or_error, plan};
 use super::state::Services;
 use crate::answers::applications::ApplicationChanged;
-use crate::requests::{AdminError, AdminResponse};
+use crate::requests::{Handled, Reply, refusal_of};
 
 /// Time for which a request waits for other changes of its services, as that of a single service does.
 const BUSY_LIMIT: Duration = Duration::from_secs(45);
@@ -29,8 +29,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 pub(crate) async fn change(
     services: &Arc<Services>,
     request: ApplicationRequest,
-) -> Result<AdminResponse, AdminError> {
-    let refused = |refusal| Ok(Outcome::Refused { refusal }.into());
+) -> Handled<ApplicationChanged> {
+    let refused = |refusal| Ok(Reply::refused(refusal));
     if !services.sessions.mode.has_common_log() {
         let why = "mode static has no applications, because its nodes can't agree on one change of several services: apply without --app, or use mode raft";
         return refused(Refusal::Invalid { field: "mode".into(), why: why.into() });
@@ -50,16 +50,16 @@ pub(crate) async fn change(
             }
         };
         if request.dry_run {
-            return Ok(AdminResponse::document(&document));
+            return Ok(Reply::new(&document));
         }
         match services.common.log.propose_if_leader(leader, command).await? {
             Outcome::Written { revision } => {
                 application_document::set_revision(&mut document, revision);
-                return Ok(AdminResponse::document(&document));
+                return Ok(Reply::new(&document));
             }
             // Another release has begun or ended meanwhile.
             Outcome::Refused { refusal: Refusal::RevisionMismatch { .. } } => {}
-            outcome => return Ok(outcome.into()),
+            outcome => return Ok(Reply::refused(refusal_of(outcome)?)),
         }
     }
     refused(Refusal::ServiceBusy { name: request.name.clone() })

@@ -15,6 +15,7 @@ use zlayer_scheduler::verdict::{Tally, Verdict, ready_slots};
 
 use super::reasons;
 use super::table::{Item, ReplicaSummary, ServiceItems, ServiceSummary};
+use crate::answers::names::Qualified;
 use crate::answers::services::{
     FormerView, ReplicaDetails, ServiceChanged, ServiceDetails, ServiceOverview, ServiceView,
     ShownPhase, ShownState, VersionView, WaitingView,
@@ -39,7 +40,7 @@ pub(super) fn change(
     notes.extend(shortage.map(|shortage| format!("waiting for room: {shortage}")));
     notes.extend(service.waiting.as_ref().map(ToString::to_string));
     ServiceChanged {
-        name: service.name.clone(),
+        name: Qualified(service.name.clone()),
         revision: service.revision,
         version,
         wanted: wanted(service, change),
@@ -142,7 +143,7 @@ pub(super) fn summary(
         .map(|one| one.text)
         .or_else(|| Some(waiting.as_ref()?.text.clone()));
     ServiceOverview {
-        name: service.name.clone(),
+        name: Qualified(service.name.clone()),
         kind: spec.map(|spec| spec.kind).unwrap_or_default(),
         intent: service.intent,
         wanted: fleet.replicas_wanted(service),
@@ -289,7 +290,7 @@ pub(super) fn service(
         let is_endpoint = endpoints.contains(&record.fence);
         let node_name = name_of(record.grant.node);
         ReplicaDetails {
-            name: format!("{}.{slot}", service.name),
+            name: Qualified(format!("{}.{slot}", service.name)),
             fence: record.fence,
             summary: ReplicaSummary {
                 state: current_state(fleet, record, now).name().to_owned(),
@@ -299,7 +300,7 @@ pub(super) fn service(
         }
     });
     let former = service.former.iter().map(|former| FormerView {
-        name: format!("{}.{}", service.name, former.slot),
+        name: Qualified(format!("{}.{}", service.name, former.slot)),
         slot: former.slot,
         fence: former.fence,
         version: former.version,

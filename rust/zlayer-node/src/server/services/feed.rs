@@ -275,7 +275,7 @@ impl ServiceFeed {
         }
         copied.position = page.position;
         for change in page.changes {
-            let key = (change.service, change.fence);
+            let key = (change.service.0, change.fence);
             if let Some(begun) = &mut copied.begun {
                 begun.insert(key.clone());
             }

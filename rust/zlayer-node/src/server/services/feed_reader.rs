@@ -95,7 +95,7 @@ impl FeedReader {
             Shown::Names => table.read_names(self.position),
         };
         let own = page.changes.iter().filter(|change| is_selected(&change.service, change.fence));
-        if lacks_any(table, declared, own.map(|change| &change.service)) {
+        if lacks_any(table, declared, own.map(|change| &change.service.0)) {
             return None;
         }
         self.position = page.position;

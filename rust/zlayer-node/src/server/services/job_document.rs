@@ -22,6 +22,7 @@ use crate::answers::jobs::{
     AvoidedNode, FailureExample, FailureView, JobDetails, JobSummary, JobView, LaneView,
     RunSummary, TaskState, TaskView,
 };
+use crate::answers::names::Qualified;
 use crate::answers::services::ServiceChanged;
 use crate::requests::JobQuery;
 
@@ -65,7 +66,7 @@ impl<'a> JobDocument<'a> {
         let run = job.runs.get(&number).map(|run| self.run(number, run));
         Some(JobSummary {
             verdict: self.verdict(run.as_ref())?,
-            name: service.name.clone(),
+            name: Qualified(service.name.clone()),
             revision: service.revision,
             version: service.rollout.target(),
             count: spec.count,

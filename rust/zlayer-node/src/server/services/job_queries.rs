@@ -4,14 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
-use zlayer_core::command::{Outcome, Refusal};
+use zlayer_core::command::Refusal;
 use zlayer_core::names::qualified::local_name;
 use zlayer_core::service::ServiceRecord;
-use zlayer_raft::ProposeError;
 
-use super::scheduler::{leader_or_error, plan};
+use super::leader_read::read;
+use super::scheduler::leader_or_error;
 use super::state::Services;
-use crate::requests::{AdminError, AdminResponse, JobQuery, JobsQuery};
+use crate::answers::jobs::{JobView, JobsPage};
+use crate::requests::{Handled, JobQuery, JobsQuery, Reply};
 
 /// Longest wait for a change of a job. Chosen: below the time limit of requests to the leader.
 const WAIT_MAX: Duration = Duration::from_secs(10);
@@ -20,24 +21,15 @@ const WAIT_MAX: Duration = Duration::from_secs(10);
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Return a page of jobs.
-pub(crate) async fn jobs(
-    services: &Arc<Services>,
-    query: JobsQuery,
-) -> Result<AdminResponse, AdminError> {
-    services.common.log.confirm_leader().await?;
-    let leader = leader_or_error(services)?;
-    let page = plan(services, move |services| {
-        let (state, now) = (&services.common.state, services.common.clock.now());
-        AdminResponse::document(&services.planner.jobs(state, leader, now, &query))
-    });
-    Ok(page.await.map_err(|error| ProposeError::stopped(&error))?)
+pub(crate) async fn jobs(services: &Arc<Services>, query: JobsQuery) -> Handled<JobsPage> {
+    read(services, move |services, leader, now| {
+        Reply::new(&services.planner.jobs(&services.common.state, leader, now, &query))
+    })
+    .await
 }
 
 /// Return one job, once it has changed or the wait is over.
-pub(crate) async fn job(
-    services: &Arc<Services>,
-    query: JobQuery,
-) -> Result<AdminResponse, AdminError> {
+pub(crate) async fn job(services: &Arc<Services>, query: JobQuery) -> Handled<JobView> {
     let find = || services.common.state.with_state(|state| state.service(&query.name).cloned());
     let end = Instant::now() + Duration::from_millis(query.wait_ms).min(WAIT_MAX);
     let mut decisions = services.decisions.subscribe();
@@ -46,17 +38,16 @@ pub(crate) async fn job(
         // The sender lives as long as the server.
         let _ = timeout_at(end.min(Instant::now() + LOOK_INTERVAL), decisions.changed()).await;
     }
-    services.common.log.confirm_leader().await?;
-    let leader = leader_or_error(services)?;
-    let service = match check(find(), &query) {
-        Ok(service) => service,
-        Err(refusal) => return Ok(Outcome::Refused { refusal }.into()),
-    };
-    let view = plan(services, move |services| {
-        let (state, now) = (&services.common.state, services.common.clock.now());
-        AdminResponse::document(&services.planner.job(state, leader, now, &service, &query))
-    });
-    Ok(view.await.map_err(|error| ProposeError::stopped(&error))?)
+    read(services, move |services, leader, now| {
+        let state = &services.common.state;
+        let service = state.with_state(|state| state.service(&query.name).cloned());
+        let view = check(service, &query).and_then(|job| {
+            let view = services.planner.job(state, leader, now, &job, &query);
+            view.ok_or_else(|| Refusal::JobNotFound { name: query.name.clone() })
+        });
+        view.map_or_else(Reply::refused, |view| Reply::new(&view))
+    })
+    .await
 }
 
 /// Return the job if it has the run and the task that are asked for.

@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout, timeout_at};
-use zlayer_core::command::Outcome;
 use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::service::ServiceRecord;
-use zlayer_raft::{LeaderId, ProposeError};
+use zlayer_raft::ProposeError;
 
 use super::feed_reader::{FeedReader, Shown, selected};
 use super::scheduler::leader_or_error;
 use super::state::Services;
 use super::table::TablePage;
+use crate::answers::service_watch::SelectedNews;
 use crate::requests::{
-    AdminError, AdminResponse, SelectedNewsQuery, ServiceSelection, ServiceWatchQuery,
+    AdminError, Handled, Reply, SelectedNewsQuery, ServiceSelection, ServiceWatchQuery,
     TablePosition,
 };
 
@@ -23,6 +23,9 @@ const NEWS_LIMIT: Duration = Duration::from_secs(10);
 /// Longest time for which a new watch waits for the leader's newest state. Then it begins with what its server has. Chosen: several
 /// looks of a busy leader.
 pub(crate) const CATCH_UP_LIMIT: Duration = Duration::from_secs(2);
+
+/// Longest wait for changes in a watch that is catching up, so that the watch soon learns that it is current again.
+const STALE_WAIT: Duration = Duration::from_millis(500);
 
 /// Changes of services in one answer. Derived: with the longest names and texts below the largest message between servers.
 const NEWS_MAX: usize = 5_000;
@@ -36,59 +39,61 @@ pub(crate) fn leader_selects(services: &Services) -> bool {
 }
 
 /// Wait for changes of all services since a position, on the leader. Followers of earlier releases ask this.
-pub(crate) async fn service_news(
-    services: &Services,
-    after: TablePosition,
-) -> Result<AdminResponse, AdminError> {
-    let selection = ServiceSelection::within(None);
-    selected_news(services, SelectedNewsQuery { after: Some(after), selection }).await
+pub(crate) async fn service_news(services: &Services, after: TablePosition) -> Handled<TablePage> {
+    Ok(Reply::new(&leader_page(services, ServiceSelection::within(None), after).await?))
 }
 
-/// Have some services in the table, and wait for its changes since a position, on the leader.
+/// Add services to the leader's table, and wait for the table's changes since a position, or for its current end.
 pub(crate) async fn selected_news(
     services: &Services,
     SelectedNewsQuery { after, selection }: SelectedNewsQuery,
-) -> Result<AdminResponse, AdminError> {
-    let Some(after) = after else {
+) -> Handled<SelectedNews> {
+    let news = if let Some(after) = after {
+        SelectedNews::Changes(leader_page(services, selection, after).await?)
+    } else {
         let leader = leader_or_error(services)?;
         services.feed.select(&selection);
-        return Ok(match timeout(CATCH_UP_LIMIT, services.feed.refreshed(leader)).await {
-            Ok(Some(end)) => AdminResponse::document(&end),
-            Ok(None) | Err(_) => Outcome::Done.into(),
-        });
+        let end = timeout(CATCH_UP_LIMIT, services.feed.refreshed(leader)).await;
+        SelectedNews::End(end.ok().flatten())
     };
-    let reader = FeedReader::new(selection, Shown::Everything, after);
-    let page = wait(services, reader, NEWS_MAX, || leader_or_error(services).map(Some)).await?;
-    Ok(AdminResponse::document(&page))
+    Ok(Reply::new(&news))
 }
 
-/// Wait for a reader's next changes, on any server.
+async fn leader_page(
+    services: &Services,
+    selection: ServiceSelection,
+    after: TablePosition,
+) -> Result<TablePage, AdminError> {
+    let reader = FeedReader::new(selection, Shown::Everything, after);
+    wait(services, reader, NEWS_MAX, NEWS_LIMIT, Source::Leader).await
+}
+
+/// Wait for the next changes of a watch, on any server.
 pub(crate) async fn service_watch(
     services: &Services,
-    reader: FeedReader,
-) -> Result<AdminResponse, AdminError> {
-    Ok(AdminResponse::document(&next_page(services, reader, NEWS_MAX).await?))
+    query: &ServiceWatchQuery,
+) -> Handled<TablePage> {
+    let shown = if query.names_only { Shown::Names } else { Shown::Selected };
+    let reader = FeedReader::new(selection(services, query), shown, query.after);
+    let longest = if query.catch_up { STALE_WAIT } else { NEWS_LIMIT };
+    let page = wait(services, reader, NEWS_MAX, longest, Source::AnyServer).await?;
+    Ok(Reply::new(&TablePage { stale: query.is_behind, ..page }))
 }
 
-/// Make the reader for a watch.
-pub(crate) fn reader_of(
-    services: &Services,
-    ServiceWatchQuery { after, names, project, port, names_only }: ServiceWatchQuery,
-) -> FeedReader {
-    let (mut selection, shown) = if names_only {
-        (ServiceSelection::default(), Shown::Names)
-    } else if names.is_empty() {
-        (ServiceSelection::within(project), Shown::Selected)
+/// Return the services whose replicas a watch needs.
+pub(crate) fn selection(services: &Services, query: &ServiceWatchQuery) -> ServiceSelection {
+    let selection = if query.names_only {
+        ServiceSelection::default()
+    } else if query.names.is_empty() {
+        ServiceSelection::within(query.project.clone())
     } else {
-        (ServiceSelection::named(names), Shown::Selected)
+        ServiceSelection::named(query.names.iter().map(String::as_str))
     };
-    if let Some(port) = port {
-        selection = services.common.state.with_state(|state| {
-            let found = selected(state, &selection).filter(|service| has_port(service, &port));
-            ServiceSelection::named(found.map(|service| service.name.as_str()))
-        });
-    }
-    FeedReader::new(selection, shown, after)
+    let Some(port) = &query.port else { return selection };
+    services.common.state.with_state(|state| {
+        let with_port = selected(state, &selection).filter(|service| has_port(service, port));
+        ServiceSelection::named(with_port.map(|service| service.name.as_str()))
+    })
 }
 
 /// Whether any kept version has a port of this name.
@@ -103,21 +108,35 @@ pub(super) async fn next_page(
     reader: FeedReader,
     limit: usize,
 ) -> Result<TablePage, AdminError> {
-    wait(services, reader, limit, || Ok(None)).await
+    wait(services, reader, limit, NEWS_LIMIT, Source::AnyServer).await
+}
+
+/// Whose table a read accepts.
+#[derive(Clone, Copy)]
+enum Source {
+    /// Only a table that this server has brought up to date as the leader.
+    Leader,
+    /// Also a follower's copy.
+    AnyServer,
 }
 
 async fn wait(
     services: &Services,
     mut reader: FeedReader,
     limit: usize,
-    leader: impl Fn() -> Result<Option<LeaderId>, AdminError>,
+    longest: Duration,
+    source: Source,
 ) -> Result<TablePage, AdminError> {
     let mut changes = services.feed.subscribe_request();
-    let end = Instant::now() + NEWS_LIMIT;
+    let end = Instant::now() + longest;
     loop {
         changes.borrow_and_update();
         let is_over = Instant::now() >= end;
-        match services.feed.read_as(leader()?, &mut reader, &services.common.state, limit) {
+        let leader = match source {
+            Source::Leader => Some(leader_or_error(services)?),
+            Source::AnyServer => None,
+        };
+        match services.feed.read_as(leader, &mut reader, &services.common.state, limit) {
             Some(page) if is_over || page.reset || !page.changes.is_empty() => return Ok(page),
             // Workers have yet to tell the leader what they run.
             None if is_over => return Err(ProposeError::NoLeader.into()),

@@ -7,21 +7,20 @@ use zlayer_core::service::ServiceRecord;
 use zlayer_raft::StateView;
 
 use super::feed_reader::{FeedReader, Shown};
-use super::queue_queries::answer;
+use super::leader_read::read_planner;
 use super::state::Services;
 use super::table::{Item, ReplicaSummary};
 use super::{document, news};
+use crate::answers::names::Qualified;
 use crate::answers::service_watch::{ReplicaOnNode, ReplicasOnNode};
-use crate::requests::{
-    AdminError, AdminResponse, NodeReplicasQuery, ServiceSelection, TablePosition,
-};
+use crate::requests::{Handled, NodeReplicasQuery, Reply, ServiceSelection, TablePosition};
 
 /// Answer on the leader.
 pub(crate) async fn from_planner(
     services: &Arc<Services>,
     query: NodeReplicasQuery,
-) -> Result<AdminResponse, AdminError> {
-    answer(services, None, move |planner, state, _| {
+) -> Handled<ReplicasOnNode> {
+    read_planner(services, None, move |planner, state, _| {
         let replicas = assigned(state, &query).into_iter().filter_map(|(service, slot, fence)| {
             let record =
                 service.slots.get(&slot)?.replicas.iter().find(|record| record.fence == fence)?;
@@ -37,7 +36,7 @@ pub(crate) async fn from_planner(
 pub(crate) async fn from_feed(
     services: &Services,
     query: &NodeReplicasQuery,
-) -> Result<AdminResponse, AdminError> {
+) -> Handled<ReplicasOnNode> {
     let assigned = assigned(&services.common.state, query);
     let names: Vec<String> =
         assigned.into_iter().map(|(service, ..)| service.name.clone()).collect();
@@ -46,7 +45,7 @@ pub(crate) async fn from_feed(
     let page = news::next_page(services, reader, usize::MAX).await?;
     let replicas = page.changes.into_iter().filter_map(|change| match change.item.as_deref()? {
         Item::Replica(replica) if replica.node_id == query.node_id => {
-            Some(row(change.service, change.fence, replica.clone()))
+            Some(row(change.service.0, change.fence, replica.clone()))
         }
         _ => None,
     });
@@ -69,10 +68,10 @@ fn assigned(state: &StateView, query: &NodeReplicasQuery) -> Vec<(Arc<ServiceRec
 
 fn row(service: Arc<str>, fence: u64, replica: ReplicaSummary) -> ReplicaOnNode {
     let ReplicaSummary { slot, version, state, restarts, detail, .. } = replica;
-    ReplicaOnNode { service, fence, slot, version, state, restarts, detail }
+    ReplicaOnNode { service: Qualified(service), fence, slot, version, state, restarts, detail }
 }
 
-fn sorted(mut items: Vec<ReplicaOnNode>) -> AdminResponse {
-    items.sort_by(|a, b| (&a.service, a.slot, a.fence).cmp(&(&b.service, b.slot, b.fence)));
-    AdminResponse::document(&ReplicasOnNode { items })
+fn sorted(mut items: Vec<ReplicaOnNode>) -> Reply<ReplicasOnNode> {
+    items.sort_by(|a, b| (&a.service.0, a.slot, a.fence).cmp(&(&b.service.0, b.slot, b.fence)));
+    Reply::new(&ReplicasOnNode { items })
 }

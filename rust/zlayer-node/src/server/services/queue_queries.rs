@@ -3,22 +3,22 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use zlayer_core::command::{Outcome, Refusal};
+use zlayer_core::command::Refusal;
 use zlayer_core::project::local_name;
 use zlayer_core::resources::Amounts;
 use zlayer_core::service::{Run, ServiceRecord};
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
 use zlayer_core::usage::{Account, LEDGER_LEVEL, period_start};
-use zlayer_raft::{ProposeError, StateView};
+use zlayer_raft::StateView;
 use zlayer_scheduler::scheduling::{Listed, Planner, Queued};
 
 use super::job_document::JobDocument;
-use super::scheduler::{leader_or_error, plan};
+use super::leader_read::read_planner;
 use super::state::Services;
 use super::verdicts::{EXPLAINED_MAX, Judge};
 use crate::answers::queue::{OwnerUsage, QueueEntry, QueueView, UsageReport};
-use crate::requests::{AccountingQuery, AdminError, AdminResponse, QueueQuery};
+use crate::requests::{AccountingQuery, Handled, QueueQuery, Reply};
 
 /// Entries of one answer at most.
 const ENTRIES_MAX: usize = 1_000;
@@ -28,13 +28,10 @@ const NODES_MAX: usize = 32;
 const COMMAND_MAX: usize = 200;
 
 /// Return a part of the queue.
-pub(crate) async fn queue(
-    services: &Arc<Services>,
-    query: QueueQuery,
-) -> Result<AdminResponse, AdminError> {
-    answer(services, query.project.clone(), move |planner, state, now| {
+pub(crate) async fn queue(services: &Arc<Services>, query: QueueQuery) -> Handled<QueueView> {
+    read_planner(services, query.project.clone(), move |planner, state, now| {
         // An empty queue would be a wrong answer.
-        planner.knows_queue().then(|| AdminResponse::document(&view(planner, state, now, &query)))
+        planner.knows_queue().then(|| Reply::new(&view(planner, state, now, &query)))
     })
     .await
 }
@@ -43,35 +40,14 @@ pub(crate) async fn queue(
 pub(crate) async fn usage(
     services: &Arc<Services>,
     query: AccountingQuery,
-) -> Result<AdminResponse, AdminError> {
-    answer(services, query.project.clone(), move |planner, state, now| {
+) -> Handled<UsageReport> {
+    read_planner(services, query.project.clone(), move |planner, state, now| {
         Some(match state.with_state(|state| report(state, planner.time(now), &query)) {
-            Ok(report) => AdminResponse::document(&report),
-            Err(refusal) => Outcome::Refused { refusal }.into(),
+            Ok(report) => Reply::new(&report),
+            Err(refusal) => Reply::refused(refusal),
         })
     })
     .await
-}
-
-/// Answer from the planner, once the leadership is confirmed. `read` returns none while that can't answer yet.
-pub(super) async fn answer(
-    services: &Arc<Services>,
-    project: Option<String>,
-    read: impl FnOnce(&mut Planner, &StateView, MonoMs) -> Option<AdminResponse> + Send + 'static,
-) -> Result<AdminResponse, AdminError> {
-    services.common.log.confirm_leader().await?;
-    let leader = leader_or_error(services)?;
-    let unknown = |state: &State| state.existing_project(project.as_deref()?).err();
-    if let Some(refusal) = services.common.state.with_state(unknown) {
-        return Ok(Outcome::Refused { refusal }.into());
-    }
-    let answer = plan(services, move |services| {
-        let (state, now) = (&services.common.state, services.common.clock.now());
-        services.planner.with(state, leader, now, |planner| read(planner, state, now))
-    });
-    // Following the state may have made jobs due.
-    let answer = answer.await.inspect(|_| services.planner_wake.notify_one());
-    Ok(answer.map_err(|error| ProposeError::stopped(&error))?.ok_or(ProposeError::NoLeader)?)
 }
 
 fn report(state: &State, now: UnixMs, query: &AccountingQuery) -> Result<UsageReport, Refusal> {

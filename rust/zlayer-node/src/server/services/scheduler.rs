@@ -1,4 +1,4 @@
-//! Brings the leader's decisions about services into the log, and answers requests about services.
+//! Brings the leader's decisions about services into the log, and handles requests that change a service.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,8 @@ use zlayer_scheduler::scheduling::{Arrival, Decision, NodeReport, Planner, Undec
 use super::planner::Fate;
 use super::revivals::confirm_revivals;
 use super::state::Services;
-use crate::requests::{AdminError, AdminResponse, ServiceQuery, ServiceRequest, ServicesQuery};
+use crate::answers::services::ServiceChanged;
+use crate::requests::{AdminError, AdminResponse, Handled, Reply, ServiceRequest, refusal_of};
 
 /// Time for which a request waits for other changes of the same service. Chosen: a full queue on a slow disk; with a commit it
 /// is below the time limit of a forwarded request.
@@ -219,13 +220,13 @@ async fn pause_if_full(outcome: &Result<Outcome, ProposeError>) {
 pub(crate) async fn change_service(
     services: &Arc<Services>,
     request: ServiceRequest,
-) -> Result<AdminResponse, AdminError> {
+) -> Handled<ServiceChanged> {
     if matches!(&request.verb, ServiceVerb::Apply { spec, .. } if spec.network.is_some())
         && !services.sessions.mode.has_common_log()
     {
         let why = "mode static has no private networks, because its nodes can't agree on addresses: remove the key, or use mode raft";
         let refusal = Refusal::Invalid { field: "network".into(), why: why.into() };
-        return Ok(Outcome::Refused { refusal }.into());
+        return Ok(Reply::refused(refusal));
     }
     let change = tokio::spawn(decide_and_commit(Arc::clone(services), Arc::new(request)));
     change.await.map_err(|error| ProposeError::stopped(&error))?
@@ -234,14 +235,14 @@ pub(crate) async fn change_service(
 async fn decide_and_commit(
     services: Arc<Services>,
     request: Arc<ServiceRequest>,
-) -> Result<AdminResponse, AdminError> {
+) -> Handled<ServiceChanged> {
     let services = &services;
     let arrival = Arrival { at: services.common.clock.now(), submission: request.submission };
     let busy = || Refusal::ServiceBusy { name: request.name.clone() };
     let give_up = Instant::now() + BUSY_LIMIT;
     let permit = timeout_at(give_up, services.changes.enter(&request.name)).await;
     let Ok(Some(_permit)) = permit else {
-        return Ok(Outcome::Refused { refusal: busy() }.into());
+        return Ok(Reply::refused(busy()));
     };
     let mut decisions = services.decisions.subscribe();
     while Instant::now() < give_up {
@@ -260,7 +261,7 @@ async fn decide_and_commit(
         let decided = decided.await.map_err(|error| ProposeError::stopped(&error))?;
         let (decision, mut document) = match decided {
             Ok(decided) => decided,
-            Err(Undecided::Refused(refusal)) => return Ok(Outcome::Refused { refusal }.into()),
+            Err(Undecided::Refused(refusal)) => return Ok(Reply::refused(refusal)),
             Err(Undecided::Busy) => {
                 tokio::select! {
                     _ = decisions.changed() => {}
@@ -272,7 +273,7 @@ async fn decide_and_commit(
         if request.dry_run {
             let now = services.common.clock.now();
             services.planner.settle(&services.common.state, leader, now, &decision, Fate::Undone);
-            return Ok(AdminResponse::document(&document));
+            return Ok(Reply::new(&document));
         }
         match commit(services, leader, &decision).await? {
             Outcome::Written { revision } => {
@@ -280,17 +281,17 @@ async fn decide_and_commit(
                 document.partial =
                     services.sessions.mode.spread(&services.common, &decision.command).await;
                 confirm_revivals(services, &mut document).await;
-                return Ok(AdminResponse::document(&document));
+                return Ok(Reply::new(&document));
             }
             // A node that was lost is back.
             Outcome::Refused { refusal: Refusal::ServiceBusy { .. } } => {}
             // Something else has changed the service meanwhile, such as the removal of a node.
             Outcome::Refused { refusal: Refusal::RevisionMismatch { .. } }
                 if request.if_revision.is_none() => {}
-            outcome => return Ok(outcome.into()),
+            outcome => return Ok(Reply::refused(refusal_of(outcome)?)),
         }
     }
-    Ok(Outcome::Refused { refusal: busy() }.into())
+    Ok(Reply::refused(busy()))
 }
 
 /// Take the reports of a server's workers, on the leader.
@@ -311,39 +312,6 @@ pub(crate) async fn take_reports(
     services.planner_wake.notify_one();
     services.decisions.send_modify(|count| *count += 1);
     Ok(Outcome::Done.into())
-}
-
-/// Return a page of services, on the leader.
-pub(crate) async fn services(
-    services: &Arc<Services>,
-    query: ServicesQuery,
-) -> Result<AdminResponse, AdminError> {
-    services.common.log.confirm_leader().await?;
-    let leader = leader_or_error(services)?;
-    let listed = plan(services, move |Services { planner, common, .. }| {
-        let page = planner.services(&common.state, leader, common.clock.now(), &query);
-        AdminResponse::document(&page)
-    });
-    Ok(listed.await.map_err(|error| ProposeError::stopped(&error))?)
-}
-
-/// Return one service with its replicas, on the leader.
-pub(crate) async fn service(
-    services: &Services,
-    query: &ServiceQuery,
-) -> Result<AdminResponse, AdminError> {
-    services.common.log.confirm_leader().await?;
-    let leader = leader_or_error(services)?;
-    let now = services.common.clock.now();
-    let Some(mut found) = services.planner.service(&services.common.state, leader, now, query)
-    else {
-        let refusal = Refusal::ServiceNotFound { name: query.name.clone() };
-        return Ok(Outcome::Refused { refusal }.into());
-    };
-    found.superseded =
-        services.common.state.with_state(|state| state.superseded(&query.name).cloned());
-    found.details.changes_waiting = services.changes.waiting(&query.name);
-    Ok(AdminResponse::document(&found))
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
+use crate::answers::names::Qualified;
 pub(crate) use crate::answers::service_watch::{
     Item, ItemChange, ReplicaSummary, ServiceSummary, TablePage,
 };
@@ -148,11 +149,17 @@ impl ServiceTable {
         let keys = self.by_change.range(after.change + 1..).take_while(|_| !reset);
         let names: BTreeSet<&Arc<str>> = keys.map(|(_, (name, _))| name).collect();
         let changes = names.into_iter().map(|name| ItemChange {
-            service: Arc::clone(name),
+            service: Qualified(Arc::clone(name)),
             fence: 0,
             item: None,
         });
-        TablePage { changes: changes.collect(), position: self.end(), reset, more: false }
+        TablePage {
+            changes: changes.collect(),
+            position: self.end(),
+            reset,
+            more: false,
+            stale: false,
+        }
     }
 
     /// Read on from a position: at most `limit` of the items that are `wanted`.
@@ -165,7 +172,8 @@ impl ServiceTable {
         let reset = self.is_reset(after);
         let beginning = TablePosition { table: self.id, change: 0, begin: self.newest };
         let position = if reset { beginning } else { after };
-        let mut page = TablePage { changes: Vec::new(), position, reset, more: false };
+        let mut page =
+            TablePage { changes: Vec::new(), position, reset, more: false, stale: false };
         for (change, key) in self.by_change.range(position.change + 1..) {
             let found = wanted(key).then(|| self.items.get(key)).flatten();
             // Who began after a removal has not read what was removed.
@@ -177,7 +185,11 @@ impl ServiceTable {
                     break;
                 }
                 let (service, fence) = key.clone();
-                page.changes.push(ItemChange { service, fence, item: item.clone() });
+                page.changes.push(ItemChange {
+                    service: Qualified(service),
+                    fence,
+                    item: item.clone(),
+                });
             }
             page.position.change = *change;
         }

@@ -7,10 +7,10 @@ use zlayer_core::state::State;
 use zlayer_core::time::UnixMs;
 use zlayer_scheduler::scheduling::{FleetState, Move};
 
-use super::queue_queries::answer;
+use super::leader_read::read_planner;
 use super::state::Services;
 use crate::answers::disks::{DisksView, FoundCopy, TiedSlot, VolumeRecord};
-use crate::requests::{AdminError, AdminResponse, VolumesQuery};
+use crate::requests::{Handled, Reply, VolumesQuery};
 
 /// Found copies in one answer at most. Chosen: it stays below the limit of a message between servers.
 const FOUND_MAX: usize = 5_000;
@@ -19,13 +19,13 @@ const FOUND_MAX: usize = 5_000;
 pub(crate) async fn volumes(
     services: &Arc<Services>,
     mut query: VolumesQuery,
-) -> Result<AdminResponse, AdminError> {
-    answer(services, None, move |planner, state, now| {
+) -> Handled<DisksView<'static>> {
+    read_planner(services, None, move |planner, state, now| {
         Some(state.with_state(|state| {
             let refusal = planner.announce(state, std::mem::take(&mut query.announced), now).err();
             let mut view = view(planner.fleet(), state, planner.time(now), &query);
             view.obstacle = refusal.unwrap_or(view.obstacle);
-            AdminResponse::document(&view)
+            Reply::new(&view)
         }))
     })
     .await

@@ -148,7 +148,7 @@ fn each_change_is_named_at_a_follower_without_any_replicas() {
         look(&leader, ALL, changed);
         copy(&leader, &follower, &mut copied, 100);
         let page = follower.read(&mut names, &ALL, 100).unwrap();
-        assert!(page.changes.iter().map(|change| &*change.service).eq(changed.iter().copied()));
+        assert!(page.changes.iter().map(|change| &*change.service.0).eq(changed.iter().copied()));
     }
     assert!(kept(&leader).is_empty() && kept(&follower).is_empty());
 }

@@ -19,7 +19,7 @@ impl Reader {
             self.items.clear();
             self.resets += 1;
         }
-        for ItemChange { service, fence, item } in page.changes {
+        for ItemChange { service: Qualified(service), fence, item } in page.changes {
             match item {
                 Some(item) => self.items.insert((service, fence), item),
                 None => self.items.remove(&(service, fence)),
