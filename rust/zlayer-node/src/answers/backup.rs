@@ -27,30 +27,30 @@ pub struct BackupWork {
 impl BackupWork {
     /// Survey the state of a backup.
     pub fn of(state: &State) -> Self {
-        let (mut found, now) = (Self::default(), Clock::unix());
+        let (mut work, now) = (Self::default(), Clock::unix());
         for service in state.services_after("") {
             for (sha256, _) in service.stored() {
-                let users = found.artifacts.entry(sha256.to_owned()).or_default();
+                let users = work.artifacts.entry(sha256.to_owned()).or_default();
                 users.push(service.name.clone());
                 users.dedup();
             }
             let Some(job) = &service.job else { continue };
-            found.unfinished.extend(job.unfinished().next().map(|_| service.name.clone()));
+            work.unfinished.extend(job.unfinished().next().map(|_| service.name.clone()));
             let due = missed_until(service, now).and(job.next_run_ms);
-            found.due.extend(due.map(|at| (service.name.clone(), at)));
+            work.due.extend(due.map(|at| (service.name.clone(), at)));
         }
         for app in state.applications() {
             for (member, (sha256, _)) in app.stored() {
-                let users = found.artifacts.entry(sha256.to_owned()).or_default();
+                let users = work.artifacts.entry(sha256.to_owned()).or_default();
                 let user = zlayer_core::names::qualified::sibling(&app.name, member);
                 if !users.contains(&user) {
                     users.push(user);
                 }
             }
         }
-        for (service, slot, own) in state.volumes().slots() {
-            found.volumes.extend(own.names.keys().map(|name| volume_name(service, slot, name)));
+        for (service, slot, volumes) in state.volumes().slots() {
+            work.volumes.extend(volumes.names.keys().map(|name| volume_name(service, slot, name)));
         }
-        found
+        work
     }
 }

@@ -37,13 +37,13 @@ pub(crate) struct VolumeList<'a> {
 impl<'a> VolumeList<'a> {
     pub(crate) fn of(state: &'a State, scope: &Scope) -> Self {
         let slots = state.volumes().slots().filter(|(service, ..)| scope.contains(service));
-        let items = slots.flat_map(|(service, slot, own)| {
-            own.names.iter().map(move |(name, created_ms)| VolumeView {
+        let items = slots.flat_map(|(service, slot, volumes)| {
+            volumes.names.iter().map(move |(name, created_ms)| VolumeView {
                 service,
                 slot,
                 name,
-                node_id: own.node,
-                node_name: state.node(own.node).map(|node| node.name.as_str()),
+                node_id: volumes.node,
+                node_name: state.node(volumes.node).map(|node| node.name.as_str()),
                 created_ms: *created_ms,
                 state: state.volume_use(service, slot, name),
                 users: state.volume_users(service, name).map(|user| user.name.as_str()).collect(),
@@ -82,13 +82,15 @@ impl<'a> RouteList<'a> {
         for record in state.services_after("").filter(|record| scope.contains(&record.name)) {
             for Route { hosts, path, port, middlewares } in record.routes() {
                 for host in hosts {
-                    let serves = |own: &Route| {
-                        own.hosts.contains(host)
-                            && (&own.path, &own.port, &own.middlewares) == (path, port, middlewares)
+                    let serves = |route: &Route| {
+                        route.hosts.contains(host)
+                            && (&route.path, &route.port, &route.middlewares)
+                                == (path, port, middlewares)
                     };
-                    let all = record.versions.iter();
-                    let all = all.filter(|(_, one)| one.spec.route.as_deref().is_some_and(serves));
-                    let versions = all.map(|(number, _)| *number).collect();
+                    let serving = record.versions.iter();
+                    let serving = serving
+                        .filter(|(_, version)| version.spec.route.as_deref().is_some_and(serves));
+                    let versions = serving.map(|(number, _)| *number).collect();
                     items.push(RouteView {
                         service: &record.name,
                         host,

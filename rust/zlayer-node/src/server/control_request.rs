@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn both_forms_of_a_write_are_read_back() {
+    fn a_write_round_trips_in_both_encodings() {
         let delete = Command::Delete { key: "a".into(), if_revision: Some(3) };
         let request = ControlRequest::Command(batch(vec![delete]));
         for knows_packed in [false, true] {

@@ -98,9 +98,9 @@ async fn answer(
         Ok(localizer) => localizer,
         Err(refusal) => return Ok(Outcome::Refused { refusal }.into()),
     };
-    if let AdminRequest::Artifact(asked) = &request {
+    if let AdminRequest::Artifact(artifact) = &request {
         let project = scope.project().unwrap_or(DEFAULT);
-        Box::pin(check_artifact(forwarder, project, asked)).await?;
+        Box::pin(check_artifact(forwarder, project, artifact)).await?;
     }
     let mut answer = forwarder.submit(ControlRequest::Admin(request)).await?;
     if let (Some(localize), AdminResponse::Document(document)) = (localizer, &mut answer) {

@@ -6,26 +6,26 @@ use zlayer_core::access::scope::Scope;
 use super::*;
 
 /// Return a request of the project `red` as the leader gets it, and the leader's answer as the caller gets it.
-fn in_red(request: Value, mut answer: Value) -> (Value, Value) {
+fn in_red(request: Value, mut response: Value) -> (Value, Value) {
     let scope = Scope::of(Some("red"));
     let mut request: AdminRequest = serde_json::from_value(request).unwrap();
-    request.in_project().apply("red").unwrap()(&mut answer, &scope);
-    (serde_json::to_value(request).unwrap(), answer)
+    request.in_project().apply("red").unwrap()(&mut response, &scope);
+    (serde_json::to_value(request).unwrap(), response)
 }
 
 #[test]
 fn names_become_local_and_texts_stay_as_they_are() {
-    let service = |own: &str| {
+    let service = |name: &str| {
         json!({
-            "name": own,
-            "replicas": [{"name": format!("{own}.0"), "detail": "red..web"}],
-            "former": [{"name": format!("{own}.1"), "node_name": "red..web"}],
+            "name": name,
+            "replicas": [{"name": format!("{name}.0"), "detail": "red..web"}],
+            "former": [{"name": format!("{name}.1"), "node_name": "red..web"}],
             "versions": [{"note": {"message": "ship red..main"}}],
             "spec": {"name": "red..web"},
         })
     };
-    let asked = |name: &str| json!({"service": {"name": name, "why": false}});
-    assert_eq!(in_red(asked("web"), service("red..web")), (asked("red..web"), service("web")));
+    let request = |name: &str| json!({"service": {"name": name, "why": false}});
+    assert_eq!(in_red(request("web"), service("red..web")), (request("red..web"), service("web")));
 }
 
 #[test]
@@ -39,7 +39,7 @@ fn a_project_cannot_ask_for_the_lists_of_others() {
 }
 
 #[test]
-fn shared_answers_lose_what_belongs_to_others() {
+fn watches_and_artifact_lists_hide_other_projects() {
     let after = json!({"table": 0, "change": 0, "begin": 0});
     let changes = ["blue..web", "red..web", "web"].map(|name| json!({"service": name}));
     let (_, seen) = in_red(
@@ -53,8 +53,8 @@ fn shared_answers_lose_what_belongs_to_others() {
 }
 
 #[test]
-fn the_name_of_a_node_is_no_qualified_name() {
-    let findings = |own| json!([{"id": 7, "name": "red..a"}, {"id": null, "name": own}]);
+fn node_names_are_never_localized() {
+    let findings = |name| json!([{"id": 7, "name": "red..a"}, {"id": null, "name": name}]);
     let (_, seen) = in_red(json!({"health": {}}), json!({"findings": findings("red..a")}));
     assert_eq!(seen, json!({"findings": findings("a")}));
 }

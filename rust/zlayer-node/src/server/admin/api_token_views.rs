@@ -72,7 +72,9 @@ pub(crate) fn api_tokens(admin: &Admin) -> Vec<u8> {
 pub(crate) fn secret_holder(admin: &Admin, hash: &str) -> Option<Vec<u8>> {
     admin.common.state.with_state(|state| {
         let view = match state.secret_holder(hash) {
-            Some(SecretHolder::Token(token, ends)) => ApiTokenView::of_token(token, ends),
+            Some(SecretHolder::Token(token, expires_ms)) => {
+                ApiTokenView::of_token(token, expires_ms)
+            }
             Some(SecretHolder::Server(server)) => {
                 ApiTokenView::of_server(server.id, server.enrolled_ms)
             }

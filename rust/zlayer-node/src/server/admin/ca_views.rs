@@ -25,7 +25,8 @@ pub(crate) fn ca(admin: &Admin) -> Vec<u8> {
     admin.common.state.with_state(|state| {
         let rotation = state.ca_rotation();
         bytes(&CaView {
-            is_taken: rotation.is_some_and(|it| it.servers.contains(&admin.common.node_id)),
+            is_taken: rotation
+                .is_some_and(|rotation| rotation.servers.contains(&admin.common.node_id)),
             rotation: rotation.map(RotationView::from),
             certificate: state.ca_certificate(),
         })

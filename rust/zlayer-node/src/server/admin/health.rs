@@ -13,7 +13,7 @@ use zlayer_scheduler::verdict::{
 
 use super::members::{document, joining, local_document, local_facts};
 use super::state::Admin;
-use super::views::{replicas_on, sight};
+use super::views::{observe, replicas_on};
 use crate::requests::{AdminError, AdminResponse, Handled, Reply};
 use crate::server::services::scheduler::{leader_or_error, plan};
 
@@ -21,31 +21,31 @@ use crate::server::services::scheduler::{leader_or_error, plan};
 const VERDICTS_FROM: FeatureLevel = 5;
 
 /// Time for the leader's verdict. Chosen: longer than an election, and well within a scrape.
-const ANSWER_LIMIT: Duration = Duration::from_secs(3);
+const RESPONSE_LIMIT: Duration = Duration::from_secs(3);
 
 /// A verdict is used again for this many times as long as it took. Chosen: that bounds its cost to a tenth of a core.
-const REUSE: u64 = 9;
+const CACHE_FACTOR: u64 = 9;
 
 /// Longest time for which a verdict is used again, milliseconds. Chosen.
-const REUSE_MS_MAX: u64 = 2_000;
+const CACHE_MS_MAX: u64 = 2_000;
 
 /// Nodes, and services, up to which a cluster is judged anew for each request. Chosen: that takes less than a millisecond.
-const SMALL: usize = 100;
+const UNCACHED_MAX: usize = 100;
 
-/// Return the leader's verdict, which `asking` gets; or else what this server can say without it.
+/// Return the leader's verdict, which `request` gets; or else what this server can say without it.
 pub(crate) async fn ask(
     admin: &Admin,
-    asking: impl Future<Output = Result<AdminResponse, AdminError>>,
+    request: impl Future<Output = Result<AdminResponse, AdminError>>,
 ) -> Result<AdminResponse, AdminError> {
     let health = if admin.sessions.mode.is_leader_below(&admin.common, VERDICTS_FROM) {
         cluster_facts(admin, None).under_older_leader()
     } else {
-        match timeout(ANSWER_LIMIT, asking).await {
+        match timeout(RESPONSE_LIMIT, request).await {
             Ok(
-                answer @ (Ok(AdminResponse::Document(_))
+                response @ (Ok(AdminResponse::Document(_))
                 | Err(AdminError::Log(ProposeError::Stopped { .. }))),
             ) => {
-                return answer;
+                return response;
             }
             _ if has_leader(admin) => cluster_facts(admin, None).without_answer(),
             _ => cluster_facts(admin, None).without_leader(),
@@ -58,7 +58,8 @@ pub(crate) async fn ask(
 fn has_leader(admin: &Admin) -> bool {
     let leadership = *admin.services.leadership.borrow();
     let other = leadership.leader.filter(|id| *id != admin.common.node_id);
-    let nodes = admin.sessions.mode.probed(&admin.common).map(|all| all.nodes).unwrap_or_default();
+    let nodes =
+        admin.sessions.mode.probed(&admin.common).map(|probed| probed.nodes).unwrap_or_default();
     let is_idle = |id| nodes.iter().any(|node| node.id == id && node.answers);
     leadership.own.is_some() || other.is_some_and(|id| !is_idle(id))
 }
@@ -71,38 +72,41 @@ pub(super) async fn judge(
 ) -> Handled<ClusterHealth> {
     admin.common.log.confirm_leader().await?;
     let leader = leader_or_error(&admin.services)?;
-    let mut last = admin.last_health.lock().await;
-    let begin = admin.common.clock.now();
-    last.retain(|_, (of, end, _)| *of == leader && begin < *end);
-    if let Some((.., answer)) = last.get(&project) {
-        return Ok(Reply::retyped(answer.clone()));
+    let mut cache = admin.last_health.lock().await;
+    let start = admin.common.clock.now();
+    cache.retain(|_, (cached_by, expires, _)| *cached_by == leader && start < *expires);
+    if let Some((.., response)) = cache.get(&project) {
+        return Ok(Reply::retyped(response.clone()));
     }
     let (servers, facts) = (servers(admin, replicated), cluster_facts(admin, replicated));
-    let (own, only) = (admin.clone(), project.clone());
+    let (shared, filter) = (admin.clone(), project.clone());
     let surveyed = plan(&admin.services, move |services| {
-        let (survey, common) = (with_nodes(&own, Survey::new(&servers)), &services.common);
-        let (now, only) = (common.clock.now(), only.as_deref());
-        let mut health = services.planner.health(&common.state, leader, now, survey, &facts, only);
+        let (survey, common) = (with_nodes(&shared, Survey::new(&servers)), &services.common);
+        let (now, filter) = (common.clock.now(), filter.as_deref());
+        let mut health =
+            services.planner.health(&common.state, leader, now, survey, &facts, filter);
         let listed = health.findings.iter().filter_map(|finding| finding.id);
-        let full = listed.filter(|id| sight(&own, *id).disk.is_some_and(Disk::is_full)).collect();
-        common.state.with_state(|state| health.name_kept_files(state, &Scope::of(only), &full));
+        let full =
+            listed.filter(|id| observe(&shared, *id).disk.is_some_and(Disk::is_full)).collect();
+        common.state.with_state(|state| health.name_kept_files(state, &Scope::of(filter), &full));
         Reply::<ClusterHealth>::new(&health).untyped()
     });
-    let answer = surveyed.await.map_err(|error| ProposeError::stopped(&error))?;
+    let response = surveyed.await.map_err(|error| ProposeError::stopped(&error))?;
     let now = admin.common.clock.now();
-    let reuse_ms = (now.since(begin) * REUSE).min(REUSE_MS_MAX);
+    let cache_ms = (now.since(start) * CACHE_FACTOR).min(CACHE_MS_MAX);
     let is_large = admin.common.state.with_state(|state| {
-        state.node_count() > SMALL || state.services_after("").nth(SMALL).is_some()
+        state.node_count() > UNCACHED_MAX || state.services_after("").nth(UNCACHED_MAX).is_some()
     });
-    last.extend(is_large.then(|| (project, (leader, now.plus(reuse_ms), answer.clone()))));
-    Ok(Reply::retyped(answer))
+    cache.extend(is_large.then(|| (project, (leader, now.plus(cache_ms), response.clone()))));
+    Ok(Reply::retyped(response))
 }
 
 fn servers(admin: &Admin, replicated: Option<&Replicated>) -> Vec<ServerFacts> {
     let members = replicated.map_or_else(|| local_document(admin), |log| document(admin, log));
     if members.items.is_empty() {
         let id = admin.common.node_id;
-        let name = admin.common.state.with_state(|state| state.node(id).map(|it| it.name.clone()));
+        let name =
+            admin.common.state.with_state(|state| state.node(id).map(|node| node.name.clone()));
         return vec![ServerFacts { name: name.unwrap_or_default(), ..local_facts(admin, id) }];
     }
     members.items.iter().map(|member| member.facts(admin, true)).collect()
@@ -112,10 +116,10 @@ fn servers(admin: &Admin, replicated: Option<&Replicated>) -> Vec<ServerFacts> {
 fn with_nodes(admin: &Admin, mut survey: Survey) -> Survey {
     let state = &admin.common.state;
     let ids: Vec<NodeId> = state.with_state(|state| state.nodes().map(|node| node.id).collect());
-    let sights: Vec<(NodeId, NodeFacts)> =
-        ids.into_iter().map(|id| (id, sight(admin, id))).collect();
+    let observations: Vec<(NodeId, NodeFacts)> =
+        ids.into_iter().map(|id| (id, observe(admin, id))).collect();
     state.with_state(|state| {
-        for (id, facts) in sights {
+        for (id, facts) in observations {
             let Some(record) = state.node(id) else { continue };
             let replicas = if record.draining { replicas_on(state, id) } else { 0 };
             survey.node(record, &NodeFacts { replicas, ..facts });
@@ -127,12 +131,13 @@ fn with_nodes(admin: &Admin, mut survey: Survey) -> Survey {
 /// What this server knows of the cluster as a whole; `replicated` is given on the leader alone.
 fn cluster_facts(admin: &Admin, replicated: Option<&Replicated>) -> ClusterFacts {
     let probed = admin.sessions.mode.probed(&admin.common);
-    let leaders = probed.iter().flat_map(|all| all.other_leaders.iter().chain([&all.leader]));
+    let leaders =
+        probed.iter().flat_map(|probed| probed.other_leaders.iter().chain([&probed.leader]));
     let joining = replicated.map(|log| joining(admin, log)).unwrap_or_default();
     ClusterFacts {
         is_expiry_held: admin.sessions.leases.engine.counts().expiry_held,
         leaders: leaders.copied().collect(),
-        do_peers_differ: probed.is_some_and(|all| all.lists.is_some()),
+        do_peers_differ: probed.is_some_and(|probed| probed.lists.is_some()),
         joining: joining.into_iter().map(|server| (server.id, server.raft_addr)).collect(),
     }
 }

@@ -29,15 +29,15 @@ pub(crate) fn addresses(members: Vec<MemberOptions>) -> BTreeMap<u64, (String, S
 /// Form the cluster of the configured servers, once all of them are up. Does nothing if there are members already.
 pub(crate) async fn form(replicated: Arc<Replicated>, members: Vec<MemberOptions>) {
     let addresses = addresses(members);
-    let mut before = None;
+    let mut last_error = None;
     while replicated.members().peers.is_empty() {
         match replicated.form(addresses.clone()).await {
             Ok(()) => return tracing::info!(servers = addresses.len(), "the cluster is formed"),
             Err(MembershipError::AlreadyFormed | MembershipError::Stopped { .. }) => return,
             Err(error) => {
-                if before.as_ref() != Some(&error) {
+                if last_error.as_ref() != Some(&error) {
                     tracing::info!(%error, "the cluster is not formed yet");
-                    before = Some(error);
+                    last_error = Some(error);
                 }
             }
         }
@@ -70,7 +70,7 @@ pub(crate) async fn transfer_to_any(replicated: &Replicated) -> Result<u64, Memb
         {
             Ok(leader)
         }
-        done => done.map(|()| to),
+        result => result.map(|()| to),
     }
 }
 
@@ -114,9 +114,9 @@ pub(crate) fn local_document(admin: &Admin) -> MembersView {
     };
     let mut others = peers.into_iter();
     let item = |ProbedNode { id, api_addr, sight, .. }| {
-        let seen = if id == admin.common.node_id { None } else { others.next() };
+        let peer_health = if id == admin.common.node_id { None } else { others.next() };
         let (silent_ms, refused) =
-            seen.map_or((Some(0), None), |peer| (peer.silent_ms, peer.refused));
+            peer_health.map_or((Some(0), None), |peer| (peer.silent_ms, peer.refused));
         let Software { version, commit } = admin.common.servers_software.of(id);
         Member {
             id,
@@ -141,7 +141,7 @@ pub(crate) fn local_document(admin: &Admin) -> MembersView {
             verdict: Verdict::ok(),
             can_lead: false,
         }
-        .judged(admin, true)
+        .with_verdict(admin, true)
     };
     let (items, is_changing) = (nodes.into_iter().map(item).collect(), lists.is_some());
     MembersView {
@@ -161,14 +161,14 @@ impl Member {
         let contact = match (&self.refused, self.silent_ms) {
             _ if !is_observed => Contact::NoLeader,
             _ if self.id == admin.common.node_id => Contact::Heard(0),
-            (Some(why), _) => Contact::Refused(why.clone()),
+            (Some(reason), _) => Contact::Refused(reason.clone()),
             (None, silent_ms) => silent_ms.map_or(Contact::Never, Contact::Heard),
         };
         let (name, lag) = (self.name.clone(), self.lag.unwrap_or(0));
         ServerFacts { name, is_voter: self.voter, contact, lag, ..local_facts(admin, self.id) }
     }
 
-    fn judged(self, admin: &Admin, is_observed: bool) -> Self {
+    fn with_verdict(self, admin: &Admin, is_observed: bool) -> Self {
         let facts = self.facts(admin, is_observed);
         let can_lead = facts.can_lead() && self.role != MemberRole::Leader;
         Self { verdict: facts.verdict(), can_lead, ..self }
@@ -225,7 +225,7 @@ pub(crate) fn document(admin: &Admin, replicated: &Replicated) -> MembersView {
         .peers
         .iter()
         .map(|(id, peer)| {
-            let seen = health.peers.iter().find(|seen| seen.id == *id);
+            let progress = health.peers.iter().find(|progress| progress.id == *id);
             let unreached_by = admin.common.reach().unreached_by(*id);
             let votes = members.voters.contains(id);
             let (name, worker_addr) = recorded.get(id).cloned().unwrap_or_default();
@@ -240,16 +240,16 @@ pub(crate) fn document(admin: &Admin, replicated: &Replicated) -> MembersView {
                 worker_addr,
                 voter: votes,
                 role: role(votes, health.leader == Some(*id)),
-                matched: seen.map(|seen| seen.matched),
-                lag: seen.map(|seen| seen.lag),
-                silent_ms: seen.and_then(|seen| seen.silent_ms),
-                refused: seen.and_then(|seen| seen.refused.clone()),
+                matched: progress.map(|progress| progress.matched),
+                lag: progress.map(|progress| progress.lag),
+                silent_ms: progress.and_then(|progress| progress.silent_ms),
+                refused: progress.and_then(|progress| progress.refused.clone()),
                 view: None,
                 unreached_by,
                 verdict: Verdict::ok(),
                 can_lead: false,
             }
-            .judged(admin, health.role == Role::Leader)
+            .with_verdict(admin, health.role == Role::Leader)
         })
         .collect();
     MembersView {
@@ -287,7 +287,7 @@ mod tests {
         assert_eq!(
             successor(&leader(others)),
             Ok(3),
-            "the one that is down has no lag, and can't lead"
+            "a server that is down has no lag, but can't lead"
         );
         assert_eq!(successor(&leader(vec![peer(2, 0, None), peer(3, 7, Some(1))])), Ok(3));
         assert_eq!(successor(&leader(vec![peer(3, 0, Some(9)), peer(2, 0, Some(9))])), Ok(2));

@@ -18,23 +18,26 @@ const OWNED_MAX: usize = 100;
 /// All projects, or the one with this name.
 pub(crate) fn projects(admin: &Admin, name: Option<&str>) -> Vec<u8> {
     admin.common.state.with_state(|state| {
-        let wanted = state.projects().filter(|one| name.is_none_or(|name| name == one.name));
-        bytes(&ProjectViews { items: wanted.map(|one| view(state, one)).collect() })
+        let wanted =
+            state.projects().filter(|project| name.is_none_or(|name| name == project.name));
+        bytes(&ProjectViews { items: wanted.map(|project| view(state, project)).collect() })
     })
 }
 
 fn view<'a>(state: &'a State, settings: &'a ProjectRecord) -> ProjectView<'a> {
     let name = settings.name.as_str();
     let work = || state.services_in(name, "");
-    let is_outdated =
-        |one: &ServiceRecord| !is_over(one) && state.outdated(one, one.rollout.target()).is_some();
-    let outdated = work().filter(|one| is_outdated(one)).map(|one| local_name(&one.name));
+    let is_outdated = |service: &ServiceRecord| {
+        !is_finished_job(service) && state.outdated(service, service.rollout.target()).is_some()
+    };
+    let outdated =
+        work().filter(|service| is_outdated(service)).map(|service| local_name(&service.name));
     let tokens = state.api_tokens().filter(|token| token.project.as_deref() == Some(name));
     ProjectView {
         settings,
         revision: state.project_revision(name),
-        services: work().filter(|one| one.job.is_none()).count(),
-        jobs: work().filter(|one| one.job.is_some()).count(),
+        services: work().filter(|service| service.job.is_none()).count(),
+        jobs: work().filter(|service| service.job.is_some()).count(),
         tokens: tokens.map(|token| token.name.as_str()).collect(),
         outdated: outdated.take(OUTDATED_MAX).collect(),
     }
@@ -43,15 +46,16 @@ fn view<'a>(state: &'a State, settings: &'a ProjectRecord) -> ProjectView<'a> {
 /// The services and jobs that go on in the name of an owner.
 pub(crate) fn owned_work(admin: &Admin, scope: &Scope, owner: &str) -> Vec<u8> {
     admin.common.state.with_state(|state| {
-        let within = state.services_after("").filter(|one| scope.contains(&one.name));
-        let mut all = within.filter_map(|one| owned(scope, one, owner));
+        let within = state.services_after("").filter(|service| scope.contains(&service.name));
+        let mut all = within.filter_map(|service| owned(scope, service, owner));
         let items: Vec<_> = all.by_ref().take(OWNED_MAX).collect();
         bytes(&OwnedWork { total: items.len() + all.count(), items })
     })
 }
 
 fn owned<'a>(scope: &Scope, service: &'a ServiceRecord, owner: &str) -> Option<OwnedItem<'a>> {
-    let is_author = |version| service.versions.get(&version).is_some_and(|one| one.by == owner);
+    let is_author =
+        |version| service.versions.get(&version).is_some_and(|record| record.by == owner);
     let is_declared = service.intent != Intent::Remove
         && (is_author(service.rollout.target()) || is_author(service.declared()));
     let job = service.job.as_ref();
@@ -61,9 +65,9 @@ fn owned<'a>(scope: &Scope, service: &'a ServiceRecord, owner: &str) -> Option<O
     let next_run_ms = job.and_then(|job| job.next_run_ms).filter(|_| is_declared);
     let user = service.spec(service.rollout.target()).ok().filter(|spec| spec.owner == owner);
     let user = user.and_then(|spec| spec.user.as_deref());
-    let goes_on = (is_declared && job.is_none()) || next_run_ms.is_some() || !runs.is_empty();
+    let is_active = (is_declared && job.is_none()) || next_run_ms.is_some() || !runs.is_empty();
     let name = scope.name(&service.name);
-    goes_on.then_some(OwnedItem { name, is_job: job.is_some(), next_run_ms, runs, user })
+    is_active.then_some(OwnedItem { name, is_job: job.is_some(), next_run_ms, runs, user })
 }
 
 /// Whether a member who is no admin may enter the replica with this fence, or without a fence use the service's volumes.
@@ -79,12 +83,13 @@ pub(crate) fn access(admin: &Admin, name: &str, fence: Option<u64>, member: Memb
         };
         admin.common.state.with_state(recorded).map(|()| lanes)
     });
-    let (refusal, lanes) = checked.map_or_else(|why| (Some(why), None), |lanes| (None, lanes));
+    let (refusal, lanes) =
+        checked.map_or_else(|reason| (Some(reason), None), |lanes| (None, lanes));
     bytes(&Access { exists: service.is_some(), refusal, lanes })
 }
 
 /// Whether it is a job that will not run again by itself.
-fn is_over(service: &ServiceRecord) -> bool {
+fn is_finished_job(service: &ServiceRecord) -> bool {
     let job = service.job.as_ref();
     job.is_some_and(|job| job.next_run_ms.is_none() && job.unfinished().next().is_none())
 }

@@ -11,8 +11,8 @@ use crate::answers::page::Page;
 pub(crate) fn secrets(admin: &Admin, scope: &Scope) -> Vec<u8> {
     admin.common.state.with_state(|state| {
         let mut users = state.secret_users();
-        let own = state.secrets().filter(|secret| scope.contains(&secret.name));
-        let items = own.map(|secret| SecretView {
+        let visible = state.secrets().filter(|secret| scope.contains(&secret.name));
+        let items = visible.map(|secret| SecretView {
             name: scope.name(&secret.name),
             version: secret.version,
             updated_ms: secret.updated_ms,
@@ -20,7 +20,7 @@ pub(crate) fn secrets(admin: &Admin, scope: &Scope) -> Vec<u8> {
             key_id: &secret.value.key_id,
             for_job: secret.value.for_job,
             jobs: (users.get(secret.name.as_str()).into_iter().flatten())
-                .filter(|user| state.service(user).is_some_and(|one| one.job.is_some()))
+                .filter(|user| state.service(user).is_some_and(|service| service.job.is_some()))
                 .map(|user| scope.name(user))
                 .collect(),
             services: users

@@ -20,21 +20,21 @@ impl SignInCodes {
     /// Keep a code until it is used or too old.
     pub(crate) fn keep(&self, code: SignInCode, now: MonoMs) {
         let mut codes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        codes.retain(|(_, end)| *end > now);
-        let mut own = (0..codes.len()).filter(|at| codes[*at].0.owner == code.owner);
-        if let Some(oldest) = own.next().filter(|_| own.count() + 1 >= PER_OWNER_MAX) {
+        codes.retain(|(_, expires)| *expires > now);
+        let mut of_owner = (0..codes.len()).filter(|index| codes[*index].0.owner == code.owner);
+        if let Some(oldest) = of_owner.next().filter(|_| of_owner.count() + 1 >= PER_OWNER_MAX) {
             codes.remove(oldest);
         }
-        let end = MonoMs(now.0.saturating_add(code.ttl_ms));
-        codes.push((code, end));
+        let expires = MonoMs(now.0.saturating_add(code.ttl_ms));
+        codes.push((code, expires));
     }
 
     /// Use a code up; return its session, or none if it is unknown or too old.
     pub(crate) fn take(&self, hash: &str, now: MonoMs) -> Option<String> {
         let mut codes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let at = codes.iter().position(|(code, _)| code.hash == hash)?;
-        let (code, end) = codes.remove(at);
-        (end > now).then_some(code.session)
+        let index = codes.iter().position(|(code, _)| code.hash == hash)?;
+        let (code, expires) = codes.remove(index);
+        (expires > now).then_some(code.session)
     }
 }
 
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_code_works_once_and_in_time_and_a_token_pushes_out_only_its_own() {
+    fn codes_are_single_use_expire_and_are_evicted_per_owner() {
         let codes = SignInCodes::default();
         let keep = |hash: &str, owner: &str| {
             let (hash, owner, session) = (hash.to_owned(), owner.to_owned(), format!("of {hash}"));

@@ -16,10 +16,10 @@ const PAGE_DEFAULT: usize = 1_000;
 const PAGE_USES_MAX: usize = 150_000;
 
 impl TokenView {
-    /// The view with the token's uses, if `room` is enough for them; they are subtracted from it.
-    fn with_uses(record: &TokenRecord, room: &mut usize) -> Self {
-        let uses = room.checked_sub(record.uses.len()).map(|left| {
-            *room = left;
+    /// The view with the token's uses, if `budget` is enough for them; they are subtracted from it.
+    fn with_uses(record: &TokenRecord, budget: &mut usize) -> Self {
+        let uses = budget.checked_sub(record.uses.len()).map(|left| {
+            *budget = left;
             record.uses.clone()
         });
         Self { uses, ..record.into() }
@@ -52,8 +52,8 @@ pub(crate) fn tokens(admin: &Admin, query: &TokensQuery) -> Vec<u8> {
             .tokens()
             .filter(|token| token.jti > query.after && token.jti.starts_with(&query.prefix))
             .take(page_size(query.limit));
-        let mut room = PAGE_USES_MAX;
-        (wanted.map(|token| TokenView::with_uses(token, &mut room)).collect(), state.revision())
+        let mut budget = PAGE_USES_MAX;
+        (wanted.map(|token| TokenView::with_uses(token, &mut budget)).collect(), state.revision())
     });
     bytes(&TokensPage(Page { items, revision, consistency: consistency(admin) }))
 }
@@ -121,9 +121,9 @@ mod tests {
     }
 
     #[test]
-    fn a_page_lists_the_uses_of_a_token_whole_or_not_at_all() {
-        let mut room = 5;
-        let views = [3, 3, 2, 0].map(|times| TokenView::with_uses(&used(times), &mut room));
+    fn a_page_lists_all_uses_of_a_token_or_none() {
+        let mut budget = 5;
+        let views = [3, 3, 2, 0].map(|times| TokenView::with_uses(&used(times), &mut budget));
         let counts = views.map(|view| (view.use_count, view.uses.map(|uses| uses.len())));
         assert_eq!(counts, [(3, Some(3)), (3, None), (2, Some(2)), (0, Some(0))]);
     }

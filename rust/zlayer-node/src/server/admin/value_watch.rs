@@ -55,11 +55,11 @@ impl Watch {
     }
 
     async fn next_part(&self, admin: &Admin, prefix: String, seen: u64, mark: u64) -> ValuesNews {
-        let mut begun = self.cursor.lock().await;
-        let Some(cursor) = begun.as_mut() else {
+        let mut slot = self.cursor.lock().await;
+        let Some(cursor) = slot.as_mut() else {
             let new =
                 admin.common.state.with_state(|state| ValueCursor::new(state, prefix, seen, mark));
-            return begun.insert(new).take_part();
+            return slot.insert(new).take_part();
         };
         let mut changes = admin.common.state.watch_values();
         loop {

@@ -61,12 +61,12 @@ impl NodesQuery {
 }
 
 /// What this server knows of a node beyond its record and its replicas.
-pub(super) fn sight(admin: &Admin, id: NodeId) -> verdict::NodeFacts {
+pub(super) fn observe(admin: &Admin, id: NodeId) -> verdict::NodeFacts {
     let engine = &admin.sessions.leases.engine;
     let reported = admin.sessions.registry.observed(id).resources;
     let reported = reported.filter(|resources| resources.disk_free_bytes > 0);
-    let disk =
-        reported.map(|it| Disk { used_bytes: it.disk_bytes, free_bytes: it.disk_free_bytes });
+    let disk = reported
+        .map(|usage| Disk { used_bytes: usage.disk_bytes, free_bytes: usage.disk_free_bytes });
     verdict::NodeFacts {
         connected: engine.is_leader().then(|| engine.view(id).is_some_and(|node| node.connected)),
         disk: disk.or_else(|| admin.common.disks.of(id)),
@@ -77,20 +77,20 @@ pub(super) fn sight(admin: &Admin, id: NodeId) -> verdict::NodeFacts {
 
 fn observed_view(admin: &Admin, now: MonoMs, record: &NodeRecord, replicas: usize) -> ObservedView {
     let (id, recorded_ttl_ms) = (record.id, record.ttl_ms);
-    let facts = verdict::NodeFacts { replicas, ..sight(admin, id) };
-    let known = admin.sessions.leases.engine.view(id);
+    let facts = verdict::NodeFacts { replicas, ..observe(admin, id) };
+    let lease = admin.sessions.leases.engine.view(id);
     let observed = admin.sessions.registry.observed(id);
     let relayed =
-        || known.and_then(|node| node.session).and_then(|id| admin.sessions.remote.address(id));
+        || lease.and_then(|node| node.session).and_then(|id| admin.sessions.remote.address(id));
     let address = observed.address.or_else(relayed);
     ObservedView {
         connected: facts.connected,
         verdict: facts.verdict(record),
         address: address.map(|address| address.to_string()),
-        ttl_ms: known.map(|node| node.ttl_ms).filter(|ttl| *ttl != 0).unwrap_or(recorded_ttl_ms),
-        next_beat_in_ms: known.and_then(|node| node.next_beat).map(|at| at.since(now)),
-        lease_remaining_ms: known.and_then(|node| node.deadline).map(|at| at.since(now)),
-        last_beat_ago_ms: known.and_then(|node| node.last_beat).map(|at| now.since(at)),
+        ttl_ms: lease.map(|node| node.ttl_ms).filter(|ttl| *ttl != 0).unwrap_or(recorded_ttl_ms),
+        next_beat_in_ms: lease.and_then(|node| node.next_beat).map(|time| time.since(now)),
+        lease_remaining_ms: lease.and_then(|node| node.deadline).map(|time| time.since(now)),
+        last_beat_ago_ms: lease.and_then(|node| node.last_beat).map(|time| now.since(time)),
         resources: observed.resources.map(|resources| ResourcesView {
             cpu_millicores: resources.cpu_millicores,
             memory_bytes: resources.memory_bytes,
@@ -102,7 +102,7 @@ fn observed_view(admin: &Admin, now: MonoMs, record: &NodeRecord, replicas: usiz
 fn node_view(
     admin: &Admin,
     now: MonoMs,
-    (record, replicas, pinned, devices, volumes, [reserved, reserved_by_services]): NodeFacts,
+    NodeFacts { record, replicas, usage }: NodeFacts,
 ) -> NodeView {
     let observed = observed_view(admin, now, &record, replicas);
     let source = || observed.address.as_ref()?.parse::<std::net::SocketAddr>().ok();
@@ -126,13 +126,16 @@ fn node_view(
         drain: record.drain,
         cordoned: record.cordoned,
         replicas,
-        pinned_services: pinned,
-        volumes_in_use: volumes,
-        devices_in_use: devices,
-        reserved,
-        reserved_by_services,
+        pinned_services: usage.pinned_services,
+        volumes_in_use: usage.volumes_in_use,
+        devices_in_use: usage.devices_in_use,
+        reserved: usage.reserved,
+        reserved_by_services: usage.reserved_by_services,
         incarnation: record.incarnation.to_string(),
-        certificate_not_after_ms: record.certificates.last().map(|c| c.not_after_ms),
+        certificate_not_after_ms: record
+            .certificates
+            .last()
+            .map(|certificate| certificate.not_after_ms),
         observed,
         name: record.name,
         profile,
@@ -165,7 +168,21 @@ pub(super) fn observed(admin: &Admin, ids: &[NodeId]) -> BTreeMap<String, Observ
 
 /// A node's record, the number of its replicas, the services that are pinned to it, who holds its devices, its volumes in use,
 /// and what is reserved on it.
-type NodeFacts = (NodeRecord, usize, Vec<String>, Vec<DeviceUse>, Vec<String>, [Amounts; 2]);
+struct NodeFacts {
+    record: NodeRecord,
+    replicas: usize,
+    usage: NodeUsage,
+}
+
+/// The facts that need a scan of all replicas of a node.
+#[derive(Default)]
+struct NodeUsage {
+    pinned_services: Vec<String>,
+    devices_in_use: Vec<DeviceUse>,
+    volumes_in_use: Vec<String>,
+    reserved: Amounts,
+    reserved_by_services: Amounts,
+}
 
 fn node_facts(state: &State, scope: &Scope, record: &NodeRecord) -> NodeFacts {
     let items = state.assignments(record.id).into_iter().flat_map(|assigned| assigned.items());
@@ -179,14 +196,15 @@ fn node_facts(state: &State, scope: &Scope, record: &NodeRecord) -> NodeFacts {
         .then_some(&service.name)
     });
     let pinned: BTreeSet<&String> = pinned.collect();
-    (
-        record.clone(),
-        replicas_on(state, record.id),
-        holders(scope, pinned),
-        devices_in_use(state, scope, record),
-        holders(scope, &state.volumes_holding(record.id)),
-        reserved_on(state, record.id),
-    )
+    let [reserved, reserved_by_services] = reserved_on(state, record.id);
+    let usage = NodeUsage {
+        pinned_services: holders(scope, pinned),
+        devices_in_use: devices_in_use(state, scope, record),
+        volumes_in_use: holders(scope, &state.volumes_holding(record.id)),
+        reserved,
+        reserved_by_services,
+    };
+    NodeFacts { record: record.clone(), replicas: replicas_on(state, record.id), usage }
 }
 
 /// Return what is reserved on a node: in all, and by services.
@@ -212,7 +230,8 @@ fn holders<'a>(scope: &Scope, names: impl IntoIterator<Item = &'a String>) -> Ve
 }
 
 fn devices_in_use(state: &State, scope: &Scope, node: &NodeRecord) -> Vec<DeviceUse> {
-    let has_devices = node.inventory.as_ref().is_some_and(|all| !all.devices.is_empty());
+    let has_devices =
+        node.inventory.as_ref().is_some_and(|inventory| !inventory.devices.is_empty());
     let items = state.assignments(node.id).filter(|_| has_devices).into_iter();
     let replicas = items.flat_map(|assigned| assigned.items());
     let replicas = replicas.filter(|item| !item.grant.devices.is_empty());
@@ -235,7 +254,7 @@ fn gpu_counts(state: &State, scope: &Scope) -> Option<GpuCounts> {
     let is_up =
         |node: &&NodeRecord| !matches!(node_state(node), NodeState::Unreachable | NodeState::Left);
     for node in state.nodes().filter(is_up) {
-        let devices = node.inventory.iter().flat_map(|all| &all.devices);
+        let devices = node.inventory.iter().flat_map(|inventory| &inventory.devices);
         counts.total += devices.filter(|device| device.kind == "gpu").count();
         for used in devices_in_use(state, scope, node).into_iter().filter(|used| used.kind == "gpu")
         {
@@ -273,14 +292,8 @@ pub(crate) fn nodes(admin: &Admin, scope: &Scope, query: &NodesQuery) -> Vec<u8>
             .take(limit)
             .map(|record| {
                 if query.brief {
-                    (
-                        record.clone(),
-                        replicas_on(state, record.id),
-                        Vec::new(),
-                        Vec::new(),
-                        Vec::new(),
-                        [Amounts::default(), Amounts::default()],
-                    )
+                    let replicas = replicas_on(state, record.id);
+                    NodeFacts { record: record.clone(), replicas, usage: NodeUsage::default() }
                 } else {
                     node_facts(state, scope, record)
                 }

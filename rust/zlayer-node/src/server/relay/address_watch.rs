@@ -29,7 +29,7 @@ impl AddressWatch {
         let (mut revisions, mut seen) = (common.log.watch(), None);
         loop {
             if !sessions.addresses.has_other_machine() {
-                for name in common.state.with_state(|state| self.note_members(state, &mut seen)) {
+                for name in common.state.with_state(|state| self.record_members(state, &mut seen)) {
                     for address in lookup_host(name).await.into_iter().flatten() {
                         sessions.addresses.note_member(address.ip());
                     }
@@ -48,27 +48,27 @@ impl AddressWatch {
     }
 
     /// Note the nodes that are new since the revision `seen`. Return the `host:port` of all servers if one is new.
-    fn note_members(&self, state: &State, seen: &mut Option<u64>) -> Vec<String> {
-        let note = |node: &NodeRecord| {
+    fn record_members(&self, state: &State, seen: &mut Option<u64>) -> Vec<String> {
+        let record = |node: &NodeRecord| {
             if let Some(ip) = node.address().and_then(|address| address.parse().ok()) {
                 self.services.sessions.addresses.note_member(ip);
             }
         };
-        let news = seen.replace(state.revision()).and_then(|after| {
+        let new_events = seen.replace(state.revision()).and_then(|after| {
             let page = state.events_after(after, EVENTS_MAX);
             (after + 1 >= page.first_kept && page.events.len() < EVENTS_MAX).then_some(page.events)
         });
-        if let Some(events) = news {
-            let changed = events.iter().filter(|one| one.kind == EventKind::InventoryChanged);
-            changed.filter_map(|event| state.node(event.node_id)).for_each(note);
+        if let Some(events) = new_events {
+            let changed = events.iter().filter(|event| event.kind == EventKind::InventoryChanged);
+            changed.filter_map(|event| state.node(event.node_id)).for_each(record);
             if events.iter().all(|event| event.kind != EventKind::ServerJoined) {
                 return Vec::new();
             }
         } else {
-            state.nodes().for_each(note);
+            state.nodes().for_each(record);
         }
-        let own = self.services.common.node_id;
-        let servers = state.servers().filter(|server| !server.removed && server.id != own);
+        let own_id = self.services.common.node_id;
+        let servers = state.servers().filter(|server| !server.removed && server.id != own_id);
         let peers = self.services.sessions.mode.other_addresses();
         servers.map(|server| server.raft_addr.clone()).chain(peers).collect()
     }

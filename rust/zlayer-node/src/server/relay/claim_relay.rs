@@ -123,8 +123,13 @@ impl ClaimRelay {
                 let node =
                     state.node(node_id).filter(|_| state.feature_level() >= MACHINES_LEVEL)?;
                 let is_held = node.liveness == Liveness::Ready && node.incarnation != incarnation;
-                let known = if is_held { *session } else { HolderSession::Gone };
-                let step = judge_claim(machine, node.machine, node.other_machine.as_deref(), known);
+                let holder_session = if is_held { *session } else { HolderSession::Gone };
+                let step = judge_claim(
+                    machine,
+                    node.machine,
+                    node.other_machine.as_deref(),
+                    holder_session,
+                );
                 Some((step, node.epoch, node.machine))
             });
             // The leader refuses the session of a node that it does not know.
@@ -150,8 +155,8 @@ impl ClaimRelay {
                     self.propose(Command::RefuseMachine { node_id, machine, address }).await;
                 }
                 ClaimStep::Ask => {
-                    let asked = timeout(BEAT_LIMIT, self.ask_holder(node_id)).await;
-                    *session = asked.unwrap_or(HolderSession::Silent);
+                    let probed = timeout(BEAT_LIMIT, self.ask_holder(node_id)).await;
+                    *session = probed.unwrap_or(HolderSession::Silent);
                 }
             }
         }
@@ -163,13 +168,13 @@ impl ClaimRelay {
             Some((replicated, _)) => replicated.members().peers.into_keys().collect(),
             None => vec![self.forwarder.admin.common.node_id],
         };
-        let mut answers = FuturesUnordered::new();
+        let mut responses = FuturesUnordered::new();
         for server in servers {
             let request = ControlRequest::Admin(AdminRequest::ProbeSession { node_id });
-            answers.push(self.forwarder.submit_to(server, request));
+            responses.push(self.forwarder.submit_to(server, request));
         }
-        while let Some(answer) = answers.next().await {
-            if answer == Ok(AdminResponse::document(&true)) {
+        while let Some(response) = responses.next().await {
+            if response == Ok(AdminResponse::document(&true)) {
                 return HolderSession::Answers;
             }
         }

@@ -21,11 +21,11 @@ use crate::server::services::state::Services;
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Part of a core, one in this many, that the leader spends on its feed, unless its looks are long. Chosen.
-const SHARE: u32 = 5;
+const CPU_SHARE: u32 = 5;
 
 /// Time between two looks of the leader while nothing changes: services whose workers do not report are due at some time.
 /// Chosen.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The task that fills the feed.
 pub(crate) struct FeedFiller {
@@ -84,23 +84,23 @@ impl FeedFiller {
         let (mut decisions, mut events) =
             (services.decisions.subscribe(), services.common.log.watch());
         (_, _) = (decisions.borrow_and_update(), events.borrow_and_update());
-        let (mut growth, begin) = (services.feed.growth(), Instant::now());
+        let (mut growth, start) = (services.feed.growth(), Instant::now());
         let updated = plan(services, move |services| {
             let Services { planner, feed, common: Common { state, clock, .. }, .. } = services;
-            feed.tick(begin);
-            let (selected, unchecked) = feed.begin_look(leader, state);
+            feed.tick(start);
+            let (selected, unchecked) = feed.start_refresh(leader, state);
             let (changed, is_all) =
                 planner.changed(state, leader, clock.now(), &selected, &unchecked);
-            feed.lead(leader, begin, changed, is_all);
+            feed.lead(leader, start, changed, is_all);
         });
         // A panic was logged, and the next round is another try.
         let _ = updated.await;
-        sleep(rest_after(begin.elapsed())).await;
+        sleep(pause_after(start.elapsed())).await;
         tokio::select! {
             _ = decisions.changed() => {}
             _ = events.changed() => {}
             _ = growth.changed() => {}
-            () = sleep_until(services.common.checks.next(LOOK_INTERVAL)) => {}
+            () = sleep_until(services.common.checks.next(REFRESH_INTERVAL)) => {}
         }
     }
 
@@ -155,8 +155,8 @@ impl FeedFiller {
 
 /// Return the time without a look after one that took so long. It has a limit: a look that a stall or a wait for the planner
 /// has drawn out must not keep the endpoints stale for several times as long.
-fn rest_after(took: Duration) -> Duration {
-    (took * (SHARE - 1)).min(LOOK_INTERVAL)
+fn pause_after(took: Duration) -> Duration {
+    (took * (CPU_SHARE - 1)).min(REFRESH_INTERVAL)
 }
 
 #[cfg(test)]
@@ -164,8 +164,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stall_does_not_multiply() {
-        assert_eq!(rest_after(Duration::from_millis(10)), Duration::from_millis(40));
-        assert_eq!(rest_after(Duration::from_secs(2)), LOOK_INTERVAL);
+    fn the_pause_after_a_slow_refresh_is_capped() {
+        assert_eq!(pause_after(Duration::from_millis(10)), Duration::from_millis(40));
+        assert_eq!(pause_after(Duration::from_secs(2)), REFRESH_INTERVAL);
     }
 }

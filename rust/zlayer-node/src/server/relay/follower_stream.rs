@@ -81,8 +81,8 @@ pub(crate) fn serve_follower(
     let _ = answers.send(Ok(RelaySessionsResponse::default()));
     let mut follower =
         FollowerStream { sessions, from, answers, served: HashMap::new(), stall: None };
-    let mut looks = interval(silence::LOOK);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut checks = interval(silence::LOOK);
+    checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut silence = Silence::default();
     tokio::spawn(async move {
         loop {
@@ -91,12 +91,12 @@ pub(crate) fn serve_follower(
                 _ = generations.changed() => break,
                 () = stopping.cancelled() => break,
                 // A host that is off closes no connection.
-                _ = looks.tick(), if !follower.served.is_empty() => {
+                _ = checks.tick(), if !follower.served.is_empty() => {
                     let is_silent = silence.lasts(&follower.sessions.common.log.health().peers, from);
                     if is_silent && follower.serves_itself() {
                         break;
                     }
-                    follower.note_silence(is_silent);
+                    follower.extend_while_silent(is_silent);
                 }
                 received = updates.message() => match received {
                     Ok(Some(updates)) => {
@@ -127,7 +127,7 @@ impl FollowerStream {
 
     /// Extend the leases of the follower's sessions while it does not answer, for [`STALL_MAX_MS`] at most: its workers
     /// may well be alive, and those that know other servers move to them.
-    fn note_silence(&mut self, is_silent: bool) {
+    fn extend_while_silent(&mut self, is_silent: bool) {
         if !is_silent {
             if self.stall.take().is_some() {
                 tracing::info!(server = self.from, "a follower with workers is responding again");
@@ -217,8 +217,8 @@ impl FollowerStream {
             match self.sessions.leases.announce_session(node, session, incarnation, granted) {
                 Ok(()) => {}
                 Err(SessionOpenError::NotLeading) => return Err(()),
-                Err(SessionOpenError::Refused(why)) => {
-                    response.ended.push(ended(remote_id, why));
+                Err(SessionOpenError::Refused(reason)) => {
+                    response.ended.push(ended(remote_id, reason));
                     return Ok(());
                 }
             }
@@ -230,8 +230,8 @@ impl FollowerStream {
         let (address, answers) = (opened.address.parse().ok(), self.answers.clone());
         let served_session = RemoteSession { server: self.from, node, remote_id, address, answers };
         self.sessions.remote.insert(session, served_session);
-        if let Some(before) = self.served.insert(remote_id, served) {
-            self.end(&before, ConnectionEnd::Unknown, Some(Handover::Asked));
+        if let Some(replaced) = self.served.insert(remote_id, served) {
+            self.end(&replaced, ConnectionEnd::Unknown, Some(Handover::Asked));
         }
         Ok(())
     }
@@ -240,25 +240,25 @@ impl FollowerStream {
     fn beat(&mut self, remote_id: u64, response: &mut RelaySessionsResponse) -> Result<(), ()> {
         let Some(mut served) = self.served.remove(&remote_id) else { return Ok(()) };
         let renewed = served.lease.as_ref().map(|lease| self.sessions.leases.engine.beat(lease));
-        let goes_on = match renewed {
+        let is_renewed = match renewed {
             Some(Ok(ack)) => {
                 response.acks.push(acked(remote_id, ack));
                 Ok(true)
             }
             _ => self.renew(remote_id, &mut served, response),
         };
-        if goes_on == Ok(false) {
+        if is_renewed == Ok(false) {
             self.sessions.remote.remove(served.session);
             return Ok(());
         }
         // Also at the first beat under this leader: in a large fleet the next is ten minutes away.
-        if let (Ok(true), Some(ack)) = (goes_on, response.acks.last_mut()) {
+        if let (Ok(true), Some(ack)) = (is_renewed, response.acks.last_mut()) {
             ack.move_to =
                 self.sessions.leases.session_mover.take(self.from, served.node).unwrap_or(0);
         }
         // Also when the leadership is lost: the session ends with the stream then.
         self.served.insert(remote_id, served);
-        goes_on.map(|_| self.sessions.metrics.beats.add(1))
+        is_renewed.map(|_| self.sessions.metrics.beats.add(1))
     }
 
     /// Grant a session its first lease, or a new one after an expiry. Returns false if the session is refused.
@@ -276,8 +276,8 @@ impl FollowerStream {
                 Ok(true)
             }
             Err(SessionOpenError::NotLeading) => Err(()),
-            Err(SessionOpenError::Refused(why)) => {
-                response.ended.push(ended(remote_id, why));
+            Err(SessionOpenError::Refused(reason)) => {
+                response.ended.push(ended(remote_id, reason));
                 Ok(false)
             }
         }
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_session_whose_beat_meets_the_end_of_the_leadership_is_not_kept() {
+    async fn a_heartbeat_after_the_leadership_ends_leaks_no_session() {
         let (bench, _effects) = Bench::new();
         let mut follower = follower(&bench);
         bench.shared.sessions.leases.engine.end_leadership();
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_workers_of_a_lost_follower_have_the_time_that_their_fleet_needs() {
+    async fn the_reconnect_window_after_losing_a_follower_fits_the_fleet() {
         for (is_silent, seconds) in [(false, 9), (true, 24)] {
             let (bench, _effects) = Bench::new();
             let leases = &bench.shared.sessions.leases;
@@ -393,7 +393,7 @@ mod tests {
                 });
                 leases.open_session(node, SessionId(node), 7).unwrap();
             }
-            follower.note_silence(is_silent);
+            follower.extend_while_silent(is_silent);
             drop(follower);
             sleep(Duration::from_secs(seconds - 1)).await;
             assert!(leases.take_handovers().is_empty());
@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_follower_that_is_gone_is_lost_at_once_and_its_workers_may_come_back() {
+    async fn a_lost_follower_is_disconnected_but_its_workers_get_time_to_reconnect() {
         let (bench, _effects) = Bench::new();
         let follower = follower(&bench);
         assert!(follower.serves_itself());

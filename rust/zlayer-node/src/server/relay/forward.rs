@@ -198,8 +198,9 @@ impl Forwarder {
         if writes.len() == 1 || !self.has_batches() {
             return self.submit_each(writes).await;
         }
-        let answers = join_all(batches(writes).into_iter().map(|run| self.submit_batch(run))).await;
-        answers.into_iter().flatten().collect()
+        let responses =
+            join_all(batches(writes).into_iter().map(|run| self.submit_batch(run))).await;
+        responses.into_iter().flatten().collect()
     }
 
     /// Whether all servers know batches, and commands in `MessagePack`.
@@ -239,7 +240,7 @@ impl Forwarder {
         let policy = request.policy();
         let is_handled_here = self.others.is_none() || policy.route == Route::Local;
         // The time in a former leader's queue does not count as a wait for the next one.
-        let mut give_up = (policy.effect != Effect::Queued).then(|| Instant::now() + LEADER_WAIT);
+        let mut deadline = (policy.effect != Effect::Queued).then(|| Instant::now() + LEADER_WAIT);
         // If an earlier try may have been carried out, a later "not the leader" does not change that.
         let mut lost = None;
         let mut leadership = self.admin.common.log.leadership();
@@ -266,13 +267,13 @@ impl Forwarder {
                 },
                 None => Err(ProposeError::NoLeader.into()),
             };
-            let give_up = *give_up.get_or_insert_with(|| Instant::now() + LEADER_WAIT);
+            let deadline = *deadline.get_or_insert_with(|| Instant::now() + LEADER_WAIT);
             let may_retry =
                 is_not_leader(&result) || policy.effect.may_retry() && is_unknown(&result);
             if is_unknown(&result) {
                 lost.get_or_insert_with(|| result.clone());
             }
-            if !may_retry || Instant::now() >= give_up {
+            if !may_retry || Instant::now() >= deadline {
                 return match lost {
                     _ if !is_not_leader(&result) => result,
                     Some(lost) => lost,
@@ -280,10 +281,10 @@ impl Forwarder {
                     None => result,
                 };
             }
-            let again = (Instant::now() + RETRY_INTERVAL).min(give_up);
+            let retry_at = (Instant::now() + RETRY_INTERVAL).min(deadline);
             match leader {
-                None => drop(timeout_at(give_up, leadership.changed()).await),
-                Some(_) => drop(timeout_at(again, leadership.changed()).await),
+                None => drop(timeout_at(deadline, leadership.changed()).await),
+                Some(_) => drop(timeout_at(retry_at, leadership.changed()).await),
             }
         }
     }
@@ -309,20 +310,20 @@ impl Forwarder {
 
     /// Find the server that answers a request with a document: this one first, then all others at once.
     async fn submit_to_any(&self, request: ControlRequest) -> Result<AdminResponse, AdminError> {
-        let nothing = AdminResponse::Document(serde_json::Value::Null);
-        let own = self.handle_here(request.clone()).await?;
-        let Some((replicated, _)) = &self.others else { return Ok(own) };
-        if own != nothing {
-            return Ok(own);
+        let null = AdminResponse::Document(serde_json::Value::Null);
+        let local = self.handle_here(request.clone()).await?;
+        let Some((replicated, _)) = &self.others else { return Ok(local) };
+        if local != null {
+            return Ok(local);
         }
         let others =
             replicated.members().peers.into_keys().filter(|id| *id != self.admin.common.node_id);
-        let answers = join_all(others.map(|id| self.send(id, &request))).await;
-        let found = answers.into_iter().find_map(|answer| match answer {
-            Forwarded::Answered(Ok(document)) if document != nothing => Some(document),
+        let responses = join_all(others.map(|id| self.send(id, &request))).await;
+        let first = responses.into_iter().find_map(|response| match response {
+            Forwarded::Answered(Ok(document)) if document != null => Some(document),
             Forwarded::Answered(_) | Forwarded::Undelivered(_) | Forwarded::Lost(_) => None,
         });
-        Ok(found.unwrap_or(nothing))
+        Ok(first.unwrap_or(null))
     }
 
     /// Say which servers do not answer, if that is why no server leads.
@@ -379,13 +380,13 @@ impl Forwarder {
             };
             Box::pin(transport.forward(&target, body)).await
         };
-        let answer = match timeout(request.limit(), sent).await {
-            Ok(Ok(answer)) => answer,
+        let response = match timeout(request.limit(), sent).await {
+            Ok(Ok(response)) => response,
             Ok(Err(TransportError::Unreachable(why))) => return Forwarded::Undelivered(why),
             Ok(Err(error)) => return Forwarded::Lost(error.to_string()),
             Err(_) => return Forwarded::Lost(format!("server {leader} did not answer in time")),
         };
-        match decode_answer(&answer) {
+        match decode_answer(&response) {
             Ok(result) => Forwarded::Answered(result),
             Err(why) => Forwarded::Lost(format!("server {leader}: {why}")),
         }

@@ -21,8 +21,8 @@ pub(crate) async fn handle_request(
 ) -> Result<AdminResponse, AdminError> {
     match request {
         ControlRequest::Command(mut command) => {
-            pass_over_unrecorded(&admin, &mut command);
-            let refusal = refuse_further_server(&admin, replicated.as_ref(), &command)
+            skip_own_unrecorded_id(&admin, &mut command);
+            let refusal = refuse_too_many_servers(&admin, replicated.as_ref(), &command)
                 .or_else(|| refuse_node_of_server(&admin, replicated.as_ref(), &command));
             if let Some(refusal) = refusal {
                 return Ok(Outcome::Refused { refusal }.into());
@@ -65,18 +65,18 @@ fn refuse_node_of_server(
 
 /// The state gives a new server the id after the last recorded one. Keep that from being the id of this server, which records
 /// itself a moment after it has formed the cluster.
-fn pass_over_unrecorded(admin: &Admin, command: &mut Command) {
-    let own = admin.common.node_id;
+fn skip_own_unrecorded_id(admin: &Admin, command: &mut Command) {
+    let own_id = admin.common.node_id;
     if let Command::RedeemServer { id: id @ 0, .. } = command
-        && admin.common.state.with_state(|state| state.servers().all(|server| server.id < own))
+        && admin.common.state.with_state(|state| state.servers().all(|server| server.id < own_id))
     {
-        *id = own + 1;
+        *id = own_id + 1;
     }
 }
 
 /// Refuse a server that enrols where the cluster has as many as it may have. Checked before the command is proposed, so that
 /// what was committed is applied everywhere alike; a server that enrolled already may repeat it.
-fn refuse_further_server(
+fn refuse_too_many_servers(
     admin: &Admin,
     replicated: Option<&Arc<Replicated>>,
     command: &Command,

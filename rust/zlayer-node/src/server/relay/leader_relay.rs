@@ -67,7 +67,7 @@ impl LeaderRelay {
                 let _ = timeout(OUTAGE_CHECK, leadership.changed()).await;
                 continue;
             };
-            let moved = async {
+            let leader_changed = async {
                 // Resolves only when the leader changes.
                 while leadership.changed().await.is_ok() {
                     if leadership.borrow_and_update().leader != leader {
@@ -81,7 +81,7 @@ impl LeaderRelay {
                         tracing::debug!(%target, %status, "the sessions' stream to the leader");
                     }
                 }
-                () = moved => {}
+                () = leader_changed => {}
             }
             self.sessions.local.end_relay();
             sleep(RETRY_INTERVAL).await;
@@ -103,14 +103,14 @@ impl LeaderRelay {
         let updates =
             stream::unfold(receiver, async |mut receiver| Some((receiver.recv().await?, receiver)));
         let accepting = async {
-            let mut answers = client.relay_sessions(updates).await?.into_inner();
+            let mut responses = client.relay_sessions(updates).await?.into_inner();
             // The empty first message says that the server leads.
-            answers.message().await.map(|first| first.map(|_| answers))
+            responses.message().await.map(|first| first.map(|_| responses))
         };
         let Ok(accepted) = timeout(ACCEPT_LIMIT, accepting).await else {
             return Err(Status::deadline_exceeded("the leader is not accepting relayed sessions"));
         };
-        let Some(mut answers) = accepted? else { return Ok(()) };
+        let Some(mut responses) = accepted? else { return Ok(()) };
         let local = &self.sessions.local;
         for updates in local.begin_relay(self.sessions.common.clock.now()) {
             // A closed stream is noticed below.
@@ -128,8 +128,8 @@ impl LeaderRelay {
             }
         };
         let receive = async {
-            while let Some(answers) = answers.message().await? {
-                self.apply_answers(answers);
+            while let Some(responses) = responses.message().await? {
+                self.apply_responses(responses);
             }
             Ok(())
         };
@@ -139,8 +139,8 @@ impl LeaderRelay {
         }
     }
 
-    fn apply_answers(&self, answers: RelaySessionsResponse) {
-        for ack in answers.acks {
+    fn apply_responses(&self, responses: RelaySessionsResponse) {
+        for ack in responses.acks {
             let session = SessionId(ack.session);
             if ack.move_to != 0
                 && let Some(connection) = self.sessions.local.connection(session)
@@ -157,10 +157,10 @@ impl LeaderRelay {
                 },
             );
         }
-        for ended in answers.ended {
-            let why = SessionRefusal::named(&ended.reason).unwrap_or(SessionRefusal::Stopping);
+        for ended in responses.ended {
+            let reason = SessionRefusal::named(&ended.reason).unwrap_or(SessionRefusal::Stopping);
             if let Some(connection) = self.sessions.local.connection(SessionId(ended.session)) {
-                connection.end(why);
+                connection.end(reason);
             }
         }
     }

@@ -33,7 +33,7 @@ impl PeerRpc {
     /// This server stops, or that one is no member.
     fn admit(&self, from: u64) -> Result<(Arc<Admin>, Arc<Replicated>), Status> {
         let parts = self.admin.upgrade().zip(self.replicated.upgrade());
-        let (admin, replicated) = parts.ok_or_else(stops)?;
+        let (admin, replicated) = parts.ok_or_else(stopping)?;
         if !replicated.members().peers.contains_key(&from) {
             return Err(Status::permission_denied(
                 "the calling server is not a member of this cluster",
@@ -43,7 +43,7 @@ impl PeerRpc {
     }
 }
 
-fn stops() -> Status {
+fn stopping() -> Status {
     Status::unavailable("the server is stopping")
 }
 
@@ -51,8 +51,8 @@ fn decode(request: &[u8]) -> Result<ControlRequest, Status> {
     ControlRequest::decode(request).map_err(Status::invalid_argument)
 }
 
-fn encode(answer: &Result<AdminResponse, AdminError>) -> Result<Bytes, Status> {
-    let body = serde_json::to_vec(answer);
+fn encode(response: &Result<AdminResponse, AdminError>) -> Result<Bytes, Status> {
+    let body = serde_json::to_vec(response);
     body.map(Bytes::from).map_err(|error| Status::internal(error.to_string()))
 }
 
@@ -72,7 +72,7 @@ impl RequestHandler for PeerRpc {
     fn appends(&self, from: u64, requests: AppendRequests) -> ResponseStream<Bytes> {
         match self.replicated.upgrade() {
             Some(replicated) => Box::pin(replicated.handle_appends(from, requests).map(Ok)),
-            None => Box::pin(stream::once(async { Err(stops()) })),
+            None => Box::pin(stream::once(async { Err(stopping()) })),
         }
     }
 
@@ -85,18 +85,18 @@ impl RequestHandler for PeerRpc {
         Box::pin(async move {
             let (admin, replicated) = admitted?;
             let request = decode(&request)?;
-            if let ControlRequest::Announce(own) = &request {
-                if own.id != from {
+            if let ControlRequest::Announce(sender) = &request {
+                if sender.id != from {
                     return Err(Status::permission_denied(
                         "a server can announce only its own address",
                     ));
                 }
                 if let Some(transport) = transport.upgrade()
-                    && transport.addresses().announce(from, &own.raft_addr)
+                    && transport.addresses().announce(from, &sender.raft_addr)
                 {
                     tracing::info!(
                         server = from,
-                        addr = own.raft_addr,
+                        addr = sender.raft_addr,
                         "a server announced its address"
                     );
                 }
@@ -109,8 +109,8 @@ impl RequestHandler for PeerRpc {
                 ));
             }
             // On a task of its own: a request that was begun is finished also if its caller goes away.
-            let answered = tokio::spawn(handle_request(admin, Some(replicated), request)).await;
-            encode(&answered.map_err(|error| Status::internal(error.to_string()))?)
+            let response = tokio::spawn(handle_request(admin, Some(replicated), request)).await;
+            encode(&response.map_err(|error| Status::internal(error.to_string()))?)
         })
     }
 
@@ -119,15 +119,15 @@ impl RequestHandler for PeerRpc {
         if commands.len() > ITEMS_MAX {
             return Err(Status::invalid_argument(format!("more than {ITEMS_MAX} commands")));
         }
-        let answer = |command: &Bytes| {
+        let start = |command: &Bytes| {
             let request @ ControlRequest::Command(_) = decode(command)? else {
                 return Err(Status::invalid_argument("a batch may contain only commands"));
             };
             Ok(handle_request(Arc::clone(&admin), Some(Arc::clone(&replicated)), request))
         };
         // All are read before the first one is begun.
-        let answers = commands.iter().map(answer).collect::<Result<Vec<_>, _>>()?;
-        Ok(Box::pin(async move { join_all(answers).await.iter().map(encode).collect() }))
+        let responses = commands.iter().map(start).collect::<Result<Vec<_>, _>>()?;
+        Ok(Box::pin(async move { join_all(responses).await.iter().map(encode).collect() }))
     }
 
     fn sessions(
@@ -137,7 +137,7 @@ impl RequestHandler for PeerRpc {
     ) -> Result<ResponseStream<RelaySessionsResponse>, Status> {
         let (admin, _) = self.admit(from)?;
         if admin.common.stopping.is_cancelled() {
-            return Err(stops());
+            return Err(stopping());
         }
         serve_follower(Arc::clone(&admin.sessions), from, news)
     }

@@ -41,26 +41,26 @@ impl ReportRelay {
     pub(crate) async fn run(self) {
         let mut leadership = self.services.leadership.clone();
         let reports = &self.services.sessions.worker_reports;
-        let has_vote = self.services.sessions.mode.has_common_log();
-        let mut again = interval(REPEAT_INTERVAL);
+        let has_raft = self.services.sessions.mode.has_common_log();
+        let mut repeat = interval(REPEAT_INTERVAL);
         // Reports went out without lasting facts that the leader could not read at this level.
-        let mut cut_at: Option<FeatureLevel> = None;
+        let mut stripped_at: Option<FeatureLevel> = None;
         loop {
             tokio::select! {
                 () = self.services.common.stopping.cancelled() => return,
                 Ok(()) = leadership.changed() => reports.reset(),
-                _ = again.tick(), if !has_vote => reports.reset(),
+                _ = repeat.tick(), if !has_raft => reports.reset(),
                 () = reports.changed() => {}
-                () = sleep(RETRY_INTERVAL), if reports.has_deferred() || cut_at.is_some() => {}
+                () = sleep(RETRY_INTERVAL), if reports.has_deferred() || stripped_at.is_some() => {}
             }
-            if cut_at.take_if(|level| self.level_of_leader() > *level).is_some() {
+            if stripped_at.take_if(|level| self.level_of_leader() > *level).is_some() {
                 reports.reset();
             }
             if self.is_level_raised() {
                 reports.release_deferred();
             }
             self.send_inventories().await;
-            while self.send_reports(&mut cut_at).await {}
+            while self.send_reports(&mut stripped_at).await {}
         }
     }
 
@@ -73,32 +73,32 @@ impl ReportRelay {
     }
 
     /// Send the next reports; return whether more may be there.
-    async fn send_reports(&self, cut_at: &mut Option<FeatureLevel>) -> bool {
+    async fn send_reports(&self, stripped_at: &mut Option<FeatureLevel>) -> bool {
         let mut reports = self.services.sessions.worker_reports.take();
         if reports.is_empty() || self.services.common.stopping.is_cancelled() {
             return false;
         }
         let level = self.level_of_leader();
-        let mut is_cut = false;
+        let mut is_stripped = false;
         if level < DAEMON_REPORTS_LEVEL {
             for (_, report) in &mut reports {
-                is_cut |= std::mem::take(&mut report.daemon_silent);
-                is_cut |= !std::mem::take(&mut report.deferred_deletions).is_empty();
+                is_stripped |= std::mem::take(&mut report.daemon_silent);
+                is_stripped |= !std::mem::take(&mut report.deferred_deletions).is_empty();
             }
         }
         if level < INCIDENTS_LEVEL {
             for (_, report) in &mut reports {
-                is_cut |= std::mem::take(&mut report.guard_silent);
-                is_cut |= report.guard_death.take().is_some();
+                is_stripped |= std::mem::take(&mut report.guard_silent);
+                is_stripped |= report.guard_death.take().is_some();
             }
         }
         if level < VOLUME_IDENTITY_LEVEL {
             for (_, report) in &mut reports {
-                is_cut |= !std::mem::take(&mut report.volumes).is_empty();
+                is_stripped |= !std::mem::take(&mut report.volumes).is_empty();
             }
         }
-        if is_cut {
-            cut_at.get_or_insert(level);
+        if is_stripped {
+            stripped_at.get_or_insert(level);
         }
         if level < PACKED_LEVEL {
             for (_, report) in &mut reports {
@@ -135,8 +135,8 @@ impl ReportRelay {
 
     async fn send_inventories(&self) {
         let inventories = self.services.sessions.worker_reports.take_inventories();
-        for some in inventories.chunks(PROPOSALS_MAX) {
-            join_all(some.iter().map(|(node, inventory)| self.record(*node, inventory.as_ref())))
+        for chunk in inventories.chunks(PROPOSALS_MAX) {
+            join_all(chunk.iter().map(|(node, inventory)| self.record(*node, inventory.as_ref())))
                 .await;
         }
     }

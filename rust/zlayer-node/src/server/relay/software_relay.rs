@@ -42,8 +42,8 @@ impl SoftwareRelay {
                 continue;
             }
             let due = Vec::from_iter(std::mem::take(&mut *sessions.worker_reports.software.lock()));
-            for some in due.chunks(PROPOSALS_MAX) {
-                join_all(some.iter().map(|(node_id, software)| self.record(*node_id, software)))
+            for chunk in due.chunks(PROPOSALS_MAX) {
+                join_all(chunk.iter().map(|(node_id, software)| self.record(*node_id, software)))
                     .await;
             }
         }

@@ -24,8 +24,8 @@ fn convert(
 ) -> ControlRequest {
     if let ControlRequest::WorkerReports(reports) = &mut request {
         common.state.with_state(|state| {
-            for (node, NodeReport { revision: known, .. }) in &mut reports.reports {
-                *known = revision(state, *node, *known);
+            for (node, NodeReport { revision: reported, .. }) in &mut reports.reports {
+                *reported = revision(state, *node, *reported);
             }
         });
     }

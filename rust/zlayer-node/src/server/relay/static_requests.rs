@@ -37,7 +37,7 @@ const LEADER_WAIT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Time limit for the leader's answer.
-const ANSWER_LIMIT: Duration = Duration::from_secs(15);
+const RESPONSE_LIMIT: Duration = Duration::from_secs(15);
 
 /// The same for what it observes of nodes. Chosen: a list of nodes waits for it, also while the leader is cut off.
 const OBSERVED_LIMIT: Duration = Duration::from_millis(500);
@@ -57,7 +57,7 @@ pub(crate) async fn submit(
     let policy = request.policy();
     match policy.route {
         Route::Worker(node) | Route::Server(node) if node != cluster.node_id => {
-            return cluster.ask(node, &request, ANSWER_LIMIT).await;
+            return cluster.ask(node, &request, RESPONSE_LIMIT).await;
         }
         Route::Observer => {
             // Only the leader knows of stalls. A leader of an earlier release rejects the request.
@@ -73,7 +73,7 @@ pub(crate) async fn submit(
             cluster.secrets.note(cluster.node_id, hash);
             return Ok(Outcome::Done.into());
         }
-        if let Some(refusal) = refuse_first_of_level_4(cluster, admin, command) {
+        if let Some(refusal) = refuse_first_token_or_secret(cluster, admin, command) {
             return Ok(Outcome::Refused { refusal }.into());
         }
     }
@@ -87,14 +87,14 @@ pub(crate) async fn submit(
         return handle_request(Arc::clone(admin), None, request).await;
     }
     // The time in a former leader's queue does not count as a wait for the next one.
-    let mut give_up = (policy.effect != Effect::Queued).then(|| Instant::now() + LEADER_WAIT);
+    let mut deadline = (policy.effect != Effect::Queued).then(|| Instant::now() + LEADER_WAIT);
     let began = Instant::now();
     loop {
         let aged = request.aged_by(began.elapsed());
         let request = aged.as_deref().unwrap_or(&request);
         let leader = cluster.leader(&admin.common.state);
         let mut answer = submit_to(leader, cluster, admin, request).await;
-        if is_undone(&answer) && policy.effect != Effect::Background {
+        if is_not_leader(&answer) && policy.effect != Effect::Background {
             cluster.hurry();
             // This node has returned, and the others still follow the one that led meanwhile.
             if let Some(former) = cluster.rival().filter(|_| leader == cluster.node_id) {
@@ -106,8 +106,8 @@ pub(crate) async fn submit(
             // The reports of this node's replicas should follow the leadership soon.
             cluster.hurry();
         }
-        let give_up = *give_up.get_or_insert_with(|| Instant::now() + LEADER_WAIT);
-        if !is_undone(&answer) || Instant::now() >= give_up {
+        let deadline = *deadline.get_or_insert_with(|| Instant::now() + LEADER_WAIT);
+        if !is_not_leader(&answer) || Instant::now() >= deadline {
             return answer;
         }
         sleep(RETRY_INTERVAL).await;
@@ -134,14 +134,14 @@ async fn submit_to(
     if let ControlRequest::Admin(AdminRequest::ChangeService(change)) = &mut request {
         // A guess at its level would drop optional keys from a version for life.
         change.suit_leader(cluster.heard_level(leader).ok_or(ProposeError::NoLeader)?);
-        let _room = admin.services.forwarded.enter().await;
+        let _permit = admin.services.forwarded.enter().await;
         return cluster.ask(leader, &request, request.limit()).await;
     }
-    cluster.ask(leader, &static_reports::outgoing(&admin.common, request), ANSWER_LIMIT).await
+    cluster.ask(leader, &static_reports::outgoing(&admin.common, request), RESPONSE_LIMIT).await
 }
 
 /// Whether nothing was done, because the node did not act as the leader.
-fn is_undone(answer: &Answer) -> bool {
+fn is_not_leader(answer: &Answer) -> bool {
     matches!(answer, Err(AdminError::Log(ProposeError::NoLeader | ProposeError::NotLeader { .. })))
 }
 
@@ -178,7 +178,7 @@ pub(super) async fn answer(
                 Route::Leader if leader == cluster.node_id => {
                     let request = static_reports::incoming(&admin.common, request);
                     let answer = lead(cluster, admin, request).await;
-                    if policy.effect != Effect::Background && is_undone(&answer) {
+                    if policy.effect != Effect::Background && is_not_leader(&answer) {
                         cluster.hurry();
                     }
                     answer
@@ -209,7 +209,7 @@ fn refuse(request: &ControlRequest) -> Option<Refusal> {
 }
 
 /// Refuse the cluster's first API token or secret until every node is known to read it: an older node could not read any desired state.
-fn refuse_first_of_level_4(
+fn refuse_first_token_or_secret(
     cluster: &StaticCluster,
     admin: &Admin,
     command: &Command,

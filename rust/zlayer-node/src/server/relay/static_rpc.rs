@@ -54,10 +54,10 @@ impl RequestHandler for StaticRpc {
             let request: ControlRequest = serde_json::from_slice(&request)
                 .map_err(|error| Status::invalid_argument(error.to_string()))?;
             // On a task of its own: what was begun is finished also if the caller goes away.
-            let answering =
+            let handling =
                 tokio::spawn(async move { answer(&cluster, &admin, from, request).await });
-            let answered = answering.await.map_err(|error| Status::internal(error.to_string()))?;
-            let body = serde_json::to_vec(&answered);
+            let response = handling.await.map_err(|error| Status::internal(error.to_string()))?;
+            let body = serde_json::to_vec(&response);
             body.map(Bytes::from).map_err(|error| Status::internal(error.to_string()))
         })
     }

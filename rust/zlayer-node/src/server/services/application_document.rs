@@ -68,14 +68,15 @@ pub(super) fn changed(before: &State, after: &State, name: &str) -> ApplicationC
     };
     let names = members().map(|member| local_name(&member.name).to_owned());
     let mut notes = Vec::new();
-    if let Some(superseded) = old.and_then(|app| app.newest()).filter(|one| one.ended_ms.is_none())
+    if let Some(superseded) =
+        old.and_then(|app| app.newest()).filter(|release| release.ended_ms.is_none())
     {
         notes.push(format!("release {} had not ended, and is given up", superseded.number));
     }
     for member in &concerned {
-        notes.extend(remark(before, after, member));
-        notes.extend(undone_scale(before, member));
-        notes.extend(route_gap(before, member, &concerned));
+        notes.extend(member_note(before, after, member));
+        notes.extend(scale_warning(before, member));
+        notes.extend(route_gap_warning(before, member, &concerned));
     }
     let is_removed = |member: &&Arc<ServiceRecord>| {
         release.is_none() || prune.iter().any(|name| name == local_name(&member.name))
@@ -96,7 +97,7 @@ pub(super) fn changed(before: &State, after: &State, name: &str) -> ApplicationC
         name: Qualified(name.to_owned()),
         release: release.map(|release| release.number),
         rollback_of: release.and_then(|release| release.rollback_of),
-        parts: concerned.into_iter().map(|one| part_changed(before, one)).collect(),
+        parts: concerned.into_iter().map(|member| part_changed(before, member)).collect(),
         left_over: names.filter(is_left).collect(),
         prune,
         notes,
@@ -104,52 +105,56 @@ pub(super) fn changed(before: &State, after: &State, name: &str) -> ApplicationC
 }
 
 /// Say what a person would not expect of the change of a member.
-fn remark(before: &State, after: &State, member: &ServiceRecord) -> Option<String> {
-    let (name, known) = (local_name(&member.name), before.service(&member.name)?);
+fn member_note(before: &State, after: &State, member: &ServiceRecord) -> Option<String> {
+    let (name, existing) = (local_name(&member.name), before.service(&member.name)?);
     if member.intent == Intent::Remove {
         return after.dependents(member).next().map(|other| format!("{other} still needs {name}"));
     }
-    let Some(app) = before.application_of(known) else {
+    let Some(app) = before.application_of(existing) else {
         return Some(format!("{name} existed, and is part of the application from now on"));
     };
     let release = app.in_force()?;
-    let is_by_hand = !release.part(name)?.is_declared_by(known) && known.job.is_none();
-    (is_by_hand && known.declared() != member.declared()).then(|| {
-        let (version, number) = (known.declared(), release.number);
+    let is_manual = !release.part(name)?.is_declared_by(existing) && existing.job.is_none();
+    (is_manual && existing.declared() != member.declared()).then(|| {
+        let (version, number) = (existing.declared(), release.number);
         format!("this replaces version {version} of {name}, which was not part of release {number}")
     })
 }
 
 /// Warn of a release that replaces a number of replicas which the release before has not declared.
-fn undone_scale(before: &State, member: &ServiceRecord) -> Option<String> {
-    let (name, known) = (local_name(&member.name), before.service(&member.name)?);
+fn scale_warning(before: &State, member: &ServiceRecord) -> Option<String> {
+    let (name, existing) = (local_name(&member.name), before.service(&member.name)?);
     let declared =
-        before.application_of(known).and_then(|app| app.in_force()?.part(name)?.replicas);
-    (known.wanted != member.wanted && declared != Some(known.wanted))
-        .then(|| format!("warning: {name}: {}", declared_scale(known, member)))
+        before.application_of(existing).and_then(|app| app.in_force()?.part(name)?.replicas);
+    (existing.wanted != member.wanted && declared != Some(existing.wanted))
+        .then(|| format!("warning: {name}: {}", declared_scale(existing, member)))
 }
 
 /// Warn of a route whose service can't keep it until its new service is ready.
-fn route_gap(before: &State, member: &ServiceRecord, all: &[&ServiceRecord]) -> Option<String> {
-    let (name, known) = (local_name(&member.name), before.service(&member.name)?);
-    let takers = all.iter().filter(|other| other.takes_route_of(known));
-    let taker = takers.map(|other| local_name(&other.name)).find(|taker| {
-        member.waiting.as_ref().is_none_or(|waiting| !waiting.needs.bound.contains_key(*taker))
+fn route_gap_warning(
+    before: &State,
+    member: &ServiceRecord,
+    all: &[&ServiceRecord],
+) -> Option<String> {
+    let (name, existing) = (local_name(&member.name), before.service(&member.name)?);
+    let successors = all.iter().filter(|other| other.takes_route_of(existing));
+    let successor = successors.map(|other| local_name(&other.name)).find(|successor| {
+        member.waiting.as_ref().is_none_or(|waiting| !waiting.needs.bound.contains_key(*successor))
     })?;
     Some(format!(
-        "warning: {taker} takes the route of {name} over, but waits for {name} to be updated first: the route is down until {taker} is healthy"
+        "warning: {successor} takes the route of {name} over, but waits for {name} to be updated first: the route is down until {successor} is healthy"
     ))
 }
 
 fn part_changed(before: &State, after: &ServiceRecord) -> PartChanged {
-    let outline = |one: &ServiceRecord| (one.declared(), one.wanted, one.intent);
-    let last_run = |one: &ServiceRecord| one.job.as_ref().map(|job| job.last_run);
+    let outline = |record: &ServiceRecord| (record.declared(), record.wanted, record.intent);
+    let last_run = |record: &ServiceRecord| record.job.as_ref().map(|job| job.last_run);
     let action = match before.service(&after.name) {
         None => PartAction::Created,
         Some(_) if after.intent == Intent::Remove => PartAction::Removed,
-        Some(known) if outline(known) != outline(after) => PartAction::Updated,
-        Some(known) if last_run(known) != last_run(after) => PartAction::Rerun,
-        Some(known) if known.job != after.job => PartAction::Retried,
+        Some(existing) if outline(existing) != outline(after) => PartAction::Updated,
+        Some(existing) if last_run(existing) != last_run(after) => PartAction::Rerun,
+        Some(existing) if existing.job != after.job => PartAction::Retried,
         Some(_) => PartAction::Unchanged,
     };
     let runs_once = after.job_spec().is_some_and(|job| job.schedule.is_none());
@@ -175,11 +180,11 @@ pub(super) fn on_member(
     after: &ServiceRecord,
     verb: &ServiceVerb,
 ) -> Option<String> {
-    let known = state.service(&after.name).filter(|_| verb.application().is_none())?;
-    let app = state.application_of(known)?;
-    let (name, release) = (local_name(&known.name), app.in_force()?);
+    let existing = state.service(&after.name).filter(|_| verb.application().is_none())?;
+    let app = state.application_of(existing)?;
+    let (name, release) = (local_name(&existing.name), app.in_force()?);
     let part = release.part(name)?;
-    let is_same = known.declared() == after.declared() || part.is_declared_by(after);
+    let is_same = existing.declared() == after.declared() || part.is_declared_by(after);
     if is_same && after.intent != Intent::Remove {
         return None;
     }

@@ -29,9 +29,9 @@ use crate::requests::{ApplicationQuery, ApplicationsQuery, Handled, Reply, Sourc
 const SOURCED_MAX: usize = 1_000;
 
 /// An application with the records that its members had at the same moment.
-type Found = (Arc<ApplicationRecord>, Vec<Arc<ServiceRecord>>);
+type Snapshot = (Arc<ApplicationRecord>, Vec<Arc<ServiceRecord>>);
 
-fn found(state: &State, app: &Arc<ApplicationRecord>) -> Found {
+fn snapshot(state: &State, app: &Arc<ApplicationRecord>) -> Snapshot {
     let members = app.members.keys().filter_map(|name| state.member(app, name));
     (Arc::clone(app), members.cloned().collect())
 }
@@ -46,15 +46,15 @@ pub(crate) async fn applications(
         return Ok(Reply::new(&ApplicationsPage { items: Vec::new(), revision }));
     }
     read_planner(services, query.project.clone(), move |planner, state, now| {
-        let is_asked = |app: &&Arc<ApplicationRecord>| {
+        let matches = |app: &&Arc<ApplicationRecord>| {
             query.project.as_deref().is_none_or(|project| project == project_of(&app.name))
         };
-        let (all, revision): (Vec<Found>, u64) = state.with_state(|state| {
-            let all = state.applications().filter(is_asked).map(|app| found(state, app));
+        let (all, revision): (Vec<Snapshot>, u64) = state.with_state(|state| {
+            let all = state.applications().filter(matches).map(|app| snapshot(state, app));
             (all.collect(), state.revision())
         });
         let judge = Judge::new(planner, state, now);
-        let items = all.iter().filter_map(|one| Some(view(planner, &judge, now, one)?.summary));
+        let items = all.iter().filter_map(|app| Some(view(planner, &judge, now, app)?.summary));
         Some(Reply::new(&ApplicationsPage { items: items.collect(), revision }))
     })
     .await
@@ -69,11 +69,11 @@ pub(crate) async fn application(
         return Ok(Reply::refused(Refusal::ApplicationNotFound { name }));
     }
     read_planner(services, None, move |planner, state: &StateView, now| {
-        let one = state.with_state(|state| Ok(found(state, state.existing_application(&name)?)));
-        Some(match one {
-            Ok(one) => {
+        let app = state.with_state(|state| Ok(snapshot(state, state.existing_application(&name)?)));
+        Some(match app {
+            Ok(app) => {
                 let judge = Judge::new(planner, state, now);
-                Reply::new(&view(planner, &judge, now, &one)?)
+                Reply::new(&view(planner, &judge, now, &app)?)
             }
             Err(refusal) => Reply::refused(refusal),
         })
@@ -85,19 +85,20 @@ fn view(
     planner: &Planner,
     judge: &Judge<'_>,
     now: MonoMs,
-    (app, records): &Found,
+    (app, records): &Snapshot,
 ) -> Option<ApplicationView> {
     let parts = || app.in_force().into_iter().flat_map(|release| &release.parts);
     let names = records.iter().map(|record| local_name(&record.name));
     let names: BTreeSet<&str> = names.chain(parts().map(|part| &*part.name)).collect();
     let (mut facts, mut members) = (Vec::new(), Vec::new());
     for name in names {
-        let record = records.iter().map(Arc::as_ref).find(|one| local_name(&one.name) == name);
+        let record =
+            records.iter().map(Arc::as_ref).find(|record| local_name(&record.name) == name);
         let judged = record.map(|record| {
             let of_job = JobDocument::of(planner, record, now).and_then(|job| job.verdict(None));
             (record, of_job.unwrap_or_else(|| judge.service(record).0))
         });
-        let own = MemberFacts::of(app, name, judged);
+        let member_facts = MemberFacts::of(app, name, judged);
         let is_job = record.map_or_else(
             || parts().any(|part| part.name == name && part.spec.is_job()),
             |record| record.job.is_some(),
@@ -106,10 +107,10 @@ fn view(
             name: name.to_owned(),
             kind: kind(is_job),
             version: record.map(|record| record.rollout.target()),
-            standing: own.standing,
-            verdict: own.verdict.clone(),
+            standing: member_facts.standing,
+            verdict: member_facts.verdict.clone(),
         });
-        facts.push(own);
+        facts.push(member_facts);
     }
     let newest = app.newest()?;
     let jobs = members.iter().filter(|member| member.kind == PartKind::Job).count();
@@ -119,28 +120,28 @@ fn view(
         release: release(newest),
         current: app.current().map(|current| current.number),
         rollback_to: app.rollback_target(None).ok().map(|target| target.number),
-        is_settled: newest.ended_ms.is_some() && !facts.iter().any(|one| one.is_moving),
+        is_settled: newest.ended_ms.is_some() && !facts.iter().any(|member| member.is_moving),
         services: members.len() - jobs,
         jobs,
     };
-    let releases = app.releases.iter().rev().map(|one| release(one)).collect();
+    let releases = app.releases.iter().rev().map(|record| release(record)).collect();
     Some(ApplicationView { summary, releases, members })
 }
 
 /// Return what was applied from the files of a folder, as this server knows it.
 pub(crate) fn sources(state: &StateView, query: &SourcesQuery) -> SourcesPage {
-    let is_asked = |one: &&Arc<ServiceRecord>| {
-        let folder = one.source.split_once('/').map(|(folder, _)| folder);
-        one.intent != Intent::Remove && folder == Some(&query.folder)
+    let matches = |service: &&Arc<ServiceRecord>| {
+        let folder = service.source.split_once('/').map(|(folder, _)| folder);
+        service.intent != Intent::Remove && folder == Some(&query.folder)
     };
-    let item = |one: &Arc<ServiceRecord>| Sourced {
-        name: local_name(&one.name).to_owned(),
-        kind: kind(one.job.is_some()),
-        source: one.source.clone(),
+    let item = |service: &Arc<ServiceRecord>| Sourced {
+        name: local_name(&service.name).to_owned(),
+        kind: kind(service.job.is_some()),
+        source: service.source.clone(),
     };
     let items = state.with_state(|state| {
         let all = state.services_in(query.project.as_deref().unwrap_or(DEFAULT), "");
-        all.filter(is_asked).take(SOURCED_MAX).map(item).collect()
+        all.filter(matches).take(SOURCED_MAX).map(item).collect()
     });
     SourcesPage { items }
 }

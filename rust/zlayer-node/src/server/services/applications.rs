@@ -36,19 +36,19 @@ pub(crate) async fn change(
         return refused(Refusal::Invalid { field: "mode".into(), why: why.into() });
     }
     let arrival = Arrival { at: services.common.clock.now(), submission: request.submission };
-    let (request, give_up) = (Arc::new(request), Instant::now() + BUSY_LIMIT);
-    while Instant::now() < give_up {
-        let (leader, asked) = (leader_or_error(services)?, Arc::clone(&request));
-        let decided =
-            plan(services, move |services| decide(services, leader, &asked, arrival)).await;
-        let (command, mut document) = match decided.map_err(|e| ProposeError::stopped(&e))? {
-            Ok(decided) => decided,
-            Err(Undecided::Refused(refusal)) => return refused(refusal),
-            Err(Undecided::Busy) => {
-                sleep(RETRY_INTERVAL).await;
-                continue;
-            }
-        };
+    let (request, deadline) = (Arc::new(request), Instant::now() + BUSY_LIMIT);
+    while Instant::now() < deadline {
+        let (leader, shared) = (leader_or_error(services)?, Arc::clone(&request));
+        let decided = plan(services, move |services| decide(services, leader, &shared, arrival)).await;
+        let (command, mut document) =
+            match decided.map_err(|error| ProposeError::stopped(&error))? {
+                Ok(decided) => decided,
+                Err(Undecided::Refused(refusal)) => return refused(refusal),
+                Err(Undecided::Busy) => {
+                    sleep(RETRY_INTERVAL).await;
+                    continue;
+                }
+            };
         if request.dry_run {
             return Ok(Reply::new(&document));
         }

@@ -77,7 +77,9 @@ fn is_counted(service: &ServiceRecord) -> bool {
 fn notes(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Vec<String> {
     let mut notes = Vec::new();
     match spec.order() {
-        (Order::StopFirst, Some(why)) => notes.push(format!("order: stop_first, because {why}")),
+        (Order::StopFirst, Some(reason)) => {
+            notes.push(format!("order: stop_first, because {reason}"));
+        }
         (Order::StopFirst, None) => {}
         (Order::StartFirst, _) => notes.extend(lack_of_room(fleet, decision, spec)),
     }
@@ -133,14 +135,14 @@ pub(super) fn summary(
 ) -> ServiceOverview {
     let version = service.rollout.target();
     let spec = service.spec(version).ok();
-    let waiting = service.waiting.as_ref().map(|one| WaitingView {
-        version: one.version,
-        failed: one.needs.failure().is_some(),
-        text: one.to_string(),
-        awaited: one.needs.awaited(),
+    let waiting = service.waiting.as_ref().map(|waiting| WaitingView {
+        version: waiting.version,
+        failed: waiting.needs.failure().is_some(),
+        text: waiting.to_string(),
+        awaited: waiting.needs.awaited(),
     });
     let message = message(fleet, service, memory, now)
-        .map(|one| one.text)
+        .map(|explanation| explanation.text)
         .or_else(|| Some(waiting.as_ref()?.text.clone()));
     ServiceOverview {
         name: Qualified(service.name.clone()),
@@ -204,7 +206,7 @@ pub(super) fn message(
         _ => true,
     });
     let awaited = awaited.map(|wait| match wait.what {
-        WaitFor::Decision(why) => why.to_string().into(),
+        WaitFor::Decision(reason) => reason.to_string().into(),
         _ => wait.explain(&service.name, &fleet.names, now),
     });
     let shortage = shortage.map(|shortage| shortage.explanation.after("waiting for room: "));
@@ -324,9 +326,9 @@ pub(super) fn service(
 
 /// When a replica entered its present stage.
 fn since(fleet: &FleetState, record: &ReplicaRecord) -> Option<MonoMs> {
-    fleet.view.replicas.get(&record.fence).map(|seen| match seen.stage {
+    fleet.view.replicas.get(&record.fence).map(|observed| match observed.stage {
         Stage::Healthy { since } | Stage::Unhealthy { since } | Stage::Stopping { since } => since,
-        Stage::Starting | Stage::Failed => seen.placed,
+        Stage::Starting | Stage::Failed => observed.placed,
     })
 }
 
@@ -356,10 +358,15 @@ pub(super) fn replica(
 
 /// What its worker says of a replica; of one that serves, also why its address may be out of reach.
 fn detail(fleet: &FleetState, replica: &ReplicaRecord) -> String {
-    let said = fleet.statuses.get(&replica.fence).map(|status| status.detail.clone());
+    let reported = fleet.statuses.get(&replica.fence).map(|status| status.detail.clone());
     let serves = !replica.grant.ports.is_empty() && state_of(fleet, replica) == ShownState::Healthy;
     let warning = serves.then(|| fleet.reachability.warning(replica.grant.node)).flatten();
-    said.into_iter().filter(|said| !said.is_empty()).chain(warning).collect::<Vec<_>>().join("; ")
+    reported
+        .into_iter()
+        .filter(|reported| !reported.is_empty())
+        .chain(warning)
+        .collect::<Vec<_>>()
+        .join("; ")
 }
 
 /// Number of each port of a replica, by name.
@@ -388,7 +395,7 @@ pub(super) fn state_of(fleet: &FleetState, replica: &ReplicaRecord) -> ShownStat
     if fleet.view.ended.contains(&replica.fence) {
         return ShownState::Failed;
     }
-    match fleet.view.replicas.get(&replica.fence).map(|seen| seen.stage) {
+    match fleet.view.replicas.get(&replica.fence).map(|observed| observed.stage) {
         Some(Stage::Healthy { .. }) => ShownState::Healthy,
         Some(Stage::Unhealthy { .. }) => ShownState::Unhealthy,
         Some(Stage::Failed) => ShownState::Failed,

@@ -21,7 +21,7 @@ use crate::requests::{ServiceSelection, TablePosition};
 
 /// Time for which a server keeps its table after a request for it. A service stays in it for one to two such periods after it was
 /// last asked for. Derived: a watch asks again at once.
-const ASKED_FOR: Duration = Duration::from_secs(30);
+const RETENTION: Duration = Duration::from_secs(30);
 
 /// Services that have changed, with their items if they are selected. One that was removed has an empty set.
 pub(crate) type ChangedServices = Vec<(Arc<str>, Option<ServiceItems>)>;
@@ -46,11 +46,11 @@ struct Inner {
     /// The table is as new as the cluster's, but for the last moment.
     is_current: bool,
     /// When this server began the last look that it has finished as the leader.
-    looked: Option<Instant>,
+    refreshed_at: Option<Instant>,
     /// The end of the leader's table when this server last had all of it.
     reached: TablePosition,
     /// When it was last requested.
-    asked: Option<Instant>,
+    requested_at: Option<Instant>,
     /// What readers have asked for in this period and the one before.
     selected: Arc<ServiceSelection>,
     /// What they have asked for in this one.
@@ -68,7 +68,7 @@ struct Inner {
 pub(crate) struct Copied {
     pub(crate) position: TablePosition,
     /// What was copied since the begin of the leader's table; none once all of it was.
-    begun: Option<BTreeSet<ItemKey>>,
+    since_reset: Option<BTreeSet<ItemKey>>,
 }
 
 impl Default for ServiceFeed {
@@ -120,9 +120,9 @@ impl ServiceFeed {
     /// Wait for a look of this leader that begins after the call, and return the end of the table. There is none while workers
     /// have yet to tell a new leader what they run.
     pub(crate) async fn refreshed(&self, leader: LeaderId) -> Option<TablePosition> {
-        let asked = Instant::now();
+        let requested_at = Instant::now();
         self.growth.send_replace(());
-        self.until(|inner| inner.looked >= Some(asked)).await;
+        self.until(|inner| inner.refreshed_at >= Some(requested_at)).await;
         let inner = self.inner();
         (inner.leads == Some(leader)).then_some(inner.reached)
     }
@@ -184,28 +184,31 @@ impl ServiceFeed {
 
     /// Subscribe for a request, whose sender will ask again.
     pub(crate) fn subscribe_request(&self) -> watch::Receiver<u64> {
-        self.inner().asked = Some(Instant::now());
+        self.inner().requested_at = Some(Instant::now());
         self.subscribe()
     }
 
     /// Whether anybody reads the table, besides the task that fills it.
     pub(crate) fn is_wanted(&self) -> bool {
-        let is_asked = |asked: Instant| asked.elapsed() < ASKED_FOR;
-        self.changes.receiver_count() > 1 || self.inner().asked.is_some_and(is_asked)
+        let is_recent = |requested_at: Instant| requested_at.elapsed() < RETENTION;
+        self.changes.receiver_count() > 1 || self.inner().requested_at.is_some_and(is_recent)
     }
 
     /// Drop the table: nobody keeps it up to date from here on.
     pub(crate) fn pause(&self) {
         let mut inner = self.inner();
-        *inner =
-            Inner { asked: inner.asked, period: (inner.period.0 + 1, None), ..Inner::default() };
+        *inner = Inner {
+            requested_at: inner.requested_at,
+            period: (inner.period.0 + 1, None),
+            ..Inner::default()
+        };
     }
 
     /// Forget what nobody has asked for in a whole period, and wake the readers that have to ask or to look again.
     pub(crate) fn tick(&self, now: Instant) {
         let mut inner = self.inner();
-        let is_over = *inner.period.1.get_or_insert(now + ASKED_FOR) <= now;
-        if is_over {
+        let has_period_ended = *inner.period.1.get_or_insert(now + RETENTION) <= now;
+        if has_period_ended {
             let renewed = std::mem::take(&mut inner.renewed);
             // A follower's copy changes only with the leader's table.
             if inner.filled_by.is_some() && !renewed.covers(&inner.selected) {
@@ -214,16 +217,16 @@ impl ServiceFeed {
                 }
             }
             inner.selected = Arc::new(renewed);
-            inner.period = (inner.period.0 + 1, Some(now + ASKED_FOR));
+            inner.period = (inner.period.0 + 1, Some(now + RETENTION));
         }
-        if std::mem::take(&mut inner.has_waiting) || is_over {
+        if std::mem::take(&mut inner.has_waiting) || has_period_ended {
             drop(inner);
             self.notify();
         }
     }
 
     /// Begin a pass of the leader: return what is selected, and the services to look at even if they have not changed.
-    pub(crate) fn begin_look(
+    pub(crate) fn start_refresh(
         &self,
         leader: LeaderId,
         declared: &impl Declared,
@@ -243,11 +246,11 @@ impl ServiceFeed {
         (Arc::clone(&inner.selected), unchecked)
     }
 
-    /// Take over the services of this leader's look, which began at `begin`. `is_all`: of all others the table is right.
+    /// Take over the services of this leader's look, which began at `start`. `is_all`: of all others the table is right.
     pub(crate) fn lead(
         &self,
         leader: LeaderId,
-        begin: Instant,
+        start: Instant,
         services: ChangedServices,
         is_all: bool,
     ) {
@@ -258,7 +261,7 @@ impl ServiceFeed {
                 None => inner.table.set((name, NOTICE), None),
             }
         }
-        (inner.looked, inner.reached) = (Some(begin), inner.table.end());
+        (inner.refreshed_at, inner.reached) = (Some(start), inner.table.end());
         if is_all {
             (inner.leads, inner.is_current) = (Some(leader), true);
         }
@@ -271,13 +274,13 @@ impl ServiceFeed {
         let mut inner = self.inner();
         (inner.leads, inner.filled_by) = (None, None);
         if page.reset {
-            copied.begun = Some(BTreeSet::new());
+            copied.since_reset = Some(BTreeSet::new());
         }
         copied.position = page.position;
         for change in page.changes {
             let key = (change.service.0, change.fence);
-            if let Some(begun) = &mut copied.begun {
-                begun.insert(key.clone());
+            if let Some(since_reset) = &mut copied.since_reset {
+                since_reset.insert(key.clone());
             }
             if page.more && !inner.table.has(&key.0) {
                 inner.table.partial.insert(Arc::clone(&key.0));
@@ -285,8 +288,8 @@ impl ServiceFeed {
             inner.table.set(key, change.item);
         }
         if !page.more {
-            if let Some(begun) = copied.begun.take() {
-                inner.table.keep_only(&begun);
+            if let Some(since_reset) = copied.since_reset.take() {
+                inner.table.keep_only(&since_reset);
             }
             inner.table.partial.clear();
             (inner.is_current, inner.reached) = (true, page.position);

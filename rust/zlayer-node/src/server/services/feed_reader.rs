@@ -81,7 +81,7 @@ impl FeedReader {
         let selection = &self.selection;
         if table.is_reset(self.position) {
             let awaited = self.awaited.get_or_insert_with(|| declared.among(selection));
-            if lacks_any(table, declared, awaited.iter()) {
+            if is_any_missing(table, declared, awaited.iter()) {
                 return None;
             }
             self.awaited = None;
@@ -94,8 +94,9 @@ impl FeedReader {
             Shown::Everything => table.read(self.position, |_| true, limit),
             Shown::Names => table.read_names(self.position),
         };
-        let own = page.changes.iter().filter(|change| is_selected(&change.service, change.fence));
-        if lacks_any(table, declared, own.map(|change| &change.service.0)) {
+        let selected_changes =
+            page.changes.iter().filter(|change| is_selected(&change.service, change.fence));
+        if is_any_missing(table, declared, selected_changes.map(|change| &change.service.0)) {
             return None;
         }
         self.position = page.position;
@@ -104,11 +105,11 @@ impl FeedReader {
 }
 
 /// Whether any of these services exists, and is not in the table.
-fn lacks_any<'a>(
+fn is_any_missing<'a>(
     table: &ServiceTable,
     declared: &impl Declared,
     names: impl Iterator<Item = &'a Arc<str>>,
 ) -> bool {
-    let lacking = ServiceSelection::named(names.filter(|name| !table.has(name)).cloned());
-    !lacking.names.is_empty() && !declared.among(&lacking).is_empty()
+    let missing = ServiceSelection::named(names.filter(|name| !table.has(name)).cloned());
+    !missing.names.is_empty() && !declared.among(&missing).is_empty()
 }

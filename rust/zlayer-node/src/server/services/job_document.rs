@@ -34,8 +34,8 @@ const STRIP_MAX: u32 = 500;
 
 /// Say why a run waits or has given up, or else how most of its failed tasks ended.
 fn detail(run: &RunRecord, message: Option<String>) -> Option<String> {
-    let most = run.failures.iter().max_by_key(|group| group.tasks.count());
-    message.or_else(|| most.map(|group| group.first.end.to_string()))
+    let commonest = run.failures.iter().max_by_key(|group| group.tasks.count());
+    message.or_else(|| commonest.map(|group| group.first.end.to_string()))
 }
 
 /// A job, with what the leader knows of it.
@@ -94,7 +94,8 @@ impl<'a> JobDocument<'a> {
         let (verdict, about) = JobFacts::of(self.planner, self.service, self.now)?.verdict();
         let detail = about.and_then(|number| {
             let run = self.job.runs.get(&number)?;
-            let shown = shown.filter(|shown| shown.run == number).map(|it| it.message.clone());
+            let shown =
+                shown.filter(|shown| shown.run == number).map(|summary| summary.message.clone());
             detail(run, shown.unwrap_or_else(|| self.run(number, run).message))
         });
         // A healthy job has nothing to say of a run that is under way, but the one after it waits.
@@ -106,7 +107,7 @@ impl<'a> JobDocument<'a> {
     /// Add the advice that the message of a run gives, if that is held up.
     fn advised(&self, mut verdict: Verdict, run: Option<u64>) -> Verdict {
         let hold_up = run.and_then(|run| run_results::hold_up(self.planner, self.service, run));
-        verdict.advice.extend(hold_up.into_iter().flat_map(|why| why.advice));
+        verdict.advice.extend(hold_up.into_iter().flat_map(|explanation| explanation.advice));
         verdict
     }
 
@@ -139,8 +140,8 @@ impl<'a> JobDocument<'a> {
         });
         let mut failures: Vec<FailureView> = failures.collect();
         failures.sort_by_key(|failure| std::cmp::Reverse(failure.count));
-        let is_asked = query.why || self.missing(number) > 0;
-        let reasons = is_asked.then(|| self.explain(number, reasons::counts));
+        let needs_reasons = query.why || self.missing(number) > 0;
+        let reasons = needs_reasons.then(|| self.explain(number, reasons::counts));
         let nodes = query.why.then(|| self.explain(number, reasons::by_node));
         let history = run.and_then(|run| run.history.as_ref()).filter(|_| query.outputs);
         let details = JobDetails {
@@ -170,7 +171,7 @@ impl<'a> JobDocument<'a> {
         state: &State,
         request: &ServiceRequest,
         decision: &Decision,
-        answer: &mut ServiceChanged,
+        response: &mut ServiceChanged,
     ) {
         let (verb, Some(spec)) = (&request.verb, self.service.job_spec()) else { return };
         let number = match verb {
@@ -188,12 +189,15 @@ impl<'a> JobDocument<'a> {
         let is_planned = spec.schedule.is_some()
             && matches!(verb, ServiceVerb::Apply { spec, .. } if spec.only().is_none());
         let run = self.job.runs.get(&number).filter(|_| !is_planned);
-        answer.run = run.map(|_| number);
-        (answer.cancelled, answer.notes) = run_ends::cancelled_runs(state, self.service, request);
-        answer.notes.extend(run_ends::hidden_run(state, self.service, request));
-        answer.notes.extend(run_ends::unable_to_kill(state, self.service));
-        resuming::describe(state, self.service, verb, answer);
-        answer.notes.extend(self.gang_warning(decision.change.starts().map(|new| new.grant.node)));
+        response.run = run.map(|_| number);
+        (response.cancelled, response.notes) =
+            run_ends::cancelled_runs(state, self.service, request);
+        response.notes.extend(run_ends::hidden_run(state, self.service, request));
+        response.notes.extend(run_ends::unable_to_kill(state, self.service));
+        resuming::describe(state, self.service, verb, response);
+        response
+            .notes
+            .extend(self.gang_warning(decision.change.starts().map(|new| new.grant.node)));
         let starts_run = !matches!(
             verb,
             ServiceVerb::Job(
@@ -206,16 +210,17 @@ impl<'a> JobDocument<'a> {
             )
         );
         if let Some(run) = run.filter(|_| starts_run) {
-            answer.notes.extend(self.planner.fleet().needs_of_others(self.service, run));
+            response.notes.extend(self.planner.fleet().needs_of_others(self.service, run));
         }
         let unmet = run.filter(|run| run.waits_for_needs() || run.failed_need().is_some());
-        answer.notes.extend(unmet.and_then(|run| self.message(number, run, 0)));
+        response.notes.extend(unmet.and_then(|run| self.message(number, run, 0)));
         let missing = decision.change.job.iter().flat_map(|job| &job.missing);
-        answer.pending = missing.filter(|(of, _)| *of == number).map(|(_, n)| *n as usize).sum();
-        if let Some(run) = run.filter(|_| answer.pending > 0) {
-            answer.reasons = self.explain(number, reasons::counts);
-            let is_idle = answer.start == 0 && self.service.lanes_of(number).next().is_none();
-            answer.notes.extend(is_idle.then(|| self.lack_of_room(number, run)));
+        response.pending =
+            missing.filter(|(run_number, _)| *run_number == number).map(|(_, n)| *n as usize).sum();
+        if let Some(run) = run.filter(|_| response.pending > 0) {
+            response.reasons = self.explain(number, reasons::counts);
+            let is_idle = response.start == 0 && self.service.lanes_of(number).next().is_none();
+            response.notes.extend(is_idle.then(|| self.lack_of_room(number, run)));
         }
     }
 
@@ -226,20 +231,20 @@ impl<'a> JobDocument<'a> {
         let is_estimated = running > 0 && run.gang.is_none() && run.halt.is_none();
         let rounds = |mean: u64| mean.saturating_mul(left.div_ceil(running).into()) / 1_000;
         let message = self.message(number, run, running).or_else(|| {
-            let nodes = self.service.lanes_of(number).map(|(_, one, _)| one.grant.node);
+            let nodes = self.service.lanes_of(number).map(|(_, replica, _)| replica.grant.node);
             let traced = run.traces.iter().filter(|_| failed > 0).map(|trace| trace.node);
             self.gang_warning(nodes.chain(traced))
         });
         let verdict = RunFacts::of(self.planner, self.service, number, run).verdict();
         let names = &self.planner.fleet().names;
         let remarks = self.memory.into_iter().flat_map(|memory| &memory.remarks);
-        let notes = remarks.filter(|(of, ..)| *of == number);
+        let notes = remarks.filter(|(run_number, ..)| *run_number == number);
         let spec = self.service.spec(run.version);
         RunSummary {
             run: number,
             version: run.version,
             state: run.state(),
-            note: self.service.versions.get(&run.version).and_then(|one| one.note.clone()),
+            note: self.service.versions.get(&run.version).and_then(|version| version.note.clone()),
             resources: spec.map(|spec| Amounts::of(&spec.place, 1)).unwrap_or_default(),
             by: run.by.clone(),
             scheduled_ms: run.scheduled_ms,
@@ -252,7 +257,11 @@ impl<'a> JobDocument<'a> {
             running,
             pending: left.saturating_sub(running),
             retried: run.retried,
-            restarted: run.timeline.as_ref().map(|all| all.restarts).filter(|count| *count > 0),
+            restarted: run
+                .timeline
+                .as_ref()
+                .map(|timeline| timeline.restarts)
+                .filter(|count| *count > 0),
             busy_ms: run.measured.1,
             usage: run.history.as_ref().and_then(|history| history.usage),
             outputs: run.history.as_ref().map_or(0, |history| history.outputs.len()),
@@ -260,7 +269,7 @@ impl<'a> JobDocument<'a> {
             checkpoints: run
                 .history
                 .as_ref()
-                .map(|one| one.checkpoints.len())
+                .map(|history| history.checkpoints.len())
                 .filter(|count| *count > 0),
             left: run_results::left(run, names),
             kept_until_ms: self.service.kept_until(run),
@@ -296,7 +305,7 @@ impl<'a> JobDocument<'a> {
     /// Number of lanes that a run has no room for.
     fn missing(&self, number: u64) -> u32 {
         let runs = self.memory.into_iter().flat_map(|memory| &memory.runs);
-        runs.filter(|(of, _)| *of == number).map(|(_, missing)| missing).sum()
+        runs.filter(|(run_number, _)| *run_number == number).map(|(_, missing)| missing).sum()
     }
 
     fn message(&self, number: u64, run: &RunRecord, running: u32) -> Option<String> {
@@ -316,8 +325,8 @@ impl<'a> JobDocument<'a> {
         if run.ended_ms.is_some() {
             return run_ends::describe(self.service, run);
         }
-        if let Some(why) = run_results::hold_up(self.planner, self.service, number) {
-            return Some(why.text);
+        if let Some(explanation) = run_results::hold_up(self.planner, self.service, number) {
+            return Some(explanation.text);
         }
         let fleet = self.planner.fleet();
         let mut nodes = self.service.lanes_of(number).map(|(_, replica, _)| replica.grant.node);
@@ -366,13 +375,13 @@ impl<'a> JobDocument<'a> {
     }
 
     /// Ask about the room that a run wants.
-    fn explain<T: Default>(&self, number: u64, ask: fn(&FleetState, &Wanted<'_>) -> T) -> T {
+    fn explain<T: Default>(&self, number: u64, query: fn(&FleetState, &Wanted<'_>) -> T) -> T {
         let (service, run) = (self.service, self.job.runs.get(&number));
         let Some(spec) = run.and_then(|run| service.spec(run.version).ok()) else {
             return T::default();
         };
         let avoid = &self.memory.map(|memory| memory.avoid(number, self.now)).unwrap_or_default();
-        ask(self.planner.fleet(), &Wanted { service, spec, slots: &[], run: Some(number), avoid })
+        query(self.planner.fleet(), &Wanted { service, spec, slots: &[], run: Some(number), avoid })
     }
 
     fn avoided(
@@ -381,11 +390,11 @@ impl<'a> JobDocument<'a> {
         run: &RunRecord,
         name_of: &dyn Fn(NodeId) -> String,
     ) -> Vec<AvoidedNode> {
-        let now = self.memory.and_then(|memory| memory.avoided.get(&number));
+        let avoided_now = self.memory.and_then(|memory| memory.avoided.get(&number));
         let troubles = run.history.iter().flat_map(|history| &history.troubles);
         let avoided = troubles.filter(|(node, trouble)| match run.ended_ms {
             Some(_) => trouble.is_excused,
-            None => now.is_some_and(|nodes| nodes.contains(node)),
+            None => avoided_now.is_some_and(|nodes| nodes.contains(node)),
         });
         let avoided = avoided.take(RANGES_MAX).map(|(&node_id, trouble)| AvoidedNode {
             node_id,
@@ -418,14 +427,17 @@ impl<'a> JobDocument<'a> {
             }
         };
         let traces = run.traces.iter();
-        let traces =
-            traces.filter(|one| task.is_none_or(|at| (one.span.0..=one.span.1).contains(&at)));
+        let traces = traces.filter(|trace| {
+            task.is_none_or(|index| (trace.span.0..=trace.span.1).contains(&index))
+        });
         let mut lanes: BTreeMap<u64, LaneView> = traces
-            .map(|one| (one.fence, ended(one.slot, one.fence, one.node, one.stop_cause)))
+            .map(|trace| {
+                (trace.fence, ended(trace.slot, trace.fence, trace.node, trace.stop_cause))
+            })
             .collect();
         let fleet = self.planner.fleet();
         for (slot, replica, lane) in self.service.lanes_of(number) {
-            let has_task = |at| lane.tasks.iter().any(|range| range.tasks().contains(at));
+            let has_task = |index| lane.tasks.iter().any(|range| range.tasks().contains(index));
             if !task.is_none_or(has_task) && !lanes.contains_key(&replica.fence) {
                 continue;
             }
@@ -482,7 +494,7 @@ impl<'a> JobDocument<'a> {
         }
         let lanes = || self.service.lanes_of(number).map(|(_, _, lane)| &lane.tasks);
         if let Some(range) =
-            lanes().filter_map(|tasks| tasks.first()).find(|one| one.first == index)
+            lanes().filter_map(|tasks| tasks.first()).find(|range| range.first == index)
         {
             return view(TaskState::Running, Some(range.attempt));
         }

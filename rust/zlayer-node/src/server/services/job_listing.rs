@@ -89,7 +89,9 @@ fn rows(
     let mut rows = Vec::new();
     for range in ranges(service, number, run, name_of) {
         let mut next = range.first;
-        for task in run.timeline.iter().flat_map(|all| all.within(range.first, range.last)) {
+        for task in
+            run.timeline.iter().flat_map(|timeline| timeline.within(range.first, range.last))
+        {
             if next < task.index {
                 rows.push(TaskRow { first: next, last: task.index - 1, ..range.clone() });
             }
@@ -118,10 +120,10 @@ fn ranges(
     name_of: &dyn Fn(NodeId) -> String,
 ) -> Vec<TaskRow> {
     use TaskRowState::{Cancelled, Failed, Pending, Running, Succeeded};
-    let mut known = BTreeMap::new();
+    let mut by_first = BTreeMap::new();
     let mut add = |row: TaskRow| {
         if row.first <= row.last {
-            known.insert(row.first, row);
+            by_first.insert(row.first, row);
         }
     };
     let waiting = if run.halt.is_some() { Cancelled } else { Pending };
@@ -151,7 +153,7 @@ fn ranges(
     // The members of a gang get their outcome together.
     let others = if run.gang.is_some() { Running } else { Succeeded };
     let (mut all, mut next) = (Vec::new(), 0);
-    for row in known.into_values() {
+    for row in by_first.into_values() {
         all.extend((next < row.first).then(|| TaskRow::new(next, row.first - 1, others)));
         next = row.last + 1;
         all.push(row);

@@ -18,7 +18,7 @@ use crate::requests::{Handled, JobQuery, JobsQuery, Reply};
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Time between two looks whether this server still leads, while nothing is decided.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Return a page of jobs.
 pub(crate) async fn jobs(services: &Arc<Services>, query: JobsQuery) -> Handled<JobsPage> {
@@ -36,7 +36,7 @@ pub(crate) async fn job(services: &Arc<Services>, query: JobQuery) -> Handled<Jo
     while Instant::now() < end && find().is_some_and(|job| job.revision == query.after_revision) {
         leader_or_error(services)?;
         // The sender lives as long as the server.
-        let _ = timeout_at(end.min(Instant::now() + LOOK_INTERVAL), decisions.changed()).await;
+        let _ = timeout_at(end.min(Instant::now() + CHECK_INTERVAL), decisions.changed()).await;
     }
     read(services, move |services, leader, now| {
         let state = &services.common.state;

@@ -131,15 +131,17 @@ async fn wait(
     let end = Instant::now() + longest;
     loop {
         changes.borrow_and_update();
-        let is_over = Instant::now() >= end;
+        let has_timed_out = Instant::now() >= end;
         let leader = match source {
             Source::Leader => Some(leader_or_error(services)?),
             Source::AnyServer => None,
         };
         match services.feed.read_as(leader, &mut reader, &services.common.state, limit) {
-            Some(page) if is_over || page.reset || !page.changes.is_empty() => return Ok(page),
+            Some(page) if has_timed_out || page.reset || !page.changes.is_empty() => {
+                return Ok(page);
+            }
             // Workers have yet to tell the leader what they run.
-            None if is_over => return Err(ProposeError::NoLeader.into()),
+            None if has_timed_out => return Err(ProposeError::NoLeader.into()),
             _ => {}
         }
         // The sender lives as long as the server.

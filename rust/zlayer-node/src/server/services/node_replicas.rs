@@ -57,12 +57,12 @@ fn assigned(state: &StateView, query: &NodeReplicasQuery) -> Vec<(Arc<ServiceRec
     let scope = Scope::of(query.project.as_deref());
     state.with_state(|state| {
         let items = state.assignments(query.node_id).into_iter().flat_map(|all| all.items());
-        let found = items.filter_map(|item| {
+        let replicas = items.filter_map(|item| {
             let service = state.service_by_id(item.service)?;
             let is_listed = service.job.is_none() && scope.contains(&service.name);
             is_listed.then(|| (Arc::clone(service), item.slot, item.fence))
         });
-        found.collect()
+        replicas.collect()
     })
 }
 

@@ -103,7 +103,8 @@ impl SharedPlanner {
 
     /// Whether the planner of a leadership is not in use, and has taken over the control state.
     pub(super) fn is_ready(&self, leader: LeaderId) -> bool {
-        let is_ready = |one: &Leading| one.leader == leader && !one.planner.is_about_to_load();
+        let is_ready =
+            |leading: &Leading| leading.leader == leader && !leading.planner.is_about_to_load();
         self.leading.try_lock().is_ok_and(|leading| leading.as_ref().is_some_and(is_ready))
     }
 
@@ -128,7 +129,10 @@ impl SharedPlanner {
         work: impl FnOnce(&mut Leading) -> T,
     ) -> T {
         let mut leading = self.lock();
-        let newer = leading.as_ref().map(|known| known.leader).filter(|of| of.term > leader.term);
+        let newer = leading
+            .as_ref()
+            .map(|current| current.leader)
+            .filter(|current| current.term > leader.term);
         work(self.follow(&mut leading, state, newer.unwrap_or(leader), now))
     }
 
@@ -140,7 +144,7 @@ impl SharedPlanner {
         leader: LeaderId,
         now: MonoMs,
     ) -> &'a mut Leading {
-        leading.take_if(|known| known.leader != leader);
+        leading.take_if(|current| current.leader != leader);
         let leading = leading.get_or_insert_with(|| Leading {
             leader,
             planner: Planner::default(),
@@ -202,9 +206,9 @@ impl SharedPlanner {
         now: MonoMs,
         reports: &[(NodeId, NodeReport)],
     ) {
-        for some in reports.chunks(TURN_REPORTS) {
+        for chunk in reports.chunks(TURN_REPORTS) {
             self.read(state, leader, now, |Leading { planner, .. }| {
-                state.with_state(|state| planner.take_reports(state, now, some));
+                state.with_state(|state| planner.take_reports(state, now, chunk));
             });
         }
     }
@@ -245,17 +249,18 @@ impl SharedPlanner {
             let decision = planner.decide(draft, now).ok_or(Undecided::Busy)?;
             let mut document = document::change(planner.fleet(), &decision, &request.verb);
             if request.dry_run && matches!(request.verb, ServiceVerb::Apply { .. }) {
-                let known = state.with_state(|state| state.service(&request.name).cloned());
-                document.up_to_date = known.is_some_and(|one| one.is_up_to_date(&decision.service));
+                let current = state.with_state(|state| state.service(&request.name).cloned());
+                document.up_to_date =
+                    current.is_some_and(|existing| existing.is_up_to_date(&decision.service));
             }
             if let Some(job) = JobDocument::of(planner, &decision.service, now) {
                 state.with_state(|state| {
                     job.describe_change(state, request, &decision, &mut document);
                 });
             }
-            let said =
+            let notes =
                 state.with_state(|state| remarks::on_change(state, &decision, &request.verb));
-            document.notes.extend(said);
+            document.notes.extend(notes);
             let of_member = |state: &State| on_member(state, &decision.service, &request.verb);
             document.notes.extend(state.with_state(of_member));
             Ok::<_, Undecided>((decision, document))
@@ -304,7 +309,7 @@ impl SharedPlanner {
     ) -> Result<(), Undecided> {
         let mut leading = self.lock();
         let leading =
-            leading.as_mut().filter(|known| known.leader == leader).ok_or(Undecided::Busy)?;
+            leading.as_mut().filter(|current| current.leader == leader).ok_or(Undecided::Busy)?;
         let before = state.with_state(|state| state.service(&decision.service.name).cloned());
         let all = || state.with_state(|state| state.services_after("").cloned().collect());
         leading.quota.admit(before.as_deref(), &decision.service, all).map_err(|refusal| {
@@ -322,7 +327,7 @@ impl SharedPlanner {
     ) -> Result<(), Undecided> {
         let mut leading = self.lock();
         let leading =
-            leading.as_mut().filter(|known| known.leader == leader).ok_or(Undecided::Busy)?;
+            leading.as_mut().filter(|current| current.leader == leader).ok_or(Undecided::Busy)?;
         let before = state.with_state(|state| state.service(&after.name).cloned());
         let all = || state.with_state(|state| state.services_after("").cloned().collect());
         Ok(leading.quota.admit(before.as_deref(), after, all)?)
@@ -338,7 +343,8 @@ impl SharedPlanner {
         fate: Fate,
     ) {
         let mut leading = self.lock();
-        let Some(Leading { planner, .. }) = leading.as_mut().filter(|known| known.leader == leader)
+        let Some(Leading { planner, .. }) =
+            leading.as_mut().filter(|current| current.leader == leader)
         else {
             return;
         };
@@ -363,7 +369,7 @@ impl SharedPlanner {
         let (services, revision) = state.with_state(|state| {
             let services: Vec<Arc<ServiceRecord>> =
                 listed(state, query.project.as_deref(), &query.after)
-                    .filter(|one| one.job.is_none())
+                    .filter(|service| service.job.is_none())
                     .take(limit)
                     .cloned()
                     .collect();
@@ -422,15 +428,15 @@ impl SharedPlanner {
         let mut survey = survey.within(Scope::of(project));
         let all: Vec<Arc<ServiceRecord>> =
             state.with_state(|state| listed(state, project.or(Some("*")), "").cloned().collect());
-        self.in_turns((state, leader, now), &all, |Leading { planner, tallies, .. }, one| {
-            if let Some(job) = JobFacts::of(planner, one, now) {
-                survey.job(&one.name, &job);
-                return one.weight();
+        self.in_turns((state, leader, now), &all, |Leading { planner, tallies, .. }, service| {
+            if let Some(job) = JobFacts::of(planner, service, now) {
+                survey.job(&service.name, &job);
+                return service.weight();
             }
-            let (mut tally, is_counted) = tallies.get(planner, one, now);
-            excuse_return(state, one, &mut tally.facts);
-            survey.service(&one.name, &tally.facts);
-            if is_counted { one.weight() } else { 1 }
+            let (mut tally, is_counted) = tallies.get(planner, service, now);
+            excuse_return(state, service, &mut tally.facts);
+            survey.service(&service.name, &tally.facts);
+            if is_counted { service.weight() } else { 1 }
         });
         let mut health = survey.finish(facts);
         self.read(state, leader, now, |Leading { planner, tallies, .. }| {
@@ -473,7 +479,8 @@ impl SharedPlanner {
         let run = job.runs.get(&query.run.unwrap_or(job.last_run));
         let traced = run.iter().flat_map(|run| &run.traces).map(|trace| trace.node);
         let failed = run.iter().flat_map(|run| &run.failures).map(|group| group.first.node);
-        let nodes = service.replicas().map(|(_, one)| one.grant.node).chain(traced).chain(failed);
+        let nodes =
+            service.replicas().map(|(_, replica)| replica.grant.node).chain(traced).chain(failed);
         let names = names_of(state, nodes);
         self.with(state, leader, now, |planner| {
             JobDocument::of(planner, service, now)?.view(query, &names)
@@ -507,7 +514,8 @@ impl SharedPlanner {
             }
             let service = service.filter(|service| service.job.is_none());
             let items = service.map(|service| {
-                let nodes = names_of(state, service.replicas().map(|(_, one)| one.grant.node));
+                let nodes =
+                    names_of(state, service.replicas().map(|(_, replica)| replica.grant.node));
                 document::items(planner.fleet(), &service, &nodes)
             });
             let items = items.unwrap_or_default();

@@ -58,8 +58,10 @@ fn report(state: &State, now: UnixMs, query: &AccountingQuery) -> Result<UsageRe
     let until_ms = now.max(state.stamp());
     let since_ms = period_start(query.since_ms.min(until_ms), until_ms);
     let all = state.ledger().used(since_ms, until_ms);
-    let asked = all.filter(|(of, _)| query.project.as_ref().is_none_or(|one| *one == of.project));
-    let items = asked.map(|(Account { project, owner }, used)| OwnerUsage {
+    let matching = all.filter(|(account, _)| {
+        query.project.as_ref().is_none_or(|project_name| *project_name == account.project)
+    });
+    let items = matching.map(|(Account { project, owner }, used)| OwnerUsage {
         project: project.clone(),
         owner: owner.clone(),
         cpu_seconds: used.cpu_seconds(),
@@ -70,15 +72,16 @@ fn report(state: &State, now: UnixMs, query: &AccountingQuery) -> Result<UsageRe
 }
 
 fn view(planner: &Planner, state: &StateView, now: MonoMs, query: &QueueQuery) -> QueueView {
-    let is_asked = |project: &String| query.project.as_ref().is_none_or(|one| one == project);
-    let is_shown = |of: &Account, one: &Queued| {
-        is_asked(&of.project)
-            && query.owner.as_ref().is_none_or(|owner| *owner == of.owner)
-            && (!query.waiting || one.missing > 0 || one.held == 0)
+    let matches_project =
+        |project: &String| query.project.as_ref().is_none_or(|filter| filter == project);
+    let is_shown = |account: &Account, queued: &Queued| {
+        matches_project(&account.project)
+            && query.owner.as_ref().is_none_or(|owner| *owner == account.owner)
+            && (!query.waiting || queued.missing > 0 || queued.held == 0)
     };
     let (entries, total, mut projects) = state.with_state(|state| {
-        let most = query.offset.saturating_add(query.limit.min(ENTRIES_MAX));
-        let (listed, total) = planner.list_queue(state, now, &is_shown, most);
+        let end = query.offset.saturating_add(query.limit.min(ENTRIES_MAX));
+        let (listed, total) = planner.list_queue(state, now, &is_shown, end);
         let entries = listed.into_iter().skip(query.offset).filter_map(|listed| {
             let service = state.service(&listed.queued.name)?;
             Some((entry(state, service, listed)?, Arc::clone(service)))
@@ -96,8 +99,8 @@ fn view(planner: &Planner, state: &StateView, now: MonoMs, query: &QueueQuery) -
             }
             Some(run) => JobDocument::of(planner, &service, now).and_then(|job| job.wait(run)),
             None => entry.position.and_then(|_| {
-                let why = judge.lack_of_room(&service, planner.memory(&service.name)?)?;
-                Some(format!("waiting for room: {why}"))
+                let reason = judge.lack_of_room(&service, planner.memory(&service.name)?)?;
+                Some(format!("waiting for room: {reason}"))
             }),
         };
         QueueEntry { reason, ..entry }
@@ -107,7 +110,7 @@ fn view(planner: &Planner, state: &StateView, now: MonoMs, query: &QueueQuery) -
         held.add(&project.held);
         waiting += project.waiting;
     }
-    projects.retain(|one| is_asked(&one.project));
+    projects.retain(|totals| matches_project(&totals.project));
     let (capacity, now_ms) = (fleet.capacity(), planner.time(now));
     QueueView { items, total, projects, capacity, held, waiting, now_ms }
 }
@@ -127,10 +130,10 @@ fn entry(state: &State, service: &ServiceRecord, listed: Listed<'_>) -> Option<Q
         (running, if run.halt.is_some() || run.gang.is_some() { 0 } else { left })
     });
     let job = version.spec.job.as_deref();
-    let own = service
+    let replicas = service
         .replicas()
-        .filter(|(_, one)| one.lane.as_ref().is_none_or(|lane| lane.run == queued.run));
-    let nodes: BTreeSet<_> = own.map(|(_, one)| one.grant.node).collect();
+        .filter(|(_, replica)| replica.lane.as_ref().is_none_or(|lane| lane.run == queued.run));
+    let nodes: BTreeSet<_> = replicas.map(|(_, replica)| replica.grant.node).collect();
     let nodes = nodes.into_iter().take(NODES_MAX).map(|id| {
         let named = state.node(id).filter(|node| !node.name.is_empty());
         named.map_or_else(|| id.to_string(), |node| node.name.clone())
@@ -161,5 +164,8 @@ fn command(run: &Run) -> String {
         Run::Attached => &[],
     };
     let spaced = words.iter().flat_map(|word| " ".chars().chain(word.chars())).skip(1);
-    spaced.map(|one| if one.is_control() { ' ' } else { one }).take(COMMAND_MAX).collect()
+    spaced
+        .map(|character| if character.is_control() { ' ' } else { character })
+        .take(COMMAND_MAX)
+        .collect()
 }

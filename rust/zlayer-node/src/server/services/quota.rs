@@ -53,9 +53,10 @@ impl ServiceQuota {
         }
         let services = all();
         let used = self.count(&services);
-        let own =
+        let of_project =
             services.iter().filter(|service| project_of(&service.name) == project_of(&after.name));
-        let held = own.filter_map(|service| self.counted.get(&service.id)).map(|(_, bytes)| *bytes);
+        let held =
+            of_project.filter_map(|service| self.counted.get(&service.id)).map(|(_, bytes)| *bytes);
         let what = "bytes of all services with their kept versions";
         // No other server checks this store, so its reserve does not wait for the active level.
         let admitted =
@@ -71,8 +72,9 @@ impl ServiceQuota {
 
     fn count(&mut self, services: &[Arc<ServiceRecord>]) -> usize {
         let sizes = services.iter().map(|service| {
-            let known = self.counted.get(&service.id).filter(|known| known.0 == service.revision);
-            (service.id, known.copied().unwrap_or_else(|| (service.revision, bytes(service))))
+            let cached =
+                self.counted.get(&service.id).filter(|cached| cached.0 == service.revision);
+            (service.id, cached.copied().unwrap_or_else(|| (service.revision, bytes(service))))
         });
         self.counted = sizes.collect();
         self.counted.values().map(|(_, bytes)| bytes).sum()

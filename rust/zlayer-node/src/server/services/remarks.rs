@@ -75,7 +75,7 @@ fn moved_tag(before: &ServiceRecord, after: &ServiceRecord) -> Option<String> {
     let old = before.spec(before.declared()).ok()?.image.as_ref()?;
     let new = after.spec(after.declared()).ok()?.image.as_ref()?;
     let (arch, digest) =
-        new.digests.iter().find(|(arch, one)| old.digests.get(*arch) != Some(one))?;
+        new.digests.iter().find(|(arch, digest)| old.digests.get(*arch) != Some(digest))?;
     let was = old.digests.get(arch).filter(|_| old.reference == new.reference)?;
     let effect = if after.job.is_some() { "makes a new version" } else { "restarts the service" };
     Some(format!(
@@ -87,10 +87,12 @@ fn moved_tag(before: &ServiceRecord, after: &ServiceRecord) -> Option<String> {
 /// Say that replicas will be replaced, if the first step starts and stops none: their nodes prepare the version first.
 fn replacements(Decision { service, change, .. }: &Decision) -> Option<String> {
     let target = service.rollout.target();
-    let count =
-        service.replicas().filter(|(_, one)| one.version != target && !one.stopping).count();
-    let is_under_way = matches!(service.rollout.phase, Phase::Rolling | Phase::RollingBack);
+    let count = service
+        .replicas()
+        .filter(|(_, replica)| replica.version != target && !replica.stopping)
+        .count();
+    let is_rolling = matches!(service.rollout.phase, Phase::Rolling | Phase::RollingBack);
     let is_quiet = change.starts().next().is_none() && change.stop.is_empty();
-    (count > 0 && is_under_way && is_quiet && service.intent == Intent::Run)
+    (count > 0 && is_rolling && is_quiet && service.intent == Intent::Run)
         .then(|| format!("{count} to be replaced with version {target}"))
 }

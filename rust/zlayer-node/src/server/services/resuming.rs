@@ -10,16 +10,19 @@ use zlayer_scheduler::scheduling::{cancelled_for, revives_runs};
 use crate::answers::services::{RevivedRun, ServiceChanged};
 
 /// Runs that an answer lists, and runs that its notes name. Chosen: an answer stays small.
-pub(super) const LISTED_MAX: (usize, usize) = (1_000, 10);
+const LISTED_MAX: usize = 1_000;
+
+/// Maximum number of runs that the notes name.
+pub(super) const NAMED_MAX: usize = 10;
 
 /// Add to the answer what a change takes over or brings back. `after` is the job with the change, which `state` does not have yet.
 pub(super) fn describe(
     state: &State,
     after: &ServiceRecord,
     verb: &ServiceVerb,
-    answer: &mut ServiceChanged,
+    response: &mut ServiceChanged,
 ) {
-    match (verb, answer.run) {
+    match (verb, response.run) {
         (ServiceVerb::Job(JobVerb::Retry { .. }), Some(number)) => {
             let cancelled = cancelled_for(state, after, number).into_iter();
             if revives_runs(state) {
@@ -27,9 +30,9 @@ pub(super) fn describe(
                     job: local_name(&job.name).to_owned(),
                     run,
                 };
-                answer.revived = cancelled.take(LISTED_MAX.0).map(named).collect();
+                response.revived = cancelled.take(LISTED_MAX).map(named).collect();
             } else {
-                answer.notes.extend(cancelled.take(LISTED_MAX.1).map(|(job, run)| {
+                response.notes.extend(cancelled.take(NAMED_MAX).map(|(job, run)| {
                     let retry = Advice::new(AdviceVerb::JobRetry, &job.name).with(run);
                     let name = local_name(&job.name);
                     format!("run {run} of {name} stays cancelled, because the cluster is not fully upgraded; {retry} queues it again")
@@ -38,7 +41,7 @@ pub(super) fn describe(
         }
         (ServiceVerb::Apply { spec, .. }, _) => {
             let notes = spec.only().and_then(|only| carried_over(state, after, only));
-            answer.notes.extend(notes.into_iter().flatten());
+            response.notes.extend(notes.into_iter().flatten());
         }
         _ => {}
     }
@@ -51,9 +54,10 @@ fn carried_over(state: &State, after: &ServiceRecord, only: &Only) -> Option<Vec
     let chosen = only.tasks_after(earlier);
     let mut notes = Vec::new();
     if chosen.count() < run.count {
-        let (some, all) = (chosen.count(), run.count);
+        let chosen_count = chosen.count();
+        let total = run.count;
         notes.push(format!(
-            "running {some} of {all} tasks; the others carry over from run {number}"
+            "running {chosen_count} of {total} tasks; the others carry over from run {number}"
         ));
         let inputs = |service: &ServiceRecord, version| {
             service.spec(version).ok()?.job.as_ref()?.each.clone()

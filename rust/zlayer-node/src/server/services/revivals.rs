@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 use zlayer_core::names::qualified::sibling;
 
-use super::resuming::LISTED_MAX;
+use super::resuming::NAMED_MAX;
 use super::state::Services;
 use crate::answers::services::{RevivedRun, ServiceChanged};
 
@@ -15,35 +15,39 @@ const REVIVAL_LIMIT: Duration = Duration::from_secs(5);
 /// Wait until the runs that a committed retry is expected to revive are reopened, and leave out those that are not.
 ///
 /// Otherwise a caller that goes on to wait for the last step of its pipeline could still find it cancelled.
-pub(super) async fn confirm_revivals(services: &Services, answer: &mut ServiceChanged) {
-    if answer.revived.is_empty() {
+pub(super) async fn confirm_revivals(services: &Services, response: &mut ServiceChanged) {
+    if response.revived.is_empty() {
         return;
     }
-    let retried = answer.name.clone();
-    let is_back = |one: &RevivedRun| {
+    let retried = response.name.clone();
+    let is_revived = |candidate: &RevivedRun| {
         services.common.state.with_state(|state| {
-            let job = state.service(&sibling(&retried, &one.job)).and_then(|one| one.job.as_ref());
-            let run = job.and_then(|job| job.runs.get(&one.run));
-            let retry = state.service(&retried).and_then(|one| one.job.as_ref());
-            let retry = retry.and_then(|job| job.runs.get(&answer.run?));
+            let job = state
+                .service(&sibling(&retried, &candidate.job))
+                .and_then(|record| record.job.as_ref());
+            let run = job.and_then(|job| job.runs.get(&candidate.run));
+            let retry = state.service(&retried).and_then(|record| record.job.as_ref());
+            let retry = retry.and_then(|job| job.runs.get(&response.run?));
             // The retry may have failed already, and cancelled it once more.
             run.zip(retry)
                 .is_some_and(|(run, retry)| run.revives && run.created_ms >= retry.created_ms)
         })
     };
     let mut decisions = services.decisions.subscribe();
-    let all_back =
-        async { while !answer.revived.iter().all(is_back) && decisions.changed().await.is_ok() {} };
+    let all_revived = async {
+        while !response.revived.iter().all(is_revived) && decisions.changed().await.is_ok() {}
+    };
     // The leader goes on with those that are late.
-    let _ = timeout(REVIVAL_LIMIT, all_back).await;
-    let back: Vec<RevivedRun> = answer.revived.iter().filter(|one| is_back(one)).cloned().collect();
-    let first = back.iter().take(LISTED_MAX.1).map(|one| format!("{} (run {})", one.job, one.run));
-    let more = if back.len() > LISTED_MAX.1 { " and others" } else { "" };
+    let _ = timeout(REVIVAL_LIMIT, all_revived).await;
+    let revived: Vec<RevivedRun> =
+        response.revived.iter().filter(|run| is_revived(run)).cloned().collect();
+    let first = revived.iter().take(NAMED_MAX).map(|run| format!("{} (run {})", run.job, run.run));
+    let more = if revived.len() > NAMED_MAX { " and others" } else { "" };
     let names = first.collect::<Vec<_>>().join(", ");
-    if !back.is_empty() {
-        answer
+    if !revived.is_empty() {
+        response
             .notes
             .push(format!("the runs that were cancelled for it are queued again: {names}{more}"));
     }
-    answer.revived = back;
+    response.revived = revived;
 }

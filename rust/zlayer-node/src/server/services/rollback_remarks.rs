@@ -72,9 +72,9 @@ fn describe_move(service: &ServiceRecord, from: u64, to: u64) -> String {
 }
 
 /// Return the keys of the service file in which two declarations differ.
-fn differing_keys(one: &Spec, other: &Spec) -> BTreeSet<String> {
-    let (one, other) = (settings(one), settings(other));
-    let differing = one.keys().chain(other.keys()).filter(|key| one.get(*key) != other.get(*key));
+fn differing_keys(old: &Spec, new: &Spec) -> BTreeSet<String> {
+    let (old, new) = (settings(old), settings(new));
+    let differing = old.keys().chain(new.keys()).filter(|key| old.get(*key) != new.get(*key));
     differing.map(|(key, inner)| file_key(key, inner)).collect()
 }
 

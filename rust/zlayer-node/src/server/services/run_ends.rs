@@ -31,7 +31,8 @@ pub(super) fn describe(service: &ServiceRecord, run: &RunRecord) -> Option<Strin
         }
         RunState::Cancelled if run.started_ms.is_none() => {
             let mut later = service.versions.range(run.version + 1..);
-            let (number, version) = later.find(|(_, one)| Some(one.at_ms) == run.ended_ms)?;
+            let (number, version) =
+                later.find(|(_, version)| Some(version.at_ms) == run.ended_ms)?;
             Some(format!("replaced by version {number}{}", applied_by(&version.by)))
         }
         _ => None,

@@ -31,7 +31,7 @@ const BUSY_INTERVAL: Duration = Duration::from_millis(50);
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Reports that are taken on the caller's thread, if the planner is free. Chosen: for so few, a change of threads costs as much.
-const REPORTS_AT_ONCE: usize = 4;
+const INLINE_REPORTS_MAX: usize = 4;
 
 /// Time until an entry is sent again whose fate is unknown. Chosen: the disk or the other servers are slow then.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
@@ -66,9 +66,9 @@ impl Scheduler {
                 () = sleep_until(next) => {}
             }
             let Some(leader) = leader(services) else {
-                let has_vote = services.sessions.mode.has_common_log();
+                let has_raft = services.sessions.mode.has_common_log();
                 let term = services.leadership.borrow().term;
-                services.planner.end(has_vote.then_some(term));
+                services.planner.end(has_raft.then_some(term));
                 continue;
             };
             let passed = plan(services, move |services| {
@@ -124,16 +124,25 @@ async fn end_releases(services: &Arc<Services>, leader: LeaderId) {
 
 /// The peak number of services and jobs: since memory was last given back, and since there were only a few.
 #[derive(Default)]
-struct Peaks(usize, usize);
+struct Peaks {
+    /// Since memory was last returned to the system.
+    since_trim: usize,
+    /// Since there were last only a few.
+    overall: usize,
+}
 
 /// Give memory back to the system once half of the services and jobs are gone.
-fn trim_after_removals(services: &Services, Peaks(most, highest): &mut Peaks) {
+fn trim_after_removals(services: &Services, Peaks { since_trim, overall }: &mut Peaks) {
     let state = &services.common.state;
     let (count, nodes) = state.with_state(|state| (state.service_count(), state.node_count()));
-    (*most, *highest) = (count.max(*most), count.max(*highest));
-    if *most - count >= count.max(REMOVALS_MIN) {
-        let is_scattered = *highest >= REPACK_PEAK_MIN && events_kept(nodes) == EVENTS_KEPT_MIN;
-        (*most, *highest) = (count, if count < REMOVALS_MIN { 0 } else { *highest });
+    *since_trim = count.max(*since_trim);
+    *overall = count.max(*overall);
+    if *since_trim - count >= count.max(REMOVALS_MIN) {
+        let is_scattered = *overall >= REPACK_PEAK_MIN && events_kept(nodes) == EVENTS_KEPT_MIN;
+        *since_trim = count;
+        if count < REMOVALS_MIN {
+            *overall = 0;
+        }
         let state = Arc::clone(state);
         spawn_blocking(move || {
             if is_scattered {
@@ -239,22 +248,22 @@ async fn decide_and_commit(
     let services = &services;
     let arrival = Arrival { at: services.common.clock.now(), submission: request.submission };
     let busy = || Refusal::ServiceBusy { name: request.name.clone() };
-    let give_up = Instant::now() + BUSY_LIMIT;
-    let permit = timeout_at(give_up, services.changes.enter(&request.name)).await;
+    let deadline = Instant::now() + BUSY_LIMIT;
+    let permit = timeout_at(deadline, services.changes.enter(&request.name)).await;
     let Ok(Some(_permit)) = permit else {
         return Ok(Reply::refused(busy()));
     };
     let mut decisions = services.decisions.subscribe();
-    while Instant::now() < give_up {
+    while Instant::now() < deadline {
         decisions.borrow_and_update();
         let leader = leader_or_error(services)?;
-        let asked = Arc::clone(&request);
+        let shared = Arc::clone(&request);
         let decided = plan(services, move |services| {
             services.planner.decide(
                 &services.common.state,
                 leader,
                 services.common.clock.now(),
-                &asked,
+                &shared,
                 arrival,
             )
         });
@@ -300,7 +309,7 @@ pub(crate) async fn take_reports(
     reports: Vec<(NodeId, NodeReport)>,
 ) -> Result<AdminResponse, AdminError> {
     let leader = leader_or_error(services)?;
-    let is_quick = reports.len() <= REPORTS_AT_ONCE && services.planner.is_ready(leader);
+    let is_quick = reports.len() <= INLINE_REPORTS_MAX && services.planner.is_ready(leader);
     let take = move |Services { planner, common, .. }: &Services| {
         planner.take_reports(&common.state, leader, common.clock.now(), &reports);
     };
@@ -319,7 +328,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn only_a_log_without_room_delays_the_next_decision() {
+    async fn only_a_full_or_overloaded_log_delays_the_next_decision() {
         for (outcome, pause) in [
             (Err(ProposeError::LogFull { bytes: 2, max: 1 }), RETRY_INTERVAL),
             (Err(ProposeError::Overloaded), RETRY_INTERVAL),

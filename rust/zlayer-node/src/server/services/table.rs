@@ -61,11 +61,11 @@ impl Default for ServiceTable {
 impl ServiceTable {
     /// Set an item, or remove it. What is as it was is no change.
     pub(crate) fn set(&mut self, key: ItemKey, item: Option<Arc<Item>>) {
-        let known = self.items.get(&key);
-        if key.1 != NOTICE && known.map_or(item.is_none(), |(_, known)| *known == item) {
+        let current = self.items.get(&key);
+        if key.1 != NOTICE && current.map_or(item.is_none(), |(_, current)| *current == item) {
             return;
         }
-        if let Some((change, _)) = known {
+        if let Some((change, _)) = current {
             self.by_change.remove(change);
             self.removals.remove(change);
         }
@@ -89,8 +89,8 @@ impl ServiceTable {
     pub(crate) fn set_service(&mut self, name: &Arc<str>, items: ServiceItems) {
         self.partial.remove(name);
         let of_service = (Arc::clone(name), 0)..(Arc::clone(name), NOTICE);
-        let known = self.items.range(of_service).map(|((_, fence), _)| *fence);
-        let gone: Vec<u64> = known.filter(|fence| !items.contains_key(fence)).collect();
+        let current = self.items.range(of_service).map(|((_, fence), _)| *fence);
+        let gone: Vec<u64> = current.filter(|fence| !items.contains_key(fence)).collect();
         for fence in gone {
             self.set((Arc::clone(name), fence), None);
         }
@@ -116,8 +116,8 @@ impl ServiceTable {
 
     /// Return the names of all services.
     pub(crate) fn services(&self) -> BTreeSet<Arc<str>> {
-        let there = self.items.iter().filter(|(_, (_, item))| item.is_some());
-        there.map(|((service, _), _)| Arc::clone(service)).collect()
+        let present = self.items.iter().filter(|(_, (_, item))| item.is_some());
+        present.map(|((service, _), _)| Arc::clone(service)).collect()
     }
 
     /// Remove all items but these.
@@ -175,9 +175,9 @@ impl ServiceTable {
         let mut page =
             TablePage { changes: Vec::new(), position, reset, more: false, stale: false };
         for (change, key) in self.by_change.range(position.change + 1..) {
-            let found = wanted(key).then(|| self.items.get(key)).flatten();
+            let entry = wanted(key).then(|| self.items.get(key)).flatten();
             // Who began after a removal has not read what was removed.
-            if let Some((_, item)) = found
+            if let Some((_, item)) = entry
                 && (item.is_some() || *change > position.begin)
             {
                 if page.changes.len() == limit {

@@ -67,11 +67,14 @@ impl<'a> Judge<'a> {
         tallies: &mut Tallies,
     ) {
         for finding in health.findings.iter_mut().filter(|finding| finding.id.is_none()) {
-            let Some(one) = all.iter().find(|one| one.name == finding.name) else { continue };
-            let of_job = JobDocument::of(self.planner, one, self.now);
+            let Some(service) = all.iter().find(|service| service.name == finding.name) else {
+                continue;
+            };
+            let of_job = JobDocument::of(self.planner, service, self.now);
             let of_job = of_job.and_then(|job| job.verdict(None));
-            finding.verdict = of_job
-                .unwrap_or_else(|| self.tallied(one, tallies.get(self.planner, one, self.now).0).0);
+            finding.verdict = of_job.unwrap_or_else(|| {
+                self.tallied(service, tallies.get(self.planner, service, self.now).0).0
+            });
         }
     }
 
@@ -91,8 +94,8 @@ impl<'a> Judge<'a> {
         }
         if let Some(replica) = facts.failing.or(facts.cut_off) {
             let status = fleet.statuses.get(&replica.fence);
-            let said = status.filter(|status| !status.detail.is_empty());
-            let text = match (said, status.map_or(0, |status| status.restarts)) {
+            let with_detail = status.filter(|status| !status.detail.is_empty());
+            let text = match (with_detail, status.map_or(0, |status| status.restarts)) {
                 (Some(status), _) => format!("{}: {}", named(replica), status.detail),
                 (None, 0) => format!("{} is not healthy", named(replica)),
                 (None, restarts) => format!("{} keeps restarting ({restarts})", named(replica)),
@@ -103,10 +106,10 @@ impl<'a> Judge<'a> {
         if facts.pending > 0 {
             let noun = if facts.pending == 1 { "replica" } else { "replicas" };
             let failure = memory.last_failure.clone().map(Explanation::from);
-            let why = Explanation::joined([self.lack_of_room(service, memory), failure]);
-            let colon = if why.is_some() { ": " } else { "" };
+            let reason = Explanation::joined([self.lack_of_room(service, memory), failure]);
+            let colon = if reason.is_some() { ": " } else { "" };
             let start = format!("no node for {} {noun}{colon}", facts.pending);
-            return Some(why.unwrap_or_default().after(&start));
+            return Some(reason.unwrap_or_default().after(&start));
         }
         if let Some(replica) = facts.unheard {
             if fleet.stalled().contains_key(&replica.node) {

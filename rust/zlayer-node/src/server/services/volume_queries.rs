@@ -37,19 +37,21 @@ fn view<'a>(
     time: UnixMs,
     query: &VolumesQuery,
 ) -> DisksView<'a> {
-    let asked = query.service.as_deref();
-    let is_asked = |service: &str| asked.is_none_or(|asked| asked == service);
+    let requested = query.service.as_deref();
+    let is_requested = |service: &str| requested.is_none_or(|requested| requested == service);
     let found = (fleet.disks.all())
-        .filter(|(node, copy)| is_asked(&copy.service) && !state.volumes().names(*node, copy))
+        .filter(|(node, copy)| is_requested(&copy.service) && !state.volumes().names(*node, copy))
         .map(|(node_id, copy)| FoundCopy { node_id, node_name: fleet.names.get(node_id), copy });
     let (mut missing, mut records) = (Vec::new(), Vec::new());
-    for (service, slot, own) in state.volumes().slots().filter(|(service, ..)| is_asked(service)) {
+    for (service, slot, own) in
+        state.volumes().slots().filter(|(service, ..)| is_requested(service))
+    {
         for name in own.names.keys() {
             let has_data = fleet.has_data(service, slot, name);
             if has_data == Some(false) {
                 missing.push(format!("{service}.{slot}.{name}"));
             }
-            records.extend(asked.map(|_| VolumeRecord {
+            records.extend(requested.map(|_| VolumeRecord {
                 slot,
                 name,
                 node_id: own.node,
@@ -61,14 +63,14 @@ fn view<'a>(
             }));
         }
     }
-    let service = asked.and_then(|name| state.service(name));
+    let service = requested.and_then(|name| state.service(name));
     let spec = service.and_then(|service| service.spec(service.rollout.target()).ok());
-    let moved = asked.zip(query.move_slot);
-    let shared = moved.and_then(|one| fleet.shared_move(state, one, query.move_to));
+    let moved = requested.zip(query.move_slot);
+    let shared = moved.and_then(|slot| fleet.shared_move(state, slot, query.move_to));
     let (slots, target) = shared.map(|Move { slots, target }| (slots, target)).unzip();
     let own = service.zip(query.move_slot);
-    let target =
-        target.or_else(|| own.map(|(one, slot)| fleet.target_of_move(one, slot, query.move_to)));
+    let target = target
+        .or_else(|| own.map(|(service, slot)| fleet.target_of_move(service, slot, query.move_to)));
     let others =
         slots.into_iter().flatten().filter(|(key, slot)| moved != Some((key.as_str(), *slot)));
     let tied = others.filter_map(|(service, slot)| {

@@ -21,7 +21,7 @@ impl Declared for &[&str] {
 
 /// Make a pass as the leader does. Each service that exists has three items.
 fn look(feed: &ServiceFeed, declared: &[&str], changed: &[&str]) {
-    let (selected, unchecked) = feed.begin_look(LEADER, &declared);
+    let (selected, unchecked) = feed.start_refresh(LEADER, &declared);
     let item =
         Item::Service(ServiceSummary { version: 1, wanted: 2, ready: 2, phase: "done".into() });
     let names = unchecked.into_iter().chain(changed.iter().copied().map(Arc::from));
@@ -74,7 +74,7 @@ fn a_service_is_kept_while_it_is_watched_and_a_late_reader_sees_no_removal() {
     assert_eq!(kept(&feed), ["red..web", "web"]);
     assert_eq!(read(&feed, &mut red, ALL), Some((3, 0)));
     for period in 0..4 {
-        feed.tick(start + ASKED_FOR * period);
+        feed.tick(start + RETENTION * period);
         assert_eq!(read(&feed, &mut web, ALL), Some((if period == 0 { 3 } else { 0 }, 0)));
     }
     assert_eq!(kept(&feed), ["web"]);
@@ -86,7 +86,7 @@ fn a_service_is_kept_while_it_is_watched_and_a_late_reader_sees_no_removal() {
 }
 
 #[test]
-fn a_follower_shows_neither_a_part_of_a_service_nor_the_gap_in_a_new_leaders_table() {
+fn a_follower_hides_partial_services_and_gaps_in_a_new_leaders_table() {
     let (follower, mut copied) = (ServiceFeed::default(), Copied::default());
     let mut web = reader(&["web"], Shown::Selected);
     for leader in [leading(&["db"]), leading(&[])] {
@@ -102,7 +102,7 @@ fn a_follower_shows_neither_a_part_of_a_service_nor_the_gap_in_a_new_leaders_tab
 }
 
 #[test]
-fn a_new_watch_waits_for_a_later_look_and_for_all_of_its_changes() {
+fn a_new_watch_waits_for_the_next_refresh_and_all_of_its_changes() {
     let (leader, follower) = (leading(&["web"]), ServiceFeed::default());
     let (mut copied, growth) = (Copied::default(), leader.growth());
     copy(&leader, &follower, &mut copied, 100);
@@ -141,7 +141,7 @@ fn a_new_leader_checks_and_keeps_what_it_has_copied() {
 }
 
 #[test]
-fn each_change_is_named_at_a_follower_without_any_replicas() {
+fn a_follower_names_changed_services_without_copying_their_replicas() {
     let (leader, follower, mut copied) = (leading(&[]), ServiceFeed::default(), Copied::default());
     let mut names = reader(&[], Shown::Names);
     for changed in [&[][..], &["web"], &["db", "web"], &[]] {

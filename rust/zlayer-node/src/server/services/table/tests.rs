@@ -78,8 +78,7 @@ fn a_reader_gets_everything_once_and_then_what_has_changed() {
 }
 
 #[test]
-fn a_reader_that_was_away_while_removals_were_forgotten_begins_anew_and_a_slow_one_comes_to_an_end()
-{
+fn a_reader_that_missed_removals_is_reset_and_a_slow_reader_still_finishes() {
     let (mut table, mut away, mut slow) =
         (ServiceTable::default(), Reader::default(), Reader::default());
     let web: Arc<str> = "web".into();
@@ -101,7 +100,7 @@ fn a_reader_that_was_away_while_removals_were_forgotten_begins_anew_and_a_slow_o
 }
 
 #[test]
-fn another_table_is_read_from_its_begin() {
+fn a_position_in_another_table_resets_the_reader() {
     let mut reader = Reader::default();
     let mut table = ServiceTable::default();
     table.set_service(&"web".into(), service(1, &["healthy"]));
