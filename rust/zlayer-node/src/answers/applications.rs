@@ -18,7 +18,7 @@ pub(crate) struct ApplicationsPage {
 
 localize_fields!(ApplicationsPage { items });
 
-/// An application in a line.
+/// A summary of an application.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ApplicationSummary {
@@ -56,18 +56,18 @@ pub(crate) struct ApplicationView {
 
 localize_fields!(ApplicationView { ..summary });
 
-/// How a release stands.
+/// The state of a release.
 #[derive(Debug, Clone, Copy, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum ReleaseStatus {
-    /// Some of its services have yet to roll out.
+    /// Some of its services are still rolling out.
     Rolling,
-    /// All have rolled out.
+    /// All of its services have rolled out.
     Succeeded,
-    /// One has failed.
+    /// One of its services has failed.
     Failed,
-    /// Another release began before it had ended.
+    /// Another release started before this one had ended.
     Superseded,
 }
 
@@ -85,9 +85,9 @@ pub(crate) struct ReleaseView {
     pub(crate) failed: String,
     /// The release that its services returned to after its failure; otherwise null.
     pub(crate) returned_to: Option<u64>,
-    /// One line for people; may be empty.
+    /// A one-line description; may be empty.
     pub(crate) message: String,
-    /// The git commit of its files, with `-dirty` if there were changes beside it; may be empty.
+    /// The git commit of its files, with `-dirty` if there were uncommitted changes; may be empty.
     pub(crate) commit: String,
     /// Name of the token that made it.
     pub(crate) owner: String,
@@ -103,7 +103,7 @@ pub(crate) struct ReleaseView {
     pub(crate) parts: Vec<ReleasePart>,
 }
 
-/// What a member is.
+/// The kind of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -120,11 +120,11 @@ pub(crate) enum PartKind {
 pub(crate) struct ReleasePart {
     /// Name of the service or job, within the project.
     pub(crate) name: String,
-    /// What it is.
+    /// Whether it is a service or a job.
     pub(crate) kind: PartKind,
     /// The version that the release gave it.
     pub(crate) version: u64,
-    /// Of a job without a schedule, its newest run then; otherwise null.
+    /// For a job without a schedule, its newest run at the time of the release; otherwise null.
     pub(crate) run: Option<u64>,
     /// Whether the release has changed it.
     pub(crate) changed: bool,
@@ -136,11 +136,11 @@ pub(crate) struct ReleasePart {
 pub(crate) struct ApplicationMember {
     /// Name of the service or job, within the project.
     pub(crate) name: String,
-    /// What it is.
+    /// Whether it is a service or a job.
     pub(crate) kind: PartKind,
     /// The version that it runs or rolls out; null if it was removed.
     pub(crate) version: Option<u64>,
-    /// How it stands to the release that is in force.
+    /// How it relates to the release that is in force.
     pub(crate) standing: MemberStanding,
     /// Health of the service or job itself.
     pub(crate) verdict: Verdict,
@@ -162,7 +162,7 @@ pub(crate) struct ApplicationChanged {
     pub(crate) prune: Vec<String>,
     /// Members that are not in the release, and stay.
     pub(crate) left_over: Vec<String>,
-    /// Remarks for people.
+    /// Human-readable notes.
     pub(crate) notes: Vec<String>,
 }
 
@@ -175,9 +175,9 @@ localize_fields!(ApplicationChanged { name });
 pub(crate) enum PartAction {
     /// It is new.
     Created,
-    /// It has another version, or number of replicas.
+    /// It has a new version, or another number of replicas.
     Updated,
-    /// It is as it was.
+    /// It is unchanged.
     Unchanged,
     /// The job runs again, after a job that it needs.
     Rerun,
@@ -187,13 +187,13 @@ pub(crate) enum PartAction {
     Removed,
 }
 
-/// A service or job that a request about its application concerned.
+/// A service or job that a change of its application affected.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct PartChanged {
     /// Name of the service or job, within the project.
     pub(crate) name: String,
-    /// What it is.
+    /// Whether it is a service or a job.
     pub(crate) kind: PartKind,
     /// What was done.
     pub(crate) action: PartAction,
@@ -201,7 +201,7 @@ pub(crate) struct PartChanged {
     pub(crate) version: u64,
     /// Revision of the service or job after the request.
     pub(crate) revision: u64,
-    /// Of a job without a schedule, its newest run; otherwise null.
+    /// For a job without a schedule, its newest run; otherwise null.
     pub(crate) run: Option<u64>,
 }
 
@@ -221,7 +221,7 @@ impl Localize for SourcesPage {}
 pub(crate) struct Sourced {
     /// Name of the service or job, within the project.
     pub(crate) name: String,
-    /// What it is.
+    /// Whether it is a service or a job.
     pub(crate) kind: PartKind,
     /// `FOLDER/FILE`, as `apply` gave it.
     pub(crate) source: String,

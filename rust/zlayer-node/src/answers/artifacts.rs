@@ -1,4 +1,4 @@
-//! Answers about artifacts.
+//! Responses about artifacts.
 
 use std::path::PathBuf;
 
@@ -8,7 +8,7 @@ use zlayer_core::access::scope::Scope;
 
 use super::names::{Localize, Qualified, localize_fields};
 
-/// An artifact, and its place on this server's disk.
+/// An artifact, and its path on this server's disk.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ArtifactFile {

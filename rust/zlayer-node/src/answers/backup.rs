@@ -1,4 +1,4 @@
-//! What an operator has to know about a backup before and after its restore.
+//! What an operator needs to know about a backup, before and after restoring it.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ pub struct BackupWork {
     artifacts: BTreeMap<String, Vec<String>>,
     /// Jobs with a run that had not ended.
     unfinished: Vec<String>,
-    /// Jobs whose schedule has been due since, each with the first such time.
+    /// Jobs whose schedule has come due since the backup, each with the first missed time.
     due: BTreeMap<String, UnixMs>,
     /// Named volumes of all projects, by qualified name. The backup has their records, and none of their data.
     volumes: Vec<String>,

@@ -1,4 +1,4 @@
-//! What services have claimed: named volumes and routes.
+//! The named volumes and routes of services.
 
 use serde::Serialize;
 use zlayer_core::access::scope::Scope;
@@ -11,7 +11,7 @@ use zlayer_core::time::UnixMs;
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 struct VolumeView<'a> {
-    /// Qualified name of its service, which may have been removed; for a shared volume, of `_NAME`.
+    /// Qualified name of its service, which may have been removed. For a shared volume, the service is `_NAME`.
     service: &'a str,
     slot: u32,
     name: &'a str,
@@ -63,13 +63,13 @@ struct RouteView<'a> {
     path: &'a str,
     /// Name of the port.
     port: &'a str,
-    /// Middlewares of the proxy that its requests pass.
+    /// The proxy's middlewares that its requests pass through.
     middlewares: &'a [String],
     /// The versions whose replicas serve it.
     versions: Vec<u64>,
 }
 
-/// All routes, sorted by service. During an update, one may be listed twice.
+/// All routes, sorted by service. During an update, a route may be listed twice.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct RouteList<'a> {

@@ -1,10 +1,10 @@
-//! What only a client is told: the public part of nodes and events.
+//! The views of nodes and events that clients get, which omit internal fields.
 
 use std::collections::HashMap;
 
 use serde::Serialize;
 
-/// A node, as much of it as clients are told.
+/// The part of a node that clients can see.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct NodeDocument {
@@ -51,7 +51,7 @@ pub(crate) struct NodeDocuments {
     pub(crate) revision: u64,
 }
 
-/// An event, as much of it as clients are told. What it lacks is empty or 0.
+/// The part of an event that clients can see. Fields that do not apply are empty or 0.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct EventDocument {
@@ -64,7 +64,7 @@ pub(crate) struct EventDocument {
     pub(crate) reason: String,
     pub(crate) detail: String,
     pub(crate) actor: String,
-    /// The node as it is now; None if it is gone or the event is about none.
+    /// The node's current state; None if it was removed, or if the event is not about a node.
     pub(crate) node: Option<NodeDocument>,
 }
 
@@ -74,9 +74,9 @@ pub(crate) struct EventDocument {
 pub(crate) struct EventsNews {
     /// By revision.
     pub(crate) items: Vec<EventDocument>,
-    /// Revision up to which all events are known with these.
+    /// Revision up to which the watch is complete with these events.
     pub(crate) revision: u64,
-    /// Events in between that are kept no more.
+    /// Number of skipped events that are no longer retained.
     pub(crate) lost: u64,
 }
 
@@ -85,6 +85,6 @@ pub(crate) struct EventsNews {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct UnlistedLanes {
     pub(crate) unlisted: Vec<u32>,
-    /// Those whose job's name now belongs to a service.
+    /// The lanes whose job's name now belongs to a service.
     pub(crate) of_services: Vec<u32>,
 }

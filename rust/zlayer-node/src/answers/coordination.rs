@@ -23,7 +23,7 @@ pub(crate) struct ValueDocument {
     pub(crate) created_revision: u64,
     /// Time of the last write, in Unix milliseconds.
     pub(crate) changed_ms: u64,
-    /// The value is deleted when this ends. Absent for a value that is not bound.
+    /// The lock or node whose end deletes the value. Absent for a value that is not bound.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) binding: Option<zlayer_core::record::Binding>,
 }
@@ -44,11 +44,11 @@ pub(crate) struct KeyChange<V> {
 pub(crate) struct ValuesPart<V> {
     /// In order.
     pub(crate) changes: Vec<KeyChange<V>>,
-    /// Revision up to which all changes are known with these.
+    /// Revision up to which the watch is complete with these changes.
     pub(crate) revision: u64,
-    /// What was known before is of no use: these are all values that there are.
+    /// Discard the previous state: these changes list all existing values.
     pub(crate) reset: bool,
-    /// The next part goes on with this one.
+    /// The next part continues this one.
     pub(crate) more: bool,
     /// Checksum of the watched values at `revision`; 0 with `more`.
     pub(crate) mark: u64,
@@ -66,7 +66,7 @@ pub(crate) struct LocksRenewed {
     pub(crate) gone: Vec<HeldLock>,
 }
 
-/// What a server knows of a holder or waiter.
+/// The state of a request for a lock, as one server knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -83,7 +83,7 @@ pub(crate) struct LockTurn {
     pub(crate) claim: Claim,
 }
 
-/// The end of a lock.
+/// The result of holding a lock.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct LockEnd {

@@ -9,21 +9,21 @@ use zlayer_core::state::VolumeUse;
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct DisksView<'a> {
-    /// Every server reads the identities of volumes.
+    /// Whether the feature level is high enough for volumes to have identities.
     pub(crate) identifies: bool,
-    /// Copies that no record names.
+    /// Copies on disks that have no record.
     pub(crate) found: Vec<FoundCopy<'a>>,
     /// Volumes whose workers do not have their data, as qualified `SERVICE.SLOT.NAME`; a shared one's service is `_NAME`.
     pub(crate) missing: Vec<String>,
-    /// The records of the service that was asked for.
+    /// The records of the requested service.
     pub(crate) records: Vec<VolumeRecord<'a>>,
-    /// That service is of the kind `per_node`.
+    /// Whether the requested service is of the kind `per_node`.
     pub(crate) is_per_node: bool,
     /// The node that the slot could move to; null if there is none, or the service was removed.
     pub(crate) target: Option<NodeId>,
-    /// Why there is none, or why the announced declarations can't be applied together; otherwise empty.
+    /// Why there is no target, or why the announced declarations can't be applied together; otherwise empty.
     pub(crate) obstacle: String,
-    /// The other slots that have to move with it, because of shared volumes.
+    /// The other slots that have to move with the slot, because of shared volumes.
     pub(crate) tied: Vec<TiedSlot>,
 }
 
@@ -37,7 +37,7 @@ pub(crate) struct TiedSlot {
     pub(crate) name: String,
 }
 
-/// A copy that no record names.
+/// A copy on a disk that has no record.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct FoundCopy<'a> {
@@ -46,7 +46,7 @@ pub(crate) struct FoundCopy<'a> {
     pub(crate) copy: &'a DiskVolume,
 }
 
-/// A named volume, with what an operation on it has to know.
+/// A named volume, with the facts that an operation on it needs.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct VolumeRecord<'a> {
@@ -55,9 +55,9 @@ pub(crate) struct VolumeRecord<'a> {
     pub(crate) node_id: NodeId,
     /// Id of its copy; 0 if it has none yet.
     pub(crate) id: u64,
-    /// A mark as superseded is void if its number is lower than this.
+    /// Number of failed moves. A copy's "superseded" mark is void if the mark's number is lower.
     pub(crate) failed_moves: u32,
-    /// An operation keeps its slot stopped.
+    /// Whether an operation is keeping its slot stopped.
     pub(crate) is_held: bool,
     pub(crate) state: VolumeUse,
     /// Whether its worker has reported its data; null if that is not known.

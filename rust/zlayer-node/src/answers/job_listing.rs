@@ -1,4 +1,4 @@
-//! What a listing of jobs has if it is asked for their tasks.
+//! The fields that a listing of jobs has with `tasks`.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ pub(crate) struct DeclaredKeys {
     pub(crate) env: BTreeMap<String, String>,
 }
 
-/// Where the tasks of a row are. Those that a run will never start are `cancelled`.
+/// The state of the tasks in a row. Tasks that a run will never start are `cancelled`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -31,7 +31,7 @@ pub(crate) enum TaskRowState {
     Cancelled,
 }
 
-/// Consecutive tasks of which the same is known. Tasks that have ended have a node and times in runs of up to 1,001 tasks.
+/// Consecutive tasks with the same state. Ended tasks have a node and timestamps only in runs of up to 1,001 tasks.
 #[derive(Clone, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct TaskRow {

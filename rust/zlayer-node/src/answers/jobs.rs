@@ -102,7 +102,7 @@ pub(crate) struct RunSummary {
     /// Health of the run. Absent while the leader runs a release before 0.2.0.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub(crate) verdict: Verdict,
-    /// How its tasks run otherwise than declared, such as a limit that is not enforced.
+    /// How its tasks deviate from the declaration, such as a limit that is not enforced.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub(crate) notes: Vec<String>,
     /// Sum of the run times of the attempts that have ended, in milliseconds.
@@ -133,7 +133,7 @@ pub(crate) struct RunSummary {
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct LeftView {
-    /// Number of the files that are there.
+    /// Number of files that still exist.
     pub(crate) files: u64,
     /// Their size, in bytes.
     pub(crate) bytes: u64,
@@ -184,7 +184,7 @@ pub(crate) struct FailureExample {
     pub(crate) node_name: String,
 }
 
-/// A node that gets no more tasks of a run. Its failures have cost no retries.
+/// A node that gets no more tasks of a run. Failures on it were not counted against the retries.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct AvoidedNode {
@@ -207,7 +207,7 @@ pub(crate) struct LaneView {
     /// Null once the lane has ended.
     pub(crate) state: Option<ShownState>,
     pub(crate) detail: String,
-    /// Why it was stopped or given up; absent if it ran out of tasks, and below feature level 7.
+    /// Why the lane was stopped or abandoned; absent if it ran out of tasks, and below feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) stop_cause: Option<StopCause>,
     /// Index of the task that the lane is running.
@@ -218,7 +218,7 @@ pub(crate) struct LaneView {
     pub(crate) restarts: Option<u32>,
 }
 
-/// Where a task is.
+/// The state of a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -244,7 +244,7 @@ pub(crate) struct TaskView {
     pub(crate) restarts: Option<u32>,
 }
 
-/// All that is known of a job and one of its runs, but for the spec.
+/// The details of a job and one of its runs, without the spec.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct JobDetails {

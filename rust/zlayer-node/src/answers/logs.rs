@@ -5,7 +5,7 @@ use zlayer_core::record::Value;
 
 use super::names::Localize;
 
-/// A piece of output, as it was read.
+/// A chunk of output, as it was read.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct LogLine {
@@ -16,13 +16,13 @@ pub(crate) struct LogLine {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<String>"))]
     pub(crate) data: Option<Value>,
-    /// Last bytes of a character that began before; each is a replacement character in `text`.
+    /// The last bytes of a character that started in the previous chunk; each is a replacement character in `text`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) head: Vec<u8>,
-    /// First bytes of a character that is cut; together the last character of `text`.
+    /// The first bytes of a character that continues in the next chunk; together they are the last character of `text`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) tail: Vec<u8>,
-    /// Of a job's lane: index of the task that it belongs to.
+    /// For a job's lane: index of the task that wrote the chunk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) task: Option<u32>,
 }

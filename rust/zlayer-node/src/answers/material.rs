@@ -18,13 +18,13 @@ pub(crate) struct SecretView<'a> {
     pub(crate) updated_by: &'a str,
     /// Identifies the key that its value is encrypted with.
     pub(crate) key_id: &'a str,
-    /// It belongs to one job, and is removed with that; absent otherwise.
+    /// True if the secret belongs to one job, and is removed with it; absent otherwise.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(feature = "schema", schemars(default))]
     pub(crate) for_job: bool,
     /// Names of the services that use it.
     pub(crate) services: Vec<&'a str>,
-    /// Those of them that are jobs.
+    /// The jobs among `services`.
     pub(crate) jobs: Vec<&'a str>,
 }
 
@@ -33,11 +33,11 @@ pub(crate) struct SecretView<'a> {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct SecretsPage<'a>(pub(crate) Page<SecretView<'a>>);
 
-/// A worker's request that the server has authorised, for the embedding program, which has the keys.
+/// A worker's request that the server has authorised. The embedding program fulfils it, because it has the keys.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct MaterialRequest {
-    /// Names the request in its answer.
+    /// Identifies the request in the response.
     pub(crate) id: u64,
     /// The worker that the replica is assigned to.
     pub(crate) node_id: NodeId,

@@ -1,4 +1,4 @@
-//! Answers to requests about the servers of a cluster.
+//! Responses about the servers of a cluster.
 
 use std::collections::BTreeMap;
 
@@ -140,7 +140,7 @@ pub(crate) struct WallClock {
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct BackupTrust {
-    /// Addresses, `host:port`, of each server by its id, in digits: for servers, and for workers.
+    /// By server id in decimal, the server's `host:port` for other servers and for workers.
     pub servers: BTreeMap<String, Vec<String>>,
     /// Certificates of its CAs, PEM: two during a rotation; an empty text before the first one.
     pub cas: Vec<String>,

@@ -1,4 +1,4 @@
-//! The JSON documents that a server or a client gives to the program that embeds it.
+//! The JSON responses that a server or a client returns to the program that embeds it.
 //!
 //! Python's types, and through them parts of the `OpenAPI` document, are generated from these: see `crate::schema`. The
 //! doc comments here are published there.

@@ -11,7 +11,7 @@ use zlayer_scheduler::verdict::Verdict;
 
 use super::page::{Page, Stale};
 
-/// The state as users see it: a node that is up and drains is `Draining`.
+/// The state that users see: a `Ready` node that is being drained is `Draining`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) enum NodeState {
@@ -44,7 +44,7 @@ pub(crate) struct ResourcesView {
     pub(crate) disk_bytes: u64,
 }
 
-/// What the leader observes of a node. Another server knows it of its own connections alone.
+/// The leader's observations of a node. A follower has them only for its own connections.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Observed"))]
 pub(crate) struct ObservedView {
@@ -92,10 +92,10 @@ pub(crate) struct NodeView {
     /// The devices that replicas hold, such as GPUs. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) devices_in_use: Vec<DeviceUse>,
-    /// What its replicas and tasks reserve. Omitted if that is nothing.
+    /// The resources that its replicas and tasks reserve. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Amounts::is_empty")]
     pub(crate) reserved: Amounts,
-    /// The part of that which services reserve, and so no task will get. Omitted likewise.
+    /// The part of `reserved` that services hold, which tasks can't get. Omitted if there is none.
     #[serde(default, skip_serializing_if = "Amounts::is_empty")]
     pub(crate) reserved_by_services: Amounts,
     pub(crate) labels: Labels,
@@ -151,7 +151,7 @@ pub(crate) struct EventView {
     pub(crate) node_name: String,
     pub(crate) reason: Option<Reason>,
     pub(crate) detail: String,
-    /// `detail` as people read it, with `vision/web` for `vision..web`. Omitted if that is the same.
+    /// `detail` for display, with `vision/web` in place of `vision..web`. Omitted if both are the same.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) text: Option<String>,
     /// Name of the API token that caused the event; empty for the cluster's own actions.

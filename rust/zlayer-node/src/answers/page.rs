@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-/// Marks what a server that does not lead has read.
+/// Marks a response from a server that is not the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]

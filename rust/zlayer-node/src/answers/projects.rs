@@ -1,4 +1,4 @@
-//! Answers about projects.
+//! Responses about projects.
 
 use serde::Serialize;
 use zlayer_core::project::ProjectRecord;
@@ -9,7 +9,7 @@ use zlayer_core::time::UnixMs;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ProjectView<'a> {
     pub(crate) settings: &'a ProjectRecord,
-    /// Changes with the settings.
+    /// Changes whenever the settings change.
     pub(crate) revision: u64,
     pub(crate) services: usize,
     pub(crate) jobs: usize,
@@ -34,11 +34,11 @@ pub(crate) struct OwnedItem<'a> {
     /// `PROJECT..NAME`, or `NAME` alone in the project `default`.
     pub(crate) name: &'a str,
     pub(crate) is_job: bool,
-    /// When its schedule starts the owner's next run; null if it does not.
+    /// When the job's schedule starts the owner's next run; null if it does not.
     pub(crate) next_run_ms: Option<UnixMs>,
     /// The owner's runs that have not ended.
     pub(crate) runs: Vec<u64>,
-    /// The owner's own account, if its newest version runs as that. Its schedule then starts runs only while the token exists.
+    /// The owner's account, if the newest version runs under it. The schedule then starts runs only while the token exists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) user: Option<&'a str>,
 }
@@ -47,15 +47,15 @@ pub(crate) struct OwnedItem<'a> {
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "MemberAccess"))]
 pub(crate) struct Access {
-    /// This server knows the service or job.
+    /// Whether this server knows the service or job.
     pub(crate) exists: bool,
-    /// Why the member may not; null if it may.
+    /// Why access is refused; null if it is allowed.
     pub(crate) refusal: Option<String>,
-    /// Fences of the lanes whose left files it may read; null if this server does not know the replica.
+    /// Fences of the lanes whose leftover files the member may read; null if this server does not know the replica.
     pub(crate) lanes: Option<Vec<u64>>,
 }
 
-/// The work that goes on in the name of an owner.
+/// The services and jobs that an owner has running, queued or scheduled.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct OwnedWork<'a> {

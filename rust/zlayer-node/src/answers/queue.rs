@@ -13,7 +13,7 @@ use super::names::Localize;
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct QueueEntry {
-    /// Its place among all in the cluster that wait for room, from 1; null if it does not wait for room.
+    /// Its position among all entries in the cluster that wait for capacity, from 1; null if it does not wait for capacity.
     pub(crate) position: Option<usize>,
     pub(crate) project: String,
     /// Name of the token that submitted it.
@@ -31,7 +31,7 @@ pub(crate) struct QueueEntry {
     pub(crate) running: u32,
     /// Tasks or replicas that have yet to start.
     pub(crate) waiting: u32,
-    /// When the run was made, or the service's version.
+    /// When the run or the service's version was created.
     pub(crate) created_ms: UnixMs,
     /// Its program and arguments, cut after 200 characters. A leader before 0.3.0 leaves it out, and so does an attached service.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -49,14 +49,14 @@ pub(crate) struct QueueEntry {
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct QueueView {
-    /// First what has all the room that it wants, then what waits for room, in the scheduler's order, then what waits for
-    /// something else.
+    /// First the entries that are fully placed, then those that wait for capacity in the scheduler's order, then those that wait
+    /// for something else.
     pub(crate) items: Vec<QueueEntry>,
     /// Number of entries that match the request, listed or not.
     pub(crate) total: usize,
     /// The requested project, or all, by name.
     pub(crate) projects: Vec<ProjectTotals>,
-    /// Resources of all nodes that take work.
+    /// Resources of all nodes that accept work.
     pub(crate) capacity: Amounts,
     /// What all projects have reserved.
     pub(crate) held: Amounts,
@@ -68,7 +68,7 @@ pub(crate) struct QueueView {
 
 impl Localize for QueueView {}
 
-/// What one owner has reserved in one project, times the time for which it was reserved.
+/// The resources that one owner has reserved in one project, multiplied by the time for which they were reserved.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct OwnerUsage {

@@ -1,4 +1,4 @@
-//! Bootstrap tokens, API tokens and the CA. None of these holds a secret in the clear.
+//! Bootstrap tokens, API tokens and the CA. No response contains an unencrypted secret.
 
 use std::collections::BTreeMap;
 
@@ -54,7 +54,7 @@ pub(crate) struct ApiTokenView<'a> {
     /// The project that it is limited to; absent for a token of the whole cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) project: Option<&'a str>,
-    /// The account that its work runs as; absent if that is its project's.
+    /// The account that its services and jobs run as; absent if that is the project's account.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) user: Option<&'a str>,
     /// Permissions in addition to the scope.
@@ -71,14 +71,14 @@ pub(crate) struct ApiTokenView<'a> {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ApiTokensPage<'a>(pub(crate) Page<ApiTokenView<'a>>);
 
-/// A rotation of the CA that is under way.
+/// A rotation of the CA that is in progress.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "CaRotation"))]
 pub(crate) struct RotationView<'a> {
     /// `trust`: all members are told to trust the new CA; `sign`: the new CA signs certificates.
     pub(crate) stage: CaStage,
     pub(crate) started_ms: UnixMs,
-    /// Certificate of the CA before, PEM.
+    /// Certificate of the previous CA, PEM.
     pub(crate) previous: &'a str,
     /// Certificate of the next CA, PEM.
     pub(crate) next: &'a str,
@@ -86,13 +86,13 @@ pub(crate) struct RotationView<'a> {
     pub(crate) spread_ms: u64,
 }
 
-/// What a server has to do for the CA.
+/// The state of the CA, which tells a server what to do next.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct CaView<'a> {
     pub(crate) rotation: Option<RotationView<'a>>,
     /// Certificate of the only CA since the last rotation, PEM; empty if there was none.
     pub(crate) certificate: &'a str,
-    /// Whether this server has taken the rotation's stage, as far as the cluster knows.
+    /// Whether the cluster has recorded that this server has reached the rotation's stage.
     pub(crate) is_taken: bool,
 }

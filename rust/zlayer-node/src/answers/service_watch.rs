@@ -9,16 +9,16 @@ use zlayer_core::service::StopCause;
 
 use super::names::{Qualified, localize_fields};
 
-/// How far somebody has read a table. All 0 for who has read none.
+/// A reader's position in a table. All fields are 0 for a new reader.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct TablePosition {
-    /// Random number of the table.
+    /// Random id of the table.
     pub table: u64,
     /// Number of the newest change that was read.
     pub change: u64,
-    /// Changes up to this one did not concern who began to read after them.
+    /// The newest change when the reader started. Earlier removals are skipped.
     pub begin: u64,
 }
 
@@ -26,18 +26,18 @@ pub struct TablePosition {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ServiceItem"))]
 pub(crate) struct ServiceSummary {
-    /// Version that it is brought to.
+    /// Target version.
     pub(crate) version: u64,
-    /// Number of replicas that it shall have.
+    /// Desired number of replicas.
     pub(crate) wanted: u64,
     /// Number of slots with a healthy replica.
     pub(crate) ready: u64,
-    /// Where its update is, such as `rolling`.
+    /// Phase of its rollout, such as `rolling`.
     #[cfg_attr(feature = "schema", schemars(with = "super::services::ShownPhase"))]
     pub(crate) phase: String,
 }
 
-/// The state of a service's replica, as every answer and watch has it.
+/// The state of a service's replica, as in every response and watch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ReplicaItem"))]
 pub(crate) struct ReplicaSummary {
@@ -49,9 +49,9 @@ pub(crate) struct ReplicaSummary {
     /// Such as `healthy`.
     #[cfg_attr(feature = "schema", schemars(with = "super::services::ShownState"))]
     pub(crate) state: String,
-    /// How often it was started again on its node.
+    /// Number of restarts on its node.
     pub(crate) restarts: u32,
-    /// What its node says of it, for people.
+    /// Human-readable detail from its worker.
     pub(crate) detail: String,
     /// Number of each port, by name.
     pub(crate) ports: BTreeMap<String, u16>,
@@ -88,16 +88,16 @@ pub(crate) struct ItemChange {
     pub(crate) item: Option<Arc<Item>>,
 }
 
-/// What somebody gets who reads a table.
+/// A page of a table's changes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ServicesPart"))]
 pub(crate) struct TablePage {
     pub(crate) changes: Vec<ItemChange>,
-    /// Where to read on.
+    /// The position for the next request.
     pub(crate) position: TablePosition,
-    /// What was read before is of no use: from here on all items follow.
+    /// Discard the previous state: all items follow from here on.
     pub(crate) reset: bool,
-    /// There is more to read already.
+    /// More changes are ready to be read.
     pub(crate) more: bool,
     /// The server could not catch up with the leader in time, so this is its last known state.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -123,9 +123,9 @@ pub(crate) enum SelectedNews {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ServicesNews {
     pub(crate) changes: Vec<ItemChange>,
-    /// What was known before is of no use: from here on all services follow.
+    /// Discard the previous state: all services follow from here on.
     pub(crate) reset: bool,
-    /// The next part goes on with this one.
+    /// The next part continues this one.
     pub(crate) more: bool,
     /// The server could not catch up with the leader in time, so this is its last known state.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

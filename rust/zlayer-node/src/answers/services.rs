@@ -13,7 +13,7 @@ use zlayer_scheduler::verdict::Verdict;
 use super::names::{Qualified, localize_fields};
 use super::service_watch::ReplicaSummary;
 
-/// Where a service's rollout is.
+/// The phase of a service's rollout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Phase"))]
 #[serde(rename_all = "snake_case")]
@@ -94,8 +94,8 @@ pub(crate) struct ServiceChanged {
     pub(crate) version: u64,
     pub(crate) wanted: usize,
     pub(crate) is_new: bool,
-    /// In a dry run of a declaration: it is there already, and no version waits, no update is held, and its last run has not
-    /// failed or been cancelled.
+    /// In a dry run of a declaration: the declaration is already in effect, no version is waiting, no update is held, and the
+    /// last run has not failed or been cancelled.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) up_to_date: bool,
     /// Number of replicas to start; `stop` counts those to stop, and `pending` those that cannot be placed.
@@ -123,7 +123,7 @@ pub(crate) struct ServiceChanged {
 
 localize_fields!(ServiceChanged { name });
 
-/// A run that a retry has brought back.
+/// A run that a retry has queued again.
 #[derive(Clone, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct RevivedRun {
@@ -164,11 +164,11 @@ pub(crate) struct ServiceOverview {
     /// The version that waits for its needs, if one does.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) waiting: Option<WaitingView>,
-    /// Version that the last update has turned back from; null if there is none.
+    /// Version that the last update was rolled back from; null if there is none.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub(crate) abandoned_version: Option<u64>,
-    /// Milliseconds until the rollout of `version` is done if nothing happens meanwhile: 0 if it is done, and null if it waits
-    /// for more than time. A stopped service is done when no replica is left.
+    /// Milliseconds until the rollout of `version` is done if nothing else happens: 0 if it is done, and null if it waits for
+    /// something other than a timer. A stopped service is done when no replica is left.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub(crate) done_in_ms: Option<u64>,
 }
@@ -182,7 +182,7 @@ pub(crate) struct WaitingView {
     pub(crate) version: u64,
     /// Whether a need has failed.
     pub(crate) failed: bool,
-    /// What it waits for, or what has failed.
+    /// What the version is waiting for, or which need has failed.
     pub(crate) text: String,
     /// By name, the run of each needed job that has not succeeded, and the version of each needed service (0 for any).
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -240,7 +240,7 @@ pub(crate) struct FormerView {
     pub(crate) node_id: NodeId,
     /// Empty for a node that was removed.
     pub(crate) node_name: String,
-    /// Why it was stopped or given up; absent if that was below feature level 7.
+    /// Why the replica was stopped or abandoned; absent if that happened below feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) stop_cause: Option<StopCause>,
 }
@@ -258,7 +258,7 @@ pub(crate) struct NodeReason {
     pub(crate) text: String,
 }
 
-/// All that is known of a service but for its specs.
+/// The details of a service, without its specs.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ServiceDetails {
@@ -286,7 +286,7 @@ pub(crate) struct ServiceView {
     #[serde(flatten)]
     pub(crate) details: ServiceDetails,
     pub(crate) spec: Spec,
-    /// None unless a cut network left two declarations and nobody has changed the service since.
+    /// The declaration that lost a conflict after a network partition, until the service is changed again; otherwise null.
     pub(crate) superseded: Option<Superseded>,
 }
 

@@ -30,7 +30,7 @@ impl From<Role> for ServerRole {
     }
 }
 
-/// Whether the leader answered, or a server that may be behind.
+/// Whether the response comes from the leader, or from a server that may be behind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -120,7 +120,7 @@ pub(crate) struct ServerClock {
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ClusterTime {
-    /// Expiry time, in Unix milliseconds.
+    /// The cluster's time, in Unix milliseconds.
     pub(crate) time_ms: UnixMs,
     /// Whether a majority of the servers' clocks currently agree.
     pub(crate) agreed: bool,

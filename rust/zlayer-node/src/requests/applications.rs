@@ -1,4 +1,4 @@
-//! Questions about applications, and about the files that services came from.
+//! Queries for applications, and for the files that services were applied from.
 
 use serde::{Deserialize, Serialize};
 
@@ -25,7 +25,7 @@ pub struct ApplicationQuery {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct SourcesQuery {
-    /// What stands for the folder: the part of a source before its `/`.
+    /// Identifies the folder: the part of a source before its `/`.
     pub folder: String,
     /// Name of the project; none for `default`.
     #[serde(default)]

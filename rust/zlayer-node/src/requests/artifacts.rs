@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A request about one artifact. The server that gets it carries it out, and answers with the file's place on its disk.
+/// A request about one artifact. The receiving server handles it, and responds with the file's path on its disk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -12,11 +12,11 @@ pub struct ArtifactRequest {
     /// Its size in bytes; `find` and `fetch` ignore it.
     #[serde(default)]
     pub size: u64,
-    /// What is asked.
+    /// The operation.
     pub verb: ArtifactVerb,
 }
 
-/// What is asked about an artifact.
+/// An operation on an artifact.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -25,10 +25,10 @@ pub enum ArtifactVerb {
     Find,
     /// Make sure that this server has it.
     Fetch,
-    /// Check that this server can take it.
+    /// Check that this server has space for it.
     Admit,
-    /// As `admit`, and create an empty file beside its place, with the space for it. The caller then writes that file, verifies
-    /// it and renames it to the hash.
+    /// As `admit`, and also create a temporary file with that space reserved. The caller writes the file, verifies it, and
+    /// renames it to the hash.
     Reserve,
     /// Make sure that a majority of the servers has it on disk.
     Replicate,

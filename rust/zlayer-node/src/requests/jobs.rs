@@ -14,7 +14,7 @@ pub struct JobsQuery {
     /// Name of the project; none for `default`, `*` for all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// Jobs at most, up to 1,000; 0 stands for 200.
+    /// Maximum number of jobs, up to 1,000; 0 means 200.
     pub limit: usize,
     /// Only jobs with these names; empty for all. A leader before 0.4.0 refuses this field and the following ones.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
@@ -46,13 +46,13 @@ pub struct JobQuery {
     /// Index of a task to describe. Only the lanes that may have run it are listed then.
     #[serde(default)]
     pub task: Option<u32>,
-    /// List the reason of each node that takes no further lane.
+    /// List the reason why each node accepts no further lane.
     #[serde(default)]
     pub why: bool,
-    /// Wait until the job has another revision than this.
+    /// Wait until the job's revision differs from this.
     #[serde(default)]
     pub after_revision: u64,
-    /// Longest wait, up to 10,000 milliseconds.
+    /// Maximum wait in milliseconds, up to 10,000.
     #[serde(default)]
     pub wait_ms: u64,
     /// List the run's stored outputs.

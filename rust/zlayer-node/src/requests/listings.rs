@@ -11,16 +11,16 @@ use zlayer_core::selector::Selector;
 pub struct NodesQuery {
     /// Only nodes with ids above this.
     pub after_id: NodeId,
-    /// Nodes on the page at most; 0 stands for 1,000.
+    /// Maximum number of nodes; 0 means 1,000.
     pub limit: usize,
     /// Only nodes in one of these states: `Ready`, `Suspect`, `Unreachable`, `Draining`, `Left`. Empty for all.
     #[cfg_attr(feature = "schema", schemars(with = "Vec<crate::answers::nodes::NodeState>"))]
     pub states: Vec<String>,
     /// Only nodes with all of these labels.
     pub labels: Labels,
-    /// Only nodes that it selects.
+    /// Only nodes that match this selector.
     pub selector: Selector,
-    /// Leave out what needs a scan of all replicas of a node: its pinned services, and its devices and volumes in use.
+    /// Omit the fields that need a scan of all replicas of a node: its pinned services, and its devices and volumes in use.
     pub brief: bool,
 }
 
@@ -29,10 +29,10 @@ pub struct NodesQuery {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct TokensQuery {
-    /// Only tokens with ids above this, in the order of text.
+    /// Only tokens whose ids sort after this.
     pub after: String,
-    /// Only tokens whose ids begin so.
+    /// Only tokens whose ids start with this.
     pub prefix: String,
-    /// Tokens on the page at most; 0 stands for 1,000.
+    /// Maximum number of tokens; 0 means 1,000.
     pub limit: usize,
 }

@@ -1,4 +1,4 @@
-//! Requests and answers that the server, its peers, clients and the embedding program share.
+//! The requests that servers, clients and the embedding program share. `admin.rs` declares the admin requests.
 
 #![warn(clippy::wildcard_enum_match_arm)]
 

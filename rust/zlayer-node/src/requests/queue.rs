@@ -16,7 +16,7 @@ pub struct QueueQuery {
     pub waiting: bool,
     /// Entries to skip.
     pub offset: usize,
-    /// Entries at most, up to 1,000; 0 for the totals alone.
+    /// Maximum number of entries, up to 1,000; 0 returns only the totals.
     pub limit: usize,
 }
 
@@ -27,6 +27,6 @@ pub struct QueueQuery {
 pub struct AccountingQuery {
     /// Only this project; none for all.
     pub project: Option<String>,
-    /// Start of the time.
+    /// Start of the period.
     pub since_ms: UnixMs,
 }

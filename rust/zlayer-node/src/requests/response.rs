@@ -10,7 +10,7 @@ use zlayer_raft::{MembershipError, ProposeError};
 use super::values::ValueAnswer;
 use crate::artifacts::ArtifactError;
 
-/// The answer to a command or an admin request.
+/// The response to a command or an admin request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AdminResponse {
@@ -24,7 +24,7 @@ pub enum AdminResponse {
 }
 
 impl AdminResponse {
-    /// Answer with a type of `crate::answers`. That can't fail: keys are text and numbers are finite.
+    /// Serialise a type of `crate::answers`. That can't fail, because keys are strings and numbers are finite.
     pub(crate) fn document(answer: &impl Serialize) -> Self {
         Self::Document(serde_json::to_value(answer).unwrap_or_default())
     }

@@ -1,4 +1,4 @@
-//! Which services somebody watches.
+//! A selection of services to watch.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,10 +6,11 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use zlayer_core::project::{is_qualified, project_of};
 
-/// Most names in a union of selections; one with more selects everything. Derived: below the largest message between servers.
+/// Maximum number of names in a union of selections, so that it fits into a message between servers. A larger union selects
+/// everything.
 const UNION_NAMES_MAX: usize = 20_000;
 
-/// Services, whether they exist or not. The default has none.
+/// A set of services, which need not exist. The default is empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -28,7 +29,7 @@ impl ServiceSelection {
         Self { all: project.is_none(), projects: project.into_iter().collect(), ..Self::default() }
     }
 
-    /// Select services by their qualified names. A text that no service can have as its name selects nothing.
+    /// Select services by their qualified names. An invalid name selects nothing.
     pub(crate) fn named(names: impl IntoIterator<Item = impl Into<Arc<str>>>) -> Self {
         let names = names.into_iter().map(Into::into).filter(|name: &Arc<str>| is_qualified(name));
         Self { names: names.collect(), ..Self::default() }
@@ -38,7 +39,7 @@ impl ServiceSelection {
         self.all || self.names.contains(name) || self.projects.contains(project_of(name))
     }
 
-    /// Whether it has all services of another selection.
+    /// Whether this selection includes all services of another.
     pub(crate) fn covers(&self, other: &Self) -> bool {
         self.all
             || !other.all

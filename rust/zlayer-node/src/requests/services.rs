@@ -18,7 +18,7 @@ pub struct ServicesQuery {
     /// Name of the project; none for `default`, `*` for all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// Services at most; 0 stands for 1,000.
+    /// Maximum number of services; 0 means 1,000.
     pub limit: usize,
 }
 
@@ -29,11 +29,11 @@ pub struct ServicesQuery {
 pub struct ServiceQuery {
     /// Name of the service.
     pub name: String,
-    /// List the reason of each node that takes no further replica.
+    /// List the reason why each node accepts no further replica.
     pub why: bool,
 }
 
-/// What the workers of a server report, for the leader.
+/// The reports of a server's workers, for the leader.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct WorkerReportsRequest {
@@ -54,11 +54,11 @@ pub struct LogsQuery {
     pub slot: u32,
     /// Fence of the replica.
     pub fence: u64,
-    /// Position to begin at: 0, or `next` of an earlier answer.
+    /// Position to start at: 0, or `next` of an earlier response.
     pub cursor: u64,
     /// Only output from this time on, Unix milliseconds.
     pub since_ms: u64,
-    /// Of a job's lane: only the output of the task with this index.
+    /// For a job's lane: only the output of the task with this index.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub task: Option<u32>,
 }
@@ -68,17 +68,17 @@ pub struct LogsQuery {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ServiceWatchQuery {
-    /// How far it has read.
+    /// The position after which changes are wanted.
     pub after: TablePosition,
     /// Qualified names of the services; empty for all.
     pub names: Vec<String>,
     /// Without `names`: only the services of this project.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// Only the services that have a port of this name now. It suits a listing, and not a lasting watch.
+    /// Only the services that currently have a port with this name. Meant for a single listing, and not for a lasting watch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub port: Option<String>,
-    /// Only tell which services change, each as a change without an item. No server keeps any replicas for that.
+    /// Only report which services change, each as a change without an item. No server then needs to track their replicas.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub names_only: bool,
     /// Try again to catch up with the leader, after a stale page. The response then comes within a few seconds.
@@ -89,12 +89,12 @@ pub struct ServiceWatchQuery {
     pub is_behind: bool,
 }
 
-/// What a follower wants of the leader's table of services.
+/// A follower's request for the leader's table of services.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct SelectedNewsQuery {
-    /// How far it has read; none to ask only where the table ends, once it is up to date.
+    /// The position after which changes are wanted; none to get only the end of the table, once it is up to date.
     pub after: Option<TablePosition>,
     /// The services that the table must have.
     pub selection: ServiceSelection,
@@ -112,7 +112,7 @@ pub struct NodeReplicasQuery {
     pub project: Option<String>,
 }
 
-/// Which stream a worker is asked to bring.
+/// The stream that a worker is asked to open.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -121,6 +121,6 @@ pub struct StreamQuery {
     pub node_id: u64,
     /// Id of the server at which the caller waits.
     pub server: u64,
-    /// Number under which it waits.
+    /// The number that identifies the stream at that server.
     pub id: u64,
 }

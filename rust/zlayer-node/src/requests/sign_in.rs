@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 pub struct SignInCode {
     /// SHA-256 of the code.
     pub hash: String,
-    /// SHA-256 of the API token that asked for it.
+    /// SHA-256 of the API token that requested the code.
     pub owner: String,
-    /// Secret of the session that it is exchanged for.
+    /// Secret of the session that the code is exchanged for.
     pub session: String,
-    /// How long it can be used, milliseconds.
+    /// Lifetime of the code, in milliseconds.
     pub ttl_ms: u64,
 }

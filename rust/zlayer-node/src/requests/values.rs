@@ -3,7 +3,7 @@
 use zlayer_core::command::{Command, Condition, Write};
 use zlayer_core::record::{Value, ValueRecord};
 
-/// A write of values. Answered by [`ValueAnswer::Revision`], or by the outcome that refuses it.
+/// A write of values. The response is [`ValueAnswer::Revision`], or a refusal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ValueWrite {
     /// Write one key.
@@ -64,7 +64,7 @@ pub struct ChangedValue {
     pub revision: u64,
 }
 
-/// The answer to a write, a read or a watch of values.
+/// The response to a write, a read or a watch of values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ValueAnswer {
     /// The revision of a write.
@@ -75,13 +75,13 @@ pub enum ValueAnswer {
     Changes {
         /// In order.
         changes: Vec<ChangedValue>,
-        /// Revision up to which all changes are known with these.
+        /// Revision up to which the watch is complete with these changes.
         revision: u64,
-        /// What was known before is of no use: these are all values that there are.
+        /// Discard the previous state: these changes list all existing values.
         reset: bool,
-        /// The next part goes on with this one.
+        /// The next part continues this one.
         more: bool,
-        /// The connection had ended: this does not go on with the part before.
+        /// The connection was reopened, so this part does not continue the previous one.
         reopened: bool,
     },
     /// Private material of a replica.

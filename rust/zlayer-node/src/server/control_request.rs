@@ -1,4 +1,4 @@
-//! What servers can be asked for.
+//! The requests that a server handles, and their encoding between servers.
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
@@ -18,36 +18,36 @@ use crate::requests::{
     WorkerReportsRequest, classify_command,
 };
 
-/// Time limit for the leader's answer to an admin request: a new server may have to get the whole log first.
+/// Time limit for long requests. A new server may have to receive the whole log first.
 const ADMIN_LIMIT: Duration = Duration::from_secs(70);
 
-/// Time limit for telling another server this one's address.
+/// Time limit for announcing this server's address, and for similar notices.
 pub(super) const ANNOUNCE_LIMIT: Duration = Duration::from_secs(2);
 
-/// Start of a request in `MessagePack`: a map with the one key `command`. No JSON begins with it.
+/// Prefix of a request in `MessagePack`: a map with the single key `command`. No JSON starts with these bytes.
 const PACKED_COMMAND: &[u8] = b"\x81\xa7command";
 
-/// Deepest nesting of such a command. Derived: twice that of a bound value in a transaction in a batch.
+/// Maximum nesting depth of a packed command: twice that of a bound value in a transaction in a batch.
 const PACKED_DEPTH_MAX: usize = 16;
 
-/// What a server can be asked for, by its embedding program or by another server.
+/// A request from a server's embedding program, or from another server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum ControlRequest {
     /// Propose a command.
     Command(Command),
-    /// Carry out an admin request. The name that servers give it on the wire stays.
+    /// Handle an admin request. Released servers know it as `asked`.
     #[serde(rename = "asked")]
     Admin(AdminRequest),
-    /// Use this address of the server that sends this, from now on.
+    /// Use this address for the sender from now on.
     Announce(MemberOptions),
-    /// Take what the workers of the server that sends this report.
+    /// Accept the reports of the sender's workers.
     WorkerReports(WorkerReportsRequest),
-    /// Take over desired state that the sender has decided, as the leader of a cluster without a vote.
+    /// In mode `static`: adopt desired state from the sender, which is the leader.
     Adopt(Vec<DesiredState>),
-    /// Return desired state that the sender lacks, in a cluster without a vote: it knows these lineages.
+    /// In mode `static`: return the desired state that the sender is missing, given the lineages that it has.
     ReadDesired(Vec<(ItemKey, Lineage)>),
-    /// Count the sender as left: the process with this incarnation stops. In a cluster without a vote.
+    /// In mode `static`: mark the sender as left, because its process with this incarnation is stopping.
     Leave(u64),
 }
 
@@ -70,8 +70,8 @@ impl ControlRequest {
         }
     }
 
-    /// Encode the request for another server, as JSON. If that server `knows_packed`, writes of values are `MessagePack`, which
-    /// has no need of base64.
+    /// Encode the request for another server, as JSON. If that server `knows_packed`, writes of values use `MessagePack`, which
+    /// avoids base64.
     pub(super) fn encode(&self, knows_packed: bool) -> Result<Vec<u8>, String> {
         if knows_packed
             && let Self::Command(
@@ -84,7 +84,7 @@ impl ControlRequest {
         serde_json::to_vec(self).map_err(|error| error.to_string())
     }
 
-    /// Decode either form of [`ControlRequest::encode`].
+    /// Decode either format of [`ControlRequest::encode`].
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, String> {
         match bytes.strip_prefix(PACKED_COMMAND) {
             Some(packed) => unpack_command(packed, PACKED_DEPTH_MAX).map(Self::Command),
@@ -92,7 +92,7 @@ impl ControlRequest {
         }
     }
 
-    /// Time limit for the answer of another server.
+    /// Time limit for another server's response.
     pub(super) fn limit(&self) -> Duration {
         match self.policy().limit {
             TimeLimit::Notice => ANNOUNCE_LIMIT,
@@ -120,11 +120,11 @@ impl ControlRequest {
     }
 }
 
-/// Decode another server's answer.
+/// Decode another server's response.
 ///
 /// # Errors
-/// Why it is unknown whether the request was carried out. That includes a server that stopped meanwhile: passed on, its error
-/// would say that this server has stopped.
+/// The reason why the outcome is unknown. That includes the other server stopping: if its error were passed on, the caller would
+/// conclude that this server has stopped.
 pub(super) fn decode_answer(bytes: &[u8]) -> Result<Result<AdminResponse, AdminError>, String> {
     match serde_json::from_slice(bytes) {
         Ok(Err(

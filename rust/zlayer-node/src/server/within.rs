@@ -1,4 +1,4 @@
-//! A server as one scope sees it: the requests and views whose answers depend on the caller's project.
+//! The requests and views of a server whose responses depend on the caller's project.
 
 use std::sync::Arc;
 
@@ -17,14 +17,14 @@ use crate::artifacts::error::{ArtifactError, Reason};
 use crate::requests::artifacts::{ArtifactRequest, ArtifactVerb};
 use crate::requests::{AdminError, AdminRequest, AdminResponse, NodesQuery};
 
-/// A server within a scope. Within a project, names are local, and the other projects' things do not exist.
+/// A server as seen from one scope. Within a project, names are local, and nothing of other projects is visible.
 pub struct Within<'a> {
     pub(super) parts: &'a ServerParts,
     pub(super) scope: Scope,
 }
 
 impl Within<'_> {
-    /// Carry out an admin request, on the leader if the request needs it. Its answer comes under the ticket. Never blocks.
+    /// Start an admin request, on the leader if it needs one. Its response is delivered under the ticket. Never blocks.
     pub fn admin_request(self, ticket: u64, request: AdminRequest) {
         let Self { parts, scope } = self;
         if let Some(pending) = parts.completions.begin(ticket) {
@@ -40,7 +40,7 @@ impl Within<'_> {
         views::nodes(&self.parts.shared.admin, &self.scope, query)
     }
 
-    /// One node, in the form of an item of [`Within::nodes_json`].
+    /// One node, in the format of an item of [`Within::nodes_json`].
     pub fn node_json(&self, id: NodeId) -> Option<Vec<u8>> {
         views::node(&self.parts.shared.admin, &self.scope, id)
     }
@@ -51,13 +51,13 @@ impl Within<'_> {
         views::status(&self.parts.shared.admin, &self.scope, env!("CARGO_PKG_VERSION"), &listen)
     }
 
-    /// A page of events: `{"items": […], "revision": newest, "first_kept": …}`; from `first_kept` on every event of the
-    /// asked classes is kept. A project also gets the events of nodes.
+    /// A page of events: `{"items": […], "revision": newest, "first_kept": …}`. All events of the requested classes are retained
+    /// from `first_kept` on. A project also gets the events of nodes.
     pub fn events_json(&self, query: &EventsQuery) -> Vec<u8> {
         views::events(&self.parts.shared.admin, &self.scope, query)
     }
 
-    /// The declaration of a version of a service; `None` if that version is not kept.
+    /// The declaration of a version of a service; `None` if that version is no longer retained.
     pub fn service_spec_json(&self, name: &str, version: u64) -> Option<Vec<u8>> {
         views::service_spec(&self.parts.shared.admin, &self.scope.qualify(name), version)
     }
@@ -77,7 +77,7 @@ impl Within<'_> {
         secret_views::secrets(&self.parts.shared.admin, &self.scope)
     }
 
-    /// The services and jobs that go on in the name of an owner: `{"items": […], "total": n}`.
+    /// The services and jobs that an owner has running, queued or scheduled: `{"items": […], "total": n}`.
     pub fn owned_work_json(&self, owner: &str) -> Vec<u8> {
         project_views::owned_work(&self.parts.shared.admin, &self.scope, owner)
     }
@@ -109,7 +109,7 @@ async fn answer(
     Ok(answer)
 }
 
-/// Let another project's artifact look like one that nobody has, and keep an upload within its project's share.
+/// Report another project's artifact as missing, and check an upload against its project's share of the disk.
 async fn check_artifact(
     forwarder: &Forwarder,
     project: &str,

@@ -1,4 +1,4 @@
-//! Read-only views of API tokens, as JSON; none holds a secret or its hash.
+//! Read-only views of API tokens, as JSON. No view contains a secret or its hash.
 
 use zlayer_core::access::api_token::{ApiScope, ApiTokenRecord};
 use zlayer_core::record::NodeId;
@@ -10,7 +10,7 @@ use super::views::{bytes, consistency};
 use crate::answers::page::Page;
 use crate::answers::secrets::{ApiTokenView, ApiTokensPage};
 
-/// Name of the secret that each server makes for the operators of its machine.
+/// Name of the admin token that each server creates for the operators of its machine.
 const SERVER_SECRET: &str = "admin";
 
 impl<'a> ApiTokenView<'a> {
@@ -28,7 +28,7 @@ impl<'a> ApiTokenView<'a> {
         }
     }
 
-    /// The admin secret of a node of a cluster without a vote.
+    /// The admin token of a node in mode `static`.
     fn of_static_node(state: &State, id: NodeId) -> Option<Self> {
         state.node(id).map(|node| Self::of_server(id, node.enrolled_ms))
     }
@@ -48,7 +48,7 @@ impl<'a> ApiTokenView<'a> {
     }
 }
 
-/// All API tokens, by name; then the servers with an admin secret of their own, by id.
+/// All API tokens by name, followed by the servers' own admin tokens by server id.
 pub(crate) fn api_tokens(admin: &Admin) -> Vec<u8> {
     admin.common.state.with_state(|state| {
         let tokens =
@@ -68,7 +68,7 @@ pub(crate) fn api_tokens(admin: &Admin) -> Vec<u8> {
     })
 }
 
-/// The token whose secret has this hash, with the end of that secret; `None` if there is none.
+/// The token whose secret has this hash, with that secret's expiry time; `None` if there is no such token.
 pub(crate) fn secret_holder(admin: &Admin, hash: &str) -> Option<Vec<u8>> {
     admin.common.state.with_state(|state| {
         let view = match state.secret_holder(hash) {

@@ -20,7 +20,7 @@ impl<'a> From<&'a CaRotation> for RotationView<'a> {
     }
 }
 
-/// What a server has to do for the CA.
+/// The state of the CA and of its rotation, which tells this server what to do next.
 pub(crate) fn ca(admin: &Admin) -> Vec<u8> {
     admin.common.state.with_state(|state| {
         let rotation = state.ca_rotation();
@@ -33,7 +33,7 @@ pub(crate) fn ca(admin: &Admin) -> Vec<u8> {
     })
 }
 
-/// Who keeps the rotation from its next stage.
+/// The servers, nodes and tokens that block the next stage of the rotation.
 pub(crate) fn ca_waiting(admin: &Admin) -> Vec<u8> {
     bytes(&admin.common.state.with_state(State::ca_waiting))
 }

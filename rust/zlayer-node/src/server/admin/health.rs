@@ -1,4 +1,4 @@
-//! The cluster's health: the leader gathers the facts for the core's verdict, and any server asks it.
+//! The cluster's health. The leader gathers the facts for the core's verdict, and the other servers request it from the leader.
 
 use std::time::Duration;
 
@@ -20,19 +20,19 @@ use crate::server::services::scheduler::{leader_or_error, plan};
 /// Feature level from which a leader gives verdicts.
 const VERDICTS_FROM: FeatureLevel = 5;
 
-/// Time for the leader's verdict. Chosen: longer than an election, and well within a scrape.
+/// Time limit for the leader's verdict: longer than an election, and well within a Prometheus scrape.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(3);
 
-/// A verdict is used again for this many times as long as it took. Chosen: that bounds its cost to a tenth of a core.
+/// A verdict is cached for this multiple of the time that it took, which limits its cost to a tenth of a core.
 const CACHE_FACTOR: u64 = 9;
 
-/// Longest time for which a verdict is used again, milliseconds. Chosen.
+/// Maximum time for which a verdict is cached, in milliseconds.
 const CACHE_MS_MAX: u64 = 2_000;
 
-/// Nodes, and services, up to which a cluster is judged anew for each request. Chosen: that takes less than a millisecond.
+/// Verdicts are not cached with up to this many nodes and services, because they then take less than a millisecond.
 const UNCACHED_MAX: usize = 100;
 
-/// Return the leader's verdict, which `request` gets; or else what this server can say without it.
+/// Return the leader's verdict, which `request` fetches, or else this server's own assessment.
 pub(crate) async fn ask(
     admin: &Admin,
     request: impl Future<Output = Result<AdminResponse, AdminError>>,
@@ -54,7 +54,8 @@ pub(crate) async fn ask(
     Ok(AdminResponse::document(&health))
 }
 
-/// Whether a server is known to act as the leader. In mode `static`, one that answers its probes but gives no verdict does not act.
+/// Whether a server is known to act as the leader. In mode `static`, a leader that responds to probes but returns no verdict does
+/// not count.
 fn has_leader(admin: &Admin) -> bool {
     let leadership = *admin.services.leadership.borrow();
     let other = leadership.leader.filter(|id| *id != admin.common.node_id);
@@ -64,7 +65,7 @@ fn has_leader(admin: &Admin) -> bool {
     leadership.own.is_some() || other.is_some_and(|id| !is_idle(id))
 }
 
-/// Judge the cluster, on the leader.
+/// Compute the cluster's health, on the leader.
 pub(super) async fn judge(
     admin: &Admin,
     replicated: Option<&Replicated>,
@@ -112,7 +113,7 @@ fn servers(admin: &Admin, replicated: Option<&Replicated>) -> Vec<ServerFacts> {
     members.items.iter().map(|member| member.facts(admin, true)).collect()
 }
 
-/// Add all nodes to a survey. The state's lock is not held while the sessions are looked at.
+/// Add all nodes to a survey. The state is not locked while the sessions are read.
 fn with_nodes(admin: &Admin, mut survey: Survey) -> Survey {
     let state = &admin.common.state;
     let ids: Vec<NodeId> = state.with_state(|state| state.nodes().map(|node| node.id).collect());
@@ -128,7 +129,7 @@ fn with_nodes(admin: &Admin, mut survey: Survey) -> Survey {
     survey
 }
 
-/// What this server knows of the cluster as a whole; `replicated` is given on the leader alone.
+/// This server's facts about the cluster as a whole. `replicated` is passed only on the leader.
 fn cluster_facts(admin: &Admin, replicated: Option<&Replicated>) -> ClusterFacts {
     let probed = admin.sessions.mode.probed(&admin.common);
     let leaders =

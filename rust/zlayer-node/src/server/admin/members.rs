@@ -1,4 +1,4 @@
-//! The members of the cluster of servers: forming it, handing over the leadership, and showing the members.
+//! Raft membership: forming the cluster, transferring the leadership, and listing the servers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,11 +14,10 @@ use crate::options::MemberOptions;
 use crate::server::mode::{Probed, ProbedNode};
 use crate::server::software::Software;
 
-/// Time between two tries to form the cluster. Chosen: the other servers start within seconds.
+/// Interval between attempts to form the cluster. The other servers usually start within seconds.
 const FORM_RETRY: Duration = Duration::from_millis(300);
 
-/// Time without a response after which a server counts as down: it is neither promoted nor chosen as successor.
-/// Milliseconds.
+/// Milliseconds without a response after which a server counts as down. It is then neither promoted nor chosen as the successor.
 const SILENT_MS_MAX: u64 = 5_000;
 
 /// The `(raft_addr, api_addr)` of each server, by id.
@@ -26,7 +25,7 @@ pub(crate) fn addresses(members: Vec<MemberOptions>) -> BTreeMap<u64, (String, S
     members.into_iter().map(|member| (member.id, (member.raft_addr, member.api_addr))).collect()
 }
 
-/// Form the cluster of the configured servers, once all of them are up. Does nothing if there are members already.
+/// Form the cluster of the configured servers, once all of them are up. Does nothing if the cluster already has members.
 pub(crate) async fn form(replicated: Arc<Replicated>, members: Vec<MemberOptions>) {
     let addresses = addresses(members);
     let mut last_error = None;
@@ -45,7 +44,7 @@ pub(crate) async fn form(replicated: Arc<Replicated>, members: Vec<MemberOptions
     }
 }
 
-/// Transfer the leadership to the most up-to-date voter. Returns whether another server leads then.
+/// Transfer the leadership to the most up-to-date voter. Returns whether another server has become the leader.
 pub(crate) async fn hand_over(replicated: Arc<Replicated>, limit: Duration) -> bool {
     match timeout(limit, transfer_to_any(&replicated)).await {
         Ok(Ok(to)) => {
@@ -59,12 +58,12 @@ pub(crate) async fn hand_over(replicated: Arc<Replicated>, limit: Duration) -> b
     false
 }
 
-/// Give up the leadership; return the id of the server that has it then.
+/// Give up the leadership, and return the id of the new leader.
 pub(crate) async fn transfer_to_any(replicated: &Replicated) -> Result<u64, MembershipError> {
     let health = replicated.health();
     let to = successor(&health)?;
     match replicated.transfer_leadership(to).await {
-        // Another one was elected, which is as good. If it were asked, it might hand the leadership back.
+        // Another server won an election, which is just as good. Retrying there might transfer the leadership back.
         Err(MembershipError::NotLeader { leader })
             if health.peers.iter().any(|peer| peer.id == leader) =>
         {
@@ -80,7 +79,7 @@ fn successor(health: &LogHealth) -> Result<u64, MembershipError> {
         return Err(MembershipError::NoLeader);
     }
     let voters = health.peers.iter().filter(|peer| peer.is_voter);
-    // Where nothing is written, a voter that is down has no lag either.
+    // In an idle cluster, a voter that is down has no lag either.
     let successor =
         voters.min_by_key(|peer| (!is_responsive(peer), peer.lag, peer.silent_ms, peer.id));
     successor.map(|peer| peer.id).ok_or(MembershipError::LastVoter)
@@ -97,7 +96,7 @@ pub(crate) fn members_json(admin: &Admin, replicated: Option<&Arc<Replicated>>) 
     serde_json::to_vec(&document).unwrap_or_default()
 }
 
-/// The members of a cluster without a common log: the nodes that probe each other, or none.
+/// The members in mode `static`, which are the nodes that probe each other. The list is empty on a single server.
 pub(crate) fn local_document(admin: &Admin) -> MembersView {
     let Some(Probed { leader, nodes, peers, lists, .. }) =
         admin.sessions.mode.probed(&admin.common)
@@ -156,7 +155,7 @@ pub(crate) fn local_document(admin: &Admin) -> MembersView {
 }
 
 impl Member {
-    /// Return what its verdict goes by. `is_observed`: this server is the one that hears of the others.
+    /// Return the facts for this server's verdict. `is_observed` is true on the server that monitors the others.
     pub(super) fn facts(&self, admin: &Admin, is_observed: bool) -> ServerFacts {
         let contact = match (&self.refused, self.silent_ms) {
             _ if !is_observed => Contact::NoLeader,
@@ -175,7 +174,7 @@ impl Member {
     }
 }
 
-/// What every server knows of a server, as if that were the only one.
+/// The facts about a server that every server knows, with defaults for those that only the leader observes.
 pub(super) fn local_facts(admin: &Admin, id: u64) -> ServerFacts {
     ServerFacts {
         id,
@@ -190,7 +189,7 @@ pub(super) fn local_facts(admin: &Admin, id: u64) -> ServerFacts {
     }
 }
 
-/// The servers that have enrolled and are no members: nobody has reached them yet.
+/// The servers that have enrolled, but that the leader has not reached and added yet.
 pub(super) fn joining(admin: &Admin, replicated: &Replicated) -> Vec<JoiningServer> {
     let members = replicated.members().peers;
     admin.common.state.with_state(|state| {
@@ -212,7 +211,7 @@ fn role(votes: bool, leads: bool) -> MemberRole {
     }
 }
 
-/// The members; on the leader with the lag of each, and the time since its last response.
+/// The Raft members. On the leader, each has its lag and the time since its last response.
 pub(crate) fn document(admin: &Admin, replicated: &Replicated) -> MembersView {
     let (members, health) = (replicated.members(), replicated.health());
     let recorded: BTreeMap<u64, (String, String)> = admin.common.state.with_state(|state| {

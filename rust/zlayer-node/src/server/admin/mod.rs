@@ -1,4 +1,4 @@
-//! Carries out admin requests on this server, and makes the views and metrics of the embedding program.
+//! Handles admin requests on this server, and builds the views and metrics for the embedding program.
 
 pub(super) mod api_token_views;
 pub(super) mod ca_views;

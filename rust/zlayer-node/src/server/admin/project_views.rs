@@ -12,7 +12,7 @@ use crate::answers::projects::{Access, OwnedItem, OwnedWork, ProjectView, Projec
 
 const OUTDATED_MAX: usize = 100;
 
-/// Services and jobs of an owner that are listed; the others are counted. Chosen.
+/// Maximum number of an owner's services and jobs that are listed. The rest are only counted.
 const OWNED_MAX: usize = 100;
 
 /// All projects, or the one with this name.
@@ -43,7 +43,7 @@ fn view<'a>(state: &'a State, settings: &'a ProjectRecord) -> ProjectView<'a> {
     }
 }
 
-/// The services and jobs that go on in the name of an owner.
+/// The services and jobs that an owner has running, queued or scheduled.
 pub(crate) fn owned_work(admin: &Admin, scope: &Scope, owner: &str) -> Vec<u8> {
     admin.common.state.with_state(|state| {
         let within = state.services_after("").filter(|service| scope.contains(&service.name));
@@ -70,7 +70,8 @@ fn owned<'a>(scope: &Scope, service: &'a ServiceRecord, owner: &str) -> Option<O
     is_active.then_some(OwnedItem { name, is_job: job.is_some(), next_run_ms, runs, user })
 }
 
-/// Whether a member who is no admin may enter the replica with this fence, or without a fence use the service's volumes.
+/// Check whether a project member who is no admin may enter the replica with this fence or, without a fence, use the service's
+/// volumes.
 pub(crate) fn access(admin: &Admin, name: &str, fence: Option<u64>, member: Member<'_>) -> Vec<u8> {
     let service = admin.common.state.with_state(|state| state.service(name).cloned());
     let checked = service.as_deref().map_or(Ok(None), |service| match fence {
@@ -88,7 +89,7 @@ pub(crate) fn access(admin: &Admin, name: &str, fence: Option<u64>, member: Memb
     bytes(&Access { exists: service.is_some(), refusal, lanes })
 }
 
-/// Whether it is a job that will not run again by itself.
+/// Whether the service is a job that has no unfinished or scheduled run.
 fn is_finished_job(service: &ServiceRecord) -> bool {
     let job = service.job.as_ref();
     job.is_some_and(|job| job.next_run_ms.is_none() && job.unfinished().next().is_none())

@@ -1,4 +1,4 @@
-//! The list of secrets, as JSON. It has no value, not even an encrypted one.
+//! The list of secrets, as JSON. It contains no values, not even encrypted ones.
 
 use zlayer_core::access::scope::Scope;
 

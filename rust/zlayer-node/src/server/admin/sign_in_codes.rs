@@ -1,7 +1,7 @@
-//! The dashboard's one-time codes that this server has handed out. They are kept in memory only.
+//! The dashboard's one-time sign-in codes that this server has issued. They are stored only in memory.
 //!
-//! Behind a balancer, a code may come back to any server. That one asks the server that made it, so the code works once in the
-//! whole cluster, also without a leader.
+//! Behind a load balancer, a code may be redeemed at any server. That server forwards the request to the issuing server, so a
+//! code works once in the whole cluster, even without a leader.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -9,15 +9,15 @@ use zlayer_core::time::MonoMs;
 
 use crate::requests::SignInCode;
 
-/// Unused codes of one token; a further one replaces the oldest.
+/// Maximum number of unused codes for one token. A further code replaces the oldest.
 const PER_OWNER_MAX: usize = 32;
 
-/// The unused codes, oldest first, each with its end.
+/// The unused codes with their expiry times, oldest first.
 #[derive(Default)]
 pub(crate) struct SignInCodes(Mutex<Vec<(SignInCode, MonoMs)>>);
 
 impl SignInCodes {
-    /// Keep a code until it is used or too old.
+    /// Store a code until it is redeemed or expires.
     pub(crate) fn keep(&self, code: SignInCode, now: MonoMs) {
         let mut codes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         codes.retain(|(_, expires)| *expires > now);
@@ -29,7 +29,7 @@ impl SignInCodes {
         codes.push((code, expires));
     }
 
-    /// Use a code up; return its session, or none if it is unknown or too old.
+    /// Redeem a code and return its session; `None` if the code is unknown or has expired.
     pub(crate) fn take(&self, hash: &str, now: MonoMs) -> Option<String> {
         let mut codes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let index = codes.iter().position(|(code, _)| code.hash == hash)?;

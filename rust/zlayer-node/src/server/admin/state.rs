@@ -1,4 +1,4 @@
-//! The parts of a server that requests and views work with.
+//! The server state that admin requests and views use.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use crate::server::common::Common;
 use crate::server::services::state::Services;
 use crate::server::session::state::Sessions;
 
-/// A verdict, after the leadership that gave it and the time until which it is used again.
+/// A cached health response, with the leadership that produced it and its expiry time.
 type LastHealth = (LeaderId, MonoMs, AdminResponse);
 
-/// The parts of a server that requests and views work with.
+/// The server state that admin requests and views use.
 #[derive(Clone)]
 pub(crate) struct Admin {
     pub(crate) common: Common,
@@ -25,7 +25,7 @@ pub(crate) struct Admin {
     pub(crate) services: Arc<Services>,
     pub(crate) artifacts: Arc<Artifacts>,
     pub(super) sign_in_codes: Arc<SignInCodes>,
-    /// The last verdict on the cluster, by the project that asked.
+    /// Cached health responses, by project.
     pub(crate) last_health: Arc<Mutex<BTreeMap<Option<String>, LastHealth>>>,
 }
 

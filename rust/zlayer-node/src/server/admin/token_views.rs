@@ -1,5 +1,5 @@
-//! Read-only views of tokens, as JSON. A token may have as many uses as the cluster has nodes: they are counted, and
-//! listed by pages. A page of tokens has them too, for programs of an earlier release.
+//! Read-only views of bootstrap tokens, as JSON. A token may have as many uses as the cluster has nodes, so its uses are counted
+//! and listed in pages. A page of tokens also includes them, for clients of earlier releases.
 
 use zlayer_core::record::{NodeId, TokenRecord};
 
@@ -9,14 +9,14 @@ use crate::answers::page::Page;
 use crate::answers::secrets::{TokenNodesPage, TokenView, TokensPage};
 use crate::requests::TokensQuery;
 
-/// Tokens, or nodes of one token, on one page when the query names no limit.
+/// Default page size, for tokens and for the nodes of one token.
 const PAGE_DEFAULT: usize = 1_000;
 
-/// Uses that one page lists at most. Chosen: all of any one token, and some 11 MB, which the command line still reads.
+/// Maximum number of uses on one page. That fits all uses of any one token, and takes about 11 MB, which the CLI still accepts.
 const PAGE_USES_MAX: usize = 150_000;
 
 impl TokenView {
-    /// The view with the token's uses, if `budget` is enough for them; they are subtracted from it.
+    /// Build the view, including the token's uses if they fit into `budget`, which is reduced by their number.
     fn with_uses(record: &TokenRecord, budget: &mut usize) -> Self {
         let uses = budget.checked_sub(record.uses.len()).map(|left| {
             *budget = left;
@@ -45,7 +45,7 @@ impl From<&TokenRecord> for TokenView {
     }
 }
 
-/// A page of tokens, by id, without secrets. Each has its uses, as long as the page has room for them.
+/// A page of tokens, by id, without secrets. Tokens include their uses until the page is full.
 pub(crate) fn tokens(admin: &Admin, query: &TokensQuery) -> Vec<u8> {
     let (items, revision) = admin.common.state.with_state(|state| {
         let wanted = state
@@ -58,7 +58,7 @@ pub(crate) fn tokens(admin: &Admin, query: &TokensQuery) -> Vec<u8> {
     bytes(&TokensPage(Page { items, revision, consistency: consistency(admin) }))
 }
 
-/// One token without its uses, which an enrolment must not pay for; `None` if there is none.
+/// One token, without its uses so that enrolments stay cheap; `None` if there is no such token.
 pub(crate) fn token(admin: &Admin, jti: &str) -> Option<Vec<u8>> {
     let view = admin.common.state.with_state(|state| state.token(jti).map(TokenView::from))?;
     Some(bytes(&view))
@@ -89,7 +89,7 @@ fn page_size(limit: usize) -> usize {
     if limit == 0 { PAGE_DEFAULT } else { limit }
 }
 
-/// Return the `count` smallest ids in order, each once: a server that is replaced keeps its id.
+/// Return the `count` smallest ids in order, without duplicates. A server that is replaced enrols again with the same id.
 fn first_sorted(mut ids: Vec<NodeId>, count: usize) -> Vec<NodeId> {
     ids.sort_unstable();
     ids.dedup();

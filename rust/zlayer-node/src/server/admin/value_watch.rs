@@ -1,4 +1,4 @@
-//! Watches of values by a server's own process.
+//! Watches of values for the program that embeds this server.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,12 +14,12 @@ use crate::requests::{AdminResponse, ChangedValue, ValueAnswer};
 /// One watch of the embedding program.
 #[derive(Default)]
 pub(crate) struct Watch {
-    /// None before the first part.
+    /// `None` until the first part has been returned.
     cursor: AsyncMutex<Option<ValueCursor>>,
     closed: CancellationToken,
 }
 
-/// The open watches, by the program's number.
+/// The open watches, by the number that the program gave them.
 #[derive(Default)]
 pub(crate) struct Watches(Mutex<HashMap<u64, Arc<Watch>>>);
 
@@ -28,12 +28,12 @@ impl Watches {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Return the watch with this number, a new one if there is none.
+    /// Return the watch with this number, creating it if needed.
     pub(crate) fn get(&self, number: u64) -> Arc<Watch> {
         Arc::clone(self.all().entry(number).or_default())
     }
 
-    /// End a watch, also while it waits.
+    /// Close a watch, and cancel its pending wait.
     pub(crate) fn close(&self, number: u64) {
         if let Some(watch) = self.all().remove(&number) {
             watch.closed.cancel();
@@ -42,8 +42,8 @@ impl Watches {
 }
 
 impl Watch {
-    /// Wait for the next part; `None` once the watch was closed. The arguments count for the first part alone, which comes at
-    /// once.
+    /// Wait for the next part; `None` once the watch is closed. The arguments are used only for the first part, which is returned
+    /// immediately.
     pub(crate) async fn next(
         &self,
         admin: &Admin,
@@ -73,7 +73,7 @@ impl Watch {
     }
 }
 
-/// Convert a part to the form that a client gets.
+/// Convert a part to the format that a client gets.
 pub(crate) fn changes(part: &ValuesNews) -> AdminResponse {
     let changes = part.changes.iter().map(|change| ChangedValue {
         key: change.key.to_string(),

@@ -1,4 +1,4 @@
-//! Read-only views for the API, as JSON: the control state, and what this server observes itself.
+//! Read-only views for the API, as JSON: the control state, and this server's own observations.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -31,15 +31,15 @@ use crate::requests::NodesQuery;
 use crate::server::mode::Probed;
 use crate::server::software::Software;
 
-/// Nodes on one page when the query names no limit.
+/// Default page size for nodes and clients.
 const NODES_DEFAULT: usize = 1_000;
 
-/// "stale" on a server that does not lead: its state may be behind what the leader has acknowledged.
+/// Return `Stale` on a follower, whose state may lack writes that the leader has acknowledged.
 pub(super) fn consistency(admin: &Admin) -> Option<Stale> {
     (!admin.sessions.leases.engine.is_leader()).then_some(Stale::Stale)
 }
 
-/// The state as users see it: a node that is up and drains is `Draining`.
+/// The state that users see: a `Ready` node that is being drained is `Draining`.
 pub(crate) fn node_state(record: &NodeRecord) -> NodeState {
     match record.liveness {
         Liveness::Ready if record.draining => NodeState::Draining,
@@ -60,7 +60,7 @@ impl NodesQuery {
     }
 }
 
-/// What this server knows of a node beyond its record and its replicas.
+/// This server's observations of a node: its connection, disk and stall. `replicas` is left at 0.
 pub(super) fn observe(admin: &Admin, id: NodeId) -> verdict::NodeFacts {
     let engine = &admin.sessions.leases.engine;
     let reported = admin.sessions.registry.observed(id).resources;
@@ -153,7 +153,7 @@ pub(crate) fn routes(admin: &Admin, scope: &Scope) -> Vec<u8> {
     admin.common.state.with_state(|state| bytes(&RouteList::of(state, scope)))
 }
 
-/// What this server observes of some nodes, by their ids as text; those that are no members are left out.
+/// This server's observations of some nodes, by node id. Unknown ids are skipped.
 pub(super) fn observed(admin: &Admin, ids: &[NodeId]) -> BTreeMap<String, ObservedView> {
     let members: Vec<(NodeRecord, usize)> = admin.common.state.with_state(|state| {
         let members = ids.iter().filter_map(|id| state.node(*id));
@@ -166,8 +166,7 @@ pub(super) fn observed(admin: &Admin, ids: &[NodeId]) -> BTreeMap<String, Observ
         .collect()
 }
 
-/// A node's record, the number of its replicas, the services that are pinned to it, who holds its devices, its volumes in use,
-/// and what is reserved on it.
+/// What the control state says about a node. It is copied out, so that the state is not locked while the view is built.
 struct NodeFacts {
     record: NodeRecord,
     replicas: usize,
@@ -207,7 +206,7 @@ fn node_facts(state: &State, scope: &Scope, record: &NodeRecord) -> NodeFacts {
     NodeFacts { record: record.clone(), replicas: replicas_on(state, record.id), usage }
 }
 
-/// Return what is reserved on a node: in all, and by services.
+/// Return the resources that are reserved on a node: in total, and by services alone.
 fn reserved_on(state: &State, node: NodeId) -> [Amounts; 2] {
     let (mut all, mut of_services) = (Amounts::default(), Amounts::default());
     for item in state.assignments(node).into_iter().flat_map(|assigned| assigned.items()) {
@@ -222,7 +221,7 @@ fn reserved_on(state: &State, node: NodeId) -> [Amounts; 2] {
     [all, of_services]
 }
 
-/// Name what stays on a node; another project is named once for all of its things.
+/// Return the names to show for what holds a part of a node. Another project appears once, under the project's name.
 fn holders<'a>(scope: &Scope, names: impl IntoIterator<Item = &'a String>) -> Vec<String> {
     let mut seen = BTreeSet::new();
     let all = names.into_iter().map(|name| scope.holder(name));
@@ -248,7 +247,7 @@ fn devices_in_use(state: &State, scope: &Scope, node: &NodeRecord) -> Vec<Device
     uses.collect()
 }
 
-/// Count the GPUs of the nodes that are up; none if they have no GPU.
+/// Count the GPUs of the nodes that are up; `None` if there are no GPUs.
 fn gpu_counts(state: &State, scope: &Scope) -> Option<GpuCounts> {
     let mut counts = GpuCounts::default();
     let is_up =
@@ -276,7 +275,7 @@ pub(super) fn replica_counts(admin: &Admin) -> Vec<(NodeId, usize)> {
     })
 }
 
-/// Serialise a view. None can fail: keys are text and numbers are finite.
+/// Serialise a view. That can't fail, because keys are strings and numbers are finite.
 pub(super) fn bytes(document: &impl Serialize) -> Vec<u8> {
     serde_json::to_vec(document).unwrap_or_else(|_| b"null".to_vec())
 }
@@ -315,9 +314,9 @@ pub(crate) fn node(admin: &Admin, scope: &Scope, id: NodeId) -> Option<Vec<u8>> 
     Some(bytes(&node_view(admin, admin.common.clock.now(), record)))
 }
 
-/// The declaration of a version of a service; `None` if that version is not kept, or is a job's.
+/// The declaration of a version of a service; `None` if that version is no longer retained, or belongs to a job.
 ///
-/// Version 0 stands for the one that an `apply` is compared with, also of a job.
+/// Version 0 means the version that an `apply` is compared with, and also works for a job.
 pub(crate) fn service_spec(admin: &Admin, name: &str, version: u64) -> Option<Vec<u8>> {
     let service = admin.common.state.with_state(|state| state.service(name).cloned())?;
     if version == 0 {
@@ -455,7 +454,7 @@ pub(crate) fn status(admin: &Admin, scope: &Scope, version: &str, listen: &str) 
     })
 }
 
-/// Sums of where the time of commits went.
+/// Convert the cumulative durations of the commit stages to microseconds.
 fn commit_stages(stages: &CommitStages) -> CommitTimes {
     let us = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
     CommitTimes {
@@ -468,7 +467,7 @@ fn commit_stages(stages: &CommitStages) -> CommitTimes {
     }
 }
 
-/// The health of the log. In a cluster without a vote the leader and the peers are those that the probes found.
+/// The health of the log. In mode `static`, the leader and the peers come from the probes.
 fn cluster_health(admin: &Admin) -> LogHealth {
     let mut health = admin.common.log.health();
     if let Some(Probed { leader, peers, .. }) = admin.sessions.mode.probed(&admin.common) {
@@ -508,7 +507,7 @@ fn peers(health: &LogHealth) -> Vec<PeerView> {
     shown.collect()
 }
 
-/// All metrics by name, with these gauges of the worker port.
+/// All metrics by name, including the given gauges of the worker port.
 pub(crate) fn metrics(admin: &Admin, port_gauges: &[(&str, u64)]) -> Vec<u8> {
     let mut all = admin.sessions.metrics.read();
     let (counts, stats, health) = (
@@ -516,7 +515,7 @@ pub(crate) fn metrics(admin: &Admin, port_gauges: &[(&str, u64)]) -> Vec<u8> {
         admin.sessions.leases.engine.stats(),
         cluster_health(admin),
     );
-    // A leader that has just woken from a stall does not have that role until a quorum has answered it.
+    // A leader that has just resumed after a stall does not count as the leader until a quorum has responded to it.
     let leads = admin.sessions.leases.engine.is_leader()
         && admin.sessions.mode.may_lead(&admin.common)
         && health.role == Role::Leader;

@@ -1,4 +1,4 @@
-//! Notices that the cluster has more than one machine, and then takes the workers on this one off loopback.
+//! Detects that the cluster spans several machines, and then moves this machine's workers off their loopback addresses.
 
 use std::sync::Arc;
 
@@ -9,10 +9,10 @@ use zlayer_core::state::State;
 
 use crate::server::services::state::Services;
 
-/// Events read at once; after more of them, all members are looked at. Chosen.
+/// Maximum number of events read at a time. After more than that, all members are scanned instead.
 const EVENTS_MAX: usize = 1_000;
 
-/// The task.
+/// The task that watches the members' addresses.
 pub(crate) struct AddressWatch {
     pub(crate) services: Arc<Services>,
 }
@@ -47,7 +47,8 @@ impl AddressWatch {
         }
     }
 
-    /// Note the nodes that are new since the revision `seen`. Return the `host:port` of all servers if one is new.
+    /// Record the addresses of the nodes that changed after the revision `seen`. If a server has joined, return the `host:port`
+    /// of all other servers.
     fn record_members(&self, state: &State, seen: &mut Option<u64>) -> Vec<String> {
         let record = |node: &NodeRecord| {
             if let Some(ip) = node.address().and_then(|address| address.parse().ok()) {

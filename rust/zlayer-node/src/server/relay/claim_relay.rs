@@ -1,4 +1,4 @@
-//! Judges the claims of machines by the rules of [`zlayer_core::node::machine`], and brings the results into the log.
+//! Decides which machine may use a node's identity, by the rules of [`zlayer_core::node::machine`], and records the result in the log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,19 +20,19 @@ use crate::requests::{AdminRequest, AdminResponse};
 use crate::server::control_request::ControlRequest;
 use crate::server::session::claims::{BEAT_LIMIT, Claim, Ruling};
 
-/// Time after which a worker is told to try again. Derived: less than it waits for the answer to a hello.
+/// Time after which a worker is told to retry. It is shorter than the worker's own time limit for a hello.
 const RULING_LIMIT: Duration = Duration::from_secs(4);
 
-/// Time before a step that has decided nothing is repeated.
+/// Delay before repeating a step that made no progress.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Time between two checks whether the feature level has risen.
+/// Interval between checks whether the feature level has risen.
 const LEVEL_CHECK: Duration = Duration::from_millis(500);
 
-/// Claims from before that which are recorded at each check. Chosen: a small share of the proposals that a leader lets wait.
+/// Maximum number of deferred claims recorded at each check: a small share of the proposals that a leader will queue.
 const DEFERRED_MAX: usize = 256;
 
-/// The task.
+/// The task that decides on claims.
 pub(crate) struct ClaimRelay {
     pub(crate) forwarder: Arc<Forwarder>,
 }
@@ -47,7 +47,7 @@ impl ClaimRelay {
         let sessions = &self.forwarder.admin.sessions;
         let mut checks = sessions.common.checks.every(LEVEL_CHECK);
         let (mut judging, mut recording) = (FuturesUnordered::new(), FuturesUnordered::new());
-        // Admitted while the log could not record machines.
+        // Claims that were admitted while the feature level was too low to record machines.
         let mut deferred = BTreeMap::<NodeId, Claim>::new();
         loop {
             let unrecorded: Option<Claim> = tokio::select! {
@@ -77,7 +77,7 @@ impl ClaimRelay {
         self.forwarder.admin.common.state.with_state(State::feature_level) >= MACHINES_LEVEL
     }
 
-    /// Record the machine of a node that has none. Return the claim if that has to be tried again.
+    /// Record the first machine of a node. Returns the claim if that has to be retried.
     async fn record_first(&self, claim: Claim) -> Option<Claim> {
         let Claim { node_id, machine, .. } = claim;
         let command = Command::ClaimNode { node_id, epoch: 0, holder: None, machine };
@@ -89,7 +89,7 @@ impl ClaimRelay {
         Box::pin(self.forwarder.submit(ControlRequest::Command(command))).await.is_ok()
     }
 
-    /// Rule on a claim, while its connection lasts. Return it if it was admitted without a record.
+    /// Decide on a claim, unless its connection closes first. Returns the claim if it was admitted but not recorded.
     async fn answer(&self, claim: Claim, mut reply: oneshot::Sender<Ruling>) -> Option<Claim> {
         let (node_id, mut session) = (claim.node_id, HolderSession::Unasked);
         let judged = tokio::select! {
@@ -112,7 +112,8 @@ impl ClaimRelay {
         is_unrecorded.then_some(claim)
     }
 
-    /// Take steps until the node's record decides. `session` is what the node's worker did when it was last asked.
+    /// Repeat the steps of `judge_claim` until the claim is admitted or refused. `session` holds the result of the last probe of
+    /// the node's current worker.
     async fn judge(&self, claim: Claim, session: &mut HolderSession) -> Ruling {
         let Claim { node_id, incarnation, machine, address } = claim;
         let sessions = &self.forwarder.admin.sessions;
@@ -132,7 +133,7 @@ impl ClaimRelay {
                 );
                 Some((step, node.epoch, node.machine))
             });
-            // The leader refuses the session of a node that it does not know.
+            // An unknown node is admitted here, because the leader rejects its session.
             let Some((step, epoch, holder)) = judged else { return Ok(()) };
             if last_step.replace(step) == Some(step) {
                 last_step = None;
@@ -162,7 +163,7 @@ impl ClaimRelay {
         }
     }
 
-    /// Have every server ask the node's worker for a heartbeat. A server that is down does not delay another's answer.
+    /// Have every server ask the node's current worker for a heartbeat. A server that is down does not delay the others.
     async fn ask_holder(&self, node_id: NodeId) -> HolderSession {
         let servers: Vec<NodeId> = match &self.forwarder.others {
             Some((replicated, _)) => replicated.members().peers.into_keys().collect(),

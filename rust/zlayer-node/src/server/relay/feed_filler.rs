@@ -1,4 +1,4 @@
-//! Fills the feed of services: the leader from what it decides and hears, a follower from the leader.
+//! Keeps the feed of services up to date: on the leader from the planner, and on a follower from the leader.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -17,14 +17,14 @@ use crate::server::services::news::leader_selects;
 use crate::server::services::scheduler::{leader, plan};
 use crate::server::services::state::Services;
 
-/// Time until another server is asked again that did not answer. Chosen: the next leader is usually known by then.
+/// Delay before a failed request is retried. The next leader is usually known by then.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Part of a core, one in this many, that the leader spends on its feed, unless its looks are long. Chosen.
+/// The leader spends at most one part in this many of a core on its feed, unless single refreshes are long.
 const CPU_SHARE: u32 = 5;
 
-/// Time between two looks of the leader while nothing changes: services whose workers do not report are due at some time.
-/// Chosen.
+/// Interval between the leader's refreshes while nothing changes. A service can also change by a timeout, if its workers do not
+/// report.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The task that fills the feed.
@@ -69,8 +69,8 @@ impl FeedFiller {
         }
     }
 
-    /// Return once this server acts as the leader. That is a moment after its election, and a request that it made in between
-    /// waits for its own feed, which nobody fills meanwhile.
+    /// Return once this server acts as the leader, which is a moment after its election. A request to the leader made in between
+    /// would wait for this server's own feed, which nothing fills until then.
     async fn until_leading(&self) {
         while leader(&self.services).is_none() {
             sleep(RETRY_INTERVAL).await;
@@ -78,7 +78,7 @@ impl FeedFiller {
         }
     }
 
-    /// Bring the leader's own feed up to date, and wait until it may be behind.
+    /// Refresh the leader's own feed, and wait until it may be out of date again.
     async fn lead(&self, leader: LeaderId) {
         let services = &self.services;
         let (mut decisions, mut events) =
@@ -93,7 +93,7 @@ impl FeedFiller {
                 planner.changed(state, leader, clock.now(), &selected, &unchecked);
             feed.lead(leader, start, changed, is_all);
         });
-        // A panic was logged, and the next round is another try.
+        // A panic has been logged, and the next round retries.
         let _ = updated.await;
         sleep(pause_after(start.elapsed())).await;
         tokio::select! {
@@ -104,7 +104,7 @@ impl FeedFiller {
         }
     }
 
-    /// Return the request for what is watched here; none if the leader sends all services anyway.
+    /// Build the request for the services watched on this server; `None` if the leader is too old and sends all services.
     fn selected_news(&self, after: Option<TablePosition>) -> Option<AdminRequest> {
         leader_selects(&self.services).then(|| {
             let selection = Arc::unwrap_or_clone(self.services.feed.selected());
@@ -112,22 +112,22 @@ impl FeedFiller {
         })
     }
 
-    /// Tell the leader of each service that is watched from now on, while a request for news waits there.
+    /// Tell the leader about newly watched services while a long poll is still waiting there.
     async fn announce(&self, mut growth: watch::Receiver<()>) -> Infallible {
         loop {
             // The sender lives as long as the server.
             let _ = growth.changed().await;
             if let Some(request) = self.selected_news(None) {
-                // If it is lost, the next request for news has the same selection.
+                // If this request is lost, the next long poll carries the same selection.
                 let _ = Box::pin(self.forwarder.submit(ControlRequest::Admin(request))).await;
             }
         }
     }
 
-    /// Ask the leader what has changed, and take it over.
+    /// Fetch the next changes from the leader, and apply them.
     async fn follow(&self, copied: &mut Copied) {
         self.services.feed.tick(Instant::now());
-        // Readers go by the control state for which services exist, so a server that has just started catches up first.
+        // Readers use the control state to know which services exist, so a server that has just started catches up first.
         let barrier = ControlRequest::Admin(AdminRequest::Barrier {});
         if copied.position == TablePosition::default()
             && self.forwarder.submit(barrier).await.is_err()
@@ -153,8 +153,8 @@ impl FeedFiller {
     }
 }
 
-/// Return the time without a look after one that took so long. It has a limit: a look that a stall or a wait for the planner
-/// has drawn out must not keep the endpoints stale for several times as long.
+/// Return the pause after a refresh that took this long. It is capped, so that a refresh prolonged by a stall or by a wait for
+/// the planner does not leave the endpoints stale for several times as long.
 fn pause_after(took: Duration) -> Duration {
     (took * (CPU_SHARE - 1)).min(REFRESH_INTERVAL)
 }

@@ -21,14 +21,14 @@ use crate::server::leases::silence::{self, Silence};
 use crate::server::session::remote_sessions::{Answers, RemoteSession, ended};
 use crate::server::session::state::Sessions;
 
-/// Time between two checks whether the leader is confirmed again. Chosen: that of the log's own.
+/// Interval between checks whether a quorum has confirmed the leader again. The log checks at the same interval.
 const CONFIRMATION_CHECK: Duration = Duration::from_millis(20);
 
-/// Longest time by which the leases of a follower's sessions are extended while it does not answer, milliseconds. Chosen:
-/// a machine that swaps or is moved; a dead one has its workers Unreachable a minute later than else.
+/// Maximum time for which an unresponsive follower's leases are extended, in milliseconds. It covers a machine that swaps or is
+/// migrated; the workers of a dead follower become Unreachable this much later.
 const STALL_MAX_MS: u64 = 60_000;
 
-/// Time between two extensions, milliseconds. Chosen: well below the shortest TTL.
+/// Interval between extensions, in milliseconds: well below the shortest TTL.
 const EXTEND_MS: u64 = 500;
 
 /// A session that the follower serves.
@@ -43,17 +43,17 @@ struct FollowerSession {
 /// One follower's stream, and its sessions by their ids at the follower.
 struct FollowerStream {
     sessions: Arc<Sessions>,
-    /// The follower's id. It may be a node itself, with a session of its own.
+    /// The follower's id. The follower may also be a node, with its own session.
     from: NodeId,
     answers: Answers,
     served: HashMap<u64, FollowerSession>,
     stall: Option<Stall>,
 }
 
-/// A follower that does not answer, though its connection stands.
+/// A follower that is still connected but does not respond.
 struct Stall {
     began: MonoMs,
-    /// Up to when the leases of its sessions were extended.
+    /// When the leases of its sessions were last extended.
     extended: MonoMs,
 }
 
@@ -61,10 +61,10 @@ fn not_leading() -> Status {
     Status::failed_precondition("this server does not lead")
 }
 
-/// Serve a follower's stream on a task of its own; return the stream of answers.
+/// Serve a follower's stream on a new task, and return the stream of responses.
 ///
 /// # Errors
-/// `FAILED_PRECONDITION` where this server does not lead.
+/// `FAILED_PRECONDITION` if this server is not the leader.
 pub(crate) fn serve_follower(
     sessions: Arc<Sessions>,
     from: NodeId,
@@ -74,10 +74,10 @@ pub(crate) fn serve_follower(
     if generations.borrow_and_update().is_none() {
         return Err(not_leading());
     }
-    // Bounded by the number of sessions: each has so many reports that wait at most.
+    // The channel is bounded in effect: each session has a limited number of reports in flight.
     let (answers, responses) = unbounded_channel();
     let stopping = sessions.common.stopping.clone();
-    // The empty first message says that this server leads. The receiver exists: it is below.
+    // An empty first message confirms that this server leads. Sending can't fail, because the receiver is still in scope.
     let _ = answers.send(Ok(RelaySessionsResponse::default()));
     let mut follower =
         FollowerStream { sessions, from, answers, served: HashMap::new(), stall: None };
@@ -90,7 +90,7 @@ pub(crate) fn serve_follower(
                 biased;
                 _ = generations.changed() => break,
                 () = stopping.cancelled() => break,
-                // A host that is off closes no connection.
+                // A host that loses power does not close its connection.
                 _ = checks.tick(), if !follower.served.is_empty() => {
                     let is_silent = silence.lasts(&follower.sessions.common.log.health().peers, from);
                     if is_silent && follower.serves_itself() {
@@ -117,7 +117,7 @@ pub(crate) fn serve_follower(
 }
 
 impl FollowerStream {
-    /// Wait until a quorum has confirmed this leader, or it leads no more.
+    /// Wait until a quorum has confirmed this leader, or until the leadership is lost.
     async fn wait_until_granting(&self) {
         while self.sessions.leases.engine.is_leader() && !self.sessions.leases.engine.is_granting()
         {
@@ -125,8 +125,8 @@ impl FollowerStream {
         }
     }
 
-    /// Extend the leases of the follower's sessions while it does not answer, for [`STALL_MAX_MS`] at most: its workers
-    /// may well be alive, and those that know other servers move to them.
+    /// Extend the leases of the follower's sessions while it is unresponsive, for at most [`STALL_MAX_MS`]. Its workers may well
+    /// be alive, and those that know other servers will move there.
     fn extend_while_silent(&mut self, is_silent: bool) {
         if !is_silent {
             if self.stall.take().is_some() {
@@ -236,7 +236,7 @@ impl FollowerStream {
         Ok(())
     }
 
-    /// Answer a report of a session.
+    /// Acknowledge a heartbeat.
     fn beat(&mut self, remote_id: u64, response: &mut RelaySessionsResponse) -> Result<(), ()> {
         let Some(mut served) = self.served.remove(&remote_id) else { return Ok(()) };
         let renewed = served.lease.as_ref().map(|lease| self.sessions.leases.engine.beat(lease));
@@ -251,12 +251,12 @@ impl FollowerStream {
             self.sessions.remote.remove(served.session);
             return Ok(());
         }
-        // Also at the first beat under this leader: in a large fleet the next is ten minutes away.
+        // This includes the first heartbeat under this leader, because in a large fleet the next may be ten minutes away.
         if let (Ok(true), Some(ack)) = (is_renewed, response.acks.last_mut()) {
             ack.move_to =
                 self.sessions.leases.session_mover.take(self.from, served.node).unwrap_or(0);
         }
-        // Also when the leadership is lost: the session ends with the stream then.
+        // The session is put back even if the leadership is lost, so that it ends with the stream.
         self.served.insert(remote_id, served);
         is_renewed.map(|_| self.sessions.metrics.beats.add(1))
     }
@@ -283,7 +283,7 @@ impl FollowerStream {
         }
     }
 
-    /// Whether the follower is a node itself, and has its session.
+    /// Whether the follower is also a node, and relays its own session.
     fn serves_itself(&self) -> bool {
         self.served.values().any(|served| served.node == self.from)
     }
@@ -296,8 +296,8 @@ impl FollowerStream {
 }
 
 impl Drop for FollowerStream {
-    /// Ends every session, and gives its worker time to connect again: the follower, or only the stream, is gone.
-    /// The follower's own session is lost: no other server can serve it.
+    /// End every session, because the follower or its stream is gone. Workers get time to reconnect. The follower's own session
+    /// is lost immediately, since no other server can serve it.
     fn drop(&mut self) {
         let handover =
             if self.stall.is_some() { Handover::ServerSilent } else { Handover::ServerEnded };
@@ -311,7 +311,7 @@ impl Drop for FollowerStream {
     }
 }
 
-/// Make the answer to a session's report.
+/// Build the acknowledgement of a heartbeat.
 fn acked(remote_id: u64, ack: Ack) -> SessionAck {
     SessionAck {
         session: remote_id,

@@ -1,7 +1,7 @@
 //! Forwards commands and admin requests to the leader, so that every server accepts them.
 //!
-//! A request that was certainly not carried out is tried again with the next leader. One that may have been carried out
-//! is answered as unknown, unless it is idempotent.
+//! A request that certainly had no effect is retried with the next leader. If it may have had an effect, the caller is told that
+//! the outcome is unknown, unless the request is idempotent.
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
@@ -32,29 +32,29 @@ use crate::server::control_request::{ANNOUNCE_LIMIT, ControlRequest, decode_answ
 use crate::server::services::{news, node_replicas};
 use crate::server::static_cluster::cluster::StaticCluster;
 
-/// Time to wait for a leader. Chosen: several elections, and less than a user waits.
+/// Time to wait for a leader: several elections, and less than a user would wait.
 const LEADER_WAIT: Duration = Duration::from_secs(5);
 
-/// Time between two tries with a server that no longer leads. Chosen: the next leader is usually known by then.
+/// Delay before retrying at a server that no longer leads. The next leader is usually known by then.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Time for a former leader's answer, once another server leads. Chosen: one that has handed over answers long before, also on
-/// a busy machine.
+/// Time to wait for a former leader's response once another server leads. After an orderly transfer the response comes much
+/// sooner, even on a busy machine.
 const REPLACED_WAIT: Duration = Duration::from_millis(500);
 
-/// Level that brought services.
+/// First feature level with services.
 const SERVICES_FROM: FeatureLevel = 2;
 
 /// Submits requests to the leader, here or on another server.
 pub(crate) struct Forwarder {
     pub(crate) admin: Arc<Admin>,
-    /// The other servers, and the transport to them; `None` on a single server.
+    /// The Raft log and the transport to the other servers; `None` on a single server and in mode `static`.
     pub(crate) others: Option<(Arc<Replicated>, Arc<PeerTransport>)>,
-    /// In their place, in a cluster without a vote.
+    /// The other nodes, in mode `static`.
     pub(crate) static_cluster: Option<Arc<StaticCluster>>,
 }
 
-/// What became of a request to another server.
+/// The result of sending a request to another server.
 enum Forwarded {
     /// The server answered.
     Answered(Result<AdminResponse, AdminError>),
@@ -64,7 +64,7 @@ enum Forwarded {
     Lost(String),
 }
 
-/// Tell a server the address of this one. Whether it heard shows when it dials.
+/// Announce this server's address to another server. Success shows only when that server connects.
 pub(crate) async fn announce(
     transport: &PeerTransport,
     to: NodeId,
@@ -88,7 +88,7 @@ impl Forwarder {
         handle_request(Arc::clone(&self.admin), replicated, request).await
     }
 
-    /// Carry out a request on this server or on the leader, and wait for its answer.
+    /// Handle a request on the server that its route names, and wait for the response.
     pub(crate) async fn submit(
         &self,
         mut request: ControlRequest,
@@ -126,10 +126,10 @@ impl Forwarder {
         self.route(request).await
     }
 
-    /// Leave out the optional keys that the leader does not know; return a refusal if the cluster has no services yet.
+    /// Remove the optional keys that the leader does not know. Returns a refusal if the change needs a higher feature level.
     ///
-    /// A new cluster leaves its first level within a second. A version that was adapted to that level would be stored at
-    /// the next one, and lack those keys for life.
+    /// A new cluster leaves its first level within a second, so this catches up first. Otherwise a version would be adapted to
+    /// the first level, be stored at the next, and lack those keys permanently.
     async fn suit_leader(
         &self,
         change: &mut ServiceRequest,
@@ -139,7 +139,7 @@ impl Forwarder {
             self.route(ControlRequest::Admin(AdminRequest::Barrier {})).await?;
         }
         let level = active();
-        // In mode static each node has a level of its own, so that is done for the node that is asked.
+        // In mode static each node has its own level, so `static_requests` adapts the change to the node that gets it.
         if self.static_cluster.is_none() {
             change.suit_leader(level);
         }
@@ -159,7 +159,7 @@ impl Forwarder {
         Ok(Some(Refusal::FeatureLevelTooLow { command: "change_service".into(), needed, level }))
     }
 
-    /// Bring a request to the server that carries it out.
+    /// Send a request along its route.
     async fn route(&self, request: ControlRequest) -> Result<AdminResponse, AdminError> {
         if let Some(cluster) = &self.static_cluster {
             return static_requests::submit(cluster, &self.admin, request).await;
@@ -173,7 +173,7 @@ impl Forwarder {
         }
     }
 
-    /// Carry out a request on one server, which may be this one.
+    /// Handle a request on a given server, which may be this one.
     pub(super) async fn submit_to(
         &self,
         server: NodeId,
@@ -190,7 +190,7 @@ impl Forwarder {
         }
     }
 
-    /// Carry out writes of values, each by itself, and return their answers in order. From [`BATCH_LEVEL`] on they share entries.
+    /// Submit independent writes of values, and return their responses in order. From [`BATCH_LEVEL`] on, they share log entries.
     pub(crate) async fn submit_writes(
         &self,
         writes: Vec<Command>,
@@ -223,7 +223,7 @@ impl Forwarder {
             (Ok(AdminResponse::Outcome(Outcome::Batch { outcomes })), _) => {
                 outcomes.into_iter().map(|outcome| Ok(outcome.into())).collect()
             }
-            // Nothing was done, and the refusal is not theirs: a new leader may not have applied the feature level yet.
+            // The batch as a whole was refused, for example by a new leader that has not applied the feature level yet.
             (
                 Ok(AdminResponse::Outcome(Outcome::Refused { .. })),
                 ControlRequest::Command(Command::Batch { writes }),
@@ -232,16 +232,16 @@ impl Forwarder {
         }
     }
 
-    /// Carry out a request on the leader, or on the next one if it was certainly not carried out.
+    /// Handle a request on the leader. If it certainly had no effect, retry with the next leader.
     async fn submit_to_leader(
         &self,
         request: &ControlRequest,
     ) -> Result<AdminResponse, AdminError> {
         let policy = request.policy();
         let is_handled_here = self.others.is_none() || policy.route == Route::Local;
-        // The time in a former leader's queue does not count as a wait for the next one.
+        // Time spent in a former leader's queue does not count towards the wait for the next leader.
         let mut deadline = (policy.effect != Effect::Queued).then(|| Instant::now() + LEADER_WAIT);
-        // If an earlier try may have been carried out, a later "not the leader" does not change that.
+        // Once an attempt may have had an effect, the outcome stays unknown, even if a later attempt finds no leader.
         let mut lost = None;
         let mut leadership = self.admin.common.log.leadership();
         let began = Instant::now();
@@ -308,7 +308,7 @@ impl Forwarder {
         })
     }
 
-    /// Find the server that answers a request with a document: this one first, then all others at once.
+    /// Return the first response that is not null: try this server, and then all others concurrently.
     async fn submit_to_any(&self, request: ControlRequest) -> Result<AdminResponse, AdminError> {
         let null = AdminResponse::Document(serde_json::Value::Null);
         let local = self.handle_here(request.clone()).await?;
@@ -326,7 +326,7 @@ impl Forwarder {
         Ok(first.unwrap_or(null))
     }
 
-    /// Say which servers do not answer, if that is why no server leads.
+    /// If there is no leader because the quorum is lost, replace the error with one that names the unreachable servers.
     async fn explain(
         &self,
         result: Result<AdminResponse, AdminError>,
@@ -335,8 +335,8 @@ impl Forwarder {
         replicated.why_no_quorum().await.map_or(result, |why| Err(why.into()))
     }
 
-    /// Send a request to the leader, and give it up soon after another server leads: the connection to one that is silent
-    /// takes seconds to fail.
+    /// Send a request to the leader, and abandon it soon after another server becomes the leader. Otherwise the connection to an
+    /// unresponsive leader would take seconds to fail.
     async fn send_to_leader(&self, leader: NodeId, request: &ControlRequest) -> Forwarded {
         let replaced = async {
             let mut leadership = self.admin.common.log.leadership();
@@ -393,7 +393,7 @@ impl Forwarder {
     }
 }
 
-/// Whether nothing was done, because the server did not lead.
+/// Whether the request had no effect, because the server was not the leader.
 fn is_not_leader(result: &Result<AdminResponse, AdminError>) -> bool {
     matches!(
         result,
@@ -402,7 +402,7 @@ fn is_not_leader(result: &Result<AdminResponse, AdminError>) -> bool {
     )
 }
 
-/// Whether the request may have been carried out, or not.
+/// Whether it is unknown if the request had an effect.
 fn is_unknown(result: &Result<AdminResponse, AdminError>) -> bool {
     matches!(
         result,

@@ -1,4 +1,4 @@
-//! Carries out requests on this server, of its embedding program or of another server.
+//! Handles requests on this server, from its embedding program or from another server.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::server::admin::state::Admin;
 use crate::server::control_request::ControlRequest;
 use crate::server::services::scheduler;
 
-/// Carry out a request on this server: it leads, or another server forwarded the request.
+/// Handle a request on this server, after routing has chosen it.
 pub(crate) async fn handle_request(
     admin: Arc<Admin>,
     replicated: Option<Arc<Replicated>>,
@@ -33,7 +33,7 @@ pub(crate) async fn handle_request(
         ControlRequest::WorkerReports(request) => {
             scheduler::take_reports(&admin.services, request.reports).await
         }
-        // Only the server itself says where it is: `PeerRpc` has taken those. The others are for a cluster without a vote.
+        // `PeerRpc` handles announcements, because it knows the sender. The other requests exist only in mode `static`.
         ControlRequest::Announce(_)
         | ControlRequest::Adopt(_)
         | ControlRequest::ReadDesired(_)
@@ -41,7 +41,7 @@ pub(crate) async fn handle_request(
     }
 }
 
-/// Refuse to remove the node of a server that is a member: it would go on voting, and its replicas would go on running.
+/// Refuse to remove the node of a Raft member, which would keep voting and running its replicas.
 fn refuse_node_of_server(
     admin: &Admin,
     replicated: Option<&Arc<Replicated>>,
@@ -63,8 +63,8 @@ fn refuse_node_of_server(
     Some(Refusal::Invalid { field: "node_id".into(), why })
 }
 
-/// The state gives a new server the id after the last recorded one. Keep that from being the id of this server, which records
-/// itself a moment after it has formed the cluster.
+/// A new server gets the id after the last recorded one. Skip this server's own id, which is recorded only a moment after it has
+/// formed the cluster.
 fn skip_own_unrecorded_id(admin: &Admin, command: &mut Command) {
     let own_id = admin.common.node_id;
     if let Command::RedeemServer { id: id @ 0, .. } = command
@@ -74,15 +74,15 @@ fn skip_own_unrecorded_id(admin: &Admin, command: &mut Command) {
     }
 }
 
-/// Refuse a server that enrols where the cluster has as many as it may have. Checked before the command is proposed, so that
-/// what was committed is applied everywhere alike; a server that enrolled already may repeat it.
+/// Refuse to enrol a server beyond the limit. This is checked before proposing, so that committed entries apply identically on
+/// every server. A server that has already enrolled may repeat its request.
 fn refuse_too_many_servers(
     admin: &Admin,
     replicated: Option<&Arc<Replicated>>,
     command: &Command,
 ) -> Option<Refusal> {
     let Command::RedeemServer { jti, certificate, .. } = command else { return None };
-    // A member is recorded a moment after it became one.
+    // A new member is recorded in the control state a moment after it has joined Raft, so both are counted.
     let members = replicated.map(|replicated| replicated.members().peers).unwrap_or_default();
     admin.common.state.with_state(|state| {
         let uses = state.token(jti).map(|token| &token.uses);

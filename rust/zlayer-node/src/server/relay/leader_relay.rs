@@ -1,5 +1,5 @@
-//! A follower's end of the stream to the leader: relays its workers' reports in batches, and the answers back. Without a
-//! leader reports stay unanswered, because only a leader may grant a lease.
+//! A follower's end of the stream to the leader. It relays its workers' reports in batches, and the acknowledgements back.
+//! Without a leader, reports are not acknowledged, because only a leader may grant a lease.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,23 +16,23 @@ use crate::peers::PeerTransport;
 use crate::refusal::SessionRefusal;
 use crate::server::session::state::Sessions;
 
-/// Time for which updates are gathered into a batch. Chosen: too short for a worker to notice, and long enough that
-/// many beats share a message.
+/// Time for which updates are collected into a batch: too short for a worker to notice, and long enough for many heartbeats to
+/// share a message.
 const BATCH_DELAY: Duration = Duration::from_millis(50);
 
-/// Time between two tries to reach the leader. Chosen: well below a worker's time limit for an answer.
+/// Interval between attempts to reach the leader: well below a worker's time limit for a response.
 const RETRY_INTERVAL: Duration = Duration::from_millis(30);
 
 /// Time limit for the leader's first message.
 const ACCEPT_LIMIT: Duration = Duration::from_secs(3);
 
-/// Time without a leader after which the workers are asked to try other servers. Chosen: several elections.
+/// Time without a leader after which the workers are asked to try other servers. It allows for several elections.
 const OUTAGE_MAX: Duration = Duration::from_secs(4);
 
-/// Time between two checks while there is no leader.
+/// Interval between checks while there is no leader.
 const OUTAGE_CHECK: Duration = Duration::from_millis(100);
 
-/// Time between two checks while there is one. Chosen: small beside [`OUTAGE_MAX`].
+/// Interval between checks while there is a leader. It is small compared with [`OUTAGE_MAX`].
 const SERVED_CHECK: Duration = Duration::from_millis(500);
 
 /// The task that relays this server's sessions to the leader.
@@ -63,7 +63,7 @@ impl LeaderRelay {
             }
             let other = leader.filter(|leader| *leader != self.sessions.common.node_id);
             let Some(target) = other.and_then(|id| self.target(id)) else {
-                // The leader's address may be missing: a change of membership comes without a change of leader.
+                // Poll, because the leader's address may arrive with a membership change, which does not wake this watch.
                 let _ = timeout(OUTAGE_CHECK, leadership.changed()).await;
                 continue;
             };
@@ -93,18 +93,18 @@ impl LeaderRelay {
         members.peers.get(&id).map(|peer| Target { id, addr: peer.raft_addr.clone() })
     }
 
-    /// Announce all sessions to the leader, then relay updates and answers until either end closes the stream.
+    /// Announce all sessions to the leader, then relay updates and responses until either end closes the stream.
     async fn relay_to(&self, target: &Target) -> Result<(), Status> {
         let unreachable =
             |error: zlayer_raft::TransportError| Status::unavailable(error.to_string());
         let mut client = self.transport.sessions(target).await.map_err(unreachable)?;
-        // Bounded by the number of sessions: each has so many reports that wait at most.
+        // The channel is bounded in effect: each session has a limited number of reports in flight.
         let (sender, receiver) = mpsc::unbounded_channel::<RelaySessionsRequest>();
         let updates =
             stream::unfold(receiver, async |mut receiver| Some((receiver.recv().await?, receiver)));
         let accepting = async {
             let mut responses = client.relay_sessions(updates).await?.into_inner();
-            // The empty first message says that the server leads.
+            // An empty first message confirms that the server leads.
             responses.message().await.map(|first| first.map(|_| responses))
         };
         let Ok(accepted) = timeout(ACCEPT_LIMIT, accepting).await else {
@@ -166,7 +166,7 @@ impl LeaderRelay {
     }
 }
 
-/// Ask the workers to try other servers when there has been no leader for long: another server may know one.
+/// After a long time without a leader, ask the workers to try other servers, which may know one.
 async fn watch_outage(sessions: &Sessions) {
     let is_served = || sessions.leases.engine.is_leader() || sessions.local.is_relaying();
     loop {

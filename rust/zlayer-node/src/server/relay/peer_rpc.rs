@@ -1,4 +1,4 @@
-//! Answers the RPCs of the other servers.
+//! Serves the RPCs of the other servers.
 
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
@@ -27,10 +27,10 @@ pub(crate) struct PeerRpc {
 }
 
 impl PeerRpc {
-    /// Return the server's parts for a request of the server `from`.
+    /// Check that the server `from` may send requests, and return the state that handles them.
     ///
     /// # Errors
-    /// This server stops, or that one is no member.
+    /// This server is stopping, or the sender is not a member.
     fn admit(&self, from: u64) -> Result<(Arc<Admin>, Arc<Replicated>), Status> {
         let parts = self.admin.upgrade().zip(self.replicated.upgrade());
         let (admin, replicated) = parts.ok_or_else(stopping)?;
@@ -64,7 +64,7 @@ impl RequestHandler for PeerRpc {
     ) -> Pin<Box<dyn Future<Output = Bytes> + Send + 'static>> {
         match self.replicated.upgrade() {
             Some(replicated) => replicated.handle(from, request),
-            // The caller can't decode an empty answer, and treats it as none.
+            // The caller can't decode an empty response, and treats it as no response.
             None => Box::pin(std::future::ready(Bytes::new())),
         }
     }
@@ -102,13 +102,13 @@ impl RequestHandler for PeerRpc {
                 }
                 return Ok(Bytes::new());
             }
-            // A local request acts on this machine and is only for its own operator.
+            // A local request acts on this machine, so only this server's own callers may send it.
             if request.policy().route == Route::Local {
                 return Err(Status::invalid_argument(
                     "this request can't be forwarded to another server",
                 ));
             }
-            // On a task of its own: a request that was begun is finished also if its caller goes away.
+            // Spawned, so that a request runs to completion even if its caller disconnects.
             let response = tokio::spawn(handle_request(admin, Some(replicated), request)).await;
             encode(&response.map_err(|error| Status::internal(error.to_string()))?)
         })
@@ -125,7 +125,7 @@ impl RequestHandler for PeerRpc {
             };
             Ok(handle_request(Arc::clone(&admin), Some(Arc::clone(&replicated)), request))
         };
-        // All are read before the first one is begun.
+        // Decode all commands before starting the first.
         let responses = commands.iter().map(start).collect::<Result<Vec<_>, _>>()?;
         Ok(Box::pin(async move { join_all(responses).await.iter().map(encode).collect() }))
     }

@@ -1,4 +1,4 @@
-//! Brings the reports of this server's workers to the leader, here or on another server, and their inventories into the log.
+//! Sends the reports of this server's workers to the leader, and records their inventories in the log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,19 +18,19 @@ use crate::requests::{AdminResponse, WorkerReportsRequest};
 use crate::server::control_request::ControlRequest;
 use crate::server::services::state::Services;
 
-/// Time until a request that failed is sent again. Chosen: the next leader is usually known by then.
+/// Delay before a failed request is retried. The next leader is usually known by then.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Time until an inventory that the log does not take is proposed again: the feature level may have risen by then.
+/// Delay before a rejected inventory is proposed again. The feature level may have risen by then.
 const REFUSED_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Time between two repetitions of all reports to a leader without a vote: that one may have started again unnoticed.
+/// In mode `static`, the interval at which all reports are sent again, because the leader may have restarted unnoticed.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Inventories that are proposed at once. Chosen: one group of the log's writer.
+/// Maximum number of inventories proposed concurrently: one group commit of the log.
 const PROPOSALS_MAX: usize = 64;
 
-/// The task.
+/// The task that relays reports and inventories.
 pub(crate) struct ReportRelay {
     pub(crate) services: Arc<Services>,
     pub(crate) forwarder: Arc<Forwarder>,
@@ -43,7 +43,7 @@ impl ReportRelay {
         let reports = &self.services.sessions.worker_reports;
         let has_raft = self.services.sessions.mode.has_common_log();
         let mut repeat = interval(REPEAT_INTERVAL);
-        // Reports went out without lasting facts that the leader could not read at this level.
+        // The leader's feature level when fields were last removed from reports. They are sent again once it rises.
         let mut stripped_at: Option<FeatureLevel> = None;
         loop {
             tokio::select! {
@@ -72,7 +72,7 @@ impl ReportRelay {
         self.services.sessions.mode.level_of_leader(&self.services.common)
     }
 
-    /// Send the next reports; return whether more may be there.
+    /// Send the next batch of reports. Returns whether there may be more.
     async fn send_reports(&self, stripped_at: &mut Option<FeatureLevel>) -> bool {
         let mut reports = self.services.sessions.worker_reports.take();
         if reports.is_empty() || self.services.common.stopping.is_cancelled() {
@@ -141,7 +141,7 @@ impl ReportRelay {
         }
     }
 
-    /// Record an inventory; what fails is tried again.
+    /// Record an inventory, and retry later if that fails.
     async fn record(&self, node_id: NodeId, inventory: Option<&Inventory>) {
         let command = Command::NoteInventory { node_id, inventory: inventory.cloned() };
         let error = match self.forwarder.submit(ControlRequest::Command(command)).await {
@@ -154,7 +154,7 @@ impl ReportRelay {
         let services = Arc::clone(&self.services);
         tokio::spawn(async move {
             sleep(REFUSED_INTERVAL).await;
-            // A node that was removed meanwhile has no session that could say anything new.
+            // A node that was removed in the meantime has no session, so it is not retried.
             let is_member = services.common.state.with_state(|state| state.node(node_id).is_some());
             services.sessions.worker_reports.retry_refused(node_id, is_member);
         });

@@ -1,4 +1,4 @@
-//! Brings the versions of this server's workers into the log, when they differ from the recorded ones.
+//! Records the software versions of this server's workers in the log when they change.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,16 +13,16 @@ use super::forward::Forwarder;
 use crate::server::control_request::ControlRequest;
 use crate::server::software::Software;
 
-/// Level from which on the log records a worker's software.
+/// First feature level at which the log records a worker's software.
 const RECORDED_FROM: FeatureLevel = 5;
 
-/// Time between two checks. Versions are only shown to people.
+/// Interval between checks. Versions are only displayed, so a delay is harmless.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Commands that are proposed at once: one group of the log's writer.
+/// Maximum number of commands proposed concurrently: one group commit of the log.
 const PROPOSALS_MAX: usize = 64;
 
-/// The task.
+/// The task that records the versions.
 pub(crate) struct SoftwareRelay {
     pub(crate) forwarder: Arc<Forwarder>,
 }
@@ -49,7 +49,7 @@ impl SoftwareRelay {
         }
     }
 
-    /// Record a worker's software. Without an answer it is tried again, unless the worker has announced another.
+    /// Record a worker's software. After a failure it is retried, unless the worker has announced a newer version.
     async fn record(&self, node_id: NodeId, software: &Software) {
         let Software { version, commit } = software.clone();
         let command = Command::NoteSoftware { node_id, version, commit };

@@ -1,4 +1,4 @@
-//! Reports of replicas on their way to the leader of a cluster without a vote.
+//! Translates the revisions in replica reports in mode `static`, where each node numbers its own revisions.
 
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
@@ -7,12 +7,12 @@ use zlayer_scheduler::scheduling::NodeReport;
 use crate::server::common::Common;
 use crate::server::control_request::ControlRequest;
 
-/// Make the revisions in reports those that every node understands.
+/// Convert this node's revisions in a report to those that all nodes share.
 pub(super) fn outgoing(common: &Common, request: ControlRequest) -> ControlRequest {
     convert(common, request, State::shared_revision)
 }
 
-/// Make the revisions in reports this node's own.
+/// Convert the shared revisions in a report to this node's own.
 pub(super) fn incoming(common: &Common, request: ControlRequest) -> ControlRequest {
     convert(common, request, State::own_revision)
 }

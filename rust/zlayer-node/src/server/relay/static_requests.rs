@@ -1,7 +1,8 @@
-//! Requests between the nodes of a cluster without a vote: to the leader, and of the leader to all others.
+//! Requests between the nodes in mode `static`: to the leader, and from the leader to all other nodes.
 //!
-//! A node carries out what its operator asks if it leads, and passes it on to the leader that it sees if not. What another
-//! node asks is never passed on, and a leader is obeyed only by those who see it as such.
+//! A node handles its own callers' requests if it leads, and otherwise forwards them to the node that it considers the leader. A
+//! request from another node is never forwarded again, and a node accepts desired state only from the node that it considers the
+//! leader.
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
@@ -30,25 +31,26 @@ use crate::server::static_cluster::cluster::StaticCluster;
 use crate::server::static_cluster::copying::Answer;
 use crate::server::static_cluster::desired;
 
-/// Time to wait for a leader that acts. Chosen: less than a user waits.
+/// Time to wait for an acting leader: less than a user would wait.
 const LEADER_WAIT: Duration = Duration::from_secs(5);
 
-/// Time between two tries with a node that does not lead. Chosen: the next leader is usually known by then.
+/// Delay before retrying at a node that does not lead. The next leader is usually known by then.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Time limit for the leader's answer.
+/// Time limit for the leader's response.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(15);
 
-/// The same for what it observes of nodes. Chosen: a list of nodes waits for it, also while the leader is cut off.
+/// Time limit for the leader's observations of nodes. It is short because listing nodes waits for it, even while the leader is
+/// cut off.
 const OBSERVED_LIMIT: Duration = Duration::from_millis(500);
 
 /// Feature level from which nodes copy API tokens and secrets to each other.
 const TOKENS_AND_SECRETS_FROM: FeatureLevel = 4;
 
-/// Outputs in the kept runs of a job: nodes copy its whole record, with their hashes, in one message.
+/// Maximum number of outputs in the retained runs of a job. Nodes copy the job's whole record, with their hashes, in one message.
 const OUTPUTS_MAX: u32 = zlayer_scheduler::scheduling::STATIC_OUTPUTS_MAX;
 
-/// Carry out a request of this node's operator or workers, here or on the leader.
+/// Handle a request from this node's callers or workers, here or on the leader.
 pub(crate) async fn submit(
     cluster: &Arc<StaticCluster>,
     admin: &Arc<Admin>,
@@ -86,7 +88,7 @@ pub(crate) async fn submit(
     if policy.route != Route::Leader {
         return handle_request(Arc::clone(admin), None, request).await;
     }
-    // The time in a former leader's queue does not count as a wait for the next one.
+    // Time spent in a former leader's queue does not count towards the wait for the next leader.
     let mut deadline = (policy.effect != Effect::Queued).then(|| Instant::now() + LEADER_WAIT);
     let began = Instant::now();
     loop {
@@ -96,14 +98,14 @@ pub(crate) async fn submit(
         let mut answer = submit_to(leader, cluster, admin, request).await;
         if is_not_leader(&answer) && policy.effect != Effect::Background {
             cluster.hurry();
-            // This node has returned, and the others still follow the one that led meanwhile.
+            // This node has come back, but the others still follow the node that led in its absence.
             if let Some(former) = cluster.rival().filter(|_| leader == cluster.node_id) {
                 answer = submit_to(former, cluster, admin, request).await;
             }
         } else if let Err(AdminError::Log(ProposeError::NotLeader { leader })) = &answer
             && cluster.answers(*leader)
         {
-            // The reports of this node's replicas should follow the leadership soon.
+            // Probe soon, so that this node's replica reports find the new leader.
             cluster.hurry();
         }
         let deadline = *deadline.get_or_insert_with(|| Instant::now() + LEADER_WAIT);
@@ -114,7 +116,7 @@ pub(crate) async fn submit(
     }
 }
 
-/// Carry out a request on one node, which may be this one.
+/// Handle a request on a given node, which may be this one.
 async fn submit_to(
     leader: NodeId,
     cluster: &Arc<StaticCluster>,
@@ -132,7 +134,7 @@ async fn submit_to(
     }
     let mut request = request.clone();
     if let ControlRequest::Admin(AdminRequest::ChangeService(change)) = &mut request {
-        // A guess at its level would drop optional keys from a version for life.
+        // Wait until the leader's level is known: a wrong guess would remove optional keys from the version permanently.
         change.suit_leader(cluster.heard_level(leader).ok_or(ProposeError::NoLeader)?);
         let _permit = admin.services.forwarded.enter().await;
         return cluster.ask(leader, &request, request.limit()).await;
@@ -140,12 +142,12 @@ async fn submit_to(
     cluster.ask(leader, &static_reports::outgoing(&admin.common, request), RESPONSE_LIMIT).await
 }
 
-/// Whether nothing was done, because the node did not act as the leader.
+/// Whether the request had no effect, because the node did not act as the leader.
 fn is_not_leader(answer: &Answer) -> bool {
     matches!(answer, Err(AdminError::Log(ProposeError::NoLeader | ProposeError::NotLeader { .. })))
 }
 
-/// Answer a request of another node.
+/// Handle a request from another node.
 pub(super) async fn answer(
     cluster: &Arc<StaticCluster>,
     admin: &Arc<Admin>,
@@ -208,7 +210,8 @@ fn refuse(request: &ControlRequest) -> Option<Refusal> {
     }
 }
 
-/// Refuse the cluster's first API token or secret until every node is known to read it: an older node could not read any desired state.
+/// Refuse the cluster's first API token or secret until every node is known to support them. An older node would be unable to
+/// read any desired state.
 fn refuse_first_token_or_secret(
     cluster: &StaticCluster,
     admin: &Admin,
@@ -226,7 +229,7 @@ fn refuse_first_token_or_secret(
     Some(Refusal::Invalid { field: "mode".into(), why })
 }
 
-/// Refuse a service that allows its replicas something that this mode does not have.
+/// Refuse a service that grants its replicas a feature that this mode does not have.
 fn refuse_grants(request: &ControlRequest) -> Option<Refusal> {
     let ControlRequest::Admin(AdminRequest::ChangeService(change)) = request else { return None };
     let ServiceVerb::Apply { spec, .. } = &change.verb else { return None };
@@ -239,7 +242,7 @@ fn refuse_grants(request: &ControlRequest) -> Option<Refusal> {
     Some(Refusal::Invalid { field: "allow".into(), why })
 }
 
-/// Refuse a job that two parts of a cut network must not both start.
+/// Refuse a job whose record is too large to copy, or that both sides of a network partition could start.
 fn refuse_job(cluster: &StaticCluster, request: &ControlRequest) -> Option<Refusal> {
     let ControlRequest::Admin(AdminRequest::ChangeService(change)) = request else { return None };
     let ServiceVerb::Apply { spec, .. } = &change.verb else { return None };
@@ -262,7 +265,7 @@ fn refuse_job(cluster: &StaticCluster, request: &ControlRequest) -> Option<Refus
     })
 }
 
-/// Carry out a request as the leader.
+/// Handle a request as the leader.
 async fn lead(cluster: &Arc<StaticCluster>, admin: &Arc<Admin>, request: ControlRequest) -> Answer {
     let ControlRequest::Command(command) = request else {
         return handle_request(Arc::clone(admin), None, request).await;

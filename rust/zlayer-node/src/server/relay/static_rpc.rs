@@ -1,4 +1,4 @@
-//! Answers the other nodes of a cluster without a vote.
+//! Serves the RPCs of the other nodes in mode `static`.
 
 use std::future::ready;
 use std::pin::Pin;
@@ -24,7 +24,7 @@ pub(crate) struct StaticRpc {
     pub(crate) admin: Weak<Admin>,
 }
 
-/// The refusal of what only servers with a common log ask each other.
+/// The error for RPCs that exist only between Raft servers.
 fn no_common_log() -> Status {
     Status::unimplemented("the nodes of a static cluster have no common log")
 }
@@ -53,7 +53,7 @@ impl RequestHandler for StaticRpc {
             }
             let request: ControlRequest = serde_json::from_slice(&request)
                 .map_err(|error| Status::invalid_argument(error.to_string()))?;
-            // On a task of its own: what was begun is finished also if the caller goes away.
+            // Spawned, so that a request runs to completion even if its caller disconnects.
             let handling =
                 tokio::spawn(async move { answer(&cluster, &admin, from, request).await });
             let response = handling.await.map_err(|error| Status::internal(error.to_string()))?;

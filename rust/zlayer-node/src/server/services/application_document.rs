@@ -1,4 +1,4 @@
-//! Describes releases, and what a request does to an application.
+//! Builds the responses that describe releases and changes of applications.
 
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ pub(super) fn release(release: &Release) -> ReleaseView {
     }
 }
 
-/// Describe what an entry does to an application, by the states before and after it.
+/// Describe what an entry does to an application, by comparing the states before and after it.
 pub(super) fn changed(before: &State, after: &State, name: &str) -> ApplicationChanged {
     let (old, new) = (before.application(name), after.application(name));
     let release = new.and_then(|app| app.newest());
@@ -104,7 +104,7 @@ pub(super) fn changed(before: &State, after: &State, name: &str) -> ApplicationC
     }
 }
 
-/// Say what a person would not expect of the change of a member.
+/// Return a note about an effect on a member that the user may not expect.
 fn member_note(before: &State, after: &State, member: &ServiceRecord) -> Option<String> {
     let (name, existing) = (local_name(&member.name), before.service(&member.name)?);
     if member.intent == Intent::Remove {
@@ -121,7 +121,7 @@ fn member_note(before: &State, after: &State, member: &ServiceRecord) -> Option<
     })
 }
 
-/// Warn of a release that replaces a number of replicas which the release before has not declared.
+/// Warn if a release overrides a replica count that was set manually.
 fn scale_warning(before: &State, member: &ServiceRecord) -> Option<String> {
     let (name, existing) = (local_name(&member.name), before.service(&member.name)?);
     let declared =
@@ -130,7 +130,7 @@ fn scale_warning(before: &State, member: &ServiceRecord) -> Option<String> {
         .then(|| format!("warning: {name}: {}", declared_scale(existing, member)))
 }
 
-/// Warn of a route whose service can't keep it until its new service is ready.
+/// Warn if a route will be down while it moves from one service to another.
 fn route_gap_warning(
     before: &State,
     member: &ServiceRecord,
@@ -168,13 +168,13 @@ fn part_changed(before: &State, after: &ServiceRecord) -> PartChanged {
     }
 }
 
-/// Give the parts that an entry has changed the revision with which it was committed.
+/// Set the commit's revision on the parts that the entry changed.
 pub(super) fn set_revision(document: &mut ApplicationChanged, revision: u64) {
     let changed = document.parts.iter_mut().filter(|part| part.action != PartAction::Unchanged);
     changed.for_each(|part| part.revision = revision);
 }
 
-/// Say what becomes of a change that was made to one member of an application, and not by a release.
+/// Return a note on the consequences of changing an application's member directly, without a release.
 pub(super) fn on_member(
     state: &State,
     after: &ServiceRecord,

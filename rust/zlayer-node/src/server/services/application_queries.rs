@@ -1,4 +1,4 @@
-//! Answers questions about applications, on the leader, and about the sources of services, on any server.
+//! Handles reads of applications on the leader, and reads of the sources of services on any server.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,10 +25,10 @@ use crate::answers::applications::{
 use crate::answers::names::Qualified;
 use crate::requests::{ApplicationQuery, ApplicationsQuery, Handled, Reply, SourcesQuery};
 
-/// Services and jobs in one answer about sources.
+/// Maximum number of services and jobs in one list of sources.
 const SOURCED_MAX: usize = 1_000;
 
-/// An application with the records that its members had at the same moment.
+/// An application, and the records of its members from the same revision.
 type Snapshot = (Arc<ApplicationRecord>, Vec<Arc<ServiceRecord>>);
 
 fn snapshot(state: &State, app: &Arc<ApplicationRecord>) -> Snapshot {
@@ -128,7 +128,7 @@ fn view(
     Some(ApplicationView { summary, releases, members })
 }
 
-/// Return what was applied from the files of a folder, as this server knows it.
+/// List the services and jobs that were applied from the files of a folder, from this server's state.
 pub(crate) fn sources(state: &StateView, query: &SourcesQuery) -> SourcesPage {
     let matches = |service: &&Arc<ServiceRecord>| {
         let folder = service.source.split_once('/').map(|(folder, _)| folder);

@@ -1,4 +1,4 @@
-//! Brings the leader's decisions about applications into the log.
+//! Handles requests that change an application, on the leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,13 +19,13 @@ use super::state::Services;
 use crate::answers::applications::ApplicationChanged;
 use crate::requests::{Handled, Reply, refusal_of};
 
-/// Time for which a request waits for other changes of its services, as that of a single service does.
+/// Maximum time that a request waits for other changes of its services, as for a single service.
 const BUSY_LIMIT: Duration = Duration::from_secs(45);
 
-/// Time between two tries.
+/// Interval between attempts while the planner is busy.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Change an application as somebody asks, in one entry. It makes no difference when the caller gives up.
+/// Apply a requested change to an application, in one entry. It is safe to cancel.
 pub(crate) async fn change(
     services: &Arc<Services>,
     request: ApplicationRequest,
@@ -57,7 +57,7 @@ pub(crate) async fn change(
                 application_document::set_revision(&mut document, revision);
                 return Ok(Reply::new(&document));
             }
-            // Another release has begun or ended meanwhile.
+            // Another release has started or ended in the meantime.
             Outcome::Refused { refusal: Refusal::RevisionMismatch { .. } } => {}
             outcome => return Ok(Reply::refused(refusal_of(outcome)?)),
         }
@@ -77,11 +77,11 @@ fn decide(
         return Err(limit("bytes of the declarations of a release", RELEASE_BYTES_MAX));
     }
     let (state, decision) = services.planner.with(view, leader, now, |planner| {
-        // The log goes on meanwhile.
+        // Decide on a copy of the state, so that the log is not blocked.
         let state = view.with_state(State::clone);
         planner.decide_application(&state, request, now).map(|decision| (state, decision))
     })?;
-    // A rollback is never refused for room.
+    // The quota applies only to releases, so that a rollback is always possible.
     if is_release {
         let size = |state: &State| {
             state.application(&request.name).map_or(0, |app| bytes::<ApplicationRecord>(app))

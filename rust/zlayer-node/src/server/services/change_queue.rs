@@ -1,19 +1,19 @@
-//! Changes that people ask for are made one at a time for each service, in the order in which they came.
+//! Serialises the requested changes of each service, in the order of their arrival.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::{Mutex as Turn, OwnedMutexGuard, Semaphore, SemaphorePermit};
 
-/// Most changes of one service that wait for another one. Chosen: each takes a write to disk, and the last one is served
-/// within the time that a change may wait.
+/// Maximum number of waiting changes for one service. Each takes a disk write, and the last must still finish within its time
+/// limit.
 const WAITING_MAX: usize = 2_000;
 
-/// Most changes that this server has under way to the leader. Chosen: half of a connection's streams, so that the renewals of
-/// locks get through.
+/// Maximum number of changes in flight from this server to the leader: half of a connection's streams, so that lock renewals
+/// still get through.
 const FORWARDED_MAX: usize = 512;
 
-/// Room for changes on their way to the leader.
+/// Limits the number of changes in flight to the leader.
 #[derive(Debug)]
 pub(crate) struct ForwardedChanges(Semaphore);
 
@@ -24,20 +24,20 @@ impl Default for ForwardedChanges {
 }
 
 impl ForwardedChanges {
-    /// Wait for room, which lasts until the result is dropped.
+    /// Wait for a permit, which is released when it is dropped.
     pub(crate) async fn enter(&self) -> Option<SemaphorePermit<'_>> {
         // The semaphore is never closed.
         self.0.acquire().await.ok()
     }
 }
 
-/// The changes of each service that are being made or wait.
+/// The running and waiting changes of each service.
 #[derive(Debug, Default)]
 pub(crate) struct ChangeQueue(Mutex<BTreeMap<String, Entry>>);
 
 #[derive(Debug, Default)]
 struct Entry {
-    /// Number of changes, with the one that is being made.
+    /// Number of changes, including the running one.
     changes: usize,
     turn: Arc<Turn<()>>,
 }
@@ -49,7 +49,7 @@ pub(crate) struct ChangePermit<'a> {
     _place: Place<'a>,
 }
 
-/// One of the changes that an [`Entry`] counts.
+/// A change's place in the count of its [`Entry`]. Dropping it decrements the count.
 #[derive(Debug)]
 struct Place<'a> {
     queue: &'a ChangeQueue,
@@ -61,7 +61,7 @@ impl ChangeQueue {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Wait until nobody who came earlier changes the service; `None` if too many wait already.
+    /// Wait until all earlier changes of the service have finished; `None` if too many are waiting already.
     pub(crate) async fn enter<'a>(&'a self, service: &'a str) -> Option<ChangePermit<'a>> {
         let turn = {
             let mut entries = self.entries();
@@ -72,12 +72,12 @@ impl ChangeQueue {
             entry.changes += 1;
             Arc::clone(&entry.turn)
         };
-        // Counted from here on, also if the caller gives up while it waits.
+        // From here on the count is decremented on drop, even if the caller is cancelled while waiting.
         let place = Place { queue: self, service };
         Some(ChangePermit { _turn: turn.lock_owned().await, _place: place })
     }
 
-    /// Number of changes of a service that wait for another one.
+    /// Number of changes of a service that are waiting for the running one.
     pub(crate) fn waiting(&self, service: &str) -> usize {
         self.entries().get(service).map_or(0, |entry| entry.changes.saturating_sub(1))
     }

@@ -1,4 +1,4 @@
-//! Services as people see them.
+//! Builds the responses that describe services.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,7 @@ use crate::answers::services::{
     ShownPhase, ShownState, VersionView, WaitingView,
 };
 
-/// What a change does, or would do; without the service's new revision.
+/// Describe a change or a dry run. The caller sets the service's new revision.
 pub(super) fn change(
     fleet: &FleetState,
     decision: &Decision,
@@ -59,7 +59,7 @@ pub(super) fn change(
     }
 }
 
-/// Replicas that are wanted once a change is made: of a service of one replica on each node, as many as there are slots.
+/// Number of wanted replicas after a change. For a `per_node` service, that is its number of slots.
 fn wanted(service: &ServiceRecord, change: &Change) -> usize {
     if is_counted(service) {
         return service.wanted as usize;
@@ -68,12 +68,12 @@ fn wanted(service: &ServiceRecord, change: &Change) -> usize {
     service.slots.keys().copied().chain(new).collect::<BTreeSet<u32>>().len()
 }
 
-/// Whether people say how many replicas a service has.
+/// Whether the service has a declared replica count, unlike a `per_node` service.
 fn is_counted(service: &ServiceRecord) -> bool {
     service.spec(service.rollout.target()).is_ok_and(|spec| spec.kind == Kind::Service)
 }
 
-/// What is done in another way than it was declared.
+/// Notes on where the cluster deviates from the declaration.
 fn notes(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Vec<String> {
     let mut notes = Vec::new();
     match spec.order() {
@@ -89,7 +89,7 @@ fn notes(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Vec<String> {
     notes
 }
 
-/// Say that old replicas stop first, if one of them leaves no room for its successor.
+/// Return a note that old replicas stop first, if a node has no capacity for a successor beside its old replica.
 fn lack_of_room(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Option<String> {
     let Decision { service, change, .. } = decision;
     let started: BTreeSet<u32> = change.starts().map(|replica| replica.slot).collect();
@@ -109,7 +109,7 @@ fn lack_of_room(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Option<
     let tight = old.iter().filter(|(_, replica)| full.contains_key(&replica.grant.node));
     let (slot, replica) = tight.min_by_key(|(_, replica)| !stopped.contains(&replica.fence))?;
     let is_certain = stopped.contains(&replica.fence);
-    // Nothing is stopped for a version that has no room even then.
+    // No replica is stopped for a version that would not fit even then.
     if !is_certain && change.start.is_empty() {
         return None;
     }
@@ -125,7 +125,7 @@ fn lack_of_room(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Option<
 /// The verdict on a service, and the counts that it follows from.
 pub(super) type Judged = (Verdict, Tally);
 
-/// One service in a line.
+/// Build the summary of a service.
 pub(super) fn summary(
     fleet: &FleetState,
     service: &ServiceRecord,
@@ -167,7 +167,7 @@ pub(super) fn summary(
     }
 }
 
-/// A service and its replicas, for those who watch them: without what changes as time goes by.
+/// A service and its replicas for the feed, without the fields that change merely as time passes.
 pub(super) fn items(
     fleet: &FleetState,
     service: &ServiceRecord,
@@ -189,7 +189,7 @@ pub(super) fn items(
     replicas.chain([(0, summary)]).collect()
 }
 
-/// What keeps a service from being as it was declared.
+/// Explain why a service is not in its declared state.
 pub(super) fn message(
     fleet: &FleetState,
     service: &ServiceRecord,
@@ -199,7 +199,7 @@ pub(super) fn message(
     let avoid = memory.failures.avoided(now);
     let room = wanted_room(service, &memory.pending_slots, &avoid).filter(|_| memory.pending > 0);
     let shortage = room.and_then(|room| fleet.shortage(&room));
-    // Leave out a wait that the shortage or the failure describes better.
+    // Omit a wait that the shortage or the failure explains better.
     let awaited = memory.waits.first().filter(|wait| match wait.what {
         WaitFor::Place { .. } => wait.deadline.is_some() || shortage.is_none(),
         WaitFor::Health { .. } => !service.rollout.keeps_trying() || memory.last_failure.is_none(),
@@ -211,7 +211,7 @@ pub(super) fn message(
     });
     let shortage = shortage.map(|shortage| shortage.explanation.after("waiting for room: "));
     let failure = match service.rollout.phase {
-        // Slots may wait because their nodes have failed them.
+        // Slots may be pending because their replicas failed on the available nodes.
         Phase::Rolling | Phase::Done => memory.last_failure.clone().filter(|_| {
             let is_excluded = |avoid: &Avoid| avoid.retry_in_ms > 0;
             memory.pending > 0 && avoid.values().any(is_excluded)
@@ -233,7 +233,7 @@ pub(super) fn message(
     Explanation::joined([volumes, awaited, shortage].into_iter().chain(others))
 }
 
-/// Explain a hold that the service's `update` settings do not.
+/// Explain why an update is held, if the service's `update` settings do not make that obvious.
 pub(super) fn hold_note(service: &ServiceRecord) -> Option<String> {
     let policy = service.spec(service.rollout.target()).ok()?.update.on_failure;
     let note = match service.rollout.phase {
@@ -265,7 +265,7 @@ fn phase(phase: Phase) -> ShownPhase {
     }
 }
 
-/// One service with its replicas, and why it has no more of them. The caller adds `changes_waiting` and `superseded`.
+/// One service with its replicas, and the reasons why no more are placed. The caller adds `changes_waiting` and `superseded`.
 pub(super) fn service(
     fleet: &FleetState,
     service: &ServiceRecord,
@@ -356,7 +356,7 @@ pub(super) fn replica(
     }
 }
 
-/// What its worker says of a replica; of one that serves, also why its address may be out of reach.
+/// The worker's detail on a replica. For a healthy replica with ports, also a warning if its address may be unreachable.
 fn detail(fleet: &FleetState, replica: &ReplicaRecord) -> String {
     let reported = fleet.statuses.get(&replica.fence).map(|status| status.detail.clone());
     let serves = !replica.grant.ports.is_empty() && state_of(fleet, replica) == ShownState::Healthy;
@@ -410,7 +410,7 @@ pub(super) fn state_of(fleet: &FleetState, replica: &ReplicaRecord) -> ShownStat
     }
 }
 
-/// The room that these slots of a service want.
+/// The placement request for these slots of a service.
 pub(super) fn wanted_room<'a>(
     service: &'a ServiceRecord,
     slots: &'a [u32],

@@ -1,11 +1,12 @@
-//! The services that somebody watches, on each server that has a watch.
+//! The feed: the current state of the watched services, on each server that has a watch.
 //!
 //! ```text
 //!  (leader) planner ──> feed ── SelectedNews ──> feed of a follower ──> its watches
 //! ```
 //!
-//! What replicas do is in no log: the leader alone knows it. A follower asks it once for all of its watches. The task in
-//! `feed_filler` does both. The leader's table has what is selected at any server, and a follower copies all of that.
+//! The state of replicas is not in the log, so only the leader knows it. A follower makes one request to the leader for all of
+//! its watches. The task in `feed_filler` fills the feed in both roles. The leader's table has the services that are selected on
+//! any server, and a follower copies all of it.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,45 +20,45 @@ use super::feed_reader::{Declared, FeedReader};
 use super::table::{ItemKey, NOTICE, ServiceItems, ServiceTable, TablePage};
 use crate::requests::{ServiceSelection, TablePosition};
 
-/// Time for which a server keeps its table after a request for it. A service stays in it for one to two such periods after it was
-/// last asked for. Derived: a watch asks again at once.
+/// Time for which a server keeps its table after the last request. A service stays in the table for one to two such periods after
+/// it was last selected. An active watch renews its selection much sooner.
 const RETENTION: Duration = Duration::from_secs(30);
 
-/// Services that have changed, with their items if they are selected. One that was removed has an empty set.
+/// Services that have changed, with their items if they are selected. A removed service has no items.
 pub(crate) type ChangedServices = Vec<(Arc<str>, Option<ServiceItems>)>;
 
 /// The services as this server knows them.
 #[derive(Debug)]
 pub(crate) struct ServiceFeed {
     inner: Mutex<Inner>,
-    /// Changes whenever there may be news, or somebody new wants some.
+    /// Signalled whenever the table may have changed, or a new reader subscribes.
     changes: watch::Sender<u64>,
-    /// Changes whenever more services are selected, or somebody waits for a look of the leader.
+    /// Signalled whenever more services are selected, or a reader waits for the leader's next refresh.
     growth: watch::Sender<()>,
 }
 
 #[derive(Debug, Default)]
 struct Inner {
     table: ServiceTable,
-    /// Leadership of this server for which the table is up to date.
+    /// The leadership of this server in which the table is up to date.
     leads: Option<LeaderId>,
-    /// Leadership of this server that has taken the table over.
+    /// The leadership of this server that has taken over the table.
     filled_by: Option<LeaderId>,
-    /// The table is as new as the cluster's, but for the last moment.
+    /// The table is complete, and lags the leader by only a moment.
     is_current: bool,
-    /// When this server began the last look that it has finished as the leader.
+    /// Start time of the last refresh that this server finished as the leader.
     refreshed_at: Option<Instant>,
-    /// The end of the leader's table when this server last had all of it.
+    /// The end of the leader's table when this server last had a complete copy.
     reached: TablePosition,
-    /// When it was last requested.
+    /// When the table was last requested.
     requested_at: Option<Instant>,
-    /// What readers have asked for in this period and the one before.
+    /// The services that readers have selected in this period and the previous one.
     selected: Arc<ServiceSelection>,
-    /// What they have asked for in this one.
+    /// The services that readers have selected in this period.
     renewed: ServiceSelection,
-    /// Number of this period, and its end.
+    /// Number of this period, and its end time.
     period: (u64, Option<Instant>),
-    /// More is selected than at the leader's last look.
+    /// The selection has grown since the leader's last refresh.
     has_grown: bool,
     /// A reader waits for the table and the control state to agree.
     has_waiting: bool,
@@ -67,7 +68,7 @@ struct Inner {
 #[derive(Debug, Default)]
 pub(crate) struct Copied {
     pub(crate) position: TablePosition,
-    /// What was copied since the begin of the leader's table; none once all of it was.
+    /// The keys copied since the last reset; `None` once the copy is complete.
     since_reset: Option<BTreeSet<ItemKey>>,
 }
 
@@ -86,7 +87,7 @@ impl ServiceFeed {
         self.changes.send_modify(|count| *count += 1);
     }
 
-    /// Subscribe to changes, and have the table filled.
+    /// Subscribe to changes. The table is filled while there are subscribers.
     pub(crate) fn subscribe(&self) -> watch::Receiver<u64> {
         let changes = self.changes.subscribe();
         self.notify();
@@ -98,12 +99,12 @@ impl ServiceFeed {
         self.growth.subscribe()
     }
 
-    /// Return what is watched here; on the leader, at any server.
+    /// Return the services that are watched on this server or, on the leader, on any server.
     pub(crate) fn selected(&self) -> Arc<ServiceSelection> {
         Arc::clone(&self.inner().selected)
     }
 
-    /// Have these services in the table for a while.
+    /// Keep these services in the table for at least one period.
     pub(crate) fn select(&self, selection: &ServiceSelection) {
         self.renew(&mut self.inner(), selection);
     }
@@ -117,8 +118,8 @@ impl ServiceFeed {
         }
     }
 
-    /// Wait for a look of this leader that begins after the call, and return the end of the table. There is none while workers
-    /// have yet to tell a new leader what they run.
+    /// Wait for a refresh by this leader that starts after the call, and return the end of the table. Returns `None` while a new
+    /// leader is still waiting for the workers' reports.
     pub(crate) async fn refreshed(&self, leader: LeaderId) -> Option<TablePosition> {
         let requested_at = Instant::now();
         self.growth.send_replace(());
@@ -127,7 +128,7 @@ impl ServiceFeed {
         (inner.leads == Some(leader)).then_some(inner.reached)
     }
 
-    /// Wait until this server has the leader's table up to a position.
+    /// Wait until this server has copied the leader's table up to a position.
     pub(crate) async fn reach(&self, end: TablePosition) {
         self.until(|Inner { reached, .. }| {
             reached.table == end.table && reached.change >= end.change
@@ -143,7 +144,7 @@ impl ServiceFeed {
         }
     }
 
-    /// Read on in the table; nothing while it is not as new as the cluster's.
+    /// Read the next page; `None` while the table is not current.
     pub(crate) fn read(
         &self,
         reader: &mut FeedReader,
@@ -153,7 +154,8 @@ impl ServiceFeed {
         self.read_as(None, reader, declared, limit)
     }
 
-    /// The same; with a `leader`, for another server: nothing until the table is up to date in that leadership.
+    /// As [`ServiceFeed::read`]. With a `leader`, the page is for another server, and the table must be up to date in that
+    /// leadership.
     pub(crate) fn read_as(
         &self,
         leader: Option<LeaderId>,
@@ -173,7 +175,7 @@ impl ServiceFeed {
         page
     }
 
-    /// Have the services with these names in the table, and return the fences of their endpoints; nothing until it has them all.
+    /// Select these services, and return the fences of their endpoints; `None` until the table has all of them.
     pub(crate) fn endpoints(&self, selection: &ServiceSelection) -> Option<BTreeSet<u64>> {
         let mut inner = self.inner();
         self.renew(&mut inner, selection);
@@ -182,19 +184,19 @@ impl ServiceFeed {
             .then(|| names.iter().flat_map(|name| table.endpoints(name)).collect())
     }
 
-    /// Subscribe for a request, whose sender will ask again.
+    /// Subscribe on behalf of a long poll, and keep the table for its next request.
     pub(crate) fn subscribe_request(&self) -> watch::Receiver<u64> {
         self.inner().requested_at = Some(Instant::now());
         self.subscribe()
     }
 
-    /// Whether anybody reads the table, besides the task that fills it.
+    /// Whether the table has any reader besides the task that fills it.
     pub(crate) fn is_wanted(&self) -> bool {
         let is_recent = |requested_at: Instant| requested_at.elapsed() < RETENTION;
         self.changes.receiver_count() > 1 || self.inner().requested_at.is_some_and(is_recent)
     }
 
-    /// Drop the table: nobody keeps it up to date from here on.
+    /// Drop the table, because it is no longer kept up to date.
     pub(crate) fn pause(&self) {
         let mut inner = self.inner();
         *inner = Inner {
@@ -204,7 +206,8 @@ impl ServiceFeed {
         };
     }
 
-    /// Forget what nobody has asked for in a whole period, and wake the readers that have to ask or to look again.
+    /// Drop the services that were not selected for a whole period, and wake the readers that must renew their selection or read
+    /// again.
     pub(crate) fn tick(&self, now: Instant) {
         let mut inner = self.inner();
         let has_period_ended = *inner.period.1.get_or_insert(now + RETENTION) <= now;
@@ -225,7 +228,7 @@ impl ServiceFeed {
         }
     }
 
-    /// Begin a pass of the leader: return what is selected, and the services to look at even if they have not changed.
+    /// Start a refresh on the leader. Returns the selection, and the services to refresh even if they have not changed.
     pub(crate) fn start_refresh(
         &self,
         leader: LeaderId,
@@ -234,7 +237,7 @@ impl ServiceFeed {
         let mut inner = self.inner();
         let mut unchecked = Vec::new();
         if inner.filled_by.replace(leader) != Some(leader) {
-            // Those who watched them through the former leader will ask this one.
+            // Followers that watched these services through the former leader will now ask this server.
             unchecked.extend(inner.table.services());
             self.renew(&mut inner, &ServiceSelection::named(unchecked.iter().cloned()));
             inner.has_grown = true;
@@ -246,7 +249,7 @@ impl ServiceFeed {
         (Arc::clone(&inner.selected), unchecked)
     }
 
-    /// Take over the services of this leader's look, which began at `start`. `is_all`: of all others the table is right.
+    /// Apply the result of a refresh that started at `start`. `is_all` says that the table is correct for all other services.
     pub(crate) fn lead(
         &self,
         leader: LeaderId,
@@ -269,7 +272,8 @@ impl ServiceFeed {
         self.notify();
     }
 
-    /// Take over a page of the leader's table. What the leader has no more goes last, so that nobody misses what is only late.
+    /// Apply a page of the leader's table. After a reset, items that the leader no longer has are removed only with the last
+    /// page, so that no reader mistakes a late item for a removed one.
     pub(crate) fn follow(&self, copied: &mut Copied, page: TablePage) {
         let mut inner = self.inner();
         (inner.leads, inner.filled_by) = (None, None);

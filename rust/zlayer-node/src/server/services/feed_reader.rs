@@ -1,7 +1,7 @@
-//! A position in the table of watched services.
+//! A reader of the table of watched services.
 //!
-//! The table has a service only while it is watched. So a reader gets no page that would make a service look absent while the
-//! control state has it: it waits, and keeps the endpoints that it knows.
+//! The table has a service only while it is watched. A reader therefore never gets a page that makes a service look absent while
+//! the control state has it. It waits instead, and keeps the endpoints that it knows.
 
 use std::sync::Arc;
 
@@ -12,9 +12,9 @@ use zlayer_raft::StateView;
 use super::table::{ItemKey, NOTICE, ServiceTable, TablePage};
 use crate::requests::{ServiceSelection, TablePosition};
 
-/// Tells which services exist. Jobs are no services here.
+/// Knows which services exist. Jobs do not count as services here.
 pub(crate) trait Declared {
-    /// Return the names of those in a selection.
+    /// Return the names of the existing services in a selection.
     fn among(&self, selection: &ServiceSelection) -> Vec<Arc<str>>;
 }
 
@@ -26,7 +26,7 @@ impl Declared for Arc<StateView> {
     }
 }
 
-/// Return the services of a selection; one that it selects twice comes twice.
+/// Return the services of a selection. A service that is selected twice is returned twice.
 pub(crate) fn selected<'a>(
     state: &'a State,
     selection: &'a ServiceSelection,
@@ -38,26 +38,26 @@ pub(crate) fn selected<'a>(
     all.chain(of_projects).chain(named).filter(|service| service.job.is_none())
 }
 
-/// What a reader's pages have.
+/// What a reader's pages contain.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Shown {
     /// The items of its own selection.
     Selected,
-    /// The whole table: also what others watch, and the notices.
+    /// The whole table, including the services of other readers and the notices.
     Everything,
     /// The names of all services that change.
     Names,
 }
 
-/// What somebody watches, and how far it has read.
+/// A reader's selection and position.
 #[derive(Debug)]
 pub(crate) struct FeedReader {
     pub(crate) selection: ServiceSelection,
-    /// The period of the feed in which it last asked for its selection.
+    /// The period of the feed in which the reader last renewed its selection.
     pub(super) period: Option<u64>,
     shown: Shown,
     position: TablePosition,
-    /// The services that its next listing waits for. Those that are declared later do not prolong the wait.
+    /// The services that the next full listing waits for. Services that are declared later do not prolong the wait.
     awaited: Option<Vec<Arc<str>>>,
 }
 
@@ -71,7 +71,7 @@ impl FeedReader {
         (self.selection, self.period, self.awaited) = (selection, None, None);
     }
 
-    /// Read on; nothing while the page would lack a selected service, or remove one that exists.
+    /// Read the next page; `None` while it would omit a selected service, or remove one that exists.
     pub(super) fn read(
         &mut self,
         table: &ServiceTable,
@@ -104,7 +104,7 @@ impl FeedReader {
     }
 }
 
-/// Whether any of these services exists, and is not in the table.
+/// Whether any of these services exists but is missing from the table.
 fn is_any_missing<'a>(
     table: &ServiceTable,
     declared: &impl Declared,

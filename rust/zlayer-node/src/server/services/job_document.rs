@@ -1,4 +1,4 @@
-//! Jobs as people see them.
+//! Builds the responses that describe jobs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,19 +26,19 @@ use crate::answers::names::Qualified;
 use crate::answers::services::ServiceChanged;
 use crate::requests::JobQuery;
 
-/// Ranges of a group of failures, and avoided nodes, that are listed. Chosen: an answer stays small.
+/// Maximum number of listed task ranges in a failure group, and of listed avoided nodes. It keeps responses small.
 const RANGES_MAX: usize = 100;
 
-/// Most letters of the overview of a run's tasks.
+/// Maximum number of letters in the overview of a run's tasks.
 const STRIP_MAX: u32 = 500;
 
-/// Say why a run waits or has given up, or else how most of its failed tasks ended.
+/// Return the run's message, or else the most frequent cause of its failed tasks.
 fn detail(run: &RunRecord, message: Option<String>) -> Option<String> {
     let commonest = run.failures.iter().max_by_key(|group| group.tasks.count());
     message.or_else(|| commonest.map(|group| group.first.end.to_string()))
 }
 
-/// A job, with what the leader knows of it.
+/// A job, with the leader's in-memory state for it.
 pub(super) struct JobDocument<'a> {
     planner: &'a Planner,
     service: &'a ServiceRecord,
@@ -48,7 +48,7 @@ pub(super) struct JobDocument<'a> {
 }
 
 impl<'a> JobDocument<'a> {
-    /// None if the service is no job.
+    /// Returns `None` if the service is not a job.
     pub(super) fn of(
         planner: &'a Planner,
         service: &'a ServiceRecord,
@@ -58,7 +58,7 @@ impl<'a> JobDocument<'a> {
         Some(Self { planner, service, job: service.job.as_ref()?, memory, now })
     }
 
-    /// The job in a line, with one run; by default the newest.
+    /// Build the summary of the job with one run, by default the newest.
     pub(super) fn summary(&self, run: Option<u64>) -> Option<JobSummary> {
         let (service, job, spec) = (self.service, self.job, self.service.job_spec()?);
         let number = run.unwrap_or(job.last_run);
@@ -89,7 +89,7 @@ impl<'a> JobDocument<'a> {
         })
     }
 
-    /// The verdict on the job, with the details of the run that it is about. `shown` is a run that is described already.
+    /// The verdict on the job, with the details of the run that caused it. `shown` is a run whose summary has been built already.
     pub(super) fn verdict(&self, shown: Option<&RunSummary>) -> Option<Verdict> {
         let (verdict, about) = JobFacts::of(self.planner, self.service, self.now)?.verdict();
         let detail = about.and_then(|number| {
@@ -98,13 +98,13 @@ impl<'a> JobDocument<'a> {
                 shown.filter(|shown| shown.run == number).map(|summary| summary.message.clone());
             detail(run, shown.unwrap_or_else(|| self.run(number, run).message))
         });
-        // A healthy job has nothing to say of a run that is under way, but the one after it waits.
+        // A healthy job's verdict has no reason of its own, so show what the requested run is waiting for.
         let waiting = shown.filter(|run| verdict.reason.is_empty() && run.ended_ms.is_none());
         let verdict = verdict.with_detail(detail.or_else(|| waiting?.message.clone()));
         Some(self.advised(verdict, about))
     }
 
-    /// Add the advice that the message of a run gives, if that is held up.
+    /// If the run is blocked, add the commands that its message suggests.
     fn advised(&self, mut verdict: Verdict, run: Option<u64>) -> Verdict {
         let hold_up = run.and_then(|run| run_results::hold_up(self.planner, self.service, run));
         verdict.advice.extend(hold_up.into_iter().flat_map(|explanation| explanation.advice));
@@ -165,7 +165,7 @@ impl<'a> JobDocument<'a> {
         })
     }
 
-    /// Add to the answer to a change which run it is about, and why that waits.
+    /// Add to the response of a change the run that it affects, and why that run is waiting.
     pub(super) fn describe_change(
         &self,
         state: &State,
@@ -283,7 +283,7 @@ impl<'a> JobDocument<'a> {
         }
     }
 
-    /// Say why the members of a gang on these nodes may not reach each other.
+    /// Warn if the members of a gang on these nodes may be unable to reach each other.
     fn gang_warning(&self, nodes: impl Iterator<Item = NodeId>) -> Option<String> {
         self.service.job_spec().filter(|spec| spec.gang)?;
         let nodes: BTreeSet<NodeId> = nodes.collect();
@@ -294,7 +294,7 @@ impl<'a> JobDocument<'a> {
         nodes.iter().filter(|_| nodes.len() > 1).find_map(warning)
     }
 
-    /// Say what a run waits for, also if some of its tasks run.
+    /// Explain what a run is waiting for, even if some of its tasks are running.
     pub(super) fn wait(&self, number: u64) -> Option<String> {
         let run = self.job.runs.get(&number)?;
         let busy = self.service.lanes_of(number).filter(|(.., lane)| !lane.tasks.is_empty());
@@ -302,7 +302,7 @@ impl<'a> JobDocument<'a> {
             .or_else(|| (self.missing(number) > 0).then(|| self.lack_of_room(number, run)))
     }
 
-    /// Number of lanes that a run has no room for.
+    /// Number of lanes of a run that could not be placed.
     fn missing(&self, number: u64) -> u32 {
         let runs = self.memory.into_iter().flat_map(|memory| &memory.runs);
         runs.filter(|(run_number, _)| *run_number == number).map(|(_, missing)| missing).sum()
@@ -314,7 +314,7 @@ impl<'a> JobDocument<'a> {
         }
         let never_fits = |spec| self.planner.fleet().never_fits(spec);
         let is_waiting = running == 0 && run.ended_ms.is_none() && run.halt.is_none();
-        // A run that has had all its tasks handed out may still store their outputs.
+        // A run without pending tasks needs no capacity: it may only be storing their outputs.
         let has_more = || run.pending.all().next().is_some();
         if is_waiting && has_more() && self.service.spec(run.version).is_ok_and(never_fits) {
             return Some(self.lack_of_room(number, run));
@@ -374,7 +374,7 @@ impl<'a> JobDocument<'a> {
         }
     }
 
-    /// Ask about the room that a run wants.
+    /// Call `query` with the placement request of a run.
     fn explain<T: Default>(&self, number: u64, query: fn(&FleetState, &Wanted<'_>) -> T) -> T {
         let (service, run) = (self.service, self.job.runs.get(&number));
         let Some(spec) = run.and_then(|run| service.spec(run.version).ok()) else {

@@ -1,4 +1,4 @@
-//! Which jobs a listing has, and the state of each of their tasks.
+//! Filters the jobs of a listing, and describes the state of their tasks.
 
 use std::collections::BTreeMap;
 
@@ -14,14 +14,14 @@ use crate::answers::job_listing::{DeclaredKeys, TaskRow, TaskRowState};
 use crate::answers::jobs::JobSummary;
 use crate::requests::JobsQuery;
 
-/// Estimated bytes of tasks and keys at which a page ends early. Chosen: with the summaries and one more job of the largest
-/// size, it fits into a message between servers.
+/// Estimated size of tasks and keys at which a page ends early. Together with the summaries and one more job of the largest size,
+/// that still fits into a message between servers.
 const PAGE_BYTES: usize = 1 << 20;
 
 /// Estimated bytes of one row of tasks, and of a job's keys without their texts.
 const ROW_BYTES: usize = 150;
 
-/// Whether this is a job that the query's filters let through.
+/// Whether the service is a job that matches the query's filters.
 pub(super) fn is_listed(service: &ServiceRecord, query: &JobsQuery) -> bool {
     let Some(job) = &service.job else { return false };
     let is_recent = |since_ms: u64| {
@@ -32,7 +32,7 @@ pub(super) fn is_listed(service: &ServiceRecord, query: &JobsQuery) -> bool {
         && query.ended_since_ms.is_none_or(is_recent)
 }
 
-/// Describe as many of these jobs as fit on a page; also return whether some are left.
+/// Describe as many of these jobs as fit on a page, and return whether any are left over.
 pub(super) fn items<'a>(
     planner: &Planner,
     jobs: impl Iterator<Item = &'a ServiceRecord>,
@@ -79,7 +79,7 @@ fn bytes_of(keys: &DeclaredKeys) -> usize {
     ROW_BYTES + keys.select.len() + texts.map(String::len).sum::<usize>()
 }
 
-/// Return all tasks of a run, by index. A task with times of its own gets a row of its own.
+/// Return all tasks of a run, by index. A task with its own timestamps gets its own row.
 fn rows(
     service: &ServiceRecord,
     number: u64,

@@ -1,4 +1,4 @@
-//! Answers questions about jobs, on the leader.
+//! Handles reads of jobs, on the leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,10 +14,10 @@ use super::state::Services;
 use crate::answers::jobs::{JobView, JobsPage};
 use crate::requests::{Handled, JobQuery, JobsQuery, Reply};
 
-/// Longest wait for a change of a job. Chosen: below the time limit of requests to the leader.
+/// Maximum wait for a change of a job. It is below the time limit of requests to the leader.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// Time between two looks whether this server still leads, while nothing is decided.
+/// Interval between checks whether this server still leads, while no decisions are made.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Return a page of jobs.
@@ -28,7 +28,7 @@ pub(crate) async fn jobs(services: &Arc<Services>, query: JobsQuery) -> Handled<
     .await
 }
 
-/// Return one job, once it has changed or the wait is over.
+/// Return one job, once it has changed or the wait has timed out.
 pub(crate) async fn job(services: &Arc<Services>, query: JobQuery) -> Handled<JobView> {
     let find = || services.common.state.with_state(|state| state.service(&query.name).cloned());
     let end = Instant::now() + Duration::from_millis(query.wait_ms).min(WAIT_MAX);
@@ -50,7 +50,7 @@ pub(crate) async fn job(services: &Arc<Services>, query: JobQuery) -> Handled<Jo
     .await
 }
 
-/// Return the job if it has the run and the task that are asked for.
+/// Return the job if it exists and has the requested run and task.
 fn check(
     service: Option<Arc<ServiceRecord>>,
     JobQuery { name, run, task, .. }: &JobQuery,

@@ -1,4 +1,4 @@
-//! Requests that wait for changes in the feed of services.
+//! Long polls for changes in the feed of services.
 
 use std::time::Duration;
 
@@ -17,28 +17,28 @@ use crate::requests::{
     TablePosition,
 };
 
-/// Longest wait for changes of services before an answer without any. Chosen: below the time limit of requests to the leader.
+/// Maximum wait before an empty page is returned. It is below the time limit of requests to the leader.
 const NEWS_LIMIT: Duration = Duration::from_secs(10);
 
-/// Longest time for which a new watch waits for the leader's newest state. Then it begins with what its server has. Chosen: several
-/// looks of a busy leader.
+/// Maximum time that a new watch waits for the leader's newest state: several refreshes of a busy leader. After that, the watch
+/// starts with stale data.
 pub(crate) const CATCH_UP_LIMIT: Duration = Duration::from_secs(2);
 
 /// Longest wait for changes in a watch that is catching up, so that the watch soon learns that it is current again.
 const STALE_WAIT: Duration = Duration::from_millis(500);
 
-/// Changes of services in one answer. Derived: with the longest names and texts below the largest message between servers.
+/// Maximum number of changes in one response. Even with the longest names and texts, that fits into a message between servers.
 const NEWS_MAX: usize = 5_000;
 
-/// Feature level of the first release whose leader can be asked for some services, or for the replicas of a node.
+/// First feature level at which the leader supports `SelectedNews` and `NodeReplicas`.
 const SELECTION_LEVEL: FeatureLevel = 7;
 
-/// Whether the leader knows those requests. Neither is in the log, so they do not wait for the active level.
+/// Whether the leader supports those requests. Neither writes to the log, so they do not wait for the active level.
 pub(crate) fn leader_selects(services: &Services) -> bool {
     !services.sessions.mode.is_leader_below(&services.common, SELECTION_LEVEL)
 }
 
-/// Wait for changes of all services since a position, on the leader. Followers of earlier releases ask this.
+/// Wait for changes of all services since a position, on the leader. Followers of earlier releases request this.
 pub(crate) async fn service_news(services: &Services, after: TablePosition) -> Handled<TablePage> {
     Ok(Reply::new(&leader_page(services, ServiceSelection::within(None), after).await?))
 }
@@ -96,13 +96,13 @@ pub(crate) fn selection(services: &Services, query: &ServiceWatchQuery) -> Servi
     })
 }
 
-/// Whether any kept version has a port of this name.
+/// Whether any retained version has a port with this name.
 fn has_port(service: &ServiceRecord, name: &str) -> bool {
     let mut ports = service.versions.values().flat_map(|version| version.spec.declared_ports());
     ports.any(|port| port.name == name)
 }
 
-/// Wait for a reader's next page of this server's table; one without changes comes after [`NEWS_LIMIT`].
+/// Wait for a reader's next page of this server's table. After [`NEWS_LIMIT`], an empty page is returned.
 pub(super) async fn next_page(
     services: &Services,
     reader: FeedReader,
@@ -140,7 +140,7 @@ async fn wait(
             Some(page) if has_timed_out || page.reset || !page.changes.is_empty() => {
                 return Ok(page);
             }
-            // Workers have yet to tell the leader what they run.
+            // The leader is still waiting for the workers' reports.
             None if has_timed_out => return Err(ProposeError::NoLeader.into()),
             _ => {}
         }

@@ -15,7 +15,7 @@ use crate::answers::names::Qualified;
 use crate::answers::service_watch::{ReplicaOnNode, ReplicasOnNode};
 use crate::requests::{Handled, NodeReplicasQuery, Reply, ServiceSelection, TablePosition};
 
-/// Answer on the leader.
+/// List the replicas from the planner, on the leader.
 pub(crate) async fn from_planner(
     services: &Arc<Services>,
     query: NodeReplicasQuery,
@@ -32,7 +32,7 @@ pub(crate) async fn from_planner(
     .await
 }
 
-/// Answer on a follower whose leader is of an earlier release, and sends it all replicas.
+/// List the replicas from the feed, on a follower whose leader is too old for this request.
 pub(crate) async fn from_feed(
     services: &Services,
     query: &NodeReplicasQuery,

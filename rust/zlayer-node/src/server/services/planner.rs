@@ -1,4 +1,5 @@
-//! Guards the leader's [`Planner`], and shows its services. It proposes nothing: `scheduler` brings decisions into the log.
+//! Shares the leader's [`Planner`] between threads, and builds responses from it. It proposes nothing: `scheduler` commits the
+//! decisions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -31,23 +32,23 @@ use crate::answers::services::{ServiceChanged, ServiceView, ServicesPage};
 use crate::cluster_clock::ClusterClock;
 use crate::requests::{JobQuery, JobsQuery, ServiceQuery, ServiceSelection, ServicesQuery};
 
-/// Services on one page when the query names no limit.
+/// Default page size for services.
 const SERVICES_DEFAULT: usize = 1_000;
 
-/// Jobs on one page when the query names no limit, and at most.
+/// Default and maximum page size for jobs.
 const JOBS_DEFAULT: usize = 200;
 const JOBS_MAX: usize = 1_000;
 
-/// [`ServiceRecord::weight`] of what is looked at before others may use the planner. Chosen: some milliseconds.
+/// Total [`ServiceRecord::weight`] that is processed before the planner's lock is released. That takes a few milliseconds.
 const TURN_WEIGHT: usize = 4_000;
 
-/// Reports that are taken before others may use the planner. Chosen: as long, if each has some hundred new replicas.
+/// Number of reports that are processed before the lock is released. That takes as long if each has a few hundred new replicas.
 const TURN_REPORTS: usize = 16;
 
-/// The leader's planner; none while another server leads.
+/// The leader's planner behind a fair lock. It is empty while another server leads.
 pub(crate) struct SharedPlanner {
     leading: Mutex<Option<Leading>>,
-    /// Held by whoever is next. Without it, long work would take `leading` again before a waiting thread has woken.
+    /// Held by the next thread in line. Without it, long work would lock `leading` again before a waiting thread has woken.
     next: Mutex<()>,
     /// The planner's stalled workers, for readers that must not wait for it.
     stalled: Mutex<Arc<BTreeMap<NodeId, Stall>>>,
@@ -63,18 +64,18 @@ struct Leading {
     order: SubmissionOrder,
 }
 
-/// What became of a decision.
+/// The outcome of proposing a decision.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Fate {
-    /// It is in the control state.
+    /// The decision is in the control state.
     Committed,
-    /// It is not, and will not be.
+    /// The decision was not committed, and never will be.
     Undone,
-    /// It is there or not, and will not come later.
+    /// The decision may have been committed. If not, it never will be.
     Unknown,
 }
 
-/// Return the services and jobs that a query of a page asks for.
+/// Return the services and jobs of a project, or of all projects for `*`, with names after `after`.
 fn listed<'a>(
     state: &'a State,
     project: Option<&str>,
@@ -101,14 +102,14 @@ impl SharedPlanner {
         self.stalled.lock().unwrap_or_else(PoisonError::into_inner).get(&node).copied()
     }
 
-    /// Whether the planner of a leadership is not in use, and has taken over the control state.
+    /// Whether the planner of this leadership is unlocked and has loaded the control state.
     pub(super) fn is_ready(&self, leader: LeaderId) -> bool {
         let is_ready =
             |leading: &Leading| leading.leader == leader && !leading.planner.is_about_to_load();
         self.leading.try_lock().is_ok_and(|leading| leading.as_ref().is_some_and(is_ready))
     }
 
-    /// Use the planner of a leadership, which has followed the control state.
+    /// Run `work` with the planner of a leadership, after bringing it up to date with the control state.
     pub(super) fn with<T>(
         &self,
         state: &StateView,
@@ -119,8 +120,8 @@ impl SharedPlanner {
         work(&mut self.follow(&mut self.lock(), state, leader, now).planner)
     }
 
-    /// The same for work that decides nothing. It may take many turns: if this server has been elected again meanwhile, it goes
-    /// on with the new planner, which it must not replace.
+    /// As [`SharedPlanner::with`], for work that makes no decisions. Such work may take many turns. If this server has been
+    /// re-elected in the meantime, the work continues with the new planner instead of replacing it.
     fn read<T>(
         &self,
         state: &StateView,
@@ -136,7 +137,7 @@ impl SharedPlanner {
         work(self.follow(&mut leading, state, newer.unwrap_or(leader), now))
     }
 
-    /// Return the planner of a leadership, once it has followed the control state.
+    /// Return the planner of a leadership, creating it if needed, and bring it up to date with the control state.
     fn follow<'a>(
         &self,
         leading: &'a mut Option<Leading>,
@@ -155,7 +156,7 @@ impl SharedPlanner {
         leading.planner.set_time_open(!self.clock.is_decided());
         leading.planner.set_time(now, self.clock.now());
         if leading.planner.is_about_to_load() {
-            // That is a pass over all replicas, so it reads a copy: the log goes on meanwhile.
+            // Loading scans all replicas, so it reads a copy of the state and does not block the log.
             leading.planner.follow(&state.with_state(State::clone), now);
         }
         state.with_state(|state| leading.planner.follow(state, now));
@@ -164,7 +165,7 @@ impl SharedPlanner {
         leading
     }
 
-    /// Work through items, and let others use the planner in between. `work` returns the weight of what it has looked at.
+    /// Process items in turns, releasing the lock in between. `work` returns the weight of the item that it processed.
     fn in_turns<Item>(
         &self,
         (state, leader, now): (&StateView, LeaderId, MonoMs),
@@ -182,15 +183,15 @@ impl SharedPlanner {
         }
     }
 
-    /// Forget everything, unless the leadership is of `open_term`, in which this server may lead again.
+    /// Drop the planner, unless its term is `open_term`, in which this server may lead again.
     ///
-    /// A leader that has missed its quorum for a while resumes without an election. Followers that have not noticed do not
-    /// repeat the reports of their workers.
+    /// A leader that has lost its quorum for a while can resume without an election. Followers that have not noticed do not send
+    /// their workers' reports again, so the planner must keep them.
     pub(crate) fn end(&self, open_term: Option<u64>) {
         self.lock().take_if(|leading| Some(leading.leader.term) != open_term);
     }
 
-    /// Take over again what is placed: somebody else has changed it.
+    /// Reload the placements from the control state, after something other than the planner has changed them.
     pub(crate) fn reload(&self) {
         if let Some(leading) = &mut *self.lock() {
             leading.planner.reload();
@@ -198,7 +199,7 @@ impl SharedPlanner {
         }
     }
 
-    /// Take the reports of workers.
+    /// Pass the reports of workers to the planner.
     pub(crate) fn take_reports(
         &self,
         state: &StateView,
@@ -213,8 +214,8 @@ impl SharedPlanner {
         }
     }
 
-    /// Decide about services for which something has changed, as many as one turn takes. Also return the commands that record
-    /// incidents and found data, and when the next pass is due.
+    /// Make one turn's worth of decisions for the services that have changed. Also return the commands that record incidents and
+    /// found volumes, and the time of the next pass.
     pub(crate) fn pass(
         &self,
         state: &StateView,
@@ -225,16 +226,16 @@ impl SharedPlanner {
             let mut notes = state.with_state(|state| planner.take_incidents(state, now));
             notes.extend(state.with_state(|state| planner.take_disk_notes(state, now)));
             let drafts = state.with_state(|state| planner.take_some_due(state, now, TURN_WEIGHT));
-            // The log goes on meanwhile.
+            // The state is not locked here, so the log is not blocked.
             let decisions = drafts.into_iter().filter_map(|draft| planner.decide(draft, now));
             (decisions.collect(), notes, planner.next_reconcile_at())
         })
     }
 
-    /// Decide what somebody asks for; return it with a description for people.
+    /// Decide on a requested change. Returns the decision, and the response that describes it.
     ///
     /// # Errors
-    /// [`Undecided`], of both kinds.
+    /// The change is refused, or the planner is busy.
     pub(crate) fn decide(
         &self,
         state: &StateView,
@@ -245,7 +246,7 @@ impl SharedPlanner {
     ) -> Result<(Decision, ServiceChanged), Undecided> {
         let decided = self.with(state, leader, now, |planner| {
             let draft = state.with_state(|state| planner.draft(state, request, now))?;
-            // What is asked for is an entry in any case.
+            // A requested change always yields an entry, unless the planner is busy.
             let decision = planner.decide(draft, now).ok_or(Undecided::Busy)?;
             let mut document = document::change(planner.fleet(), &decision, &request.verb);
             if request.dry_run && matches!(request.verb, ServiceVerb::Apply { .. }) {
@@ -300,7 +301,7 @@ impl SharedPlanner {
         Ok(())
     }
 
-    /// Take a decision back if services have no room for it.
+    /// Withdraw a decision that would exceed the quota of all declarations.
     fn check_quota(
         &self,
         state: &StateView,
@@ -318,7 +319,7 @@ impl SharedPlanner {
         })
     }
 
-    /// Refuse a service of a release if services have no room for it.
+    /// Refuse a service of a release that would exceed the quota of all declarations.
     pub(super) fn admit_bytes(
         &self,
         state: &StateView,
@@ -333,7 +334,7 @@ impl SharedPlanner {
         Ok(leading.quota.admit(before.as_deref(), after, all)?)
     }
 
-    /// Note what became of a decision of a leadership.
+    /// Tell the planner of a leadership the outcome of its decision.
     pub(crate) fn settle(
         &self,
         state: &StateView,
@@ -393,7 +394,7 @@ impl SharedPlanner {
         })
     }
 
-    /// One service with its replicas; none if there is none.
+    /// One service with its replicas; `None` if there is no such service.
     pub(crate) fn service(
         &self,
         state: &StateView,
@@ -487,8 +488,8 @@ impl SharedPlanner {
         })
     }
 
-    /// The services that may look different since the last call in this leadership, and the `unchecked` ones; and whether
-    /// these are all.
+    /// Return the services that may have changed since the last call in this leadership, including the `unchecked` ones, and
+    /// whether that list is complete.
     pub(crate) fn changed(
         &self,
         state: &StateView,
@@ -527,7 +528,7 @@ impl SharedPlanner {
     }
 }
 
-/// Return the names of those of these nodes that are members.
+/// Return the names of these nodes, skipping those that were removed.
 fn names_of(state: &StateView, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<NodeId, String> {
     let nodes: BTreeSet<NodeId> = nodes.collect();
     state.with_state(|state| {

@@ -1,4 +1,4 @@
-//! Answers questions about the queue and about usage, on the leader.
+//! Handles reads of the queue and of usage, on the leader.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,17 +20,17 @@ use super::verdicts::{EXPLAINED_MAX, Judge};
 use crate::answers::queue::{OwnerUsage, QueueEntry, QueueView, UsageReport};
 use crate::requests::{AccountingQuery, Handled, QueueQuery, Reply};
 
-/// Entries of one answer at most.
+/// Maximum number of entries in one response.
 const ENTRIES_MAX: usize = 1_000;
 
-/// Nodes that an entry names, and characters of its command, at most.
+/// Maximum number of node names in an entry, and of characters in its command.
 const NODES_MAX: usize = 32;
 const COMMAND_MAX: usize = 200;
 
 /// Return a part of the queue.
 pub(crate) async fn queue(services: &Arc<Services>, query: QueueQuery) -> Handled<QueueView> {
     read_planner(services, query.project.clone(), move |planner, state, now| {
-        // An empty queue would be a wrong answer.
+        // A new leader may not have built its queue yet, and an empty one would be wrong.
         planner.knows_queue().then(|| Reply::new(&view(planner, state, now, &query)))
     })
     .await
@@ -88,7 +88,7 @@ fn view(planner: &Planner, state: &StateView, now: MonoMs, query: &QueueQuery) -
         });
         (entries.collect::<Vec<_>>(), total, planner.project_totals(state, now))
     });
-    // The log goes on meanwhile.
+    // The state is not locked from here on, so the log is not blocked.
     let (judge, fleet) = (Judge::new(planner, state, now), &planner.fleet().fleet);
     let mut explained = 0;
     let items = entries.into_iter().map(|(entry, service)| {
@@ -115,7 +115,7 @@ fn view(planner: &Planner, state: &StateView, now: MonoMs, query: &QueueQuery) -
     QueueView { items, total, projects, capacity, held, waiting, now_ms }
 }
 
-/// Describe an entry, but for its reason; none if its run is not committed yet.
+/// Describe an entry, without its reason; `None` if its run is not committed yet.
 fn entry(state: &State, service: &ServiceRecord, listed: Listed<'_>) -> Option<QueueEntry> {
     let Listed { account, queued, position } = listed;
     let run = match &service.job {
@@ -156,7 +156,7 @@ fn entry(state: &State, service: &ServiceRecord, listed: Listed<'_>) -> Option<Q
     })
 }
 
-/// Return the start of what is run, on one line.
+/// Return the beginning of the command, on one line.
 fn command(run: &Run) -> String {
     let words = match run {
         Run::Exec(words) => words.as_slice(),

@@ -1,7 +1,7 @@
 //! The quota of bytes that the declarations of all services share.
 //!
-//! The leader checks it before it proposes, so that applying an entry does not depend on it. Changes that are on their way into
-//! the log at the same moment may exceed it by their own size.
+//! The leader checks the quota before it proposes, so that applying an entry does not depend on it. Changes that are in flight at
+//! the same time may exceed it by their own size.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,11 +12,11 @@ use zlayer_core::resources::ServiceId;
 use zlayer_core::service::ServiceRecord;
 use zlayer_core::state::{RESERVE_LEVEL, SERVICES_BYTES_MAX, SharedStore};
 
-/// What one leader knows of the bytes of services.
+/// One leader's estimate of the size of all declarations.
 #[derive(Debug)]
 pub(super) struct ServiceQuota {
     limit: usize,
-    /// The last count plus all growth that was admitted since: never less than there is. None before the first count.
+    /// An upper bound: the last count, plus all growth admitted since. `None` before the first count.
     at_most: Option<usize>,
     /// Revision and bytes of each service at the last count.
     counted: HashMap<ServiceId, (u64, usize)>,
@@ -29,8 +29,8 @@ impl Default for ServiceQuota {
 }
 
 impl ServiceQuota {
-    /// Admit the change of a service from `before` to `after`. One that adds nothing, such as a rollback, always is. `all` returns the
-    /// services of the control state; it is called only where the estimate leaves no room.
+    /// Admit the change of a service from `before` to `after`. A change that adds nothing, such as a rollback, is always
+    /// admitted. `all` returns the services of the control state, and is called only if the estimate exceeds the limit.
     ///
     /// # Errors
     /// [`Refusal::LimitReached`].
@@ -65,7 +65,7 @@ impl ServiceQuota {
         admitted
     }
 
-    /// Count again at the next change: services have changed in another way than by [`ServiceQuota::admit`].
+    /// Discard the estimate, because services have changed without passing [`ServiceQuota::admit`].
     pub(super) fn forget(&mut self) {
         self.at_most = None;
     }
@@ -81,7 +81,7 @@ impl ServiceQuota {
     }
 }
 
-/// Return the bytes of the kept declarations of a service, as JSON.
+/// Return the size of a service's retained declarations, as JSON.
 fn bytes(service: &ServiceRecord) -> usize {
     let specs = service.versions.values().map(|version| serde_json::to_vec(&version.spec));
     specs.map(|json| json.map_or(0, |json| json.len())).sum()

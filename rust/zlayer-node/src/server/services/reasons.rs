@@ -1,4 +1,4 @@
-//! The core's placement reasons as parts of answers.
+//! Converts the core's placement reasons for responses.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,8 @@ use zlayer_scheduler::scheduling::{FleetState, Obstacle, Wanted};
 
 use crate::answers::services::{NodeReason, ReasonCount};
 
-/// Return each kind of reason with the number of nodes that have it, and the closest of them; the closest of all is first.
+/// Group the nodes by the kind of reason. Each group names the node that comes closest to fitting, and the closest group is
+/// first.
 pub(super) fn counts(fleet: &FleetState, wanted: &Wanted<'_>) -> Vec<ReasonCount> {
     let mut misses = fleet.misses(wanted);
     misses.sort_by_key(Miss::distance);

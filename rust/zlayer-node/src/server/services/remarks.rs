@@ -1,4 +1,4 @@
-//! What a person would not expect of a change, judged by the state before it.
+//! Notes on effects of a change that the user may not expect.
 
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::rollout::Phase;
@@ -8,7 +8,7 @@ use zlayer_scheduler::scheduling::Decision;
 
 use super::rollback_remarks;
 
-/// Return the remarks on a change that `state` does not have yet.
+/// Return the notes on a change that has not been applied to `state` yet.
 pub(super) fn on_change(state: &State, decision: &Decision, verb: &ServiceVerb) -> Vec<String> {
     let after = &decision.service;
     let of_volumes = volume_warnings(state, after, verb);
@@ -23,7 +23,7 @@ pub(super) fn on_change(state: &State, decision: &Decision, verb: &ServiceVerb) 
         _ => [None, None],
     };
     let mut remarks: Vec<String> = remarks.into_iter().flatten().chain(of_volumes).collect();
-    // A release has these remarks for all of its services together.
+    // A release adds these notes once, for all of its services.
     if verb.application().is_none() {
         remarks.extend(state.exposed_paths(&[(&*after.name, after.declared_route())].into()));
         let is_lowered = matches!(verb, ServiceVerb::Apply { .. }) && after.wanted < before.wanted;
@@ -42,7 +42,7 @@ fn volume_warnings(state: &State, after: &ServiceRecord, verb: &ServiceVerb) -> 
     warnings.into_iter().map(|warning| format!("warning: {}", warning.text)).collect()
 }
 
-/// Say that a declaration replaces the number of replicas.
+/// Return a note that the declaration overrides the current replica count.
 pub(super) fn declared_scale(before: &ServiceRecord, after: &ServiceRecord) -> String {
     format!(
         "`replicas` scales it from {} to {}; without that key, a service keeps its number",
@@ -50,7 +50,7 @@ pub(super) fn declared_scale(before: &ServiceRecord, after: &ServiceRecord) -> S
     )
 }
 
-/// The warning for the removal of something that others need.
+/// Warn about removing a service or job that others need.
 fn dependents(state: &State, service: &ServiceRecord) -> Option<String> {
     let mut all = state.dependents(service);
     let names: Vec<&str> = all.by_ref().take(10).collect();
@@ -70,7 +70,7 @@ fn kept_volumes(service: &ServiceRecord) -> Option<String> {
     has_any.then(|| format!("its volumes stay: {list} lists them"))
 }
 
-/// Explain a new version that the file does not show.
+/// Explain a new version that comes from a moved image tag, and not from a change of the file.
 fn moved_tag(before: &ServiceRecord, after: &ServiceRecord) -> Option<String> {
     let old = before.spec(before.declared()).ok()?.image.as_ref()?;
     let new = after.spec(after.declared()).ok()?.image.as_ref()?;
@@ -84,7 +84,8 @@ fn moved_tag(before: &ServiceRecord, after: &ServiceRecord) -> Option<String> {
     ))
 }
 
-/// Say that replicas will be replaced, if the first step starts and stops none: their nodes prepare the version first.
+/// Announce that replicas will be replaced, if the first step starts and stops none because their nodes first prepare the
+/// version.
 fn replacements(Decision { service, change, .. }: &Decision) -> Option<String> {
     let target = service.rollout.target();
     let count = service

@@ -1,4 +1,4 @@
-//! What the answer to a change says about work that goes on: tasks that carry over, and runs that a retry revives.
+//! Notes on work that a change continues: tasks that carry over, and runs that a retry queues again.
 
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::job::{JobVerb, Only};
@@ -9,13 +9,13 @@ use zlayer_scheduler::scheduling::{cancelled_for, revives_runs};
 
 use crate::answers::services::{RevivedRun, ServiceChanged};
 
-/// Runs that an answer lists, and runs that its notes name. Chosen: an answer stays small.
+/// Maximum number of revived runs that a response lists. It keeps responses small.
 const LISTED_MAX: usize = 1_000;
 
 /// Maximum number of runs that the notes name.
 pub(super) const NAMED_MAX: usize = 10;
 
-/// Add to the answer what a change takes over or brings back. `after` is the job with the change, which `state` does not have yet.
+/// Add to the response what a change carries over or revives. `after` is the changed job, which `state` does not have yet.
 pub(super) fn describe(
     state: &State,
     after: &ServiceRecord,

@@ -1,4 +1,4 @@
-//! Holds the answer to a retry back until the runs that it revives are queued again.
+//! Delays the response to a retry until the runs that it revives are queued again.
 
 use std::time::Duration;
 
@@ -9,12 +9,12 @@ use super::resuming::NAMED_MAX;
 use super::state::Services;
 use crate::answers::services::{RevivedRun, ServiceChanged};
 
-/// Time for which the answer to a retry waits for the revived runs. Chosen: each step of a pipeline takes one commit.
+/// Maximum time to wait for the revived runs. Each step of a pipeline takes one commit.
 const REVIVAL_LIMIT: Duration = Duration::from_secs(5);
 
-/// Wait until the runs that a committed retry is expected to revive are reopened, and leave out those that are not.
+/// Wait until the runs that a committed retry should revive are queued again, and remove the others from the response.
 ///
-/// Otherwise a caller that goes on to wait for the last step of its pipeline could still find it cancelled.
+/// Otherwise a caller that next waits for the last step of its pipeline could still find that step cancelled.
 pub(super) async fn confirm_revivals(services: &Services, response: &mut ServiceChanged) {
     if response.revived.is_empty() {
         return;
@@ -28,7 +28,7 @@ pub(super) async fn confirm_revivals(services: &Services, response: &mut Service
             let run = job.and_then(|job| job.runs.get(&candidate.run));
             let retry = state.service(&retried).and_then(|record| record.job.as_ref());
             let retry = retry.and_then(|job| job.runs.get(&response.run?));
-            // The retry may have failed already, and cancelled it once more.
+            // Compare timestamps and not states: the retry may have failed already, and cancelled the run again.
             run.zip(retry)
                 .is_some_and(|(run, retry)| run.revives && run.created_ms >= retry.created_ms)
         })
@@ -37,7 +37,7 @@ pub(super) async fn confirm_revivals(services: &Services, response: &mut Service
     let all_revived = async {
         while !response.revived.iter().all(is_revived) && decisions.changed().await.is_ok() {}
     };
-    // The leader goes on with those that are late.
+    // The leader still revives the runs that are late.
     let _ = timeout(REVIVAL_LIMIT, all_revived).await;
     let revived: Vec<RevivedRun> =
         response.revived.iter().filter(|run| is_revived(run)).cloned().collect();

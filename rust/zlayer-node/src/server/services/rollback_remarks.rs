@@ -1,4 +1,4 @@
-//! What a rollback does, in words: where it leads, and what differs there.
+//! Describes a rollback in words: its target version, and how that differs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,10 +6,10 @@ use serde_json::Value;
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::service::{Intent, Rollback, ServiceRecord, Spec};
 
-/// Most keys that a remark names. Chosen: it stays within a line or two.
+/// Maximum number of keys that a note names, so that it fits in a line or two.
 const KEYS_MAX: usize = 8;
 
-/// Describe the rollback of a service, as it is before it, to the version `to` or to the default one.
+/// Describe a rollback to the version `to`, or to the default version. `service` is the record before the rollback.
 pub(super) fn describe(service: &ServiceRecord, to: Option<u64>) -> String {
     let (target, rollback) = (service.rollout.target(), service.rollback());
     let Some(to) = to.or(rollback.version()) else {
@@ -65,7 +65,7 @@ fn describe_move(service: &ServiceRecord, from: u64, to: u64) -> String {
     }
     let named = keys.iter().take(KEYS_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");
     let more = if keys.len() > KEYS_MAX { " and more" } else { "" };
-    // A version that is still pinned keeps the values that it had.
+    // A version that is still pinned to its secrets keeps their old values.
     let gets_current = new.secrets.is_empty() && new.spec.secret_uses().next().is_some();
     let secrets = if gets_current { "; it gets the current values of its secrets" } else { "" };
     format!("{start}, which differs in {named}{more}{secrets}")
@@ -82,7 +82,7 @@ fn differing_keys(old: &Spec, new: &Spec) -> BTreeSet<String> {
 fn settings(spec: &Spec) -> BTreeMap<(String, String), Value> {
     let Ok(Value::Object(keys)) = serde_json::to_value(spec) else { return BTreeMap::new() };
     let mut all = BTreeMap::new();
-    // The leader sets that one, and no file has it.
+    // The leader sets this key, and no file has it.
     for (key, value) in keys.into_iter().filter(|(key, _)| key != "reachable_route") {
         if let Value::Object(inner) = value {
             all.extend(inner.into_iter().map(|(name, value)| ((key.clone(), name), value)));

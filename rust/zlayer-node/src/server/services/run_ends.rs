@@ -1,4 +1,4 @@
-//! What people are told about runs that end early: a gang whose member failed, and runs that a new version replaces.
+//! Explains runs that end early: a gang whose member failed, and runs that a new version replaces.
 
 use std::borrow::Cow;
 
@@ -13,7 +13,8 @@ pub(super) fn is_gang(service: &ServiceRecord, run: &RunRecord) -> bool {
     spec.is_some_and(|job| job.gang)
 }
 
-/// Return the tasks of a group that ended as it says. The other members of a gang were stopped.
+/// Return the tasks of a group that really failed with its cause. In a gang that is one task, because the others were only
+/// stopped.
 pub(super) fn own_failures(group: &FailureGroup, is_gang: bool) -> Cow<'_, IndexSet> {
     if !is_gang {
         return Cow::Borrowed(&group.tasks);
@@ -23,7 +24,7 @@ pub(super) fn own_failures(group: &FailureGroup, is_gang: bool) -> Cow<'_, Index
     Cow::Owned(member)
 }
 
-/// Say why a run has ended, where its state and its counts do not.
+/// Explain why a run has ended, if its state and counts do not make that clear.
 pub(super) fn describe(service: &ServiceRecord, run: &RunRecord) -> Option<String> {
     match run.state() {
         RunState::Failed if run.count > 1 && is_gang(service, run) => {
@@ -43,7 +44,7 @@ fn applied_by(name: &str) -> String {
     if name.is_empty() { String::new() } else { format!(", applied by {name}") }
 }
 
-/// Warn that a declaration starts a run after another owner's, which is under way or has outputs.
+/// Warn if a declaration starts a run that hides another owner's run, which is still active or has outputs.
 pub(super) fn hidden_run(
     state: &State,
     service: &ServiceRecord,
@@ -62,8 +63,7 @@ pub(super) fn hidden_run(
     })
 }
 
-/// Return the runs that a request cancels; of a declaration, also a note about each. `service` is the job with the request
-/// carried out.
+/// Return the runs that a request cancels and, for a declaration, a note about each. `service` is the job after the request.
 pub(super) fn cancelled_runs(
     state: &State,
     service: &ServiceRecord,
@@ -98,7 +98,7 @@ pub(super) fn cancelled_runs(
     replaced.map(note).unzip()
 }
 
-/// Say so if a task is to be killed on a worker that is too old for that.
+/// Warn if a task is to be killed on a worker that is too old to support that.
 pub(super) fn unable_to_kill(state: &State, job: &ServiceRecord) -> Option<String> {
     let killed = job.lanes().filter(|(_, _, lane)| lane.kill);
     let node =

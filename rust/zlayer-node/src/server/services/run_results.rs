@@ -1,4 +1,4 @@
-//! What people are told about the results of a run: files on nodes, and outputs that can't be stored or are gone.
+//! Explains the results of a run: files left on nodes, and outputs that can't be stored or are gone.
 
 use std::collections::BTreeSet;
 
@@ -12,10 +12,10 @@ use zlayer_scheduler::verdict::HoldUp;
 
 use crate::answers::jobs::LeftView;
 
-/// Nodes that are listed. Chosen: an answer stays small.
+/// Maximum number of listed nodes. It keeps responses small.
 const NODES_MAX: usize = 100;
 
-/// Sum up what the tasks of a run have left on their nodes; none if they have left nothing.
+/// Summarise the files that a run's tasks have left on their nodes; `None` if there are none.
 pub(super) fn left(run: &RunRecord, names: &NodeNames) -> Option<LeftView> {
     let sample = run.results.as_ref()?.sample.as_ref();
     let present = || run.left().filter(|(_, lane)| lane.files > 0);
@@ -31,7 +31,7 @@ pub(super) fn left(run: &RunRecord, names: &NodeNames) -> Option<LeftView> {
     (view.files > 0 || view.deleted).then_some(view)
 }
 
-/// Say what holds up the tasks of a run, in their worker's words, and how to go on.
+/// Explain what blocks the tasks of a run, quoting their worker, and suggest how to continue.
 pub(super) fn hold_up(
     planner: &Planner,
     service: &ServiceRecord,

@@ -1,4 +1,4 @@
-//! Brings the leader's decisions about services into the log, and handles requests that change a service.
+//! Commits the leader's decisions about services, and handles requests that change a service.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,29 +20,31 @@ use super::state::Services;
 use crate::answers::services::ServiceChanged;
 use crate::requests::{AdminError, AdminResponse, Handled, Reply, ServiceRequest, refusal_of};
 
-/// Time for which a request waits for other changes of the same service. Chosen: a full queue on a slow disk; with a commit it
-/// is below the time limit of a forwarded request.
+/// Maximum time that a request waits for other changes of the same service: a full queue on a slow disk. With its own commit,
+/// that stays below the time limit of a forwarded request.
 const BUSY_LIMIT: Duration = Duration::from_secs(45);
 
-/// Time between two tries of a request that waits for the first reports to a new leader.
+/// Interval between attempts while a new leader waits for its first reports.
 const BUSY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Time between two looks while nothing waits. Chosen: whether this server leads is looked at as often.
+/// Interval between passes while nothing is due. The leadership is checked just as often.
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Reports that are taken on the caller's thread, if the planner is free. Chosen: for so few, a change of threads costs as much.
+/// Up to this many reports are processed on the caller's thread if the planner is free, because switching threads would cost as
+/// much.
 const INLINE_REPORTS_MAX: usize = 4;
 
-/// Time until an entry is sent again whose fate is unknown. Chosen: the disk or the other servers are slow then.
+/// Delay before an entry with an unknown outcome is proposed again. The disk or the other servers are slow in that case.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Removed services and jobs whose memory is worth giving back: about a megabyte.
+/// Number of removed services and jobs whose memory is worth returning to the system: about a megabyte.
 const REMOVALS_MIN: usize = 100;
 
-/// Services and jobs after which the events are repacked too. That holds up commits, so a large fleet's many are left alone.
+/// Peak number of services and jobs from which the events are repacked too. Repacking blocks commits, so it is skipped in a large
+/// fleet, which retains many events.
 const REPACK_PEAK_MIN: usize = 2_000;
 
-/// The task that looks at services for which something has changed.
+/// The task that runs the planner for services that have changed.
 pub(crate) struct Scheduler {
     pub(crate) services: Arc<Services>,
 }
@@ -78,7 +80,7 @@ impl Scheduler {
             due = next_reconcile_at;
             for note in notes {
                 let log = Arc::clone(&services.common.log);
-                // The planner repeats one that is lost.
+                // The planner repeats a command that is lost.
                 tokio::spawn(async move { log.propose_if_leader(leader, note).await });
             }
             for decision in decisions {
@@ -104,7 +106,7 @@ impl Scheduler {
     }
 }
 
-/// Commit the entries that end releases. One that is lost is decided again in the next pass.
+/// Commit the entries that end releases. An entry that is lost is decided again in the next pass.
 async fn end_releases(services: &Arc<Services>, leader: LeaderId) {
     let (state, log) = (&services.common.state, &services.common.log);
     let has_open = |state: &State| state.applications().any(|app| app.open().is_some());
@@ -122,7 +124,7 @@ async fn end_releases(services: &Arc<Services>, leader: LeaderId) {
     }
 }
 
-/// The peak number of services and jobs: since memory was last given back, and since there were only a few.
+/// Peak numbers of services and jobs.
 #[derive(Default)]
 struct Peaks {
     /// Since memory was last returned to the system.
@@ -131,7 +133,7 @@ struct Peaks {
     overall: usize,
 }
 
-/// Give memory back to the system once half of the services and jobs are gone.
+/// Return memory to the system once half of the services and jobs have been removed.
 fn trim_after_removals(services: &Services, Peaks { since_trim, overall }: &mut Peaks) {
     let state = &services.common.state;
     let (count, nodes) = state.with_state(|state| (state.service_count(), state.node_count()));
@@ -153,7 +155,7 @@ fn trim_after_removals(services: &Services, Peaks { since_trim, overall }: &mut 
     }
 }
 
-/// Use the planner in a blocking thread. A panic is logged and does not stop the server: the next leader would meet the same
+/// Run `work` on a blocking thread. A panic is logged and does not stop the server: the next leader would panic on the same
 /// services, and no server would be left for heartbeats.
 pub(crate) async fn plan<T: Send + 'static>(
     services: &Arc<Services>,
@@ -179,7 +181,7 @@ pub(crate) fn leader_or_error(services: &Services) -> Result<LeaderId, AdminErro
     leader(services).ok_or_else(|| ProposeError::NoLeader.into())
 }
 
-/// Commit a decision, and tell the planner what became of it.
+/// Commit a decision, and tell the planner the outcome.
 async fn commit(
     services: &Arc<Services>,
     leader: LeaderId,
@@ -189,7 +191,8 @@ async fn commit(
     let command = decided(decision.command.clone());
     let mut outcome = services.common.log.propose_if_leader(leader, command.clone()).await;
     let mut unknown = None;
-    // The entry has a condition, so that it can be sent again: what becomes of the second one settles the first.
+    // The entry is conditional, so it can safely be proposed again. Once the second attempt has an outcome, the first can no
+    // longer commit.
     while let Err(error @ ProposeError::Unknown { .. }) = outcome {
         unknown = Some(error);
         sleep(RETRY_INTERVAL).await;
@@ -216,16 +219,16 @@ async fn commit(
     outcome
 }
 
-/// Pause if the log had no room for a decision: the planner would make the same one again at once.
+/// Pause if the log was full or overloaded, because the planner would repeat the same decision immediately.
 async fn pause_if_full(outcome: &Result<Outcome, ProposeError>) {
     if matches!(outcome, Err(ProposeError::LogFull { .. } | ProposeError::Overloaded)) {
         sleep(RETRY_INTERVAL).await;
     }
 }
 
-/// Change a service as somebody asks, with what follows for its replicas, in one entry.
+/// Apply a requested change to a service, together with its effects on the replicas, in one entry.
 ///
-/// It goes on when the caller gives up: the planner has to hear what became of its decision.
+/// The work continues if the caller is cancelled, because the planner must learn the outcome of its decision.
 pub(crate) async fn change_service(
     services: &Arc<Services>,
     request: ServiceRequest,
@@ -292,9 +295,9 @@ async fn decide_and_commit(
                 confirm_revivals(services, &mut document).await;
                 return Ok(Reply::new(&document));
             }
-            // A node that was lost is back.
+            // A node that was lost has come back, so decide again.
             Outcome::Refused { refusal: Refusal::ServiceBusy { .. } } => {}
-            // Something else has changed the service meanwhile, such as the removal of a node.
+            // Something else, such as the removal of a node, has changed the service in the meantime.
             Outcome::Refused { refusal: Refusal::RevisionMismatch { .. } }
                 if request.if_revision.is_none() => {}
             outcome => return Ok(Reply::refused(refusal_of(outcome)?)),
@@ -303,7 +306,7 @@ async fn decide_and_commit(
     Ok(Reply::refused(busy()))
 }
 
-/// Take the reports of a server's workers, on the leader.
+/// Accept the reports of a server's workers, on the leader.
 pub(crate) async fn take_reports(
     services: &Arc<Services>,
     reports: Vec<(NodeId, NodeReport)>,

@@ -1,4 +1,4 @@
-//! What a server keeps in memory about services.
+//! A server's in-memory state for services.
 
 use std::sync::Arc;
 
@@ -11,23 +11,23 @@ use super::planner::SharedPlanner;
 use crate::server::common::Common;
 use crate::server::session::state::Sessions;
 
-/// The planner of services, the changes that wait for it, and the feed of its results.
+/// The planner, the queue of changes that wait for it, and the feed of its results.
 pub(crate) struct Services {
     pub(crate) common: Common,
     pub(crate) sessions: Arc<Sessions>,
-    /// Who decides what runs where: the leader of the log, or that of a cluster without a vote.
+    /// The leader that decides what runs where: the Raft leader, or the leader in mode `static`.
     pub(crate) leadership: watch::Receiver<Leadership>,
     /// Decides what services run where, on the leader.
     pub(crate) planner: SharedPlanner,
-    /// Wakes the task that asks the planner.
+    /// Wakes the task that runs the planner.
     pub(crate) planner_wake: Notify,
-    /// Changes of services that people ask for, on the leader.
+    /// The requested changes of services, on the leader.
     pub(crate) changes: ChangeQueue,
-    /// Those that are under way to the leader, on any other server.
+    /// The changes in flight to the leader, on any other server.
     pub(crate) forwarded: ForwardedChanges,
-    /// Number of decisions about services that were committed or given up.
+    /// Counts the decisions that were committed or abandoned, to wake those who wait for one.
     pub(crate) decisions: watch::Sender<u64>,
-    /// The services as they are, for those who watch them here.
+    /// The current state of the services that are watched.
     pub(crate) feed: ServiceFeed,
 }
 

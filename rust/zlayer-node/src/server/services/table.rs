@@ -1,7 +1,7 @@
-//! The watched services and their replicas as they are, in the order of their latest changes.
+//! The current state of the watched services and their replicas, ordered by their latest change.
 //!
-//! Whoever reads from position 0 on gets each of them once, and from then on what has changed. What was removed is kept for a
-//! while for those who come back; whoever was away for longer begins anew.
+//! A reader that starts at position 0 gets each item once, and after that only changes. Removals are retained for a while, for
+//! readers that reconnect. A reader that was away for longer starts over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
@@ -13,20 +13,20 @@ pub(crate) use crate::answers::service_watch::{
 };
 use crate::requests::TablePosition;
 
-/// Removed services and replicas that are kept. Chosen: a rollout of a large service.
+/// Maximum number of retained removals: enough for the rollout of a large service.
 const REMOVED_MAX: usize = 10_000;
 
-/// The fence of a change that only says that a service has changed whose items are not in the table. It is kept like a removal,
-/// and followers of earlier releases take it for one.
+/// The fence of a notice, which only says that a service outside the table has changed. A notice is retained like a removal, and
+/// followers of earlier releases treat it as one.
 pub(crate) const NOTICE: u64 = u64::MAX;
 
-/// What an item is found by: the service's name, and the replica's fence; 0 for the service itself.
+/// The key of an item: the service's name, and the replica's fence or 0 for the service itself.
 pub(crate) type ItemKey = (Arc<str>, u64);
 
 /// All items of one service, by fence.
 pub(crate) type ServiceItems = BTreeMap<u64, Item>;
 
-/// The table.
+/// The watched services, indexed by key and by change number.
 #[derive(Debug)]
 pub(crate) struct ServiceTable {
     id: u64,
@@ -37,16 +37,16 @@ pub(crate) struct ServiceTable {
     by_change: BTreeMap<u64, ItemKey>,
     /// Changes that removed something.
     removals: BTreeSet<u64>,
-    /// Removals above this are all kept.
+    /// All removals after this change are still retained.
     complete_after: u64,
-    /// Services that a follower has begun to copy.
+    /// Services that a follower has copied only in part.
     pub(super) partial: BTreeSet<Arc<str>>,
 }
 
 impl Default for ServiceTable {
     fn default() -> Self {
         Self {
-            // The standard library's keys are random; 0 stands for no table.
+            // The standard library's hash keys are random. The id is never 0, which means "no table".
             id: RandomState::new().hash_one(0) | 1,
             newest: 0,
             items: BTreeMap::new(),
@@ -59,7 +59,7 @@ impl Default for ServiceTable {
 }
 
 impl ServiceTable {
-    /// Set an item, or remove it. What is as it was is no change.
+    /// Set or remove an item. Setting the current value again does not count as a change.
     pub(crate) fn set(&mut self, key: ItemKey, item: Option<Arc<Item>>) {
         let current = self.items.get(&key);
         if key.1 != NOTICE && current.map_or(item.is_none(), |(_, current)| *current == item) {
@@ -99,7 +99,7 @@ impl ServiceTable {
         }
     }
 
-    /// Whether it has a service with all its replicas.
+    /// Whether the table has a service with all its replicas.
     pub(crate) fn has(&self, name: &Arc<str>) -> bool {
         let summary = self.items.get(&(Arc::clone(name), 0));
         summary.is_some_and(|(_, item)| item.is_some()) && !self.partial.contains(name)
@@ -138,12 +138,12 @@ impl ServiceTable {
         TablePosition { table: self.id, change: self.newest, begin: 0 }
     }
 
-    /// Whether a reader at this position has to begin anew.
+    /// Whether a reader at this position has to start over.
     pub(crate) fn is_reset(&self, after: TablePosition) -> bool {
         after.table != self.id || after.change.max(after.begin) < self.complete_after
     }
 
-    /// Name each service that has changed since a position, by one change without an item. A reset names none.
+    /// Return one change without an item for each service that has changed since a position. A reset returns none.
     pub(crate) fn read_names(&self, after: TablePosition) -> TablePage {
         let reset = self.is_reset(after);
         let keys = self.by_change.range(after.change + 1..).take_while(|_| !reset);
@@ -162,7 +162,7 @@ impl ServiceTable {
         }
     }
 
-    /// Read on from a position: at most `limit` of the items that are `wanted`.
+    /// Read the changes after a position: at most `limit` of the items that are `wanted`.
     pub(crate) fn read(
         &self,
         after: TablePosition,
@@ -176,7 +176,7 @@ impl ServiceTable {
             TablePage { changes: Vec::new(), position, reset, more: false, stale: false };
         for (change, key) in self.by_change.range(position.change + 1..) {
             let entry = wanted(key).then(|| self.items.get(key)).flatten();
-            // Who began after a removal has not read what was removed.
+            // A reader that started after a removal never saw the item, so it skips the removal.
             if let Some((_, item)) = entry
                 && (item.is_some() || *change > position.begin)
             {

@@ -1,4 +1,4 @@
-//! The core's verdicts on services, with the details that people need: which replica, which node, and what it says.
+//! Adds details to the core's verdicts on services: which replica, on which node, and what its worker reports.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -18,17 +18,18 @@ use zlayer_scheduler::verdict::{
 use super::document::{Judged, hold_note, message, wanted_room};
 use super::job_document::JobDocument;
 
-/// Nodes whose reasons one answer may look at, summed over its services. Chosen: some milliseconds.
+/// Maximum number of nodes examined to explain pending replicas, summed over the services of one response. That takes a few
+/// milliseconds.
 pub(super) const EXPLAINED_MAX: usize = 200_000;
 
-/// [`ServiceFacts::excuse_return`], which locks the state only for the few services that it may concern.
+/// Call [`ServiceFacts::excuse_return`], locking the state only for the few services that it may concern.
 pub(super) fn excuse_return(state: &StateView, service: &ServiceRecord, facts: &mut ServiceFacts) {
     if facts.abandoned.is_some() {
         state.with_state(|state| facts.excuse_return(state, service));
     }
 }
 
-/// Gives the verdicts of one answer.
+/// Computes the verdicts for one response.
 pub(super) struct Judge<'a> {
     planner: &'a Planner,
     state: &'a StateView,
@@ -41,12 +42,12 @@ impl<'a> Judge<'a> {
         Self { planner, state, now, explained: Cell::new(0) }
     }
 
-    /// Judge a service that is no job.
+    /// Return the verdict on a service that is not a job.
     pub(super) fn service(&self, service: &ServiceRecord) -> Judged {
         self.tallied(service, Tally::of(self.planner, service, self.now))
     }
 
-    /// The same, if its replicas have been counted.
+    /// As [`Judge::service`], with the replicas already counted.
     pub(super) fn tallied(&self, service: &ServiceRecord, mut tally: Tally) -> Judged {
         let facts = &mut tally.facts;
         excuse_return(self.state, service, facts);
@@ -59,7 +60,7 @@ impl<'a> Judge<'a> {
         (verdict.with_detail(detail.flatten()).with_detail(retried), tally)
     }
 
-    /// Give the services and jobs among the cluster's findings their details.
+    /// Add details to the findings about services and jobs.
     pub(super) fn add_details(
         &self,
         health: &mut ClusterHealth,
@@ -78,7 +79,7 @@ impl<'a> Judge<'a> {
         }
     }
 
-    /// Say the first thing to know about a service that is not as declared.
+    /// Return the most important explanation for a service that is not in its declared state.
     fn detail(&self, service: &ServiceRecord, facts: &ServiceFacts) -> Option<Explanation> {
         let (fleet, memory) = (self.planner.fleet(), self.planner.memory(&service.name));
         let named = |replica: ReplicaRef| {
@@ -123,7 +124,7 @@ impl<'a> Judge<'a> {
         message(fleet, service, memory, self.now).map(|message| message.after(waiting))
     }
 
-    /// Say why replicas have no node; nothing once this answer has explained many.
+    /// Explain why replicas have no node; `None` once this response has used up [`EXPLAINED_MAX`].
     pub(super) fn lack_of_room(
         &self,
         service: &ServiceRecord,

@@ -1,4 +1,4 @@
-//! Answers the question about the volumes on the workers' disks, on the leader.
+//! Handles reads of the volumes on the workers' disks, on the leader.
 
 use std::sync::Arc;
 
@@ -12,10 +12,10 @@ use super::state::Services;
 use crate::answers::disks::{DisksView, FoundCopy, TiedSlot, VolumeRecord};
 use crate::requests::{Handled, Reply, VolumesQuery};
 
-/// Found copies in one answer at most. Chosen: it stays below the limit of a message between servers.
+/// Maximum number of unrecorded copies in one response, so that it fits into a message between servers.
 const FOUND_MAX: usize = 5_000;
 
-/// Compare what workers have reported with the records.
+/// Compare the volumes that workers have reported with their records.
 pub(crate) async fn volumes(
     services: &Arc<Services>,
     mut query: VolumesQuery,

@@ -1,4 +1,4 @@
-//! The table has only what is watched, and no reader takes a gap in it for a removal.
+//! The table has only the watched services, and no reader mistakes a gap in it for a removal.
 
 #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
@@ -19,7 +19,7 @@ impl Declared for &[&str] {
     }
 }
 
-/// Make a pass as the leader does. Each service that exists has three items.
+/// Refresh the feed as the leader does. Each existing service has three items.
 fn look(feed: &ServiceFeed, declared: &[&str], changed: &[&str]) {
     let (selected, unchecked) = feed.start_refresh(LEADER, &declared);
     let item =
@@ -38,7 +38,7 @@ fn reader(names: &[&str], shown: Shown) -> FeedReader {
     FeedReader::new(ServiceSelection::named(names.iter().copied()), shown, TablePosition::default())
 }
 
-/// Read on; return the number of items that are set, and of those that are removed.
+/// Read the next page, and return the numbers of items that are set and removed.
 fn read(feed: &ServiceFeed, reader: &mut FeedReader, declared: &[&str]) -> Option<(usize, usize)> {
     let changes = feed.read(reader, &declared, 100)?.changes;
     let set = changes.iter().filter(|change| change.item.is_some()).count();

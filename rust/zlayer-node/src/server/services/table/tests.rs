@@ -1,8 +1,8 @@
-//! Readers end up with what is in the table, however they read.
+//! Every reader ends up with the table's content, however it pages.
 
 use super::*;
 
-/// What a reader has.
+/// A reader's copy of the table.
 #[derive(Default)]
 struct Reader {
     position: TablePosition,
@@ -87,7 +87,7 @@ fn a_reader_that_missed_removals_is_reset_and_a_slow_reader_still_finishes() {
     assert!(slow.read(&table, 10));
     for round in 1..=(REMOVED_MAX as u64 / 50 + 1) {
         table.set_service(&web, service(round * 50 + 1, &["healthy"; 50]));
-        // A beginner is not thrown back by what was removed before.
+        // A new reader is not reset by removals from before it started.
         let mut beginner = Reader::default();
         while beginner.read(&table, 20) {}
         assert_eq!((beginner.items, beginner.resets), (there(&table), 1));
