@@ -1,4 +1,4 @@
-"""The advice in error messages. Twin of `rust/zlayer-py/src/advice.rs`."""
+"""The suggested commands in error messages. Wraps `rust/zlayer-py/src/advice.rs`."""
 
 from __future__ import annotations
 
@@ -12,6 +12,6 @@ if TYPE_CHECKING:
 
 
 def advice_in(message: str) -> list[Advice]:
-    """Return the advice that an error message has, as data."""
-    found: list[Advice] = json.loads(_native.advice_in(message))
-    return found
+    """Return the commands that an error message suggests, as structured data."""
+    advice: list[Advice] = json.loads(_native.advice_in(message))
+    return advice

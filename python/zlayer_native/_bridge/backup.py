@@ -19,7 +19,7 @@ def inspect_backup(path: Path) -> BackupHeader:
     """Read and check a whole backup; return its header.
 
     Raises:
-        CoreError: it can't be read, is damaged, or is no backup; the message names the file.
+        CoreError: the file is unreadable, damaged or not a backup; the message names it.
     """
     return cast("BackupHeader", json.loads(_native.inspect_backup(str(path))))
 
@@ -40,11 +40,11 @@ def restore_backup(
     node_id: int,
     secrets: list[SecretRecord] | None = None,
 ) -> None:
-    """Make the control directory of a new cluster's first server out of a backup.
+    """Create the control directory of a new cluster's first server from a backup.
 
     Args:
         path: the backup file.
-        control_dir: is created; must be empty or absent.
+        control_dir: the directory to create; must be empty or absent.
         cluster_id: id of the new cluster.
         node_id: id of its first server, 1..999.
         secrets: the backup's secrets under the new cluster's key; None keeps them as they are.
@@ -66,7 +66,7 @@ def read_secrets(path: Path) -> list[SecretRecord]:
 
 
 def read_trust(path: Path) -> BackupTrust:
-    """Return the servers and the CAs of the cluster that a backup is of.
+    """Return the servers and the CAs of the cluster that a backup was saved from.
 
     Raises:
         CoreError: as `inspect_backup`.
@@ -84,11 +84,11 @@ def read_work(path: Path) -> BackupWork:
 
 
 def resume_backup(path: Path, control_dir: Path, node_id: int) -> None:
-    """Make the control directory with which the cluster of a backup goes on, on one of its servers.
+    """Create the control directory with which one server continues the cluster of a backup.
 
     Args:
         path: the backup file.
-        control_dir: is created; must be empty or absent.
+        control_dir: the directory to create; must be empty or absent.
         node_id: id of the server, which must have been a member.
 
     Raises:

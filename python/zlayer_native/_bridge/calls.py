@@ -1,4 +1,4 @@
-"""Which answer each command and each administrative request has."""
+"""Protocols for code that proposes commands or sends admin requests."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from zlayer_native.model.generated.overloads import AdminOverloads
 
 
 class Proposes(Protocol):
-    """Commits commands. The outcome of those without an overload of their own is `Done`."""
+    """Commits commands. A command without its own overload has the outcome `Done`."""
 
     @overload
     async def propose(
@@ -37,7 +37,7 @@ class Proposes(Protocol):
         Raises:
             Refused: a subclass by refusal code; nothing was changed.
             NoLeader: no server leads.
-            OutcomeUnknown: it may have been committed, or may be yet.
+            OutcomeUnknown: the command may have been committed, or may still be.
             Overloaded: too many commands are waiting; try again later.
             CoreError: a field is missing, unknown or of the wrong type.
             CoreStopped: the core ended. If that came after the command was sent, the command may

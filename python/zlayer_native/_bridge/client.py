@@ -1,4 +1,4 @@
-"""The core of a client for asyncio: locks, values, nodes and watches without a server here."""
+"""The Rust client for asyncio: locks, values, nodes and watches on remote servers."""
 
 from __future__ import annotations
 
@@ -34,19 +34,19 @@ if TYPE_CHECKING:
     from zlayer_native.model.generated.coordination import LockRequest
     from zlayer_native.model.generated.services import ServicesNews
 
-#: The only node that a call can miss is its caller.
+#: In a client's calls, `NodeNotFound` can only mean the caller's own node.
 _REMOVED = (
     "the cluster has removed this worker or client: delete its identity folder, and enrol it again"
     " with a new token"
 )
-#: Requests are made here and hold no cycles; to look for them takes half of the time.
+#: Requests are built here and have no cycles. Checking for them would double the encoding time.
 _encode = json.JSONEncoder(check_circular=False).encode
 
 _T = TypeVar("_T")
 
 
 class Client(Requests):
-    """Owner of a `ClusterClient` on one event loop."""
+    """Owns a `ClusterClient`, on one event loop."""
 
     def __init__(self, client: ClusterClient) -> None:
         super().__init__(client, "this client")
@@ -54,7 +54,7 @@ class Client(Requests):
 
     @classmethod
     def start(cls, options: ClientOptions) -> Client:
-        """Start a client with a connection of its own, which the first request opens.
+        """Start a client with its own connection, which is opened by the first request.
 
         Raises:
             CoreError: a certificate, an address or an option can't be used.
@@ -76,14 +76,14 @@ class Client(Requests):
 
     async def lock_holder(self, name: str) -> LockHolder | None:
         """Return the current holder of a lock, or None if the lock is free."""
-        lookup = cast("LockLookup", await self._ask({"get_lock": {"name": name}}))
+        lookup = cast("LockLookup", await self._request({"get_lock": {"name": name}}))
         if not lookup["is_supported"]:
             raise NotSupported(
                 "the server is too old to report a lock's holder: upgrade the servers to 0.5.0"
             )
         return None if lookup["holder"] is None else LockHolder(**lookup["holder"])
 
-    async def _ask(self, request: ClientRequest) -> object:
+    async def _request(self, request: ClientRequest) -> object:
         self._wakeup.check()
         payload = _encode(request).encode()
         try:
@@ -102,17 +102,19 @@ class Client(Requests):
             raise
 
     def _explain(self, error: NoLeader) -> None:
-        if why := self._client.last_error():
-            error.add_note(f"the last try: {why}")
+        if reason := self._client.last_error():
+            error.add_note(f"the last try: {reason}")
 
     async def read_value(self, key: str, *, stale: bool) -> StoredValue | None:
         """Return a value; see `Coordination.read_value`."""
-        found = await self._ask({"get_value": {"key": key, "stale": stale}})
-        return next(iter(cast("list[StoredValue]", found)), None)
+        values = await self._request({"get_value": {"key": key, "stale": stale}})
+        return next(iter(cast("list[StoredValue]", values)), None)
 
     async def read_values(self, prefix: str, after: str, *, stale: bool) -> list[StoredValue]:
         """Return a page of values; see `Coordination.read_values`."""
-        page = await self._ask({"list_values": {"prefix": prefix, "after": after, "stale": stale}})
+        page = await self._request(
+            {"list_values": {"prefix": prefix, "after": after, "stale": stale}}
+        )
         return cast("list[StoredValue]", page)
 
     def put_value(self, key: str, value: bytes, if_revision: int | None) -> Awaitable[int]:
@@ -127,18 +129,18 @@ class Client(Requests):
     async def delete_value(self, key: str, if_revision: int | None) -> int:
         """Delete a key; see `Coordination.delete_value`."""
         while True:
-            found = await self.read_value(key, stale=False)
-            revision = 0 if found is None else found[2]
-            wanted = revision if if_revision is None else if_revision
-            if found is None and not wanted:
+            current = await self.read_value(key, stale=False)
+            revision = 0 if current is None else current[2]
+            expected = revision if if_revision is None else if_revision
+            if current is None and not expected:
                 return 0
             try:
-                await self.transact([(key, None, None)], [(key, wanted)])
+                await self.transact([(key, None, None)], [(key, expected)])
             except RevisionMismatch:
                 if if_revision is not None:
                     raise
             else:
-                return wanted
+                return expected
 
     async def transact(self, writes: Sequence[KeyWrite], conditions: Sequence[KeyCondition]) -> int:
         """Write several keys; see `Coordination.transact`."""
@@ -150,11 +152,11 @@ class Client(Requests):
         return WatchPart._make(cast("tuple[Any, ...]", await self._next(watch, watched)))
 
     async def next_events(self, watch: int, seen: int) -> EventsNews:
-        """Wait for events above the revision `seen`; `watch` is of `watch_numbers`."""
+        """Wait for events after the revision `seen`; `watch` comes from `watch_numbers`."""
         return cast("EventsNews", await self._next(watch, {"events": {"after": seen}}))
 
     async def next_services(self, watch: int, names: Sequence[str]) -> ServicesNews:
-        """Wait for changes of services, of all without names; `watch` is of `watch_numbers`."""
+        """Wait for changes of the named services, or of all; `watch` is as in `next_events`."""
         watched: Watched = {"services": {"names": list(names)}}
         return cast("ServicesNews", await self._next(watch, watched))
 
@@ -164,12 +166,12 @@ class Client(Requests):
         return await self._call(lambda ticket: self._client.next(ticket, watch, payload))
 
     async def next_servers(self, known: Sequence[str]) -> list[str]:
-        """Wait for other servers than these; return them all, `host:port` each."""
-        told = await self._call(lambda ticket: self._client.next_servers(ticket, known))
-        return cast("list[str]", told)
+        """Wait until the list of servers differs from `known`; return it as `host:port`."""
+        servers = await self._call(lambda ticket: self._client.next_servers(ticket, known))
+        return cast("list[str]", servers)
 
     async def next_renewal(self) -> float:
-        """Wait until the cluster asks for a new certificate; return the seconds for that."""
+        """Wait until the cluster asks for a certificate renewal; return the seconds allowed."""
         return float(await self._call(self._client.next_renewal)) / 1000
 
     def close_watch(self, watch: int) -> None:
@@ -183,37 +185,38 @@ class Client(Requests):
             "after_id": after_id,
             "stale": stale,
         }
-        return cast("NodeDocuments", await self._ask({"list_nodes": request}))
+        return cast("NodeDocuments", await self._request({"list_nodes": request}))
 
     async def replica_material(self, fence: int, wanted: WantedMaterial) -> bytes:
         """Return private material of one of this worker's replicas, such as `{"secret": "db"}`.
 
         Raises:
-            NotAssigned: the replica is not this worker's, or its service does not name that.
+            NotAssigned: the replica is not this worker's, or its service does not declare that
+                material.
             InvalidRequest: the server can't produce it.
         """
-        found = await self._ask({"replica_material": {"fence": fence, "wanted": wanted}})
-        return cast("tuple[bytes]", found)[0]
+        response = await self._request({"replica_material": {"fence": fence, "wanted": wanted}})
+        return cast("tuple[bytes]", response)[0]
 
     async def unlisted_lanes(self, lanes: list[tuple[str, int]]) -> UnlistedLanes:
-        """Return which of this worker's lanes, each a job's name and a fence, no run lists."""
-        return cast("UnlistedLanes", await self._ask({"unlisted_lanes": {"lanes": lanes}}))
+        """Return which of these lanes, given as job name and fence, no run lists any more."""
+        return cast("UnlistedLanes", await self._request({"unlisted_lanes": {"lanes": lanes}}))
 
     def set_identity(self, certificate_pem: str, key_pem: str, ca_pem: str) -> None:
-        """Use a new certificate from now on; calls in progress end on the old connection."""
+        """Use a new certificate from now on; calls in flight finish on the old connection."""
         self._client.set_identity(certificate_pem, key_pem, ca_pem)
 
     def set_servers(self, servers: Sequence[str]) -> None:
-        """Replace the configured servers, from the next dial on."""
+        """Replace the configured servers, starting with the next connection."""
         self._client.set_servers(_encode(list(servers)).encode())
 
     @property
     def is_inherited(self) -> bool:
-        """Whether this is a forked child, which can't use it."""
+        """Whether this process is a forked child, which can't use the client."""
         return self._wakeup.is_inherited
 
     def close(self) -> None:
-        """Fail what waits; locks that are held end with their TTL. Nothing in a forked child."""
+        """Fail all pending calls; held locks expire by TTL. Does nothing in a forked child."""
         if self._completions.is_closed or self.is_inherited:
             return
         self._completions.close()

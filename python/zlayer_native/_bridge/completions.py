@@ -1,4 +1,4 @@
-"""Calls that wait for an answer of the core, by ticket."""
+"""Pending calls of the core, matched with their responses by ticket."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from zlayer_native._bridge.errors import error_of
 from zlayer_native.errors import Closed, CoreStopped, ZLayerError
 from zlayer_native.system.process_bound import check_process
 
-#: `json.loads` of bytes looks for their encoding first; it is always UTF-8.
+#: `json.loads` detects the encoding of bytes first, which is needless: the core writes UTF-8.
 _decode = json.JSONDecoder().decode
 
 #: A ticket, and the outcome or the error as JSON. An outcome is JSON in `bytes`, or an object.
@@ -21,10 +21,10 @@ Completion = tuple[int, object, str | None]
 
 
 class Completions:
-    """Futures of the calls in flight, of the event loop that it is made on.
+    """The futures of the calls in flight. Bound to the event loop that creates it.
 
     Args:
-        subject: what an error calls the core when that has stopped, such as `server 2`.
+        subject: the core's name in the error after it has stopped, such as `server 2`.
     """
 
     def __init__(self, subject: str) -> None:
@@ -36,12 +36,12 @@ class Completions:
         self._closed = False
 
     def open(self) -> tuple[int, asyncio.Future[Any]]:
-        """Make a ticket and the future of its answer.
+        """Create a ticket, and the future of its response.
 
         Raises:
             CoreStopped: `close` was called.
             ForkedProcess: this is a forked child.
-            ZLayerError: this is another event loop, where no answer would arrive.
+            ZLayerError: the caller is on another event loop, where no response would arrive.
         """
         self._check_caller()
         return self._open()
@@ -57,7 +57,7 @@ class Completions:
             )
 
     def open_in_owner(self) -> tuple[int, asyncio.Future[Any]]:
-        """As `open`, without its system call, for a caller whose core notices a fork itself."""
+        """As `open`, without the `getpid` call, for callers whose core detects a fork itself."""
         if self._closed or asyncio.get_running_loop() is not self._loop:
             return self.open()
         return self._open()
@@ -88,7 +88,7 @@ class Completions:
 
     @property
     def state(self) -> str:
-        """`open`, `closed`, or the process that it belongs to; for people."""
+        """`open`, `closed`, or the owning process; for `repr`."""
         if os.getpid() != self._process:
             return f"of process {self._process}"
         return "closed" if self._closed else "open"
@@ -99,11 +99,11 @@ class Completions:
         return self._closed
 
     def discard(self, ticket: int) -> None:
-        """Forget a ticket; its answer is dropped."""
+        """Forget a ticket; its response will be dropped."""
         self._pending.pop(ticket, None)
 
     def resolve(self, completions: Iterable[Completion]) -> None:
-        """Give the calls their outcomes and errors."""
+        """Complete the futures with their outcomes or errors."""
         for ticket, outcome, error in completions:
             future = self._pending.get(ticket)
             if future is None or future.done():
@@ -111,33 +111,35 @@ class Completions:
             if outcome is not None:
                 future.set_result(_decode(outcome.decode()) if type(outcome) is bytes else outcome)
             else:
-                why = error_of(json.loads(error or "{}"))
-                _fail(future, self._stopped(why) if isinstance(why, CoreStopped) else why)
+                failure = error_of(json.loads(error or "{}"))
+                _fail(
+                    future, self._stopped(failure) if isinstance(failure, CoreStopped) else failure
+                )
 
     def _stopped(self, error: CoreStopped) -> CoreStopped:
-        # A core says only that it ends: not which one it is, or that the program has closed it.
+        # The core's error says neither which core stopped, nor whether the program closed it.
         if self._closed:
             return Closed(is_meanwhile=True)
         return CoreStopped(f"{self._subject}: {error}")
 
     def fail(self, ticket: int, error: Exception) -> None:
-        """Fail one call, unless it has ended."""
+        """Fail one call, unless it has finished."""
         future = self._pending.get(ticket)
         if future is not None and not future.done():
             _fail(future, error)
 
     def close(self) -> None:
-        """Refuse new calls; those in flight may still be answered."""
+        """Reject new calls; calls in flight may still complete."""
         self._closed = True
 
     def fail_pending(self) -> None:
-        """Fail every call that has no answer."""
+        """Fail every call that has no response yet."""
         for future in self._pending.values():
             if not future.done():
                 _fail(future, Closed(is_meanwhile=True))
 
 
 def _fail(future: asyncio.Future[Any], error: Exception) -> None:
-    """Set the error and take it: a caller that was cancelled does not ask for it any more."""
+    """Set the error and mark it as retrieved, because a cancelled caller never reads it."""
     future.set_exception(error)
     future.exception()

@@ -1,4 +1,4 @@
-"""JSON documents of the core, with the type of what they hold."""
+"""The core's JSON documents, typed by their content."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ Metrics: TypeAlias = dict[str, int]
 
 
 class Document(bytes, Generic[T]):
-    """UTF-8 JSON of a `T`, as the core wrote it: an API hands it on without reading it."""
+    """The UTF-8 JSON of a `T`, as the core wrote it. The API can return it without parsing."""
 
     __slots__ = ()
 
 
 def parse(document: Document[T]) -> T:
-    """Read a document."""
+    """Parse a document."""
     return cast("T", json.loads(document))

@@ -1,4 +1,4 @@
-"""Errors of commands and administrative requests. Twin of `rust/zlayer-py/src/errors.rs`."""
+"""Errors of commands and admin requests. The counterpart of `rust/zlayer-py/src/errors.rs`."""
 
 from __future__ import annotations
 
@@ -23,23 +23,23 @@ from zlayer_native.errors import (
 
 
 class ErrorDocument(TypedDict, total=False):
-    """Why a command or a request has no outcome. Refusals have fields of their own beside these."""
+    """The JSON of a failed command or request. Refusals may have further fields."""
 
     code: str
     message: str
-    #: Of `not_leader`: the server that leads, where that is known.
+    #: With `not_leader`: the id of the leader, if it is known.
     leader_id: int | None
-    #: Of `revision_mismatch`: the revision that the key has.
+    #: With `revision_mismatch`: the key's current revision.
     revision: NotRequired[int]
-    #: Of `invalid`: the key or field.
+    #: With `invalid`: the key or field.
     field: NotRequired[str]
-    #: Of `lock_held`: its holder, and the fence that it was granted under.
+    #: With `lock_held`: the holder, and the fence of its grant.
     owner: NotRequired[str]
     fence: NotRequired[int]
 
 
 def error_of(document: ErrorDocument) -> Exception:
-    """Make the exception that a document stands for."""
+    """Convert an error document to an exception."""
     code, message = str(document.get("code", "")), str(document.get("message", "unknown error"))
     if code in REFUSALS:
         refusal = REFUSALS[code](message, code=code, **_refusal_fields(code, document))
@@ -71,7 +71,7 @@ def error_of(document: ErrorDocument) -> Exception:
 
 
 def _refusal_fields(code: str, document: ErrorDocument) -> dict[str, object]:
-    """The fields of a refusal that its class has, too."""
+    """Return the fields of a refusal that its exception class takes as arguments."""
     match code:
         case "revision_mismatch":
             names = {"revision"}

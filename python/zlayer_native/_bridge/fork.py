@@ -1,4 +1,4 @@
-"""What a forked child must give back: it inherits the parent's sockets, but none of its threads."""
+"""Cleans up in a forked child, which inherits the parent's sockets but none of its threads."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from zlayer_native._native import inherited_sockets
 
 
 def _close_inherited() -> None:
-    """Close the parent's sockets in a forked child, so that they end with the parent."""
+    """Close the parent's sockets in a forked child, so that they don't outlive the parent."""
     for descriptor in inherited_sockets():
         with contextlib.suppress(OSError):
             os.close(descriptor)

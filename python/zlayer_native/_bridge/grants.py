@@ -1,4 +1,4 @@
-"""Grants: what an identity or an API token may ask for. Twin of `rust/zlayer-py/src/grants.rs`."""
+"""Grants: the permissions of an identity or API token. Wraps `rust/zlayer-py/src/grants.rs`."""
 
 from zlayer_native._native import grants_allow
 

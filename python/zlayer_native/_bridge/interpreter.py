@@ -1,4 +1,4 @@
-"""Refusal of interpreters other than a process's main one, before the core is loaded."""
+"""Rejects subinterpreters, before the core is loaded."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ def _is_main() -> bool:
     except ImportError:  # Before CPython 3.13.
         try:
             interpreters = importlib.import_module("_xxsubinterpreters")
-        except ImportError:  # Another Python than CPython.
+        except ImportError:  # Not CPython.
             return True
     return bool(_id(interpreters.get_current()) == _id(interpreters.get_main()))
 
 
 def _id(interpreter: Any) -> Any:
-    """Return the interpreter's id. CPython 3.13 has it as the first of a pair."""
+    """Return the interpreter's id. CPython 3.13 returns it as the first item of a tuple."""
     return interpreter[0] if isinstance(interpreter, tuple) else interpreter
 
 

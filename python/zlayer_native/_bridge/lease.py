@@ -1,4 +1,4 @@
-"""Lease table and heartbeat TTL, as the core has them."""
+"""The core's lease table and heartbeat TTL."""
 
 from zlayer_native._native import AdaptiveTtlConfig, ExpiredLease, LeaseTable
 

@@ -1,4 +1,4 @@
-"""Feature levels that this version speaks. Twin of a part of `rust/zlayer-py/src/lib.rs`."""
+"""The feature levels that this version supports. Wraps a part of `rust/zlayer-py/src/lib.rs`."""
 
 from zlayer_native._native import feature_levels
 

@@ -1,4 +1,4 @@
-"""Load generators of the core, and a server that is loaded from inside."""
+"""The core's load generators, and a server that generates its own load."""
 
 from __future__ import annotations
 
@@ -27,10 +27,10 @@ def run_load(options: dict[str, Any]) -> dict[str, Any]:
 
 
 class LoadedServer:
-    """A server for benchmarks: no event loop, and commits that Rust drives on its own log."""
+    """A server for benchmarks. It has no event loop, and Rust drives commits on its log."""
 
     def __init__(self, options: ServerOptions) -> None:
-        """Start it; return when its ports listen.
+        """Start the server, and return once its ports are listening.
 
         Raises:
             CoreError: the address, the data directory, a certificate or an option can't be used.
@@ -46,14 +46,14 @@ class LoadedServer:
         """Run a load until it is done; any thread may wait for it.
 
         Returns:
-            The figures of the load; of a takeover, `acked_ns` of its first commit.
+            The measurements; for a takeover, `acked_ns` of its first commit.
 
         Raises:
-            LoadError: an option is wrong, or a commit failed where none may.
+            LoadError: an option is wrong, or a commit failed in a load that allows no failures.
         """
-        answer = self._node.load_commits(json.dumps(options).encode())
-        return cast("dict[str, Any]", json.loads(answer))
+        result = self._node.load_commits(json.dumps(options).encode())
+        return cast("dict[str, Any]", json.loads(result))
 
     def stop(self, timeout: float = 5.0) -> None:
-        """Flush the log and end the threads; wait for `timeout` seconds at most."""
+        """Flush the log and stop the threads, waiting at most `timeout` seconds."""
         self._node.shutdown(timeout)

@@ -1,7 +1,7 @@
-"""Way of the core's log to `logging`: loggers `zlayer_native.core.<module>`.
+"""Forwards the core's log to `logging`, under the loggers `zlayer_native.core.<module>`.
 
-A thread empties the core's bounded queue, so that a busy event loop delays no line; what is left
-is written when the process ends.
+A thread drains the core's bounded queue, so that a busy event loop delays no line. The remaining
+lines are written when the process exits.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ from zlayer_native.system.log_level import LogLevel
 #: Parent of the loggers of the core's modules.
 LOGGER = "zlayer_native.core"
 
-#: Events taken from the core at a time. Chosen.
+#: Number of events drained from the core at a time.
 _DRAIN_MAX = 256
-#: Seconds to wait for the reader's thread at the end of the process.
+#: Seconds to wait for the reader's thread when the process exits.
 _JOIN_SECS = 1.0
 
 _log = get_logger(LOGGER)
@@ -48,7 +48,7 @@ class _Reader:
             self.write()
 
     def write(self) -> None:
-        """Write all events that wait."""
+        """Write all queued events."""
         with self._writing:
             while True:
                 events, dropped = drain_logs(_DRAIN_MAX)
@@ -62,7 +62,7 @@ class _Reader:
                     write_record(name, level, message, dict(fields), created)
 
     def stop(self) -> None:
-        """End the thread, and write what is left."""
+        """Stop the thread, and write the remaining events."""
         os.write(self._stop_write, b"x")
         self._thread.join(_JOIN_SECS)
         self.write()
@@ -111,7 +111,7 @@ def flush() -> None:
 
 
 def lines_dropped() -> int:
-    """Return how many lines of the core's log came too fast to be written."""
+    """Return the number of the core's log lines that were dropped because the queue was full."""
     return 0 if _reader is None else _reader.dropped
 
 
@@ -121,7 +121,7 @@ def _end() -> None:
 
 
 def _forget() -> None:
-    """Forget the parent's thread in a forked child: `start` makes another one."""
+    """Forget the parent's thread in a forked child; `start` creates a new one."""
     global _reader, _starting
     _reader, _starting = None, threading.Lock()
 

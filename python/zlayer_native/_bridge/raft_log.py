@@ -1,4 +1,4 @@
-"""The servers' durable log, as a class of its own."""
+"""The servers' durable log, as a standalone class."""
 
 from zlayer_native._native import RaftLog, RaftLogRepair
 

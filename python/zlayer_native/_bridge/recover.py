@@ -1,4 +1,4 @@
-"""Recovery of a stopped server whose cluster has lost its majority for good."""
+"""Recovery of a stopped server whose cluster has permanently lost its quorum."""
 
 from __future__ import annotations
 
@@ -14,21 +14,22 @@ def stopped_members(control_dir: Path, cluster_id: str, node_id: int) -> dict[in
     Raises:
         CoreError: there is no control log, a server has it open, or it is another server's.
     """
-    found = json.loads(_native.stopped_members(str(control_dir), cluster_id, node_id))
-    return {int(server_id): addr for server_id, addr in found.items()}
+    addresses = json.loads(_native.stopped_members(str(control_dir), cluster_id, node_id))
+    return {int(server_id): addr for server_id, addr in addresses.items()}
 
 
 def recover_alone(
     control_dir: Path, cluster_id: str, node_id: int, *, is_copy: bool = False
 ) -> Path:
-    """Make a stopped server the only one of its cluster, with all that its own log holds.
+    """Make a stopped server the only member of its cluster, with everything in its own log.
 
-    With `is_copy` the log is older than the cluster's last state, and is resumed as a backup is.
+    `is_copy` says that the log is older than the cluster's last state. It is then resumed like a
+    backup.
 
     Returns:
-        Where the former control directory is kept; moved back, it undoes the recovery.
+        The new path of the former control directory. Moving it back undoes the recovery.
 
     Raises:
-        CoreError: as `stopped_members`; the directory is as it was then.
+        CoreError: as `stopped_members`; the directory is then unchanged.
     """
     return Path(_native.recover_alone(str(control_dir), cluster_id, node_id, is_copy))

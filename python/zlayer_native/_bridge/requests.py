@@ -1,4 +1,4 @@
-"""Requests to a core by ticket, and locks: what a server's core and a client's have in common."""
+"""What the server's core and the client's have in common: requests by ticket, and locks."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ from zlayer_native.model.generated.coordination import LockRequest
 from zlayer_native.model.values import ValueWrite
 from zlayer_native.system.supervision import start
 
-#: Completions taken from the core at one wake-up before the loop gets its turn. Chosen.
+#: Maximum number of completions drained at one wake-up, before other tasks get a turn.
 DRAIN_MAX = 1024
-#: Seconds for the release of locks when the interpreter ends. Chosen.
+#: Seconds allowed for releasing locks when the interpreter exits.
 _EXIT_SECS = 2.0
 
 
 class CoreCalls(Protocol):
-    """The part of a core that answers by ticket and holds locks."""
+    """The part of a core that responds by ticket and holds locks."""
 
     def wake_fd(self) -> int: ...
     def drain(self, most: int, /) -> Sequence[Completion]: ...
@@ -38,49 +38,50 @@ class CoreCalls(Protocol):
 
 
 class Requests:
-    """Calls of a core whose answers come under their tickets."""
+    """Calls a core, and matches its responses by ticket."""
 
     def __init__(self, core: CoreCalls, subject: str) -> None:
         self._core = core
         self._completions = Completions(subject)
         self._writes = WriteQueue(core.write, self._completions)
-        #: Name and fence of each lock that is held, by the ticket of its end.
+        #: Name and fence of each held lock, by the ticket that reports the lock's end.
         self._held: dict[int, tuple[str, int]] = {}
         self._wakeup = Wakeup(core.wake_fd(), self._drain)
         self._loop = asyncio.get_running_loop()
-        own = weakref.ref(self)  # One that the program has dropped must stop renewing its locks.
+        # A weak reference, so that an object that the program has dropped stops renewing its locks.
+        reference = weakref.ref(self)
 
         def at_exit() -> None:
-            if (found := own()) is not None:
-                found._release_at_exit()
+            if (requests := reference()) is not None:
+                requests._release_at_exit()
 
         self._at_exit = atexit.register(at_exit)
 
     @property
     def is_stopped(self) -> bool:
-        """Whether the program has closed it."""
+        """Whether the program has closed the core."""
         return self._completions.is_closed
 
     @property
     def state(self) -> str:
-        """`open`, `closed`, or the process that it belongs to; for people."""
+        """`open`, `closed`, or the owning process; for `repr`."""
         return self._completions.state
 
     def check_open(self) -> None:
-        """Refuse to answer from what is left of a core that was closed.
+        """Check that the core is still usable, so that no read returns its leftover state.
 
         Raises:
-            Closed: it was.
+            Closed: the core was closed.
             ForkedProcess: this is a forked child.
         """
         self._completions.check_open()
 
     def _drain(self) -> None:
-        # What is left after this is not lost: the core keeps its descriptor readable.
+        # Further completions are not lost: the core keeps its descriptor readable.
         self._completions.resolve(self._core.drain(DRAIN_MAX))
 
     def _detach(self) -> None:
-        """Take no more wake-ups, and do nothing when the interpreter ends."""
+        """Stop receiving wake-ups, and unregister the exit handler."""
         atexit.unregister(self._at_exit)
         self._wakeup.close()
 
@@ -103,7 +104,7 @@ class Requests:
         self._writes.flush()
         try:
             self._core.acquire_lock(ticket, ended_ticket, payload)
-            # Shielded: a grant that has come, or comes, although the caller gives up is released.
+            # Shielded, so that a lock that is granted to a cancelled caller can be released.
             outcome = await asyncio.shield(acquired)
         except BaseException as error:
             self._completions.discard(ended_ticket)
@@ -119,13 +120,15 @@ class Requests:
 
     async def _wait_end(self, ticket: int, ended: asyncio.Future[Any]) -> str | None:
         try:
-            why: str | None = (await ended)["lost"]
-            return why
+            reason: str | None = (await ended)["lost"]
+            return reason
         except CoreStopped as error:
             return str(error)
         finally:
             self._completions.discard(ticket)
-            if not ended.cancelled():  # The end of `asyncio.run` cancels, and releases nothing.
+            # `asyncio.run` cancels on exit and releases nothing, so the exit handler needs the
+            # entry.
+            if not ended.cancelled():
                 del self._held[ticket]
 
     def _release_unwanted(self, wanted: LockRequest, acquired: asyncio.Future[Any]) -> None:
@@ -136,7 +139,7 @@ class Requests:
         if fence is None or self._completions.is_closed:  # A core that stops renews nothing more.
             return
         ticket, released = self._completions.open()
-        # Nobody waits for the answer: without a leader the lock ends with its TTL.
+        # Nothing waits for the response: without a leader, the lock expires by its TTL.
         released.add_done_callback(lambda done: done.cancelled() or done.exception())
         released.add_done_callback(lambda _: self._completions.discard(ticket))
         self._core.release(ticket, wanted["name"], int(fence))
@@ -159,7 +162,7 @@ class Requests:
             return
         waiting = {self._completions.new_ticket(): held for held in self._held.values()}
         deadline = time.monotonic() + _EXIT_SECS
-        with contextlib.suppress(ZLayerError):  # Then they end with their TTL.
+        with contextlib.suppress(ZLayerError):  # The locks then expire by their TTL.
             for ticket, (name, fence) in waiting.items():
                 self._core.release(ticket, name, fence)
             while waiting and (left := deadline - time.monotonic()) > 0:

@@ -1,6 +1,6 @@
-"""Selectors of labels. Twin of `rust/zlayer-py/src/selector.rs`.
+"""Label selectors. Wraps `rust/zlayer-py/src/selector.rs`.
 
-The one grammar of the API, the CLI, `Cluster.nodes` and placement; the core reads it.
+The API, the CLI, `Cluster.nodes` and placement share this grammar, which the core parses.
 """
 
 from zlayer_native._native import Selector

@@ -51,16 +51,16 @@ from zlayer_native.model.values import KeyCondition, KeyWrite, StoredValue, Watc
 from zlayer_native.model.views.locks import LockHolder
 from zlayer_native.system.time_limits import time_limit_at
 
-#: Most values on one page; the core bounds its bytes, too. Chosen: some milliseconds to read.
+#: Maximum number of values on a page: a few milliseconds to read. The core also limits its size.
 _VALUES_PAGE = 500
 
-#: Seconds for another server to lead before this one stops. Chosen: some ten times what it takes.
+#: Seconds to wait for a leadership transfer before stopping: about ten times the usual time.
 _HAND_OVER_SECS = 2.0
 
 
 @dataclass
 class _Progress:
-    """What changes while a core runs; all scopes of a server share it."""
+    """The mutable state of a running core, which all scoped copies of a server share."""
 
     #: Set, and replaced, whenever the core wakes the loop.
     changed: asyncio.Event = field(default_factory=asyncio.Event)
@@ -68,7 +68,7 @@ class _Progress:
 
 
 class Server(Requests, Administers):
-    """Owner of a `ServerNode` on one event loop. Make it with `await Server.start(options)`.
+    """Owns a `ServerNode`, on one event loop. Create it with `await Server.start(options)`.
 
     Attributes:
         node_id: id of this server.
@@ -82,7 +82,7 @@ class Server(Requests, Administers):
         self.scope: str | None = None
         self._progress = _Progress()
         self._watches: set[int] = set()
-        #: Done when the core has ended by itself.
+        #: Completes if the core stops without being asked to.
         self.failed: asyncio.Future[CoreStopped] = asyncio.get_running_loop().create_future()
 
     @classmethod
@@ -119,7 +119,7 @@ class Server(Requests, Administers):
 
     @property
     def raft_address(self) -> str | None:
-        """`host:port` of the Raft port; None where the server is alone."""
+        """`host:port` of the Raft port; None on a single server."""
         return self._node.raft_addr()
 
     @overload
@@ -151,12 +151,12 @@ class Server(Requests, Administers):
         return await self._send_settled(send, request)
 
     async def _send_settled(self, send: Callable[[int, bytes], None], document: object) -> object:
-        """Send a document and return the answer; wait for a feature level that is about to rise."""
+        """Send a document and return the response, retrying while the feature level rises."""
         payload = json.dumps(document).encode()
         return await once_settled(lambda: self._call(lambda ticket: send(ticket, payload)))
 
     async def read_barrier(self) -> None:
-        """Wait until reads here hold all that any server acknowledged before the call.
+        """Wait until reads on this server see every write that was acknowledged before the call.
 
         Raises:
             NoLeader: no server leads.
@@ -181,13 +181,13 @@ class Server(Requests, Administers):
         return self._node.read_values(prefix, after, _VALUES_PAGE)
 
     async def get_value(self, key: str, *, stale: bool) -> Value | None:
-        """As `read_value`, in the form of the HTTP API."""
+        """As `read_value`, in the format of the HTTP API."""
         await self._catch_up(stale=stale)
         content = self.value(key)
         return None if content is None else parse(content)
 
     async def list_values(self, prefix: str, after: str, *, stale: bool) -> list[Value]:
-        """As `read_values`, in the form of the HTTP API."""
+        """As `read_values`, in the format of the HTTP API."""
         await self._catch_up(stale=stale)
         return parse(self.values(prefix, after, _VALUES_PAGE))["items"]
 
@@ -208,15 +208,15 @@ class Server(Requests, Administers):
         """Write several keys; see `Coordination.transact`."""
         size = sum(len(value or b"") for _, value, _ in writes)
         if size > TRANSACTION_BYTES_MAX:
-            why = f"writes: {size} bytes of values are too many for one transaction: split it"
-            raise InvalidRequest(why, code="invalid")
+            reason = f"writes: {size} bytes of values are too many for one transaction: split it"
+            raise InvalidRequest(reason, code="invalid")
         return await once_settled(lambda: self._writes.write((writes, conditions)))
 
     async def await_lock(self, name: str, fence: int, timeout: float) -> Claim:
-        """Wait at most `timeout` seconds for the turn of a waiter; return how it is."""
+        """Wait at most `timeout` seconds for a waiter to get the lock; return its state."""
         wait_ms = round(timeout * 1000)
-        found = await self._call(lambda ticket: self._node.await_lock(ticket, name, fence, wait_ms))
-        return cast("LockTurn", found)["claim"]
+        turn = await self._call(lambda ticket: self._node.await_lock(ticket, name, fence, wait_ms))
+        return cast("LockTurn", turn)["claim"]
 
     async def lock_holder(self, name: str) -> LockHolder | None:
         """Return the current holder of a lock, or None if the lock is free."""
@@ -228,13 +228,13 @@ class Server(Requests, Administers):
         return LockHolder(lock["owner"], lock["fence"], lock["since_ms"], waiters)
 
     def locks(self) -> Document[LocksPage]:
-        """All locks that are held, with those who wait."""
+        """All held locks, with their waiters."""
         return Document(self._node.locks())
 
     async def _begin_watch(self, watch: int, seen: int) -> None:
         if watch not in self._watches:
             if not 0 < seen <= self._applied_index():
-                await self.read_barrier()  # This server may be behind the one that told `seen`.
+                await self.read_barrier()  # This server may be behind the one that returned `seen`.
             self._watches.add(watch)
 
     async def next_changes(self, watch: int, prefix: str, seen: int) -> WatchPart:
@@ -247,7 +247,7 @@ class Server(Requests, Administers):
         return WatchPart._make(part)
 
     async def next_values(self, watch: int, prefix: str, seen: int, mark: int = 0) -> ValuesNews:
-        """As `next_changes`, in the form of the HTTP API. `mark` came with `seen`."""
+        """As `next_changes`, in the format of the HTTP API. `mark` was returned with `seen`."""
         await self._begin_watch(watch, seen)
         news = await self._call(
             lambda ticket: self._node.next_values(ticket, watch, prefix, seen, mark)
@@ -343,7 +343,7 @@ class Server(Requests, Administers):
         return self._node.project_count()
 
     def owned_work(self, owner: str) -> Document[views.OwnedWork]:
-        """The services and jobs that go on in the name of an owner."""
+        """The services and jobs that an owner has running, queued or scheduled."""
         return Document(self._node.owned_work(owner, self.scope))
 
     def member_access(
@@ -370,15 +370,15 @@ class Server(Requests, Administers):
 
     async def open_secret(self, name: str) -> str | None:
         """Return the value of a secret; None if there is none, or if it is not text."""
-        answer = await self._call(lambda ticket: self._node.open_secret(ticket, name, self.scope))
-        return cast("str | None", answer["text"])
+        response = await self._call(lambda ticket: self._node.open_secret(ticket, name, self.scope))
+        return cast("str | None", response["text"])
 
     def expect_stream(self, node_id: int, number: int) -> int:
         """Return a new descriptor for the stream that the request `open_stream` will ask for."""
         return self._node.expect_stream(node_id, number)
 
     def send_material(self, request_id: int, content: bytes) -> None:
-        """Answer such a request."""
+        """Respond to a request for material."""
         self._node.answer_material(request_id, content, None)
 
     def refuse_material(self, request_id: int, why: str) -> None:
@@ -386,15 +386,15 @@ class Server(Requests, Administers):
         self._node.answer_material(request_id, b"", why)
 
     def ca(self) -> CaView:
-        """What this server has to do for the CA."""
+        """The state of the CA and of its rotation."""
         return parse(Document[CaView](self._node.ca()))
 
     def ca_waiting(self) -> CaWaiting:
-        """Who keeps a rotation of the CA from its next stage."""
+        """The servers, nodes and tokens that block the next stage of a CA rotation."""
         return parse(Document[CaWaiting](self._node.ca_waiting()))
 
     def token_nodes(self, jti: str, after: int, limit: int) -> Document[TokenNodesPage] | None:
-        """A page of the ids above `after` that a token gave; None if there is no such token."""
+        """A page of the node ids that a token admitted; None if there is no such token."""
         return _document(self._node.token_nodes(jti, after, limit))
 
     def token_origin(self, jti: str) -> tuple[bool, bool]:
@@ -429,7 +429,7 @@ class Server(Requests, Administers):
 
         Args:
             after: only revisions above it.
-            limit: the most events.
+            limit: maximum number of events.
             classes: only these classes; none for all.
             before: only revisions below it, and of those the newest.
         """
@@ -446,7 +446,7 @@ class Server(Requests, Administers):
         return cast("admin.MembersView", json.loads(self._node.members()))
 
     def status(self) -> Document[Status]:
-        """The cluster at a glance."""
+        """A summary of the cluster."""
         return Document(self._node.status(self.scope))
 
     def cluster_time_s(self) -> float:
@@ -458,7 +458,7 @@ class Server(Requests, Administers):
         return cast("Metrics", json.loads(self._node.metrics()))
 
     def set_identity(self, certificate_pem: str, key_pem: str, ca_pem: str) -> None:
-        """Replace the server certificate of new connections; open ones go on."""
+        """Replace the server certificate for new connections; open ones are not affected."""
         self._node.set_identity(certificate_pem, key_pem, ca_pem)
 
     async def stop(self, timeout: float = 5.0) -> None:
@@ -483,7 +483,8 @@ class Server(Requests, Administers):
             await in_thread(self._node.hand_over, _HAND_OVER_SECS)
             await in_thread(self._node.shutdown, timeout)
         except asyncio.CancelledError:
-            self._node.shutdown(timeout)  # No later call would: it counts as stopped.
+            # Finish here, because a later `stop` would return immediately.
+            self._node.shutdown(timeout)
             raise
         finally:
             self._detach()

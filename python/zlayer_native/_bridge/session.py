@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from zlayer_native._bridge.client import Client
     from zlayer_native.model.generated.inventory import ContainerSupport
 
-#: As many as the session keeps: one drain takes them all.
+#: The capacity of the session's queue, so that one drain empties it.
 _EVENTS_MAX = 1024
 #: Seconds between two signs that a daemon's event loop runs.
 _FEED_SECS = 1.0
@@ -51,29 +51,29 @@ async def feed_watchdogs() -> None:
 
 
 class Session:
-    """Owner of a `WorkerSession`. Only `next_event` and `leave` need a running event loop."""
+    """Owns a `WorkerSession`. Only `next_event` and `leave` need a running event loop."""
 
     def __init__(
         self, session: WorkerSession, servers: Sequence[str] = (), ca_pem: str = ""
     ) -> None:
         self._session = session
-        #: The CAs that it trusts now.
+        #: The CAs that the session currently trusts.
         self.ca_pem = ca_pem
-        #: The servers that it was started with.
+        #: The servers that the session was started with.
         self.servers = tuple(servers)
-        #: How often its certificate was replaced.
+        #: Number of times that the certificate was replaced.
         self.renewals = 0
         self._events: deque[SessionEvent] = deque()
         self._arrived = asyncio.Event()
         self._wakeup: Wakeup | None = None
         self._has_ended = False
-        #: For `thread_answers`.
+        #: A stopped client, with which `thread_answers` pings the session's thread.
         self._echo: Client | None = None
         _sessions.add(self)
 
     @classmethod
     def start(cls, options: SessionOptions) -> Session:
-        """Start the session's thread and return at once; it dials until it is stopped.
+        """Start the session's thread and return immediately. It keeps connecting until stopped.
 
         Raises:
             CoreError: a certificate, an address or an option can't be used.
@@ -100,11 +100,11 @@ class Session:
         self._session.feed_watchdog()
 
     def send_logs(self, answer: LogsAnswer, data: bytes) -> None:
-        """Answer a request for output; `data` has that of all records, one after another."""
+        """Respond to a request for output; `data` is the concatenated content of all records."""
         self._session.send_logs(json.dumps(answer).encode(), data)
 
     def plan(self, running: Sequence[int]) -> Plan | None:
-        """Say what to stop and to start; None before the cluster has said what is assigned.
+        """Return what to stop and start; None until the first assignments have arrived.
 
         Args:
             running: fences of the replicas that are here, ended ones included.
@@ -116,7 +116,7 @@ class Session:
         self._session.set_containers(json.dumps(support).encode())
 
     def set_identity(self, certificate_pem: str, key_pem: str, ca_pem: str) -> None:
-        """Open a connection with the new certificate, then close the old one: no gap."""
+        """Open a connection with the new certificate, and only then close the old one."""
         self._session.set_identity(certificate_pem, key_pem, ca_pem)
         self.ca_pem = ca_pem
         self.renewals += 1
@@ -135,35 +135,35 @@ class Session:
             patience: seconds without progress after which the fetch fails.
 
         Raises:
-            ArtifactError: with the answer of each server.
+            ArtifactError: the message has each server's response.
         """
-        await _transferred(self._session.fetch_artifact(sha256, size, str(path), patience))
+        await _wait_for_transfer(self._session.fetch_artifact(sha256, size, str(path), patience))
 
     async def keep_output(self, sha256: str, size: int, path: Path, fence: int) -> None:
         """Store a file on a majority of the servers, as the outputs of a task of a lane.
 
         Raises:
-            ArtifactError: with the answer of each server.
+            ArtifactError: the message has each server's response.
         """
-        await _transferred(self._session.keep_output(sha256, size, str(path), fence))
+        await _wait_for_transfer(self._session.keep_output(sha256, size, str(path), fence))
 
-    def open_stream(self, asked: StreamAsked) -> int:
-        """Bring a stream to the caller that waits for it; return a new descriptor of this end."""
-        return self._session.open_stream(asked["server"], asked["id"])
+    def open_stream(self, request: StreamAsked) -> int:
+        """Connect a stream to the caller that waits for it; return a descriptor for this end."""
+        return self._session.open_stream(request["server"], request["id"])
 
     def client(self) -> Client:
-        """Return a client for the running loop, on the session's connection; it ends with it."""
-        from zlayer_native._bridge.client import Client  # Few workers ask their cluster.
+        """Return a client for the running loop. It shares the session's connection and lifetime."""
+        from zlayer_native._bridge.client import Client  # Imported late: few workers use it.
 
         return Client(self._session.client())
 
     async def thread_answers(self) -> None:
-        """Wait until the session's thread has answered; no server is asked."""
+        """Wait until the session's thread responds. No server is contacted."""
         if self._echo is None:
             from zlayer_native._bridge.client import Client
 
             client = self._session.client()
-            # From now on the thread itself answers all of its requests: that it was stopped.
+            # The thread itself rejects each request of a stopped client, which shows that it runs.
             client.stop()
             self._echo = Client(client)
         with contextlib.suppress(CoreStopped):
@@ -175,7 +175,7 @@ class Session:
         The first call binds the session's events to the running loop.
 
         Raises:
-            CoreStopped: the session has ended, and every event was taken.
+            CoreStopped: the session has ended, and all its events have been read.
             ForkedProcess: this is a forked child.
         """
         if self._wakeup is None:
@@ -190,7 +190,7 @@ class Session:
         return self._events.popleft()
 
     def _drain(self) -> None:
-        # State first: an event that comes after this is followed by another wake-up.
+        # Read the state first: any event that arrives later causes another wake-up.
         self._has_ended = self.state()["state"] == "stopped"
         self._events.extend(json.loads(event) for event in self._session.drain(_EVENTS_MAX))
         if self._has_ended and self._wakeup is not None:
@@ -198,7 +198,7 @@ class Session:
         self._arrived.set()
 
     async def leave(self, timeout: float = 5.0) -> bool:
-        """Say goodbye; return whether the server answered within `timeout` seconds."""
+        """Announce that the worker leaves; return whether a server confirmed that in time."""
         return await in_thread(self._session.leave, timeout)
 
     def leave_blocking(self, timeout: float = 5.0) -> bool:
@@ -206,17 +206,17 @@ class Session:
         return self._session.leave(timeout)
 
     def stop(self) -> None:
-        """End the session's thread without a goodbye; `next_event` then raises `CoreStopped`.
+        """Stop the session's thread without leaving; `next_event` then raises `CoreStopped`.
 
         Raises:
-            ForkedProcess: this is a forked child; the parent's session goes on.
+            ForkedProcess: this is a forked child; the parent's session keeps running.
         """
         self._session.stop()
         if self._echo is not None:
             self._echo.close()
 
 
-async def _transferred(transfer: ArtifactFetch) -> None:
+async def _wait_for_transfer(transfer: ArtifactFetch) -> None:
     loop, ended = asyncio.get_running_loop(), asyncio.Event()
     loop.add_reader(transfer.wake_fd(), ended.set)
     try:

@@ -1,6 +1,6 @@
-"""Patience with a cluster that has just formed: it can't do everything in its first second.
+"""Retries for a cluster that has just formed, and has not raised its feature level yet.
 
-Its servers announce what they speak, and raise the feature level after that.
+Its servers first announce the levels that they support, which takes about a second.
 """
 
 from __future__ import annotations
@@ -13,9 +13,9 @@ from zlayer_native.errors import FeatureLevelTooLow
 
 _T = TypeVar("_T")
 
-#: Seconds until a refusal is final. Chosen: the servers look at the level twice a second.
+#: Seconds after which a refusal is final. The servers check the level twice a second.
 _SETTLING_SECS = 3.0
-#: Seconds between two tries. A try that is refused for its level does not enter the log.
+#: Seconds between attempts. An attempt that is refused for its level never enters the log.
 _RETRY_SECS = 0.1
 
 

@@ -1,4 +1,4 @@
-"""What the core says of declarations. Twin of `rust/zlayer-py/src/spec.rs`."""
+"""Values that the core derives from declarations. Wraps `rust/zlayer-py/src/spec.rs`."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from zlayer_native.model.generated.spec import Spec
 class Fencing(NamedTuple):
     """The deadlines of a replica, in milliseconds."""
 
-    #: Time from the end of the lease to its stop signal.
+    #: Time from the expiry of the lease until the replica gets its stop signal.
     after_ms: int
     #: Time from that signal until it is killed.
     grace_ms: int
@@ -21,13 +21,13 @@ class Fencing(NamedTuple):
 def fencing_of(spec: Spec) -> Fencing | None:
     """Return the deadlines of a version's replicas; None if they may outlive the lease."""
     policy = spec["disconnect"]
-    found = fencing_deadlines(
+    deadlines = fencing_deadlines(
         policy["stop_on_worker_after_ms"],
         policy["lost_after_ms"],
         spec["update"]["stop_within_ms"],
         spec["singleton"],
     )
-    return None if found is None else Fencing(found[0], found[1] - found[0])
+    return None if deadlines is None else Fencing(deadlines[0], deadlines[1] - deadlines[0])
 
 
 def fields_for_guard(spec: Spec, ports: list[int], run: int | None, version: int) -> dict[str, Any]:

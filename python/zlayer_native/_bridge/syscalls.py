@@ -1,4 +1,4 @@
-"""Functions of `os` that some builds of Python lack. Twin of `rust/zlayer-py/src/syscalls.rs`.
+"""Functions of `os` that some builds of Python lack. Wraps `rust/zlayer-py/src/syscalls.rs`.
 
 conda-forge's builds have no `memfd_create` or `pidfd_open`, and CPython 3.11 on musl has no
 extended attributes. `setns` came with Python 3.12.

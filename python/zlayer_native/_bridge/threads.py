@@ -1,4 +1,4 @@
-"""Calls of the core that wait, for coroutines."""
+"""Runs blocking calls of the core from coroutines."""
 
 from __future__ import annotations
 
@@ -12,9 +12,10 @@ _T = TypeVar("_T")
 
 
 async def in_thread(function: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
-    """Call a function that waits in a thread; in this one when the interpreter ends.
+    """Call a blocking function in another thread or, at interpreter shutdown, in this one.
 
-    There are no new threads by then, and an event loop that runs still has nothing else to do.
+    No new thread can start during shutdown, and an event loop that still runs has nothing else to
+    do.
     """
     if threading.main_thread().is_alive():
         return await asyncio.to_thread(function, *args, **kwargs)

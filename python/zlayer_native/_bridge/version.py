@@ -5,5 +5,5 @@ from zlayer_native.model.version import COMMIT as COMMIT
 
 #: Such as `0.3.0`.
 VERSION: str = version()
-#: Both, as a worker announces them.
+#: The version and the commit, as a worker announces them.
 BUILD: str = f"{VERSION}+{COMMIT}" if COMMIT else VERSION

@@ -27,13 +27,14 @@ class Wakeup:
 
     def _on_readable(self) -> None:
         try:
-            os.read(self._fd, 8)  # Before the drain: what is queued after it wakes us again.
+            # Reset before draining, so that anything queued later wakes the loop again.
+            os.read(self._fd, 8)
         except BlockingIOError:
             return
         self._drain()
 
     def wait(self, secs: float) -> None:
-        """Block until a wake-up, `secs` seconds at most, in place of a loop that has stopped."""
+        """Block for at most `secs` seconds until a wake-up. For use after the loop has stopped."""
         poll = select.poll()
         poll.register(self._fd, select.POLLIN)
         poll.poll(secs * 1000)
@@ -42,21 +43,21 @@ class Wakeup:
 
     @property
     def is_inherited(self) -> bool:
-        """Whether this is a forked child of the process that it was made in."""
+        """Whether this process is a forked child of the one that created this object."""
         return os.getpid() != self._process
 
     def check(self) -> None:
         """Refuse to be used in a forked child, where the queue's threads do not exist.
 
         Raises:
-            ForkedProcess: this is not the process that it was made in.
+            ForkedProcess: this is a forked child.
         """
         check_process(self._process)
 
     def close(self) -> None:
         """Stop watching; the descriptor stays with its owner.
 
-        Does nothing in a forked child, whose selector is the parent's, nor on a closed loop.
+        Does nothing on a closed loop, or in a forked child, which shares the parent's selector.
         """
         if not self.is_inherited and not self._loop.is_closed():
             self._loop.remove_reader(self._fd)

@@ -1,4 +1,4 @@
-"""Writes of values, handed to the core once for each turn of the event loop."""
+"""Batches writes of values, so that they reach the core once for each turn of the event loop."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from zlayer_native._bridge.completions import Completions
 from zlayer_native.errors import CoreError
 from zlayer_native.model.values import ValueWrite
 
-#: Hands writes to the core by ticket; returns those that it can't read, with the reasons.
+#: Passes writes to the core by ticket; returns the invalid ones, each with the reason.
 Send: TypeAlias = Callable[[list[tuple[int, ValueWrite]]], Sequence[tuple[int, str]]]
 
 
 class WriteQueue:
-    """Gathers the writes of one turn. A caller that is alone does not wait for the turn's end."""
+    """Collects the writes of one turn. A lone writer does not wait for the end of the turn."""
 
     def __init__(self, send: Send, completions: Completions) -> None:
         self._send = send
@@ -24,12 +24,13 @@ class WriteQueue:
         self._loop = asyncio.get_running_loop()
         self._queued: list[tuple[int, ValueWrite]] = []
         self._in_flight = 0
-        #: Whether the last crossing had a single write. Callers that were answered together write
-        #: again together, and the first of them finds nothing in flight.
+        #: Whether the last batch had a single write. Checking `_in_flight` is not enough:
+        #: concurrent writers resume in the same turn, and the first of them finds nothing in
+        #: flight.
         self._was_alone = True
 
     async def write(self, write: ValueWrite) -> int:
-        """Carry out a write and return its revision. Cancelling this does not withdraw it."""
+        """Perform a write and return its revision. Cancelling the call does not undo the write."""
         ticket, future = self._completions.open_in_owner()
         self._queued.append((ticket, write))
         self._in_flight += 1
@@ -45,9 +46,9 @@ class WriteQueue:
             self._completions.discard(ticket)
 
     async def write_many(self, writes: Sequence[ValueWrite]) -> list[int]:
-        """Carry out writes, each by itself, without a task for each. Return their revisions.
+        """Perform independent writes, without a task for each, and return their revisions.
 
-        The first error is raised once all are answered.
+        The first error is raised once all writes have finished.
         """
         calls = self._completions.open_many(len(writes))
         self._queued += zip(calls, writes, strict=True)
@@ -65,16 +66,16 @@ class WriteQueue:
                 self._completions.discard(ticket)
 
     def flush(self) -> None:
-        """Hand over what has gathered."""
+        """Pass the queued writes to the core."""
         if not self._queued:
             return
         writes, self._queued = self._queued, []
         self._was_alone = self._in_flight <= 1
         try:
             unreadable = self._send(writes)
-        except Exception as error:  # As in a forked child. Each caller gets it.
+        except Exception as error:  # For example in a forked child. Every caller gets the error.
             for ticket, _ in writes:
                 self._completions.fail(ticket, error)
         else:
-            for ticket, why in unreadable:
-                self._completions.fail(ticket, CoreError(f"request: {why}"))
+            for ticket, reason in unreadable:
+                self._completions.fail(ticket, CoreError(f"request: {reason}"))

@@ -1,7 +1,7 @@
 """The HTTP API: bearer tokens, JSON, events as a resumable stream, Prometheus metrics.
 
-Uses the core through the protocols in `protocol`, and of the bridge its types and pure functions.
-Its names load when they are first used, because `Cluster` needs `operations` without Starlette.
+The package's names are imported on first use, because `Cluster` needs `operations` without
+Starlette. `protocol` has the interfaces to the rest of the server.
 """
 
 from typing import TYPE_CHECKING

@@ -1,4 +1,4 @@
-"""What the routes of an application's services mean for its health."""
+"""Reflects broken routes of an application's services in the application's health."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ def dead_routes(routes: Iterable[RouteView], known: ProxyMiddlewares) -> dict[st
 
 
 def mark_dead_routes(app: ApplicationView, project: str, dead: Mapping[str, str]) -> None:
-    """Make the members that are in `dead`, and their application, no better than `degraded`."""
+    """Lower the health of the members in `dead`, and of their application, to `degraded`."""
     for member in app["members"]:
-        if why := dead.get(qualify(project, member["name"])):
-            named = f"{member['name']}: {why}"
-            for verdict, reason in ((member["verdict"], why), (app["verdict"], named)):
+        if cause := dead.get(qualify(project, member["name"])):
+            named = f"{member['name']}: {cause}"
+            for verdict, reason in ((member["verdict"], cause), (app["verdict"], named)):
                 if verdict["health"] not in ("down", "failed"):
                     verdict["health"] = "degraded"
                 verdict["reason"] = "; ".join(filter(None, (verdict["reason"], reason)))

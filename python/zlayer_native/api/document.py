@@ -1,4 +1,4 @@
-"""What there is: `/` lists the routes for people, `/api/v1/openapi.json` describes them."""
+"""The API's self-description: `/` lists the routes, and `/api/v1/openapi.json` describes them."""
 
 from __future__ import annotations
 

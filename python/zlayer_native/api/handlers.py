@@ -1,4 +1,4 @@
-"""The base of the classes whose methods answer routes."""
+"""The base class of route handlers."""
 
 from __future__ import annotations
 

@@ -9,7 +9,7 @@ from zlayer_native.api.messages import parsing
 from zlayer_native.model.scalars.addresses import is_loopback, is_wildcard, split
 from zlayer_native.model.services.route import SERVERS_HEADER
 
-#: Most URLs that an ingress lists, and that it is given beside them.
+#: Maximum number of URLs that an ingress may list, and that are sent back to it.
 _URLS_MAX = 256
 _URL = re.compile(r"https?://(?:\[([^]]+)\]|([^:/\[]+))\S*")
 
@@ -25,15 +25,17 @@ def listed_urls(header: str) -> list[str]:
 def current_urls(
     listed: Sequence[str], addresses: Iterable[str], origins: Sequence[str]
 ) -> list[str]:
-    """Return the servers' URLs for an ingress. Each server gives the same, or Traefik would reload.
+    """Return the servers' URLs for an ingress. They must not vary by server, or Traefik reloads.
 
     Args:
-        listed: those of its file.
-        addresses: of the servers' APIs.
-        origins: their URLs on a server's own machine.
+        listed: the URLs in the ingress's file.
+        addresses: the addresses of the servers' APIs.
+        origins: the servers' URLs as seen from a server's own machine.
     """
-    if all((found := _URL.match(url)) and is_loopback(found[1] or found[2]) for url in listed):
+    if all((match := _URL.match(url)) and is_loopback(match[1] or match[2]) for url in listed):
         return sorted(origins)[:_URLS_MAX]
     hosts = {address: split(address)[0] for address in addresses if address}
-    remote = (at for at, host in hosts.items() if not (is_loopback(host) or is_wildcard(host)))
+    remote = (
+        address for address, host in hosts.items() if not (is_loopback(host) or is_wildcard(host))
+    )
     return sorted(f"https://{address}" for address in remote)[:_URLS_MAX]

@@ -2,11 +2,10 @@
 
     framing? -400-> Host? -421-> token? -401-> write from another site? -403-> size? -413->
 
-A path needs a token unless it is in `OPEN_PATHS`, is `SIGN_IN_PATH`, or is a file of the dashboard,
-so a route is protected unless it says otherwise. The only requests that count for another origin
-are those of a session, from a page that another server of this cluster has served.
-A WebSocket counts as a write here: browsers open one for a page of any site.
-What is audited: see `audit`.
+Every path needs a token, except `OPEN_PATHS`, `SIGN_IN_PATH` and the dashboard's files.
+Cross-origin requests are accepted only with a session, from a page that another server of this
+cluster has served. A WebSocket counts as a write here, because browsers open one for a page of any
+site. `audit` describes what is logged.
 """
 
 from __future__ import annotations
@@ -31,16 +30,17 @@ from zlayer_native.model.readers.builder import SOURCE_BYTES_MAX
 from zlayer_native.model.text.cluster_clock import TIME_HEADER
 from zlayer_native.system.files.token_file import bare_token
 
-#: Paths that need no token. They say nothing about the cluster but that the server is there.
+#: Paths that need no token. They reveal nothing about the cluster, except that the server is up.
 OPEN_PATHS = frozenset({"/", "/health", "/readyz"})
 
 #: Takes a one-time code in place of a token.
 SIGN_IN_PATH = "/api/v1/sign-in"
 
-#: Bytes of a request body. Chosen: the largest honest one is a token with 32 labels, some 4 KiB.
+#: Maximum size of a request body. The largest legitimate one is a token with 32 labels, about 4
+#: KiB.
 BODY_BYTES_MAX = 64 * 1024
 
-#: Bytes of a body below these paths: room for the largest value or secret, or a service file.
+#: Larger limits below these paths, which fit the largest value, secret or service file.
 _LARGER_BODIES = {
     "/api/v1/values": REQUEST_BYTES_MAX,
     "/api/v1/secrets/": REQUEST_BYTES_MAX,
@@ -51,7 +51,8 @@ _LARGER_BODIES = {
     "/api/v1/applications/": SOURCE_BYTES_MAX,
 }
 
-#: An upload is streamed to disk, and its handler applies `artifacts.max_size`; this is its ceiling.
+#: An upload is streamed to disk, and its handler applies `artifacts.max_size`. This is only an
+#: upper bound.
 _UPLOAD, _UPLOAD_BYTES_MAX = re.compile(r"/api/v1/artifacts/[0-9a-f]{64}"), 1 << 40
 
 #: A Host header: a name, an IPv4 address or an IPv6 address in brackets, and maybe a port.
@@ -61,7 +62,7 @@ _LOOPBACK = frozenset({"localhost", "127.0.0.1", "::1"})
 _READS = frozenset({"GET", "HEAD", "OPTIONS"})
 _SAME_SITE = frozenset({"same-origin", "none"})
 
-#: Forbid browsers to store, sniff, frame or run anything of the API.
+#: Forbid browsers to cache, sniff, frame or execute any response of the API.
 _HEADERS = {
     "cache-control": "no-store",
     "content-security-policy": "default-src 'none'; frame-ancestors 'none'",
@@ -70,7 +71,7 @@ _HEADERS = {
 }
 
 
-#: What a browser may send to this server for a page of another one.
+#: What a page from another server of the cluster may send to this server.
 _PREFLIGHT = {
     "access-control-allow-headers": "authorization, content-type, if-none-match",
     "access-control-allow-methods": "GET, POST, PUT, DELETE",
@@ -84,7 +85,7 @@ def is_page(path: str) -> bool:
 
 
 def bearer_secret(headers: Headers) -> str:
-    """Return the secret of a request's one bearer token; empty if it has none."""
+    """Return the request's bearer token; empty unless it has exactly one."""
     values = headers.getlist("authorization")
     kind, _, secret = values[0].partition(" ") if len(values) == 1 else ("", "", "")
     return bare_token(secret) if kind.lower() == "bearer" else ""
@@ -114,53 +115,53 @@ class SecurityMiddleware:
         self._hosts = _LOOPBACK | {host.lower() for host in hosts}
 
     async def __call__(self, scope: AsgiScope, receive: Receive, send: Send) -> None:
-        """Pass the request on, or answer it with a problem."""
+        """Pass the request on, or reject it with a problem document."""
         if scope["type"] == "lifespan":
             await self._app(scope, receive, send)
             return
         if scope["type"] == "websocket":
             _as_request(scope)
-        answer = _Answer(send, lambda: self._check_token(Headers(scope=scope)))
-        scope.setdefault("state", {})["check_token"] = answer.check
+        sender = _ResponseSender(send, lambda: self._check_token(Headers(scope=scope)))
+        scope.setdefault("state", {})["check_token"] = sender.check
         started = time.monotonic()
         code = ""
         try:
-            answer.origin = self._server_origin(scope)
-            if answer.origin and scope["method"] == "OPTIONS":
-                await Response(status_code=204, headers=_PREFLIGHT)(scope, receive, answer.send)
+            sender.origin = self._server_origin(scope)
+            if sender.origin and scope["method"] == "OPTIONS":
+                await Response(status_code=204, headers=_PREFLIGHT)(scope, receive, sender.send)
                 return
-            await self._admit(scope, is_of_server=bool(answer.origin))
-            answer.now = self._now if "token" in scope["state"] else None
-            await self._app(scope, _limited(scope, receive), answer.send)
+            await self._admit(scope, is_from_server=bool(sender.origin))
+            sender.now = self._now if "token" in scope["state"] else None
+            await self._app(scope, _limited(scope, receive), sender.send)
         except Problem as problem:
             code = problem.code
-            if answer.status == 0:
+            if sender.status == 0:
                 headers = {"www-authenticate": "Bearer"} if problem.status == 401 else None
-                await problem.response(headers)(scope, receive, answer.send)
+                await problem.response(headers)(scope, receive, sender.send)
         finally:
-            self._audit.note(scope, answer.status, code, time.monotonic() - started)
-            self._on_answer(scope, answer.status, code)
+            self._audit.note(scope, sender.status, code, time.monotonic() - started)
+            self._on_answer(scope, sender.status, code)
 
     def _server_origin(self, scope: AsgiScope) -> str:
-        """Return the origin of a server's page, if this is its session or its preflight."""
+        """Return the request's origin if it is a server's, for a session or a preflight."""
         headers = Headers(scope=scope)
         origins = headers.getlist("origin")
         is_preflight = scope["method"] == "OPTIONS" and "access-control-request-method" in headers
-        may_count = len(origins) == 1 and (
+        is_eligible = len(origins) == 1 and (
             is_preflight or bearer_secret(headers).startswith(SESSION_PREFIX)
         )
-        return origins[0] if may_count and self._is_server_origin(origins[0]) else ""
+        return origins[0] if is_eligible and self._is_server_origin(origins[0]) else ""
 
-    async def _admit(self, scope: AsgiScope, *, is_of_server: bool) -> None:
+    async def _admit(self, scope: AsgiScope, *, is_from_server: bool) -> None:
         headers = Headers(scope=scope)
         if "transfer-encoding" in headers and "content-length" in headers:
-            # A proxy in front may have read the other one: where does the next request begin?
+            # A proxy may have used the other header, which would allow request smuggling.
             raise Problem(
                 400,
                 "ambiguous_length",
                 "a request must have either one Content-Length or chunked encoding",
             )
-        if scope["path"] not in OPEN_PATHS:  # Those say nothing that another site could use.
+        if scope["path"] not in OPEN_PATHS:  # Those reveal nothing that another site could use.
             self._check_host(scope, headers)
             if scope["state"].get("is_reserve"):
                 raise Problem(
@@ -172,16 +173,16 @@ class SecurityMiddleware:
             if scope["path"] != SIGN_IN_PATH and not is_page(scope["path"]):
                 scope["state"]["token"] = await self._token_of(headers)
         is_write = scope["method"] not in _READS or scope["type"] == "websocket"
-        if is_write and not (is_of_server and "token" in scope["state"]):
+        if is_write and not (is_from_server and "token" in scope["state"]):
             self._check_site(headers)
         if _length(headers) > _body_limit(scope):
             raise _too_large(scope)
 
     def _check_host(self, scope: AsgiScope, headers: Headers) -> None:
         hosts = headers.getlist("host")
-        # The address that the connection came to: no name stands for it that could be rebound.
-        own = (scope.get("server") or ("",))[0]
-        if len(hosts) != 1 or _host_of(hosts[0]) not in self._hosts | {own}:
+        # The address that the connection arrived at is safe: DNS rebinding needs a name.
+        local_address = (scope.get("server") or ("",))[0]
+        if len(hosts) != 1 or _host_of(hosts[0]) not in self._hosts | {local_address}:
             raise Problem(
                 421,
                 "host_not_allowed",
@@ -196,7 +197,7 @@ class SecurityMiddleware:
             is_ours = bearer_secret(headers).startswith((PREFIX, SESSION_PREFIX))
             if problem.code != "not_authenticated" or not is_ours or self._catch_up is None:
                 raise
-        await self._catch_up()  # Another server may have just created it.
+        await self._catch_up()  # Another server may have just created the token.
         return self._check_token(headers)
 
     def _check_token(self, headers: Headers) -> ApiToken:
@@ -217,11 +218,12 @@ class SecurityMiddleware:
         if site is not None and site.lower() not in _SAME_SITE:
             raise Problem(403, "cross_site", "cross-site write requests are not allowed")
         if site is not None and site.lower() == "same-origin":
-            return  # The browser's own word, which holds whatever a proxy has made of `Host`.
+            # Trust the browser's header, which stays valid even if a proxy has rewritten `Host`.
+            return
         # A page of another site can set neither header.
         hosts = [headers.get("host", ""), headers.get("x-forwarded-host", "").partition(",")[0]]
-        own = {host.strip().lower() for host in hosts} - {""}
-        if any(_authority_of(origin) not in own for origin in headers.getlist("origin")):
+        own_hosts = {host.strip().lower() for host in hosts} - {""}
+        if any(_authority_of(origin) not in own_hosts for origin in headers.getlist("origin")):
             raise Problem(
                 403,
                 "cross_origin",
@@ -231,24 +233,24 @@ class SecurityMiddleware:
             )
 
 
-class _Answer:
-    """Sender that notes the status and adds the headers of every answer.
+class _ResponseSender:
+    """Wraps `send` to record the status, and to add the headers that every response has.
 
-    An answer without an end, such as a stream of events, ends with its caller's token: no part is
-    sent once this server knows that the token was revoked, or has expired.
+    An endless response, such as an event stream, ends with its caller's token: nothing more is sent
+    once this server knows that the token was revoked or has expired.
 
     Args:
-        send: the server's.
-        check: raises a problem where the caller is not let in any more.
+        send: the ASGI server's function.
+        check: raises a problem once the caller is no longer authenticated.
     """
 
     def __init__(self, send: Send, check: Callable[[], object]) -> None:
         self._send = send
         self.check = check
         self.status = 0
-        #: Origin of a page that may read the answer; empty for none.
+        #: Origin of a page that may read the response; empty for none.
         self.origin = ""
-        #: Returns the cluster's time, for a caller who may know it.
+        #: Returns the cluster's time; set only for authenticated callers.
         self.now: Callable[[], float] | None = None
 
     async def send(self, message: Message) -> None:
@@ -260,7 +262,8 @@ class _Answer:
             for name, value in _HEADERS.items():
                 headers.setdefault(name, value)
             if self.now is not None:
-                with contextlib.suppress(CoreError):  # The answer may be that it has stopped.
+                # The response may be the error that the core has stopped.
+                with contextlib.suppress(CoreError):
                     headers[TIME_HEADER] = str(int(self.now() * 1000))
             if self.origin:
                 headers["access-control-allow-origin"] = self.origin
@@ -275,7 +278,7 @@ class _Answer:
 
 
 def _as_request(scope: AsgiScope) -> None:
-    """Let a handshake pass the checks of requests. A browser can set no header but subprotocols."""
+    """Make a WebSocket handshake look like a request. Browsers send the token as a subprotocol."""
     scope["method"] = "GET"
     scope["headers"] = [(name.lower(), value) for name, value in scope["headers"]]
     for offered in scope.get("subprotocols", ()):
@@ -318,19 +321,19 @@ def _length(headers: Headers) -> int:
 
 
 def _host_of(value: str) -> str:
-    """Host of a Host header, lower case, without port and brackets; empty if it is none."""
+    """Return the lower-case host of a Host header, without port or brackets; empty if invalid."""
     match = _HOST.fullmatch(value.strip().lower())
     if match is None:
         return ""
     if match["v6"]:
         return match["v6"]
-    # A final dot only says that a name is complete; after an address it makes a name of it.
+    # A trailing dot marks a name as fully qualified. After an IP address, it makes that a name.
     name = match["name"].removesuffix(".")
     return match["name"] if name.rpartition(".")[2].isdigit() else name
 
 
 def _authority_of(origin: str) -> str:
-    """`host:port` of an Origin header, lower case; empty if it is none, such as `null`."""
+    """Return the lower-case `host:port` of an Origin header; empty if it has none, as in `null`."""
     try:
         return urlsplit(origin).netloc.lower()
     except ValueError:

@@ -37,7 +37,7 @@ class TokenIssuer(Protocol):
         """Id of the cluster that the tokens are for."""
 
     def issue(self, claims: TokenClaims) -> str:
-        """Sign a token; return its line, a secret that is stored nowhere."""
+        """Sign a token and return it. The token is a secret, and is stored nowhere."""
 
     def jti_of(self, line: str) -> str:
         """Return the id of a token that `issue` returned."""
@@ -48,15 +48,15 @@ class NextCa(Protocol):
 
     @property
     def previous(self) -> str:
-        """Certificate of the present CA, PEM."""
+        """Certificate of the current CA, PEM."""
 
     @property
     def next(self) -> str:
-        """Certificate of the next one, PEM."""
+        """Certificate of the next CA, PEM."""
 
     @property
     def sealed_key(self) -> str:
-        """Its private key, sealed."""
+        """Private key of the next CA, encrypted."""
 
 
 class Authority(Protocol):
@@ -67,7 +67,7 @@ class Authority(Protocol):
         """The trusted CAs; the one that signs is first."""
 
     def make_next_ca(self) -> NextCa:
-        """Make a CA that can follow this one, and change nothing."""
+        """Create a successor of this CA, without changing any state."""
 
 
 def _no_levels(level: str) -> None:
@@ -84,29 +84,29 @@ class ApiOptions:
 
     #: Host names (lower case, no port) that a request may name; loopback names are always allowed.
     hosts: frozenset[str] = frozenset()
-    #: URLs of the servers' APIs for other machines; none where this one is not open to them.
+    #: URLs of the servers' APIs for other machines; empty if this API is not reachable from them.
     remote_urls: Callable[[], Sequence[str]] = tuple
-    #: The CAs of this API's certificate, PEM; empty where that is the operator's.
+    #: The CAs of this API's certificate, PEM; empty if the operator provides the certificate.
     https_ca: Callable[[], str] = str
-    #: `host:port` that workers dial; part of the answer to a new token.
+    #: `host:port` that workers connect to; returned with each new token.
     join_address: str = ""
-    #: Seconds that a new token admits at most.
+    #: Maximum lifetime of a new bootstrap token, in seconds.
     token_max_ttl: int = 24 * 3600
     #: Folder of temporary files of downloads; private to the server's user.
     scratch: Path = Path()
     #: False while the server is still starting or already stopping.
     is_ready: Callable[[], bool] = lambda: True
-    #: More metrics by name, beside the core's.
+    #: Further metrics by name, besides the core's.
     metrics: Callable[[], Mapping[str, float]] = dict
     #: Changes the log level; raises ValueError if the text is no level.
     set_log_level: Callable[[str], None] = _no_levels
-    #: Looks at the certificates that the servers show.
+    #: Returns the certificates that the servers present.
     certificates: Callable[[], Awaitable[Sequence[ShownCertificate]]] = _no_certificates
-    #: The CA, where this API may replace it.
+    #: The CA, if this API may rotate it.
     authority: Authority | None = None
     #: Encrypts the secrets of services.
     secret_key: SecretKey | None = None
-    #: Says how `cluster.peers` differs from these members.
+    #: Describes how `cluster.peers` differs from these members.
     peer_notes: Callable[[MembersView], list[str]] = lambda _: []
     #: Mode of the cluster, such as `static`.
     mode: str = "single-node"
@@ -114,7 +114,7 @@ class ApiOptions:
     node_id: int = 1
     #: Whether the API has TLS on loopback, too.
     is_tls: bool = False
-    #: Proxies that get no routes from this server.
+    #: Proxies that can't get current routes from this server.
     stale_proxies: StaleProxies = field(default_factory=StaleProxies)
     #: The middlewares of the proxies that poll this server.
     proxy_middlewares: ProxyMiddlewares = field(default_factory=ProxyMiddlewares)
@@ -122,5 +122,5 @@ class ApiOptions:
     stopping: asyncio.Event = field(default_factory=asyncio.Event)
 
     def with_proxy_alarms(self, health: ClusterHealth, project: str | None = None) -> ClusterHealth:
-        """Return the health of the cluster or of a project, with what proxies' polls have shown."""
+        """Add the alarms from the proxies' polls to the health of the cluster or a project."""
         return self.proxy_middlewares.added_to(self.stale_proxies.added_to(health), project)

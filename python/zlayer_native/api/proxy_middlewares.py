@@ -1,7 +1,8 @@
-"""The middlewares that proxies have, as they say when they poll for routes.
+"""Tracks the middlewares that proxies report when they poll for routes.
 
-Traefik drops a route whose middleware it lacks, and only logs that. So the printed ingress sends
-the names of its middlewares with each poll, and the servers say which are missing.
+Traefik drops a route whose middleware is missing, and only logs that. The generated ingress
+therefore sends the names of its middlewares with each poll, so that the servers can report missing
+ones.
 """
 
 from __future__ import annotations
@@ -16,22 +17,23 @@ from zlayer_native.model.generated.views import RouteView
 from zlayer_native.model.scalars.projects import project_of
 from zlayer_native.model.services.route import FILE_PROVIDER, with_provider
 
-#: Seconds for which a poll counts. Traefik polls each second, and asks up to 7 servers in turn.
+#: Seconds for which a poll is remembered. Traefik polls each second, and rotates through up to 7
+#: servers.
 _KEPT_SECS = 30.0
-#: Proxies that are remembered.
+#: Maximum number of remembered proxies.
 _PROXIES_MAX = 64
 
 
 class _Poll(NamedTuple):
     until: float
-    #: With their provider.
+    #: Names of the proxy's middlewares, each with its provider.
     defined: frozenset[str]
     #: The projects that have a route with a middleware that this proxy lacks.
     broken: frozenset[str]
 
 
 class ProxyMiddlewares:
-    """What the proxies that have lately polled this server have said of their middlewares."""
+    """The middlewares of the proxies that have recently polled this server."""
 
     def __init__(self) -> None:
         #: By address, and by the project that the poll was limited to.
@@ -40,10 +42,10 @@ class ProxyMiddlewares:
     def note(
         self, address: str, project: str | None, names: str, routes: Iterable[RouteView]
     ) -> None:
-        """Note a poll that has listed `names`, separated by commas, and that gets `routes`."""
+        """Record a poll that listed the comma-separated `names`, and that gets `routes`."""
         defined = frozenset(with_provider(name.strip()) for name in names.split(","))
-        lacking = (one for one in routes if _lacks(defined, one["middlewares"]))
-        broken = frozenset(project_of(one["service"]) for one in lacking)
+        unservable = (route for route in routes if _lacks(defined, route["middlewares"]))
+        broken = frozenset(project_of(route["service"]) for route in unservable)
         self._polls.pop((address, project), None)
         self._polls[address, project] = _Poll(time.monotonic() + _KEPT_SECS, defined, broken)
         if len(self._polls) > _PROXIES_MAX:
@@ -51,17 +53,17 @@ class ProxyMiddlewares:
 
     def missing(self, project: str, middlewares: Sequence[str]) -> list[str]:
         """Return those of a route's middlewares that a proxy of its project lacks."""
-        polls = self._of(project)
-        return [name for name in middlewares if any(_lacks(one.defined, [name]) for one in polls)]
+        polls = self._polls_of(project)
+        return [name for name in middlewares if any(_lacks(poll.defined, [name]) for poll in polls)]
 
     def warnings(self, project: str, middlewares: Sequence[str]) -> list[str]:
-        """Return what `apply` says of a route's middlewares."""
+        """Return the warnings that `apply` prints about a route's middlewares."""
         if missing := self.missing(project, middlewares):
             return [
                 f"route.middlewares: the ingress does not define {', '.join(missing)}, so the route"
                 " answers 503: correct the name, or have the ingress's operator add it"
             ]
-        if middlewares and not self._of(project):
+        if middlewares and not self._polls_of(project):
             return [
                 "route.middlewares: no ingress has said which middlewares it has; the route"
                 " answers 503 if Traefik lacks one"
@@ -70,22 +72,22 @@ class ProxyMiddlewares:
 
     def added_to(self, health: ClusterHealth, project: str | None) -> ClusterHealth:
         """Return the health of a project or of the cluster, with an alarm if a route is broken."""
-        polls = self._of(project)
-        if any(one.broken if project is None else project in one.broken for one in polls):
+        polls = self._polls_of(project)
+        if any(poll.broken if project is None else project in poll.broken for poll in polls):
             alarm = "a route names a middleware that the ingress lacks: the list of routes shows it"
             return with_alarm(health, alarm)
         return health
 
-    def _of(self, project: str | None) -> list[_Poll]:
+    def _polls_of(self, project: str | None) -> list[_Poll]:
         now = time.monotonic()
         return [
             poll
-            for (_, own), poll in self._polls.items()
-            if now < poll.until and (project is None or own in (None, project))
+            for (_, poll_project), poll in self._polls.items()
+            if now < poll.until and (project is None or poll_project in (None, project))
         ]
 
 
 def _lacks(defined: frozenset[str], middlewares: Iterable[str]) -> bool:
-    """Nothing is known of the middlewares of other providers."""
+    """Whether a middleware of the file provider is missing. Other providers can't be checked."""
     names = map(with_provider, middlewares)
     return any(name.endswith(f"@{FILE_PROVIDER}") and name not in defined for name in names)

@@ -1,4 +1,4 @@
-"""Follows the services that have routes while a proxy polls, so that a poll reads no replicas."""
+"""Watches the routed services while a proxy polls, so that each poll is served from memory."""
 
 from __future__ import annotations
 
@@ -17,12 +17,14 @@ from zlayer_native.model.generated.views import RouteView
 from zlayer_native.system.supervision import spawn
 from zlayer_native.system.time_limits import time_limit
 
-#: Seconds for which services are followed after the last poll, and that a poll waits for them.
-_FOLLOW_SECS, _WAIT_SECS = 60.0, 15.0
+#: Seconds for which the watch continues after the last poll.
+_FOLLOW_SECS = 60.0
+#: Seconds that a poll waits for the first listing.
+_WAIT_SECS = 15.0
 
 
 class RoutedServices:
-    """One watch for the polls of all projects. It is replaced when other services have routes."""
+    """One watch for the polls of all projects, replaced when the set of routed services changes."""
 
     def __init__(self, core: Server) -> None:
         self._core = core
@@ -35,7 +37,8 @@ class RoutedServices:
             NoLeader: no server leads, or none has listed the services in time.
         """
         if self._watch is not None:
-            self._watch.keep()  # Also while no server leads.
+            # Before the barrier, so that the watch also survives while no server leads.
+            self._watch.keep()
         await self._core.read_barrier()
         routes = parse(core.routes())["items"]
         if not routes:
@@ -64,10 +67,11 @@ class RoutedServices:
 
 
 class _Watch:
-    """Follows some services up to the time `until`, and at least until they are listed."""
+    """Watches some services until the time `until`, and at least until they are listed."""
 
     def __init__(self, core: Server, names: set[str]) -> None:
-        self._core, self.names = core, names
+        self._core = core
+        self.names = names
         self.services: dict[str, ServiceState] = {}
         self.is_listed = asyncio.Event()
         self.keep()

@@ -29,18 +29,20 @@ _log = get_logger("zlayer.api")
 
 
 class ApiRoute(Route):
-    """A route whose handler says in its signature what it takes and answers.
+    """A route whose handler declares its parameters and responses in its signature.
 
-    The handler gets the request, and as `query` and `body`, if it has them, the checked models of
-    these types. Its return type names the answers. The OpenAPI document is made from the same.
+    The handler gets the request and, if it declares them, the validated models `query` and `body`.
+    Its return type names the responses. The OpenAPI document is generated from the same types.
 
     Attributes:
-        method: the one method; GET answers HEAD, too.
+        method: the HTTP method; a GET route also serves HEAD.
         needed: scope of the caller's token; None for a path that needs none.
-        handler: answers the request.
-        is_audited: whether reads leave an audit line. All that need more than the scope read do.
-        grant: names the grant of a token that is enough without the scope; None for none.
-        reach: what it is about. Unless a route says otherwise, a project's token is refused.
+        handler: handles the request.
+        is_audited: whether reads are written to the audit log. They always are if they need more
+            than the scope read.
+        grant: returns the grant that allows the request without the scope; None if there is none.
+        reach: whether it concerns the cluster or a project. By default, a project's token is
+            rejected.
         reads: consistency of a GET route, which must declare it; None for other methods.
     """
 
@@ -59,20 +61,19 @@ class ApiRoute(Route):
         if needed is None and path not in {*OPEN_PATHS, SIGN_IN_PATH}:
             raise ValueError(f"the route {path} must declare a scope")
         if (reads is None) == (method == "GET"):
-            raise ValueError(
-                f"{method} {path}: exactly the GET routes must declare `reads`"
-            )
+            raise ValueError(f"{method} {path}: exactly the GET routes must declare `reads`")
         self.reads = reads
         self.method, self.needed, self.handler = method, needed, handler
         self.is_audited = is_audited or (needed is not None and needed > Scope.READ)
         self.grant, self.reach = grant, reach
-        super().__init__(path, self._answer, methods=[method])
-        # Else a line end after a key would be dropped, and the request would act on another key.
+        super().__init__(path, self._respond, methods=[method])
+        # Otherwise a newline at the end of a key would be dropped, and the request would act on
+        # another key.
         self.path_regex = re.compile(self.path_regex.pattern, re.DOTALL)
 
     @property
     def is_conditional(self) -> bool:
-        """Whether documents of this route have an `ETag`. Probes look at the status alone."""
+        """Whether responses have an `ETag`. The open routes are for probes, which need none."""
         return self.method == "GET" and self.needed is not None
 
     @functools.cached_property
@@ -80,19 +81,19 @@ class ApiRoute(Route):
         """Types of the handler's parameters and of its `return`, read at the first request."""
         return get_type_hints(self.handler, include_extras=True)
 
-    async def _answer(self, request: Request) -> Response:
+    async def _respond(self, request: Request) -> Response:
         try:
             if self.needed is not None:
                 request.scope["state"]["is_audited"] = self.is_audited
                 await access.admit(request, self.needed, self.grant, self.reach)
-            return await self._handled(request)
+            return await self._call_handler(request)
         except Problem as problem:
             return _problem_response(request, problem)
         except ZLayerError as error:
-            answer = problem_of(error)
-            if answer.status == 500:
+            mapped = problem_of(error)
+            if mapped.status == 500:
                 _log.error("request failed", path=request.url.path, error=str(error))
-            return _problem_response(request, answer)
+            return _problem_response(request, mapped)
         except ClientDisconnect:
             ended = Problem(400, "request_ended", "the request ended before its body was complete")
             return _problem_response(request, ended)
@@ -100,7 +101,7 @@ class ApiRoute(Route):
             _log.error("request failed", exc_info=error, path=request.url.path)
             return _problem_response(request, unexpected_problem())
 
-    async def _handled(self, request: Request) -> Response:
+    async def _call_handler(self, request: Request) -> Response:
         arguments: dict[str, Any] = {}
         if "query" in self.hints:
             arguments["query"] = read_query(request, self.hints["query"])
@@ -108,18 +109,22 @@ class ApiRoute(Route):
             read_query(request, Parameters)
         if "body" in self.hints:
             arguments["body"] = await _body(request, self.hints["body"])
-        answer: Response = await self.handler(request, **arguments)
+        response: Response = await self.handler(request, **arguments)
         if self.reads is not None and self.reads.is_always_stale:
-            answer.headers.update(STALE)
-        if self.is_conditional and answer.status_code == HTTPStatus.OK and isinstance(answer, Json):
+            response.headers.update(STALE)
+        if (
+            self.is_conditional
+            and response.status_code == HTTPStatus.OK
+            and isinstance(response, Json)
+        ):
             if self.reach is Reach.PROJECT:
-                answer.headers.update(access.other_projects(request))
-            return unless_known(request, answer)
-        return answer
+                response.headers.update(access.other_projects(request))
+            return unless_known(request, response)
+        return response
 
 
 async def _body(request: Request, kind: Any) -> object:
-    """Read the body as a model, or as the JSON object that a handler checks by itself."""
+    """Read the body as a model, or as a JSON object that the handler validates itself."""
     is_model = isinstance(kind, type) and issubclass(kind, Body)
     return await (read_body(request, kind) if is_model else read_object(request))
 

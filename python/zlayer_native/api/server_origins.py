@@ -1,4 +1,4 @@
-"""The web origins of the cluster's servers: a dashboard that loses its server turns to another."""
+"""The web origins of the cluster's servers, so that the dashboard can fail over to another."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from collections.abc import Callable
 from zlayer_native.model.generated.admin import Member, MembersView
 from zlayer_native.model.scalars.addresses import is_loopback, is_wildcard, split
 
-#: Other servers that a page is told of. Chosen: all of a large Raft cluster.
+#: Maximum number of other servers that a page learns of: enough for a large Raft cluster.
 _OTHERS_MAX = 8
 
-#: What a content security policy can name; that leaves out IPv6 addresses.
+#: The addresses that a content security policy can express, which excludes IPv6.
 _ADDRESS = re.compile(r"[a-z0-9.-]+:[0-9]{1,5}")
 
 
@@ -41,11 +41,11 @@ class ServerOrigins:
 
     def has(self, origin: str) -> bool:
         """Return whether a page of this origin came from a server of the cluster."""
-        return _plain(origin.lower()) in map(_plain, self._by_id().values())
+        return _normalized(origin.lower()) in map(_normalized, self._by_id().values())
 
     def _by_id(self) -> dict[int, str]:
-        found = {member["id"]: self._origin(member) for member in self._members()["items"]}
-        return {server_id: origin for server_id, origin in found.items() if origin}
+        origins = {member["id"]: self._origin(member) for member in self._members()["items"]}
+        return {server_id: origin for server_id, origin in origins.items() if origin}
 
     def _origin(self, member: Member) -> str:
         address = member["api_addr"].lower()
@@ -54,11 +54,12 @@ class ServerOrigins:
         if not is_loopback(host):
             return f"https://{address}".removesuffix(":443")
         if not is_loopback(split(member["raft_addr"])[0]):
-            return ""  # The loopback of another machine: here that port is somebody else's.
+            # That is another machine's loopback address; here the port belongs to something else.
+            return ""
         # In mode `static` the API shares the port of the probes, which always has TLS.
         is_tls = self._is_tls or address == member["raft_addr"].lower()
         return f"{'https' if is_tls else 'http'}://{address}"
 
 
-def _plain(origin: str) -> str:
+def _normalized(origin: str) -> str:
     return origin.replace("//localhost:", "//127.0.0.1:")

@@ -28,11 +28,12 @@ from zlayer_native.model.streams.stream import Stream
 from zlayer_native.system.supervision import first_of
 from zlayer_native.system.time_limits import time_limit
 
-#: WebSockets of one token at one server. Each is a connection, and up to 4 MiB of buffers.
+#: Maximum number of WebSockets of one token at one server. Each takes a connection and up to 4 MiB
+#: of buffers.
 SOCKETS_MAX = 256
-#: Seconds between two empty messages.
+#: Seconds between keep-alive messages.
 _ALIVE_SECS = 5.0
-#: Seconds that a caller has to take the last message.
+#: Seconds that a caller has to receive the last message.
 _END_SECS = 2.0
 #: A browser's handshake fails unless one of the subprotocols that it offers is chosen.
 _SUBPROTOCOL = "zlayer.v1"
@@ -42,7 +43,7 @@ class Socket:
     """The server's end of a WebSocket.
 
     Attributes:
-        request: the handshake, for what reads paths, parameters and the caller.
+        request: the handshake, from which path, parameters and caller are read.
     """
 
     def __init__(self, socket: WebSocket) -> None:
@@ -54,13 +55,13 @@ class Socket:
         return self._socket.application_state is WebSocketState.CONNECTED
 
     async def accept(self) -> None:
-        """Complete the handshake, unless that is done."""
+        """Complete the handshake, if that has not been done yet."""
         if not self._is_open:
             offered = self._socket.scope["subprotocols"]
             await self._socket.accept(_SUBPROTOCOL if _SUBPROTOCOL in offered else None)
 
     async def send_all(self, parts: AsyncGenerator[Any]) -> None:
-        """Send each part as JSON, and then the `raw` bytes of its items, until the caller goes."""
+        """Send each part as JSON and then its items' `raw` bytes, until the caller disconnects."""
         async with contextlib.aclosing(parts):
             if not self._is_open:
                 first = await anext(parts)
@@ -71,7 +72,7 @@ class Socket:
                 async for part in parts:
                     await self._send(part)
 
-            await first_of(send(), self._pass_on(None))
+            await first_of(send(), self._forward_incoming(None))
 
     async def _send(self, part: Any) -> None:
         raws = []
@@ -84,21 +85,21 @@ class Socket:
             await self._socket.send_bytes(b"".join(raws))
 
     async def relay(self, stream: Stream) -> None:
-        """Pass frames both ways, each as one binary message, until an end has gone."""
+        """Relay frames both ways, each as one binary message, until either end disconnects."""
 
         async def to_caller() -> None:
             while True:
                 await self._socket.send_bytes(await stream.receive_frame())
 
         await self.accept()
-        await first_of(to_caller(), self._pass_on(stream))
+        await first_of(to_caller(), self._forward_incoming(stream))
 
     async def send_frame(self, head: Mapping[str, Any], data: bytes = b"") -> None:
         """Send a frame as one binary message."""
         await self._socket.send_bytes(frames.pack(head, data))
 
     async def receive_frame(self) -> tuple[frames.Head, bytes]:
-        """Wait for the caller's next frame. Raises `WebSocketDisconnect` once it has gone."""
+        """Wait for the caller's next frame. Raises `WebSocketDisconnect` once it disconnects."""
         while (message := await self._socket.receive())["type"] == "websocket.receive":
             if message.get("bytes"):
                 try:
@@ -108,25 +109,26 @@ class Socket:
         raise WebSocketDisconnect
 
     async def until_gone(self) -> None:
-        """Wait until the caller has gone, and drop what it sends."""
+        """Wait until the caller disconnects, and discard its messages."""
         if self._socket.client_state is not WebSocketState.DISCONNECTED:
-            await self._pass_on(None)
+            await self._forward_incoming(None)
 
-    async def _pass_on(self, stream: Stream | None) -> None:
+    async def _forward_incoming(self, stream: Stream | None) -> None:
         while (message := await self._socket.receive())["type"] == "websocket.receive":
             if stream is not None and message.get("bytes"):
-                with contextlib.suppress(Unreachable):  # Its last frames are still passed on.
+                # The stream's last frames are still sent to the caller.
+                with contextlib.suppress(Unreachable):
                     await stream.send_frame(message["bytes"])
 
     async def show_alive(self) -> None:
-        """Send empty messages, by which the caller tells silence from a server that hangs."""
+        """Send empty messages, so that the caller can tell an idle stream from a hung server."""
         while True:
             await asyncio.sleep(_ALIVE_SECS)
             if self._is_open:
                 await self._socket.send_text("{}")
 
     async def end(self, problem: Problem) -> None:
-        """Tell the caller why it ends."""
+        """Tell the caller why the socket is closed."""
         self._socket.scope["state"]["code"] = problem.code  # For the audit line.
         problem.advise_in(access.project(self.request))
         response = problem.response()
@@ -139,7 +141,7 @@ class Socket:
 
 
 class Sockets:
-    """Makes the WebSocket routes, and counts what is open of them."""
+    """Creates the WebSocket routes, and counts the open sockets."""
 
     def __init__(self, stopping: asyncio.Event) -> None:
         self._stopping = stopping
@@ -155,10 +157,10 @@ class Sockets:
     ) -> WebSocketRoute:
         """Return a route whose handler takes a `Socket`, and as `query` a model of parameters."""
 
-        async def answer(connection: WebSocket) -> None:
+        async def serve(connection: WebSocket) -> None:
             socket, state = Socket(connection), connection.scope["state"]
             state["is_audited"] = grant is None
-            # RuntimeError: Starlette's word for a message after the caller has gone.
+            # Starlette raises RuntimeError for a message after the caller has disconnected.
             with contextlib.suppress(WebSocketDisconnect, OSError, RuntimeError):
                 try:
                     await access.admit(socket.request, needed, grant, reach)
@@ -171,7 +173,7 @@ class Sockets:
                 except ZLayerError as error:
                     await socket.end(problem_of(error))
 
-        return WebSocketRoute(path, answer)
+        return WebSocketRoute(path, serve)
 
     async def _until_stop(self) -> None:
         """Raise once the server stops."""

@@ -1,7 +1,7 @@
-"""Proxies that poll for routes with an expired token, or whose file names no present server.
+"""Detects proxies that poll with an expired token, or whose file names no current server.
 
-Such a Traefik serves until the next update or restart. Its own probe must not fail for that: a
-restart would leave it with no routes at all. So the servers raise the alarm.
+Such a Traefik keeps serving until the next update or restart. Its own health check must not fail,
+because a restart would leave it with no routes at all. So the servers raise the alarm.
 """
 
 from __future__ import annotations
@@ -13,11 +13,12 @@ from starlette.types import Scope as AsgiScope
 from zlayer_native.model.generated.admin import ClusterHealth
 
 ROUTES_PATH = "/api/v1/discovery/traefik"
-#: Seconds for which a refusal counts. Traefik waits up to 90 s, and asks up to 7 servers in turn.
+#: Seconds for which a rejected poll is remembered. Traefik backs off for up to 90 s, and rotates
+#: through up to 7 servers.
 _KEPT_SECS = 660.0
-#: The same for a poll that was answered.
+#: Seconds for which a successful poll with an outdated file is remembered.
 _FILE_KEPT_SECS = 30.0
-#: Addresses that are remembered. Chosen: they are named in one line.
+#: Maximum number of remembered addresses, so that the alarm fits on one line.
 _PROXIES_MAX = 8
 
 
@@ -25,25 +26,25 @@ class StaleProxies:
     """The addresses whose last poll of this server has shown such a fault."""
 
     def __init__(self) -> None:
-        self._until: dict[str, float] = {}
+        self._expired_tokens: dict[str, float] = {}
         self._stale_files: dict[str, float] = {}
 
     def note_file(self, host: str, *, is_stale: bool) -> None:
-        """Note whether an ingress would find no server after a restart."""
+        """Record whether an ingress would find no server after a restart."""
         self._stale_files.pop(host, None)
         if is_stale:
             self._stale_files[host] = time.monotonic() + _FILE_KEPT_SECS
             self._stale_files = dict([*self._stale_files.items()][-_PROXIES_MAX:])
 
     def note(self, scope: AsgiScope, status: int, code: str) -> None:
-        """Note an answered request. An unknown token does not count: anybody can send one."""
+        """Record a finished request. Unknown tokens are ignored, because anybody can send one."""
         is_expired = code == "api_token_expired"
         if scope["path"] == ROUTES_PATH and (is_expired or status == 200):
             host = (scope.get("client") or ("-",))[0]
-            self._until.pop(host, None)
+            self._expired_tokens.pop(host, None)
             if is_expired:
-                self._until[host] = time.monotonic() + _KEPT_SECS
-                self._until = dict([*self._until.items()][-_PROXIES_MAX:])
+                self._expired_tokens[host] = time.monotonic() + _KEPT_SECS
+                self._expired_tokens = dict([*self._expired_tokens.items()][-_PROXIES_MAX:])
 
     def added_to(self, health: ClusterHealth) -> ClusterHealth:
         """Return the cluster's health, with an alarm if there are such proxies."""
@@ -54,7 +55,9 @@ class StaleProxies:
                 f"the ingress at {hosts} would get no routes after a restart: all servers in its"
                 " file have been replaced; print and apply it again",
             )
-        if hosts := ", ".join(sorted(one for one, end in self._until.items() if now < end)):
+        if hosts := ", ".join(
+            sorted(host for host, end in self._expired_tokens.items() if now < end)
+        ):
             return with_alarm(
                 health,
                 f"the ingress at {hosts} has stale routes: its API token has expired; rotate that"

@@ -8,7 +8,7 @@ from zlayer_native.model.generated.views import Status, WorkerCounts
 
 
 def shown_status(core: Server) -> Status:
-    """Return the status; what only the leader observes is None on another server."""
+    """Return the status. On a follower, the fields that only the leader observes are None."""
     status = parse(core.status())
     if follows_heartbeats(status):
         return status
@@ -23,5 +23,5 @@ def shown_status(core: Server) -> Status:
 
 
 def follows_heartbeats(status: Status) -> bool:
-    """Whether the core follows the workers' heartbeats: in mode `static` each node's does."""
+    """Whether the core tracks heartbeats: the leader does, and every node in mode `static`."""
     return status.get("consistency") != "stale"

@@ -1,4 +1,4 @@
-"""Routes and their endpoints, joined for people and for Traefik."""
+"""Joins routes with their endpoints, for the list of routes and for Traefik."""
 
 from __future__ import annotations
 
@@ -41,15 +41,15 @@ class ServedRoute:
 def served(
     routes: Iterable[RouteView], services: Mapping[str, ServiceState], *, by_service: bool = True
 ) -> list[ServedRoute]:
-    """Join the core's routes, which has one for each variant during an update, with endpoints.
+    """Join the core's routes with their endpoints, merging the variants of an update.
 
-    Two services have a route while a release moves it. Without `by_service`, they are joined too.
+    While a release moves a route, two services have it. Without `by_service`, those are merged too.
     """
     variants: dict[tuple[str, str, str], list[RouteView]] = {}
     for route in routes:
         service = route["service"] if by_service else ""
         variants.setdefault((service, route["host"], route["path"]), []).append(route)
-    return [_joined(own, services) for own in variants.values()]
+    return [_joined(group, services) for group in variants.values()]
 
 
 def _joined(variants: list[RouteView], services: Mapping[str, ServiceState]) -> ServedRoute:
@@ -58,8 +58,10 @@ def _joined(variants: list[RouteView], services: Mapping[str, ServiceState]) -> 
     for route in variants:
         service = services.get(route["service"])
         endpoints = endpoints_of(service, route["port"]) if service else ()
-        if own := {f"http://{one}" for one in endpoints if one.version in route["versions"]}:
-            urls |= own
+        if route_urls := {
+            f"http://{endpoint}" for endpoint in endpoints if endpoint.version in route["versions"]
+        }:
+            urls |= route_urls
             serving.append(route)
     # Any of these replicas may get a request, so it has to pass the middlewares of all of them.
     serving = serving or variants[:1]
@@ -78,14 +80,14 @@ def _joined(variants: list[RouteView], services: Mapping[str, ServiceState]) -> 
 
 
 def configuration(routes: Iterable[ServedRoute], ping: str) -> TraefikConfiguration:
-    """Describe routes to Traefik. The core has checked that their texts are safe in a rule."""
+    """Build Traefik's configuration. The core has checked that hosts and paths are safe."""
     routers: dict[str, Any] = {}
     services: dict[str, Any] = {}
     for route in routes:
         host, path = route.host, route.path
-        mark = hashlib.sha256(f"{route.service} {host}{path}".encode()).hexdigest()[:16]
-        name = f"{route.service.replace('.', '-')}-{mark}"
-        # A prefix alone would give /apiary to /api.
+        digest = hashlib.sha256(f"{route.service} {host}{path}".encode()).hexdigest()[:16]
+        name = f"{route.service.replace('.', '-')}-{digest}"
+        # A prefix alone would route /apiary to /api.
         below = "" if path == "/" else f" && (Path(`{path}`) || PathPrefix(`{path}/`))"
         rule = f"Host(`{host}`){below}"
         middlewares = [*map(with_provider, route.middlewares), _SHARED]
@@ -102,14 +104,16 @@ def configuration(routes: Iterable[ServedRoute], ping: str) -> TraefikConfigurat
     parts = {
         "routers": routers,
         "services": services,
-        # Traefik repeats only a request that it has not begun to send.
+        # Traefik retries only a request that it has not started to send.
         "middlewares": {_SHARED: {"retry": {"attempts": 4}}},
-        # An idle connection is closed before a replica does so under a request: gunicorn waits 2 s.
+        # Close an idle connection before a replica does so in the middle of a request: gunicorn
+        # waits 2 s.
         "serversTransports": {
             _SHARED: {"forwardingTimeouts": {"dialTimeout": "2s", "idleConnTimeout": "1s"}}
         },
     }
-    return {"http": {key: part for key, part in parts.items() if part}}  # It refuses empty ones.
+    # Traefik rejects empty sections.
+    return {"http": {key: part for key, part in parts.items() if part}}
 
 
 def _service(urls: list[str]) -> dict[str, Any]:

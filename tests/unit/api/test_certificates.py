@@ -61,7 +61,7 @@ async def test_the_leader_tells_when_the_first_nodes_certificate_ends(
     metric = "zlayer_certificate_node_expires_seconds"
     async with running_api() as api:
         assert metric not in (await api.call("GET", "/metrics")).text
-        monkeypatch.setattr(certificates, "_LOOK_SECS", 0)
+        monkeypatch.setattr(certificates, "_SCAN_SECS", 0)
         for node_id, end_ms in ((7, 500_000), (8, 400_000)):
             api.core.node_views[node_id] = node_view(node_id, "w", certificate_not_after_ms=end_ms)
         assert f"\n{metric} 400.0\n" in (await api.call("GET", "/metrics")).text

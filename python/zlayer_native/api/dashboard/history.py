@@ -37,7 +37,7 @@ class HistoryColumns(TypedDict):
     replicas_wanted: list[int | None]
 
 
-#: Those of the whole cluster. The last two are a project's own.
+#: The columns of the whole cluster. The last two are left out, because they are kept by project.
 _COLUMNS = tuple(HistoryColumns.__annotations__)[1:-2]
 
 #: Ready and wanted replicas by project; None for the whole cluster.
@@ -54,13 +54,13 @@ class History:
 
     @restarted("the dashboard's history")
     async def record(self) -> None:
-        """Add a point at every step."""
+        """Take a sample every `STEP_SECS`."""
         while True:
             await asyncio.sleep(STEP_SECS)
             await self.sample()
 
     async def sample(self) -> None:
-        """Add a point."""
+        """Take one sample."""
         replicas = None
         with contextlib.suppress(ZLayerError, TimeoutError):  # Without a leader there is a gap.
             async with time_limit(LIST_SECS):
@@ -78,23 +78,28 @@ class History:
             "fsync_p99_us": log["fsync_p99_us"],
         }
         self._points.append(tuple(point[name] for name in _COLUMNS))
-        # Points that are alike share their memory: there may be 1,000 projects.
+        # Equal consecutive samples share their memory, because there may be 1,000 projects.
         is_same = self._replicas and self._replicas[-1] == replicas
         self._replicas.append(self._replicas[-1] if is_same else replicas)
 
     async def _count_replicas(self) -> _Replicas:
-        found: _Replicas = {}
+        totals: _Replicas = {}
         async for page in pages_of(self._core, "services", all_projects=True):
-            for one in (one for one in page["items"] if one["intent"] == "run"):
-                for scope in (None, project_of(one["name"])):
-                    ready, wanted = found.get(scope, (0, 0))
-                    found[scope] = ready + ready_of(one), wanted + one["wanted"]
-        return found
+            for service in (service for service in page["items"] if service["intent"] == "run"):
+                for scope in (None, project_of(service["name"])):
+                    ready, wanted = totals.get(scope, (0, 0))
+                    totals[scope] = ready + ready_of(service), wanted + service["wanted"]
+        return totals
 
     def columns(self, project: str | None = None) -> HistoryColumns:
         """Return all points, with the replicas of one project or of all."""
-        found = {name: [point[at] for point in self._points] for at, name in enumerate(_COLUMNS)}
-        own = [(None, None) if at is None else at.get(project, (0, 0)) for at in self._replicas]
-        found["replicas_ready"] = [ready for ready, _ in own]
-        found["replicas_wanted"] = [wanted for _, wanted in own]
-        return cast("HistoryColumns", {"step_ms": STEP_SECS * 1000, **found})
+        columns = {
+            name: [point[index] for point in self._points] for index, name in enumerate(_COLUMNS)
+        }
+        replicas = [
+            (None, None) if totals is None else totals.get(project, (0, 0))
+            for totals in self._replicas
+        ]
+        columns["replicas_ready"] = [ready for ready, _ in replicas]
+        columns["replicas_wanted"] = [wanted for _, wanted in replicas]
+        return cast("HistoryColumns", {"step_ms": STEP_SECS * 1000, **columns})

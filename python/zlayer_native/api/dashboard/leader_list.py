@@ -1,4 +1,4 @@
-"""Copies of the leader's lists of services and of jobs, renewed again and again."""
+"""Cached copies of the leader's lists of services and of jobs, refreshed in the background."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ from zlayer_native.model.views.verdicts import unknown
 from zlayer_native.system.supervision import restarted
 from zlayer_native.system.time_limits import time_limit
 
-#: Seconds that the leader has for a listing before the last one counts as stale.
+#: Time limit for a listing, after which the cached list counts as stale.
 LIST_SECS = 5.0
-#: The verdict on what was listed before the leader stopped answering.
+#: The verdict on cached rows while the leader does not respond.
 _STALE = unknown("no leader answers")
 #: Feature level from which there are jobs.
 _JOBS_LEVEL = 4
@@ -34,7 +34,7 @@ Row = TypeVar("Row", bound=ServiceSummary | JobSummary)
 
 
 class LeaderList(Generic[Row]):
-    """The list of a scope as the leader last gave it; current while `list_forever` runs.
+    """A cached list from the leader, kept current while `list_forever` runs.
 
     Attributes:
         rows: the items, in order of name.
@@ -45,10 +45,11 @@ class LeaderList(Generic[Row]):
     """
 
     kind: ClassVar[Kind]
-    #: Seconds between two listings: at least, and more for each row, which bounds their cost.
+    #: Minimum seconds between two listings, and the extra seconds for each row, which limit the
+    #: cost.
     _GAP_SECS: ClassVar[float]
     _GAP_SECS_PER_ROW: ClassVar[float]
-    #: Further seconds that the next listing waits for a `note`.
+    #: Further seconds for which the next listing waits for a call of `note`.
     _NEWS_SECS: ClassVar[float]
     #: Errors that make the list stale; others are logged.
     _EXPECTED: ClassVar[tuple[type[Exception], ...]]
@@ -58,13 +59,15 @@ class LeaderList(Generic[Row]):
         self.rows: dict[str, Row] = {}
         self.revision = self.listings = 0
         self.is_stale = False
-        self.was_tried, self._has_news = asyncio.Event(), asyncio.Event()
-        #: Names of rows that changed: since the last listing began, and until it.
+        self.was_tried = asyncio.Event()
+        self._has_news = asyncio.Event()
+        #: Names of the changed rows: `_noted` since the last listing started, and `_changed` before
+        #: that.
         self._noted: set[str] = set()
         self._changed: set[str] = set()
 
     def note(self, names: Iterable[str]) -> None:
-        """Have the list renewed soon, since these rows have changed."""
+        """Refresh the list soon, because these rows have changed."""
         self._noted.update(names)
         if self._noted:
             self._has_news.set()
@@ -76,7 +79,7 @@ class LeaderList(Generic[Row]):
 
     @restarted("the index of services or jobs")
     async def list_forever(self) -> None:
-        """Renew the list whenever it may have changed, but not too often."""
+        """Refresh the list whenever it may have changed, at a limited rate."""
         while True:
             self._has_news.clear()
             await self._list()
@@ -98,7 +101,8 @@ class LeaderList(Generic[Row]):
             return
         self._changed |= noted
         self._put(row for page in pages for row in page["items"])
-        self.revision, self.is_stale = pages[0]["revision"] if pages else 0, False
+        self.revision = pages[0]["revision"] if pages else 0
+        self.is_stale = False
         self.listings += 1
 
     async def _read(self) -> list[Any]:
@@ -112,20 +116,22 @@ class LeaderList(Generic[Row]):
 
 
 class ServiceList(LeaderList[ServiceSummary]):
-    """The services. Without news they are listed all the same: their messages name deadlines.
+    """The services. They are refreshed even without changes, because messages contain deadlines.
 
     Attributes:
         counts: their sums; None before the first listing.
     """
 
     kind = "services"
-    _GAP_SECS, _GAP_SECS_PER_ROW, _NEWS_SECS = 0.25, 0.0015, 5.0
+    _GAP_SECS = 0.25
+    _GAP_SECS_PER_ROW = 0.0015
+    _NEWS_SECS = 5.0
     _EXPECTED = (*PASSING, TimeoutError)
     counts: ServiceCounts | None = None
 
     @restarted("the dashboard's watch of services")
     async def note_changes(self) -> None:
-        """Note each service that changes, or one of whose replicas does."""
+        """Watch the services, and note each one that changes or whose replicas change."""
         async for part in services_of_core(self._core, (), all_projects=True, names_only=True):
             changed = (change["service"] for change in part["changes"])
             self.note(self.rows if part["reset"] else changed)
@@ -137,17 +143,19 @@ class ServiceList(LeaderList[ServiceSummary]):
 
 
 class JobList(LeaderList[JobSummary]):
-    """The jobs. They do not wait for news: the progress of their tasks has no events."""
+    """The jobs. They are polled, because the progress of their tasks causes no events."""
 
     kind = "jobs"
-    _GAP_SECS, _GAP_SECS_PER_ROW, _NEWS_SECS = 1.0, 0.003, 0.0
+    _GAP_SECS = 1.0
+    _GAP_SECS_PER_ROW = 0.003
+    _NEWS_SECS = 0.0
     _EXPECTED = (ZLayerError, TimeoutError)
     _level = 0
 
     async def _read(self) -> list[Any]:
         if self._level < _JOBS_LEVEL:
             self._level = parse(self._core.status())["feature_level"]["level"]
-        # Below that level the leader may be of a release that refuses the question.
+        # Below that level, the leader may run a release that rejects the request.
         return await super()._read() if self._level >= _JOBS_LEVEL else []
 
 
@@ -166,7 +174,8 @@ async def pages_of(
         yield (page := await page_of(core, kind, after, _PAGE, all_projects=all_projects))
         if len(page["items"]) < _PAGE:
             return
-        after, most = page["items"][-1]["name"], most - _PAGE
+        after = page["items"][-1]["name"]
+        most -= _PAGE
 
 
 async def wait_for(event: asyncio.Event, secs: float) -> bool:
@@ -178,5 +187,5 @@ async def wait_for(event: asyncio.Event, secs: float) -> bool:
 
 
 def not_listed(what: str) -> Problem:
-    """Make the problem of a list that no leader has given yet."""
+    """Build the problem for a list that no leader has returned yet."""
     return Problem(503, "no_leader", f"no leader answered, so {what} can't be listed", "try again")

@@ -1,4 +1,4 @@
-"""The work that all open pages share: it runs while somebody looks, and ends by itself."""
+"""The background work that all open pages share. It runs on demand, and stops when idle."""
 
 from __future__ import annotations
 
@@ -26,13 +26,14 @@ from zlayer_native.model.generated.admin import ClusterHealth
 from zlayer_native.system.supervision import background_tasks, restarted, spawn
 from zlayer_native.system.time_limits import time_limit
 
-#: Seconds between two updates: at least, and at most.
+#: Minimum and maximum seconds between two updates.
 _TICK_SECS, _QUIET_SECS = 0.5, 1.5
 #: Seconds after the last request at which the indexes are dropped.
 IDLE_SECS = 60.0
-#: Seconds that the first summary waits for the services. Chosen: a page shows up without a leader.
+#: Seconds that the first summary waits for the services. It is short, so that pages load without a
+#: leader.
 _SERVICES_SECS = 0.5
-#: Seconds between two questions for the cluster's health.
+#: Seconds between two requests for the cluster's health.
 _HEALTH_SECS = 1.0
 
 
@@ -44,9 +45,9 @@ class LiveView:
         nodes: index of the nodes; `refresh` it before use.
         services: index of the services.
         jobs: index of the jobs.
-        reads: answers that many pages ask for at the same moment.
+        reads: responses that many pages request at the same moment.
         task: keeps all this current, until `is_over`.
-        is_over: whether it has ended; it does not start again.
+        is_over: whether the view has stopped; it is never restarted.
     """
 
     def __init__(self, core: Server, options: ApiOptions, origins: ServerOrigins) -> None:
@@ -55,15 +56,18 @@ class LiveView:
         self.reads = SharedReads()
         self._changes = Changes(core, self.nodes, self.services)
         self._health: ClusterHealth | None = None
-        self._was_judged = asyncio.Event()
+        self._has_health = asyncio.Event()
         self.is_over = False
         self._used_at = time.monotonic()
-        #: The newest update, encoded, with its number; and an event that is set at the next one.
-        self._update, self._number, self._next = b"", 0, asyncio.Event()
+        #: The newest update as JSON, its sequence number, and an event that is set by the next
+        #: update.
+        self._update = b""
+        self._number = 0
+        self._next = asyncio.Event()
         self.task = spawn(self._run(), "zlayer-dashboard")
 
     def keep(self) -> None:
-        """Note that it is in use."""
+        """Mark the view as in use."""
         self._used_at = time.monotonic()
 
     async def wait_for_services(self) -> None:
@@ -71,10 +75,10 @@ class LiveView:
         with contextlib.suppress(TimeoutError):
             async with time_limit(_SERVICES_SECS):
                 await self.services.was_tried.wait()
-                await self._was_judged.wait()
+                await self._has_health.wait()
 
     def summary(self) -> FleetSummary:
-        """Return the cluster at a glance."""
+        """Return a summary of the cluster."""
         members = self.core.members()["items"]
         return {
             "now_ms": int(self.core.cluster_time_s() * 1000),
@@ -110,26 +114,27 @@ class LiveView:
             yield update
 
     async def _run(self) -> None:
-        works = self.services.list_forever(), self.services.note_changes(), self.jobs.list_forever()
+        loops = self.services.list_forever(), self.services.note_changes(), self.jobs.list_forever()
         try:
-            async with background_tasks(*works, self._ask_health()):
+            async with background_tasks(*loops, self._poll_health()):
                 try:
                     with contextlib.suppress(CoreStopped):
                         await self._publish()
                 finally:
-                    self.is_over = True  # Before anything is awaited: no request may begin on it.
+                    # Set before any await, so that no new request uses this view.
+                    self.is_over = True
         finally:
             self._next.set()
 
     @restarted("the dashboard's health")
-    async def _ask_health(self) -> None:
+    async def _poll_health(self) -> None:
         while True:
             try:
                 health = await self.core.admin_request({"health": {}})
                 self._health = self._options.with_proxy_alarms(health, self.core.scope)
-            except ZLayerError:  # The core stops, or has too many requests.
+            except ZLayerError:  # The core is stopping, or is overloaded.
                 self._health = None
-            self._was_judged.set()
+            self._has_health.set()
             await asyncio.sleep(_HEALTH_SECS)
 
     async def _publish(self) -> None:
@@ -148,7 +153,7 @@ class LiveView:
 
 
 class Dashboard:
-    """Starts a `LiveView` for each project that somebody looks at.
+    """Starts a `LiveView` for each project that is being viewed.
 
     Attributes:
         history: figures over time; the server runs its `record`.
@@ -160,7 +165,7 @@ class Dashboard:
         self.history = History(core)
 
     def view(self, project: str | None = None) -> LiveView:
-        """Return the running view of a project or the cluster, and keep it for another while."""
+        """Return the running view of a project or of the cluster, and mark it as in use."""
         view = self._views.get(project)
         if view is None or view.is_over:
             core = self._core.within(project)
@@ -180,7 +185,7 @@ def view_of(request: Request) -> LiveView:
 
 
 def lists_of(request: Request, query: AcrossProjects) -> LiveView:
-    """Return the view for a list of services or jobs, which covers `default` unless told more."""
+    """Return the view for a list of services or jobs, which by default covers only `default`."""
     dashboard: Dashboard = request.app.state.dashboard
     if access.lists_all(request, query) or access.core(request).project_count() == 1:
         return view_of(request)

@@ -18,11 +18,12 @@ from zlayer_native.model.generated.views import Node, NodeState
 NodeSort: TypeAlias = Literal["id", "name", "state", "since", "replicas", "version"]
 STATES: tuple[NodeState, ...] = get_args(NodeState)
 
-#: Nodes or events that are read at once. Chosen: some milliseconds of the event loop.
+#: Number of nodes or events read at a time, which blocks the event loop for a few milliseconds.
 _BATCH = 250
-#: Seconds after which one more batch of nodes is read again, for changes that have no event.
+#: Interval in seconds at which one more batch of nodes is re-read, to find changes that have no
+#: event.
 _SWEEP_SECS = 4.0
-#: Searches whose results are kept.
+#: Maximum number of cached searches.
 _SEARCHES_MAX = 32
 
 #: The letters of the map, worst first.
@@ -81,7 +82,7 @@ class NodeIndex:
     """All nodes, read once and then kept current by the event log.
 
     Attributes:
-        changes: grows whenever a node changes.
+        changes: a counter that increases whenever a node changes.
     """
 
     def __init__(self, core: Server) -> None:
@@ -90,10 +91,10 @@ class NodeIndex:
         self._revision: int | None = None
         self._lock = asyncio.Lock()
         self._swept_id, self._swept_at = 0, time.monotonic()
-        #: Results that last until a node comes, goes, or gets another name or label.
+        #: Cached until a node is added, removed, renamed or relabelled.
         self._orders: dict[NodeSort, list[int]] = {}
         self._searches: dict[tuple[str, str], frozenset[int]] = {}
-        #: Results that last until any change.
+        #: Cached until any node changes.
         self._sorted_rows: dict[NodeSort, list[NodeRow]] = {}
         self._counts = Counter[NodeState]()
         self._touched: set[int] = set()
@@ -114,7 +115,9 @@ class NodeIndex:
     def take_changed(self) -> dict[int, str | None]:
         """Return the letter of each node that changed since the last call; None if it is gone."""
         touched, self._touched = self._touched, set()
-        return {one: row.letter if (row := self._rows.get(one)) else None for one in touched}
+        return {
+            node_id: row.letter if (row := self._rows.get(node_id)) else None for node_id in touched
+        }
 
     def find(
         self,
@@ -145,7 +148,7 @@ class NodeIndex:
         return rows, counts
 
     async def _follow(self) -> bool:
-        """Read the nodes that new events name; return False if that is not enough."""
+        """Re-read the nodes that new events name; return False if a full reload is needed."""
         while (after := self._revision) is not None:
             page = parse(self._core.events(after, _BATCH))
             if not page["first_kept"] - 1 <= after <= page["revision"]:
@@ -175,8 +178,10 @@ class NodeIndex:
         ]
         rows = {node["id"]: NodeRow.of(node) for node in nodes}
         last = nodes[-1]["id"] if len(nodes) == _BATCH else 0
-        known = (one for one in self._rows if after < one and (one <= last or not last))
-        for node_id in {*known, *rows}:
+        indexed = (
+            node_id for node_id in self._rows if after < node_id and (node_id <= last or not last)
+        )
+        for node_id in {*indexed, *rows}:
             self._put(node_id, rows.get(node_id))
         return last
 
@@ -229,7 +234,7 @@ class NodeIndex:
 
 
 def fleet_map(letters: Mapping[int, str]) -> FleetMap:
-    """Make the map of letters that are in order of id."""
+    """Build the map from the nodes' letters, which must be in order of id."""
     runs: list[list[int]] = []
     following = None
     for node_id in letters:

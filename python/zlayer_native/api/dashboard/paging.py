@@ -10,10 +10,10 @@ from pydantic_core import to_json
 
 from zlayer_native.api.messages import fields, parsing
 
-#: Items of one page: default and most.
+#: Default and maximum page size.
 LIMIT_DEFAULT, LIMIT_MAX = 50, 200
 
-#: Bytes of the items of one page. Chosen: with its other fields an answer stays below 256 KiB.
+#: Maximum size of the items of one page, so that the whole response stays below 256 KiB.
 _ITEMS_BYTES_MAX = 192 << 10
 
 T = TypeVar("T")
@@ -22,7 +22,7 @@ Text = Annotated[str, Field(max_length=200), fields.Expected("at most 200 charac
 
 
 class Position(TypedDict):
-    """Where a page stands in its list."""
+    """The position of a page in its list."""
 
     #: Number of items that match all filters.
     total: int
@@ -60,12 +60,12 @@ class Window(parsing.Parameters):
 
 
 def fitting(items: Iterable[T]) -> list[T]:
-    """Return as many of the first items as fit in an answer, and at least one."""
-    found: list[T] = []
-    room = _ITEMS_BYTES_MAX
+    """Return as many of the first items as fit in a response, and at least one."""
+    page: list[T] = []
+    budget = _ITEMS_BYTES_MAX
     for item in items:
-        room -= len(to_json(item)) + 1
-        if room < 0 and found:
+        budget -= len(to_json(item)) + 1
+        if budget < 0 and page:
             break
-        found.append(item)
-    return found
+        page.append(item)
+    return page

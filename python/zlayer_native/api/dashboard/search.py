@@ -1,6 +1,6 @@
-"""Search and sorting of nodes, services and jobs: the parameters, and what they find.
+"""Searching and sorting of nodes, services and jobs: the parameters and the results.
 
-The ordinary lists and their aliases below `/api/v1/dashboard` both answer with this.
+The ordinary lists and their aliases below `/api/v1/dashboard` both use this module.
 """
 
 from __future__ import annotations
@@ -29,14 +29,14 @@ from zlayer_native.model.scalars.projects import SEPARATOR
 
 T = TypeVar("T")
 
-#: Those that need attention first.
+#: Ordered by urgency, the most urgent first.
 JobState: TypeAlias = Literal[
     "failed", "running", "cancelling", "queued", "scheduled", "succeeded", "cancelled"
 ]
 
 
 class Searched(TypedDict, total=False):
-    """What the answer to a search has besides the fields of a plain page."""
+    """The fields that a search result has besides those of a plain page."""
 
     #: In a search: number of items that match all filters.
     total: int
@@ -48,7 +48,7 @@ class Searched(TypedDict, total=False):
 
 
 class SearchedCopy(Searched, total=False):
-    """What a search of services or jobs has, which reads a copy of the leader's list."""
+    """The extra fields of a search of services or jobs, which reads a cached list."""
 
     #: In a search: whether the items are stale because no leader responds.
     stale: bool
@@ -79,12 +79,12 @@ class Search(paging.Window):
         """Whether a parameter is given besides `after`, `limit` and those that are `plain`.
 
         Raises:
-            Problem: so is `after`, which needs the plain order.
+            Problem: a search parameter is combined with `after`, which needs the plain order.
         """
         given = self.model_fields_set - {"after", "limit", "all_projects", *plain}
         if given and "after" in self.model_fields_set:
-            why = f"can't be combined with {min(given)}; a search is paged with offset"
-            raise parsing.invalid_field("after", why)
+            reason = f"can't be combined with {min(given)}; a search is paged with offset"
+            raise parsing.invalid_field("after", reason)
         return bool(given)
 
     async def _find_in(
@@ -96,12 +96,12 @@ class Search(paging.Window):
         sort: str,
         owner: str = "",
     ) -> _Found[Row]:
-        """Search services or jobs. Each is in one of `states`, which have the worst first."""
+        """Search services or jobs. `states` lists all possible states, the worst first."""
         await wait_for(listed.was_tried, LIST_SECS)
         if not listed.listings:
             raise not_listed(listed.kind)
         text = self.q.lower()
-        text = text.replace("/", SEPARATOR)  # People type `vision/web`.
+        text = text.replace("/", SEPARATOR)  # Users type `vision/web`.
         rows = [row for name, row in listed.rows.items() if text in name.lower()]
         if owner:
             rows = [row for row in rows if row.get("owner") == owner]
@@ -135,7 +135,7 @@ class NodeSearch(Search):
     ) -> NodesListed:
         """Search the nodes that match a selector and have these labels; `q` also finds an id.
 
-        With `is_shared`, the answer may be the one to the same request a second ago.
+        With `is_shared`, the result may be cached from the same request up to a second ago.
         """
         view = view_of(request)
         await view.nodes.refresh()
@@ -148,7 +148,7 @@ class NodeSearch(Search):
         replicas: dict[int, int] = {}
         if self.sort == "replicas":
             pairs = await view.core.admin_request({"replica_counts": {}})
-            replicas = {pair[0]: pair[1] for pair in pairs}
+            replicas = dict(pairs)
         rows, counts = view.nodes.find(
             text=self.q,
             selector=selector,

@@ -1,4 +1,4 @@
-"""The health of services, and their sums."""
+"""The health of services, and counts by health."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def health_of(service: ServiceSummary) -> HealthState:
 
 
 def counts_of(services: Collection[ServiceSummary]) -> ServiceCounts:
-    """Add services up."""
+    """Count services by health, and sum their replicas."""
     by_health = Counter(map(health_of, services))
     running = [service for service in services if service["intent"] == "run"]
     counts: dict[str, int] = {

@@ -1,4 +1,4 @@
-"""Work that many pages ask for at the same moment, done once."""
+"""Coalesces identical reads that many pages make at the same moment."""
 
 from __future__ import annotations
 
@@ -8,20 +8,20 @@ from typing import Any, TypeVar
 
 from zlayer_native.system.supervision import start
 
-#: Seconds that a result is used again. Chosen: pages fetch right after the same update.
+#: Seconds for which a result is cached. Pages fetch right after receiving the same update.
 _KEEP_SECS = 1.0
 
 T = TypeVar("T")
 
 
 class SharedReads:
-    """Gives all who ask for the same key within a second the same result, or the same error."""
+    """Returns the same result, or the same error, for the same key within a second."""
 
     def __init__(self) -> None:
         self._reads: dict[Hashable, asyncio.Task[Any]] = {}
 
     async def get(self, key: Hashable, read: Callable[[], Coroutine[Any, Any, T]]) -> T:
-        """Return what `read` does. Put a counter of changes in the key, so that none is missed."""
+        """Return the result of `read`. Put a change counter in the key, so no change is missed."""
         if key not in self._reads:
             self._reads[key] = start(read())
             asyncio.get_running_loop().call_later(_KEEP_SECS, self._reads.pop, key)

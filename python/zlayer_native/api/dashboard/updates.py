@@ -1,4 +1,4 @@
-"""The parts of the dashboard's stream: what has changed since the part before."""
+"""The updates of the dashboard's stream: what has changed since the previous update."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from zlayer_native.api.dashboard.service_health import ServiceCounts
 from zlayer_native.model.generated.admin import ClusterHealth
 from zlayer_native.model.generated.views import Event, Status
 
-#: Most nodes, services and events that an update names. Chosen: some 10 kB each.
+#: Maximum numbers of nodes, services and events in an update: about 10 kB each.
 NODES_MAX, SERVICES_MAX, EVENTS_MAX = 500, 200, 25
 
 
@@ -65,7 +65,7 @@ class DashboardUpdate(TypedDict):
 
 
 class Changes:
-    """Compares the indexes and the event log with what the last update told."""
+    """Compares the indexes and the event log with the last update."""
 
     def __init__(self, core: Server, nodes: NodeIndex, services: ServiceList) -> None:
         self._core, self._nodes, self._services = core, nodes, services
@@ -93,7 +93,7 @@ class Changes:
         }
 
     def reset(self, summary: FleetSummary) -> DashboardUpdate:
-        """Return the update for a reader that knows nothing; the next `take` follows on it."""
+        """Return the update for a new reader; the next `take` continues from it."""
         return {
             "reset": True,
             "summary": summary,
@@ -115,11 +115,15 @@ class Changes:
         return events, revision - after - len(events) if len(events) == EVENTS_MAX else 0
 
     def _new_letters(self, nodes: dict[int, str | None]) -> list[tuple[int, str]] | None:
-        """Return the letters that changed; None where the whole map has to be sent."""
-        if any(letter is None or one not in self._letters for one, letter in nodes.items()):
+        """Return the letters that changed; None if the whole map has to be sent."""
+        if any(letter is None or node_id not in self._letters for node_id, letter in nodes.items()):
             self._letters, self._map = self._nodes.letters(), None
             return None
-        changed = [(one, new) for one, new in nodes.items() if new and new != self._letters[one]]
+        changed = [
+            (node_id, new)
+            for node_id, new in nodes.items()
+            if new and new != self._letters[node_id]
+        ]
         if changed:
             self._letters.update(changed)
             self._map = None
@@ -132,6 +136,6 @@ class Changes:
 
 
 def is_news(update: DashboardUpdate) -> bool:
-    """Return whether an update says more than its summary."""
+    """Return whether an update contains any change besides its summary."""
     has_changes = update["nodes_changed"] or update["jobs"] or update["services"] != []
     return has_changes or bool(update["events"])

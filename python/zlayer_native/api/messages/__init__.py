@@ -1,1 +1,1 @@
-"""The form of requests and answers: parameters, bodies, headers and problems."""
+"""The format of requests and responses: parameters, bodies, headers and problem documents."""

@@ -1,6 +1,6 @@
-"""JSON answers, with the type of what they hold: handlers name them in their return types.
+"""JSON responses, typed by their content. Handlers name them in their return types.
 
-The OpenAPI document is made from those types (`tools/gen_openapi.py`).
+The OpenAPI document is generated from those types (`tools/gen_openapi.py`).
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ T = TypeVar("T")
 
 
 class Json(JSONResponse, Generic[T]):
-    """Answer 200 with the JSON of a `T`, made here or by the core."""
+    """A 200 response with the JSON of a `T`, built here or by the core."""
 
     status: ClassVar[int] = 200
 
@@ -25,18 +25,18 @@ class Json(JSONResponse, Generic[T]):
         super().__init__(content, self.status, headers)
 
     def render(self, content: Any) -> bytes:
-        """Write the JSON; the core's is handed on as it is."""
+        """Serialize the content; JSON from the core is passed through unchanged."""
         return content if isinstance(content, bytes) else to_json(content)
 
 
 class Created(Json[T]):
-    """Answer 201 with what was made."""
+    """A 201 response with the created resource."""
 
     status = 201
 
 
 class Unavailable(Json[T]):
-    """Answer 503 with a document that is no problem: probes look at the status alone."""
+    """A 503 response that is not a problem document, for probes that read only the status."""
 
     status = 503
 

@@ -1,7 +1,7 @@
-"""Fields and metrics of earlier releases, which answers have beside the current ones.
+"""Fields and metrics of earlier releases, which responses have besides the current ones.
 
-They stay for good. The OpenAPI document and the help texts of metrics mark them as deprecated, and
-the references leave them out.
+They are never removed. The OpenAPI document and the help texts of metrics mark them as deprecated,
+and the reference pages omit them.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from starlette.requests import Request
 from zlayer_native.api.messages import prometheus
 from zlayer_native.model.generated.views import Status
 
-#: Begins the description of a field or a metric that is there for programs of earlier releases.
+#: Prefix of the description of a field or metric that exists only for older clients.
 DEPRECATED = "Deprecated:"
 
 #: Old metric, and the one that replaces it.
@@ -39,21 +39,21 @@ class ErrorMember(TypedDict):
 
 
 class OldProblemFields(TypedDict):
-    """What a problem document has for programs of earlier releases."""
+    """The fields that a problem document has for older clients."""
 
     #: Deprecated: read `code`, `detail` and `hint`.
     error: ErrorMember
 
 
 class OldTokenFields(TypedDict):
-    """What a new token has for programs of earlier releases."""
+    """The fields that a new token has for older clients."""
 
     #: Deprecated: the first of `join_addresses`.
     join_address: str
 
 
 def old_metrics(metrics: Mapping[str, float], status: Status) -> Iterator[prometheus.Metric]:
-    """Yield the metrics under their old names and units; none whose successor is left out."""
+    """Yield the metrics under their old names and units, unless their successor is omitted."""
     values: dict[str, Any] = {**status.get("log", {}), **metrics}
     values["fsync_count"] = metrics.get("fsync_us_count")
     for name, successor in _METRICS.items():
@@ -61,5 +61,5 @@ def old_metrics(metrics: Mapping[str, float], status: Status) -> Iterator[promet
 
 
 def prints_ids(request: Request) -> bool:
-    """Whether a reader of values is `kv watch` of release 274068e: it prints ids as revisions."""
+    """Whether the caller is `kv watch` of release 274068e, which prints ids as revisions."""
     return request.headers.get("user-agent") == "zlayerd" and "zlayer-mark" not in request.headers

@@ -47,7 +47,7 @@ def stale_if(is_stale: bool) -> dict[str, str]:
 
 
 class Consistency(Parameters):
-    """Parameter of reads that can wait until they hold all that was acknowledged before."""
+    """The parameter of reads that can wait until they see all acknowledged writes."""
 
     #: `linearizable` waits until the response reflects every write acknowledged earlier, and fails
     #: while there is no leader.
@@ -57,7 +57,7 @@ class Consistency(Parameters):
 
 
 async def wait_until_fresh(query: Consistency, core: Server) -> dict[str, str]:
-    """Wait as the query demands; return the header that names the level of the read that follows.
+    """Catch up if the query asks for that; return the header that names the consistency.
 
     Raises:
         NoLeader: the level is linearizable, and there is no leader.

@@ -1,4 +1,4 @@
-"""Conditional reads (RFC 9110): an answer's `ETag`, and 304 for a caller who has that answer."""
+"""Conditional requests (RFC 9110): the `ETag` header, and 304 for a caller that is up to date."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 
-def unless_known(request: Request, answer: Response) -> Response:
-    """Give an answer its `ETag`; drop its body if the header `If-None-Match` names that."""
-    tag = f'"{hashlib.blake2b(answer.body, digest_size=12).hexdigest()}"'
-    answer.headers["etag"] = tag
-    known = {each.strip() for each in request.headers.get("if-none-match", "").split(",")}
-    if not known & {tag, f"W/{tag}", "*"}:
-        return answer
-    bare = Response(status_code=304, headers=answer.headers)
-    del bare.headers["content-type"], bare.headers["content-length"]
-    return bare
+def unless_known(request: Request, response: Response) -> Response:
+    """Add an `ETag` to a response, and return 304 instead if `If-None-Match` matches it."""
+    tag = f'"{hashlib.blake2b(response.body, digest_size=12).hexdigest()}"'
+    response.headers["etag"] = tag
+    cached_tags = {value.strip() for value in request.headers.get("if-none-match", "").split(",")}
+    if not cached_tags & {tag, f"W/{tag}", "*"}:
+        return response
+    not_modified = Response(status_code=304, headers=response.headers)
+    del not_modified.headers["content-type"], not_modified.headers["content-length"]
+    return not_modified

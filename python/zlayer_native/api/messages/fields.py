@@ -1,4 +1,4 @@
-"""Types of the fields of requests: each has its schema, and says what it expected.
+"""Types of request fields. Each has a schema, and an error that says what was expected.
 
 `Annotated[int, Whole(1, 999)]` refuses another value with "expected a whole number from 1 to 999".
 """
@@ -22,7 +22,7 @@ from pydantic_core import PydanticCustomError, core_schema
 
 from zlayer_native.model.scalars import addresses, grants, labels, projects
 
-if TYPE_CHECKING:  # Loading it takes a start of the server 20 ms.
+if TYPE_CHECKING:  # Importing it would add 20 ms to the server's start.
     from pydantic.json_schema import JsonSchemaValue
 
 #: Largest id of a node, and largest revision.
@@ -33,7 +33,7 @@ _Words = TypeVar("_Words")
 
 @dataclass(frozen=True)
 class Expected:
-    """Annotation: what the refusal of another value says in place of pydantic's words."""
+    """Annotation: the text that replaces pydantic's message for an invalid value."""
 
     text: str
 
@@ -52,7 +52,7 @@ class Expected:
             return check(value)
         except ValidationError as error:
             if error.errors(include_url=False, include_input=False)[0]["loc"]:
-                raise  # Something inside is wrong, and says so by itself.
+                raise  # A nested value is invalid, and has its own message.
             raise expected(self.text) from None
 
 
@@ -66,13 +66,13 @@ class Whole:
     def __get_pydantic_core_schema__(
         self, source: Any, handler: GetCoreSchemaHandler
     ) -> core_schema.CoreSchema:
-        """Make the schema. None stands for a field that is left out; a request can't say it."""
+        """Make the schema. None means that the field was omitted; a request can't send null."""
         number = core_schema.int_schema(strict=True, ge=self.low, le=self.high)
         return Expected(f"a whole number from {self.low} to {self.high}").wrapped(number)
 
 
 class _OneOf:
-    """Annotation of a `Literal`: the refusal of another value lists its words."""
+    """Annotation of a `Literal`: the error for any other value lists the valid ones."""
 
     def __get_pydantic_core_schema__(
         self, source: Any, handler: GetCoreSchemaHandler
@@ -96,26 +96,28 @@ class DocumentedAs:
         self, schema: core_schema.CoreSchema, handler: GetJsonSchemaHandler
     ) -> JsonSchemaValue:
         """Make the JSON schema of the model."""
-        made = handler(schema)
-        handler.resolve_ref_schema(made).pop("required", None)
-        return made
+        json_schema = handler(schema)
+        handler.resolve_ref_schema(json_schema).pop("required", None)
+        return json_schema
 
 
-def expected(text: str, why: str = "") -> PydanticCustomError:
+def expected(text: str, prefix: str = "") -> PydanticCustomError:
     """Build the error of a value that is not what was expected."""
-    return PydanticCustomError("expected", "{why}expected {text}", {"text": text, "why": why})
+    return PydanticCustomError(
+        "expected", "{prefix}expected {text}", {"text": text, "prefix": prefix}
+    )
 
 
-def _only(is_right: Callable[[str], bool]) -> AfterValidator:
+def _only(is_valid: Callable[[str], bool]) -> AfterValidator:
     def check(text: str) -> str:
-        if not is_right(text):
+        if not is_valid(text):
             raise ValueError
         return text
 
     return AfterValidator(check)
 
 
-def _each_once(keys: list[str]) -> list[str]:
+def _unique(keys: list[str]) -> list[str]:
     if len(set(keys)) != len(keys):
         raise ValueError
     return keys
@@ -128,7 +130,7 @@ def _address(text: str) -> str:
         raise expected(addresses.EXPECTED_DIAL, f"{error}: ") from None
 
 
-#: Any number of the words of a `Literal`, as in `SomeOf[NodeState]`.
+#: A list of values of a `Literal`, as in `SomeOf[NodeState]`.
 SomeOf = list[Annotated[_Words, _OneOf()]]
 Switch = Annotated[bool, Strict(), Expected("true or false")]
 Name = Annotated[
@@ -169,13 +171,13 @@ Labels = Annotated[
 LabelKeys = Annotated[
     list[LabelKey],
     Field(max_length=labels.LABELS_MAX, json_schema_extra={"uniqueItems": True}),
-    AfterValidator(_each_once),
+    AfterValidator(_unique),
     Expected(f"a list of at most {labels.LABELS_MAX} label keys, each once"),
 ]
 Grants = Annotated[
     list[Annotated[str, _only(grants.is_grant), Expected(grants.GRANT_EXPECTED)]],
     Field(max_length=grants.GRANTS_MAX, json_schema_extra={"uniqueItems": True}),
-    AfterValidator(_each_once),
+    AfterValidator(_unique),
     Expected(f"a list of at most {grants.GRANTS_MAX} grants, each once"),
 ]
 DialAddress = Annotated[Annotated[str, Expected(addresses.EXPECTED_DIAL)], AfterValidator(_address)]

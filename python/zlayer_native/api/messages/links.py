@@ -11,16 +11,16 @@ from starlette.requests import Request
 def next_page(
     request: Request, limit: int, ids: Sequence[int | str], parameter: str = "after"
 ) -> dict[str, str]:
-    """Return the header that leads to the next page; none if this one is not full.
+    """Return the header that links to the next page; no header if this page is not full.
 
     Args:
-        request: asks for this page.
-        limit: items of a full page.
-        ids: where each item of this page stands in the list; the next page begins at the last one.
-        parameter: the parameter that says where a page begins.
+        request: the request for this page.
+        limit: the number of items on a full page.
+        ids: the sort key of each item on this page; the next page starts after the last.
+        parameter: the parameter that says where a page starts.
     """
     if len(ids) < limit:
         return {}
-    query = [each for each in request.query_params.multi_items() if each[0] != parameter]
+    query = [pair for pair in request.query_params.multi_items() if pair[0] != parameter]
     address = f"{request.url.path}?{urlencode([*query, (parameter, ids[-1])])}"
     return {"link": f'<{address}>; rel="next"'}

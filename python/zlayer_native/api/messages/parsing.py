@@ -1,4 +1,4 @@
-"""Strict reading of requests as their models: a wrong or unknown field is named, none guessed."""
+"""Strict parsing of requests into models. An invalid or unknown field is named in the error."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from zlayer_native.api.messages.fields import Switch, Whole
 from zlayer_native.api.messages.problem import Problem
 from zlayer_native.model.scalars.unicode import NOT_UNICODE, field_with_surrogate
 
-#: Items of one page: default and most. Chosen: a page of nodes stays below 1 MiB.
+#: Default and maximum page size. A page of nodes stays below 1 MiB.
 PAGE_DEFAULT, PAGE_MAX = 100, 1000
 
 #: The parameter that every route takes; `access` reads it.
@@ -22,14 +22,14 @@ PROJECT_PARAMETER = "project"
 _ESCAPED_SURROGATE = re.compile(r"\\ud[89a-f]", re.IGNORECASE)
 _SWITCH = {"true": True, "false": False}
 
-#: Models are built at the first request: a server that starts does not wait for them.
+#: Models are built on their first request, so that they don't delay the server's start.
 _CONFIG = ConfigDict(extra="forbid", frozen=True, defer_build=True)
 
 M = TypeVar("M", bound=BaseModel)
 
 
 class Parameters(BaseModel):
-    """Base of the models of queries. One that is a list may be given more than once."""
+    """Base of the models of query parameters. A list parameter may be given more than once."""
 
     model_config = _CONFIG
 
@@ -56,33 +56,33 @@ class AcrossProjects(Parameters):
 
 
 def invalid_field(field: str, why: str) -> Problem:
-    """Make the problem of a field that can't be used."""
+    """Build the problem for an invalid field."""
     return Problem(400, "invalid_request", f"{field}: {why}")
 
 
 def read_query(request: Request, model: type[M]) -> M:
-    """Read the query. Unknown parameters are refused, since a typo would be ignored silently."""
+    """Parse the query. Unknown parameters are rejected, so that a typo is not silently ignored."""
     fields = {field.alias or name: field for name, field in model.model_fields.items()}
-    found: dict[str, Any] = {}
+    values: dict[str, Any] = {}
     for name, text in request.query_params.multi_items():
         if name == PROJECT_PARAMETER:
             continue
         if name not in fields:
-            is_in_project = "project" in request.scope["state"]
-            valid = ", ".join([*fields, *[PROJECT_PARAMETER] * is_in_project]) or "none"
+            implicit = [PROJECT_PARAMETER] if "project" in request.scope["state"] else []
+            valid = ", ".join([*fields, *implicit]) or "none"
             raise invalid_field(name[:64], f"unknown parameter; valid parameters: {valid}")
         kind = fields[name].annotation
         if get_origin(kind) is list:
-            found.setdefault(name, []).append(text)
-        elif name in found:
+            values.setdefault(name, []).append(text)
+        elif name in values:
             raise invalid_field(name, "given twice")
         else:
-            found[name] = _value(text, (kind, *get_args(kind)))
-    return _checked(model, found)
+            values[name] = _value(text, (kind, *get_args(kind)))
+    return _checked(model, values)
 
 
 def _value(text: str, kinds: tuple[Any, ...]) -> object:
-    """Return what the text stands for in a parameter of these types; else the text."""
+    """Convert the text to one of these types if possible; otherwise return it unchanged."""
     if bool in kinds:
         return _SWITCH.get(text, text)
     is_number = int in kinds and text.isascii() and text.isdigit() and len(text) <= 20
@@ -94,7 +94,7 @@ async def read_body(request: Request, model: type[M]) -> M:
     fields = model.model_fields
     document = await read_object(request)
     check_fields(document, *fields)
-    # What is missing is refused as null is: with what was expected.
+    # A missing field is validated as null, so that its error says what was expected.
     missing = {name: None for name, field in fields.items() if field.is_required()}
     return _checked(model, missing | document)
 
@@ -105,7 +105,7 @@ def _checked(model: type[M], document: dict[str, Any]) -> M:
     except ValidationError as error:
         first = error.errors(include_url=False, include_input=False)[0]
         place = first["loc"][:-2] if first["loc"][-1] == "[key]" else first["loc"]
-        # A list's items have no names.
+        # Omit list indexes from the field's name.
         field = ".".join(part for part in place if isinstance(part, str))
         raise invalid_field(field, first["msg"]) from None
 
@@ -118,10 +118,10 @@ def whole_number(name: str, text: str, low: int, high: int) -> int:
 
 
 async def read_object(request: Request) -> dict[str, Any]:
-    """Read the JSON object of the request's body; an empty body is an empty one."""
+    """Parse the request's body as a JSON object; an empty body counts as `{}`."""
     content = await request.body()
     try:
-        # From text: given bytes, the parser would also guess at UTF-16 and marks.
+        # Decode first: given bytes, the parser would also accept UTF-16 and byte order marks.
         text = content.decode() or "{}"
         document = json.loads(text, object_pairs_hook=_object, parse_constant=_no_constant)
     except (ValueError, RecursionError):

@@ -13,7 +13,8 @@ from zlayer_native.api.messages.compat import OldProblemFields
 from zlayer_native.model.generated.services import Advice
 from zlayer_native.model.text.suggestion import with_project
 
-#: Characters of a problem's `detail`. It may quote the caller, and has to fit all keys of a job.
+#: Maximum length of a problem's `detail`. It may quote the caller, and must fit a list of all keys
+#: of a job.
 _DETAIL_CHARACTERS_MAX = 640
 
 
@@ -47,7 +48,7 @@ class ProblemResponse(JSONResponse):
 
 
 class Problem(Exception):
-    """Error answer to a request: status, code, detail and hint."""
+    """An error response: status, code, detail and hint."""
 
     def __init__(self, status: int, code: str, detail: str, hint: str = "") -> None:
         super().__init__(detail)
@@ -59,7 +60,7 @@ class Problem(Exception):
         self.field = ""
 
     def advise_in(self, project: str) -> None:
-        """Let the commands that it suggests act in the project of its request."""
+        """Add the request's project to the commands that the problem suggests."""
         self.detail = with_project(self.detail, project)
         self.hint = with_project(self.hint, project)
 
@@ -84,15 +85,15 @@ class Problem(Exception):
 
 
 def shown(text: str, characters_max: int) -> str:
-    """Cut an untrusted text and escape what is not printable, for logs and terminals.
+    """Truncate untrusted text and escape unprintable characters, for logs and terminals.
 
-    That also covers half surrogate pairs, which JSON can bring in and UTF-8 can't carry out.
+    That includes lone surrogates, which JSON can contain but UTF-8 can't encode.
     """
     return "".join(c if c.isprintable() else ascii(c)[1:-1] for c in text[:characters_max])
 
 
-#: Class, status, code, hint; the first class that fits decides.
-_MAP: tuple[tuple[type[errors.ZLayerError], int, str, str], ...] = (
+#: Exception class, status, code and hint. The first matching class is used.
+_PROBLEMS: tuple[tuple[type[errors.ZLayerError], int, str, str], ...] = (
     (errors.NodeNotFound, 404, "node_not_found", "list the nodes with `zlayerd node ls`"),
     (errors.TokenNotFound, 404, "token_not_found", "list the tokens with `zlayerd token ls`"),
     (errors.ServerNotFound, 404, "server_not_found", "list the servers with `zlayerd raft peers`"),
@@ -141,7 +142,7 @@ _MAP: tuple[tuple[type[errors.ZLayerError], int, str, str], ...] = (
 )
 
 
-#: Hints of codes that say more than their class.
+#: Hints for codes that are more specific than their exception class.
 _HINTS = {
     "too_few_answer": "bring those servers back, or remove them first; --even-without-quorum "
     "forces the change, and then nothing can be written until enough servers answer",
@@ -150,7 +151,7 @@ _HINTS = {
 
 
 #: Status and hint for each reason of an `ArtifactError`.
-_OF_ARTIFACTS = {
+_ARTIFACT_PROBLEMS = {
     "missing": (404, "upload it: apply a service file whose `artifact` is a local path"),
     "corrupt": (400, "check the hash and the size; if the files changed meanwhile, try again"),
     "too_large": (413, "list files in .zlayerignore, or raise artifacts.max_size on the servers"),
@@ -159,11 +160,13 @@ _OF_ARTIFACTS = {
 
 
 def problem_of(error: errors.ZLayerError) -> Problem:
-    """Make the problem of an error; of an unexpected one only the log has the details."""
+    """Convert an error to a problem. The details of an unexpected error are only logged."""
     if isinstance(error, errors.ArtifactError):
-        status, hint = _OF_ARTIFACTS.get(error.reason, (503, "see `zlayerd status`; try again"))
+        status, hint = _ARTIFACT_PROBLEMS.get(
+            error.reason, (503, "see `zlayerd status`; try again")
+        )
         return Problem(status, f"artifact_{error.reason}", str(error), hint)
-    for kind, status, code, hint in _MAP:
+    for kind, status, code, hint in _PROBLEMS:
         if isinstance(error, kind):
             if isinstance(error, errors.Refused | errors.MembershipChangeRefused):
                 code = code if error.code in ("refused", "invalid") else error.code
@@ -176,5 +179,5 @@ def problem_of(error: errors.ZLayerError) -> Problem:
 
 
 def unexpected_problem() -> Problem:
-    """Make the problem of an error that nobody foresaw."""
+    """Build the problem for an unexpected error."""
     return Problem(500, "internal", "the server could not do this", "see the server's log")

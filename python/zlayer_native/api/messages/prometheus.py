@@ -1,4 +1,4 @@
-"""Families of metrics, and their text. prometheus_client is imported at the first use.
+"""Builds metric families and their text format. prometheus_client is imported on first use.
 
 It takes 2 MB, and many servers are never scraped. Names are given without the prefix `zlayer_`.
 """
@@ -18,18 +18,18 @@ if TYPE_CHECKING:
 def family(name: str, text: str, labels: Sequence[str], series: Iterable[Sequence[Any]]) -> Metric:
     """Make a counter if the name ends with `_total`, and otherwise a gauge.
 
-    Each of `series` has the values of the labels, and then its number. One without a number, which
-    is None, is left out. A service or job outside `default` also gets the label `project`.
+    Each item of `series` has the label values, followed by the sample. A sample of None is omitted.
+    A service or job outside `default` also gets the label `project`.
     """
     from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
     kind = CounterMetricFamily if name.endswith("_total") else GaugeMetricFamily
-    made = kind(f"zlayer_{name}", text, labels=labels)
+    metric = kind(f"zlayer_{name}", text, labels=labels)
     for *values, number in series:
         if number is not None:
-            made.add_metric(values, number)
-            _split_name(made.samples[-1].labels)
-    return made
+            metric.add_metric(values, number)
+            _split_name(metric.samples[-1].labels)
+    return metric
 
 
 def _split_name(labels: dict[str, str]) -> None:
@@ -51,9 +51,9 @@ def histogram(name: str, text: str, buckets: Sequence[tuple[str, float]], total:
 
 
 def exposition(families: Iterable[Metric], *, of_process: bool = True) -> bytes:
-    """Write the families, and maybe those of this process, in the text format."""
+    """Render the families, and optionally this process's metrics, in the text format."""
     from prometheus_client import ProcessCollector, generate_latest
 
-    own = ProcessCollector(registry=None).collect() if of_process else ()
-    collector: Any = SimpleNamespace(collect=lambda: [*families, *own])
+    process_metrics = ProcessCollector(registry=None).collect() if of_process else ()
+    collector: Any = SimpleNamespace(collect=lambda: [*families, *process_metrics])
     return generate_latest(collector)

@@ -1,8 +1,8 @@
-"""Where a stream goes on: a revision, and for readers that ask for it a mark.
+"""The position at which a stream resumes: a revision and, if the reader asks for it, a mark.
 
-A cluster that is restored from a copy of its data folder gives out the same revisions again, and
-each node of mode `static` counts its own. The mark tells such histories apart. Ids stay plain
-numbers for readers that do not ask for marks.
+A cluster that is restored from a copy of its data folder reuses revisions, and each node in mode
+`static` counts its own. The mark distinguishes such histories. Ids stay plain numbers for readers
+that do not ask for marks.
 """
 
 from __future__ import annotations
@@ -31,12 +31,12 @@ class Marks(parsing.Parameters):
 
 @dataclass(frozen=True)
 class Resumption:
-    """What a reader has.
+    """A reader's position in a stream.
 
     Attributes:
-        revision: it knows everything up to this.
+        revision: the last revision that the reader has seen.
         mark: the mark that came with that revision; 0 for none.
-        wants_marks: ids are to have marks.
+        wants_marks: whether event ids should include marks.
     """
 
     revision: int
@@ -45,7 +45,7 @@ class Resumption:
 
     @classmethod
     def of(cls, request: Request, query: Marks, revision: int) -> Resumption:
-        """Read it from `Last-Event-ID`, or else take the revision of the query.
+        """Parse `Last-Event-ID`, or else use the revision from the query.
 
         Raises:
             Problem: a header can't be read.
@@ -64,5 +64,5 @@ class Resumption:
         return cls(revision, int(mark or "0", 16), wants_marks or mark is not None)
 
     def id_at(self, revision: int, mark: int) -> str:
-        """Return the id with which this reader goes on after a revision."""
+        """Return the event id with which this reader resumes after a revision."""
         return f"{revision}-{mark:016x}" if self.wants_marks else str(revision)

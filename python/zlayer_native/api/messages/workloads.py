@@ -16,30 +16,32 @@ from zlayer_native.model.workload.workload import W
 class NoteParameters(parsing.Parameters):
     """What to record on a new version."""
 
-    #: One line of at most 200 characters, which says why.
+    #: A description of the change: one line of at most 200 characters.
     message: str = ""
-    #: The git commit that it comes from.
+    #: The git commit that the version comes from.
     commit: str = ""
-    #: `FOLDER/FILE`, at most 200 characters that stand for its file: see `/api/v1/sources`.
+    #: `FOLDER/FILE`, which identifies its file in at most 200 characters: see `/api/v1/sources`.
     source: str = ""
     #: With `dry_run`: check it as a part of a release of this application.
     application: fields.NameOrEmpty = ""
 
     def note(self) -> VersionNote:
-        """Return the note; what earlier leaders do not know is left out unless it is set."""
+        """Return the note. Fields that older leaders reject are omitted unless they are set."""
         note: VersionNote = {"message": self.message, "commit": self.commit}
         if self.source:
             note["source"] = self.source
         if self.application:
             if not getattr(self, "dry_run", False):
-                why = "only in a dry run; POST /api/v1/applications/NAME/releases makes a release"
-                raise parsing.invalid_field("application", why)
+                reason = (
+                    "only in a dry run; POST /api/v1/applications/NAME/releases makes a release"
+                )
+                raise parsing.invalid_field("application", reason)
             note["application"] = self.application
         return note
 
 
 def read_workload(model: type[W], name: str, body: dict[str, Any]) -> W:
-    """Check a body in the form of the service file or job file; `name` is that of the path."""
+    """Validate a body in the format of a service or job file; `name` comes from the URL path."""
     is_job = model.noun == "job"
     if "kind" in body and (body["kind"] == "job") != is_job and body["kind"] is not None:
         if is_job:
@@ -56,13 +58,16 @@ def read_workload(model: type[W], name: str, body: dict[str, Any]) -> W:
     if workload.artifact is not None and workload.artifact.path is not None:
         raise parsing.invalid_field("artifact", LOCAL_PATH)
     if isinstance(getattr(workload, "each", None), str | tuple):
-        told = "upload the lines with PUT /api/v1/artifacts/SHA256; give {sha256, size}, and count"
-        raise parsing.invalid_field("each", told)
+        reason = (
+            "upload the lines with PUT /api/v1/artifacts/SHA256; give {sha256, size}, and count"
+        )
+        raise parsing.invalid_field("each", reason)
     return workload
 
 
 class Forcing(parsing.Parameters):
     """Whose runs a change may cancel."""
 
-    #: Also end or delete other owners' runs. The project `default` and the scope admin need none.
+    #: Also cancel or delete other owners' runs. Not needed in the project `default` or with the
+    #: scope admin.
     force: fields.Switch = False

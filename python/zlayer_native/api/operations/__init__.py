@@ -1,4 +1,4 @@
-"""Changes of nodes and services, each implemented once, for the HTTP API and `Cluster` alike.
+"""The operations on a cluster, each implemented once for both the HTTP API and `Cluster`.
 
-The actor is who asks: events and versions record that name.
+The *actor* is the caller's name, which events and versions record.
 """

@@ -1,4 +1,4 @@
-"""What `apply` says about the account that a declaration will run as, and its project's rules."""
+"""Warnings of `apply` about the account that a declaration runs as, and its project's limits."""
 
 from __future__ import annotations
 
@@ -17,24 +17,24 @@ _PORT_MIN = 1024
 
 
 def account_notes(core: Any, workload: Workload, of_token: str | None) -> Iterator[str]:
-    """Yield the warnings. `core` is the project's view, and `of_token` the caller's own account."""
+    """Yield the warnings. `core` is project-scoped, and `of_token` is the caller's account."""
     # In a private network, any user may bind any port.
     on_node = () if workload.network else workload.ports.values()
     ports = [port for port in on_node if port != "auto" and int(port) < _PORT_MIN]
-    # `zlayerd run` would say it each time.
+    # Not for temporary jobs, or `zlayerd run` would print the note every time.
     has_image_user = workload.image and not (workload.user or getattr(workload, "temporary", False))
     if not (ports or has_image_user):
         return
     project = getattr(core, "project", None)
-    given = of_token or _settings(core).get("user")
-    if given and has_image_user:
+    account = of_token or _settings(core).get("user")
+    if account and has_image_user:
         whose = "this token" if of_token else f"project {project}"
         yield (
-            f"it runs as {given}, the account of {whose}, and not as the image's own user. An image"
-            " that has to start as root, such as nginx, fails: use one that runs as any user, or a"
-            f" project without an account. `user: {given}` hides this note"
+            f"it runs as {account}, the account of {whose}, and not as the image's own user. An"
+            " image that has to start as root, such as nginx, fails: use one that runs as any user,"
+            f" or a project without an account. `user: {account}` hides this note"
         )
-    user = given or (None if workload.image else workload.user)
+    user = account or (None if workload.image else workload.user)
     for port in ports if user not in (None, "root") else ():
         yield (
             f"port {port} is privileged, and {user} may not bind it: use a port from {_PORT_MIN}"
@@ -43,18 +43,19 @@ def account_notes(core: Any, workload: Workload, of_token: str | None) -> Iterat
 
 
 def stop_notes(core: Any, job: Job) -> Iterator[str]:
-    """Yield a warning if the project cuts the `stop.timeout` that a job asks for."""
-    if job.temporary and job.stop == Stop():  # `zlayerd run` would say it each time.
+    """Yield a warning if the project's time limit shortens a job's `stop.timeout`."""
+    # Otherwise `zlayerd run` would print the note every time.
+    if job.temporary and job.stop == Stop():
         return
-    most = _settings(core).get("max_time_ms")
-    if most and units.milliseconds(job.stop.timeout) > most:
+    max_time_ms = _settings(core).get("max_time_ms")
+    if max_time_ms and units.milliseconds(job.stop.timeout) > max_time_ms:
         yield (
-            f"stop.timeout is cut from {job.stop.timeout} to {units.duration_text(most)}, the"
-            f" --max-time of project {core.project}"
+            f"stop.timeout is cut from {job.stop.timeout} to {units.duration_text(max_time_ms)},"
+            f" the --max-time of project {core.project}"
         )
 
 
 def _settings(core: Any) -> Mapping[str, Any]:
     project = getattr(core, "project", None)
-    found = parse(core.projects(project))["items"] if project and project != DEFAULT else ()
-    return found[0]["settings"] if found else {}
+    projects = parse(core.projects(project))["items"] if project and project != DEFAULT else ()
+    return projects[0]["settings"] if projects else {}

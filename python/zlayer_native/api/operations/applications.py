@@ -67,7 +67,7 @@ class ApplicationOperations:
         dry_run: bool = False,
         submission: Submission | None = None,
     ) -> ApplicationChanged:
-        """Make a release of services and jobs, which are in the order of their needs."""
+        """Create a release of services and jobs, which must be ordered by their needs."""
         submission = submission or Submission(is_dry_run=dry_run)
         declarations = [*map(_declaration, declared)]
         await all_of(

@@ -17,9 +17,9 @@ from zlayer_native.errors import ArtifactError
 if TYPE_CHECKING:
     from zlayer_native.model.generated.admin import ArtifactVerb
 
-#: Bytes that are collected for one write.
+#: Number of bytes that are buffered for one write.
 _WRITE_BYTES = 1 << 20
-#: Bytes between two syncs. Chosen: the control log's syncs never wait behind more than this.
+#: Bytes between two syncs, so that a sync of the control log never waits behind more than this.
 _SYNC_BYTES = 32 << 20
 
 
@@ -33,18 +33,18 @@ class ArtifactOperations:
     async def offer(self, size: int) -> bool:
         """Return whether the cluster has the artifact; if not, check that it would be accepted."""
         try:
-            await self._ask("find")
+            await self._request("find")
         except ArtifactError as error:
             if error.reason != "missing":
                 raise
-            await self._ask("admit", size)
+            await self._request("admit", size)
             return False
-        await self._ask("replicate", size)
+        await self._request("replicate", size)
         return True
 
     async def store(self, size: int, chunks: AsyncIterable[bytes]) -> None:
         """Verify and store the bytes; return once a majority of the servers has them on disk."""
-        reserved = await self._ask("reserve", size)
+        reserved = await self._request("reserve", size)
         with contextlib.closing(_Upload(reserved, reserved.with_name(self.sha256))) as upload:
             buffer = bytearray()
             async for chunk in chunks:
@@ -54,17 +54,17 @@ class ArtifactOperations:
                     buffer = bytearray()
             await asyncio.to_thread(upload.write, buffer)
             await asyncio.to_thread(upload.publish)
-        await self._ask("replicate", size)
+        await self._request("replicate", size)
 
     async def file(self) -> Path:
         """Return this server's copy, after fetching it from another server if necessary."""
-        return await self._ask("fetch")
+        return await self._request("fetch")
 
-    async def _ask(self, verb: ArtifactVerb, size: int = 0) -> Path:
-        answer = await self.core.admin_request(
+    async def _request(self, verb: ArtifactVerb, size: int = 0) -> Path:
+        response = await self.core.admin_request(
             {"artifact": {"sha256": self.sha256, "size": size, "verb": verb}}
         )
-        return Path(answer["path"])
+        return Path(response["path"])
 
 
 class _Upload:
@@ -76,7 +76,8 @@ class _Upload:
         self._digest = hashlib.sha256()
         self._unsynced = 0
         with self._mapped_errors():
-            self._file = temporary.open("ab")  # Truncating it would give its space back.
+            # Append, because truncating would release the reserved space.
+            self._file = temporary.open("ab")
 
     def write(self, chunk: bytearray) -> None:
         self._digest.update(chunk)
@@ -87,9 +88,9 @@ class _Upload:
                 self._sync()
 
     def publish(self) -> None:
-        if (found := self._digest.hexdigest()) != self._path.name:
+        if (actual := self._digest.hexdigest()) != self._path.name:
             raise ArtifactError(
-                f"the uploaded data has the SHA-256 {found}, not {self._path.name}",
+                f"the uploaded data has the SHA-256 {actual}, not {self._path.name}",
                 reason="corrupt",
             )
         with self._mapped_errors():
@@ -102,7 +103,7 @@ class _Upload:
                 os.close(folder)
 
     def close(self) -> None:
-        """Remove what was not published. The server's collection removes it if this fails."""
+        """Remove an unpublished file. If that fails, the server's garbage collection does."""
         with contextlib.suppress(OSError):
             self._temporary.unlink()
         with contextlib.suppress(OSError):
@@ -118,5 +119,5 @@ class _Upload:
         try:
             yield
         except OSError as error:
-            told = f"the server can't write to {self._path.parent}: {error.strerror}"
-            raise ArtifactError(told, reason="disk") from error
+            message = f"the server can't write to {self._path.parent}: {error.strerror}"
+            raise ArtifactError(message, reason="disk") from error

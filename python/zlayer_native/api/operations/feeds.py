@@ -1,4 +1,4 @@
-"""The core's feeds of events and of services, part after part."""
+"""The core's feeds of events and of services, as async generators of parts."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from zlayer_native.errors import PASSING
 from zlayer_native.model.generated.admin import ServiceWatchQuery
 from zlayer_native.model.generated.services import ServicesNews
 
-#: Events of one read.
+#: Number of events in one read.
 _PAGE = 500
-#: Longest wait for the next event, seconds; then the core is asked again.
+#: Maximum wait for the next event in seconds, after which the core's state is checked again.
 _WAIT_SECS = 60.0
-#: Seconds until the leader is asked again after none has answered.
+#: Seconds before retrying while there is no leader.
 _RETRY_SECS = 0.2
 
 
@@ -35,7 +35,7 @@ async def events_of_core(core: Server, after: int) -> AsyncGenerator[EventsPart]
             content = core.node(item["node_id"]) if item["kind"] in NODE_EVENTS else None
             item["node"] = None if content is None else json.loads(content)
         after = items[-1]["revision"] if items else after
-        if len(page["items"]) < _PAGE:  # The rest is of other projects.
+        if len(page["items"]) < _PAGE:  # Any remaining events belong to other projects.
             after = max(after, page["revision"])
         if items or lost:
             yield {"items": items, "revision": after, "lost": lost}

@@ -20,9 +20,9 @@ if TYPE_CHECKING:
     from zlayer_native.model.applications.submission import Submission
     from zlayer_native.model.workload.workload import Workload
 
-#: Nodes that are asked in turn.
+#: Maximum number of nodes that are tried in turn.
 _NODES_MAX = 3
-_WAY_OUT = (
+_ADVICE = (
     "nothing was changed. With `pull: once` and without --pull, an image that was applied before"
     " needs no look-up; neither does a reference with @sha256:DIGEST"
 )
@@ -53,25 +53,25 @@ def _shared_lookup(*key: object) -> _Lookup:
 
 
 async def keep_digests(core: Server, declared: Workload, spec: Any) -> None:
-    """With `pull: once`, give a spec the digests that its service or job has for that reference."""
+    """With `pull: once`, reuse the digests that the service or job has for the same image."""
     image = spec.get("image")
     if declared.pull != "once" or not image or image["digests"]:
         return
     await core.read_barrier()
     current = core.service_spec(declared.name, 0)
-    known = parse(current).get("image") if current is not None else None
-    if known and known["reference"] == image["reference"]:
-        image["digests"] = known["digests"]
+    previous = parse(current).get("image") if current is not None else None
+    if previous and previous["reference"] == image["reference"]:
+        image["digests"] = previous["digests"]
 
 
 async def pin_image(core: Server, spec: Any, actor: str, submission: Submission) -> None:
-    """Put the digests into a spec whose image has none. A node that could run it asks the registry.
+    """Add digests to an image that has none. A node that could run it queries the registry.
 
     A tag is looked up once for an apply, so its dry run and all of its parts get the same digests.
 
     Raises:
         InvalidRequest: the registry has no such image for these nodes, or refuses the login.
-        Refused: no node could ask.
+        Refused: no node could query the registry.
     """
     image = spec.get("image")
     if not image or image["digests"] or "@" in image["reference"]:
@@ -80,9 +80,11 @@ async def pin_image(core: Server, spec: Any, actor: str, submission: Submission)
     name, secret = image["reference"], image["secret"]
     login = secret and await core.open_secret(secret)
     if secret and not login:
-        why = f"there is no secret {secret} with a login: `zlayerd secret put {secret}` stores one"
-        raise InvalidRequest(f"image_secret: {why}", code="invalid")
-    if not (nodes := _able_nodes(core, spec["place"])):
+        reason = (
+            f"there is no secret {secret} with a login: `zlayerd secret put {secret}` stores one"
+        )
+        raise InvalidRequest(f"image_secret: {reason}", code="invalid")
+    if not (nodes := _eligible_nodes(core, spec["place"])):
         raise _unresolved(
             f"no ready node that could run {name} has Podman and crun: install both and restart the"
             " daemon, whose log says what it lacks"
@@ -117,14 +119,14 @@ async def _ask_nodes(
 
 
 def _unresolved(reason: str) -> Refused:
-    return Refused(f"image: {reason}; {_WAY_OUT}", code="image_unresolved")
+    return Refused(f"image: {reason}; {_ADVICE}", code="image_unresolved")
 
 
 def _check_architectures(core: Server, image: Any, place: Any) -> None:
-    """Refuse an image that no node can run, unless `arch` says that such a node is awaited."""
+    """Reject an image that no node can run, unless `arch` says to wait for such a node."""
     seen = set()
     for page in _pages(core):
-        seen |= {one["inventory"]["arch"] for one in page if one["inventory"]}
+        seen |= {node["inventory"]["arch"] for node in page if node["inventory"]}
         if place["arch"] or seen & image["digests"].keys():
             return
     built, present = " and ".join(image["digests"]), " and ".join(sorted(seen))
@@ -142,19 +144,21 @@ def _pages(core: Server, **query: Any) -> Iterator[list[Any]]:
         after = page[-1]["id"]
 
 
-def _able_nodes(core: Server, place: Any) -> list[Any]:
-    """Return some nodes that the service could be placed on: no other may see its login."""
-    selector = ",".join(filter(None, (place["selector"], _of_project(core))))
+def _eligible_nodes(core: Server, place: Any) -> list[Any]:
+    """Return some nodes that could run the service. No other node may see its registry login."""
+    selector = ",".join(filter(None, (place["selector"], _project_selector(core))))
     for page in _pages(core, states=["Ready"], selector=selector):
-        able = [
-            one for one in page if (has := one["inventory"]) and has.get("containers") == "images"
+        eligible = [
+            node
+            for node in page
+            if (inventory := node["inventory"]) and inventory.get("containers") == "images"
         ]
-        if able := [one for one in able if place.get("node") in (None, one["id"])]:
-            return able
+        if eligible := [node for node in eligible if place.get("node") in (None, node["id"])]:
+            return eligible
     return []
 
 
-def _of_project(core: Server) -> str:
+def _project_selector(core: Server) -> str:
     """Return the selector of the project that this view of the core is limited to, if any."""
     name = getattr(core, "project", None)
     return parse(core.projects(name))["items"][0]["settings"]["select"] if name else ""

@@ -35,13 +35,14 @@ class JobChanged(TypedDict):
     revision: int
     version: int
     is_new: bool
-    #: In a dry run of a declaration: it is there already, and no run is due or has to be retried.
+    #: In a dry run of a declaration: the declaration is already in effect, and no run is due or has
+    #: to be retried.
     up_to_date: NotRequired[bool]
     #: Number of the run that the change created or affected; null if there is none.
     run: int | None
     #: Numbers of the queued runs that a new version cancelled; `notes` says whose they were.
     cancelled: NotRequired[list[int]]
-    #: Of a retry: the runs that were cancelled for this one, and are queued again.
+    #: For a retry: the runs that had been cancelled because of this run, and are queued again.
     revived: NotRequired[list[RevivedRun]]
     #: Why tasks of that run cannot be placed.
     reasons: list[ReasonCount]
@@ -73,17 +74,18 @@ class JobOperations:
         """
         spec = noted(job_to_spec(job), note)
         await keep_digests(cast("Server", self.core), job, spec)
-        if only is not None and (own := spec.get("job")):
-            own["only"] = only_to_spec(only)
+        if only is not None and (job_spec := spec.get("job")):
+            job_spec["only"] = only_to_spec(only)
         try:
-            done = await self._change({"apply": {"spec": spec}})
-        except InvalidRequest as error:  # In the file, the keys of the spec's `job` are at the top.
+            result = await self._change({"apply": {"spec": spec}})
+        # A job file has the keys of the spec's `job` at its top level.
+        except InvalidRequest as error:
             renamed = InvalidRequest(str(error).removeprefix("job."), code=error.code)
             renamed.field = error.field.removeprefix("job.")
             raise renamed from None
         notes = [*advise(job), *account_notes(self.core, job, self.member.user)]
         notes += stop_notes(self.core, job)
-        return {**done, "notes": [*done["notes"], *notes]}
+        return {**result, "notes": [*result["notes"], *notes]}
 
     async def trigger(self) -> JobChanged:
         """Add a run of the newest version."""
@@ -115,7 +117,7 @@ class JobOperations:
         return await self._change({"job": {"retry": {"run": run}}})
 
     async def fetched(self, run: int | None) -> JobChanged:
-        """Note that all outputs of a run, or of the newest, were downloaded."""
+        """Record that all outputs of a run, or of the newest, were downloaded."""
         return await self._change({"job": {"fetched": {"run": run}}})
 
     async def remove(self) -> JobChanged:
@@ -133,21 +135,21 @@ class JobOperations:
             self.member,
             self.submission,
         )
-        done = await record.change(verb)
+        result = await record.change(verb)
         changed: JobChanged = {
-            "name": done["name"],
-            "revision": done["revision"],
-            "version": done["version"],
-            "is_new": done["is_new"],
-            "run": done.get("run"),
-            "cancelled": done.get("cancelled", []),
-            "reasons": done["reasons"],
-            "notes": done["notes"],
-            "partial": done.get("partial", []),
+            "name": result["name"],
+            "revision": result["revision"],
+            "version": result["version"],
+            "is_new": result["is_new"],
+            "run": result.get("run"),
+            "cancelled": result.get("cancelled", []),
+            "reasons": result["reasons"],
+            "notes": result["notes"],
+            "partial": result.get("partial", []),
         }
-        if revived := done.get("revived"):
+        if revived := result.get("revived"):
             changed["revived"] = revived
-        return {**changed, "up_to_date": True} if done.get("up_to_date") else changed
+        return {**changed, "up_to_date": True} if result.get("up_to_date") else changed
 
 
 async def read_job(
@@ -178,12 +180,12 @@ async def read_job(
 
 
 async def list_jobs(core: Administers, most: int | None = None) -> Sequence[JobSummary]:
-    """Return the jobs of all projects; it stops at the first page that makes more than `most`."""
-    found: list[JobSummary] = []
+    """Return the jobs of all projects, stopping after the page that exceeds `most`."""
+    jobs: list[JobSummary] = []
     while True:
-        after = found[-1]["name"] if found else ""
+        after = jobs[-1]["name"] if jobs else ""
         query: JobsQuery = {"after": after, "limit": _PAGE, "project": "*"}
         page = (await core.admin_request({"jobs": query}))["items"]
-        found += page
-        if len(page) < _PAGE or (most is not None and len(found) > most):
-            return found
+        jobs += page
+        if len(page) < _PAGE or (most is not None and len(jobs) > most):
+            return jobs

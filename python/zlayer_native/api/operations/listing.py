@@ -22,7 +22,7 @@ async def page_of(
         NoLeader: no server leads.
     """
     request: Any = {kind: {"after": after, "limit": limit, **filters}}
-    # A leader from before projects refuses the field. It has `default` alone.
+    # A leader that predates projects rejects the field, and has only `default` anyway.
     if all_projects and core.project_count() > 1:
         request[kind]["project"] = "*"
     return await core.admin_request(request)

@@ -1,4 +1,4 @@
-"""The way to a cluster through the core of this process."""
+"""The backend that reaches a cluster through the core in this process."""
 
 # ruff: noqa: D102 - see ClusterBackend
 
@@ -74,19 +74,20 @@ class LocalBackend:
             job = await read_job(self._core, name, **query)
             return {**job, "spec": job_declaration_of(name, job["spec"])}
         why = query.get("why", False)
-        found = await self._core.admin_request({"service": {"name": name, "why": why}})
-        return {**found, "spec": declaration_of(name, found["wanted"], found["spec"])}
+        service = await self._core.admin_request({"service": {"name": name, "why": why}})
+        return {**service, "spec": declaration_of(name, service["wanted"], service["spec"])}
 
     async def listing(
         self, kind: Kind, after: str, limit: int, *, all_projects: bool = False
     ) -> Sequence[Any]:
         if all_projects and not after:
-            await self._core.read_barrier()  # A project may be new to this server.
+            await self._core.read_barrier()  # This server may not have applied a new project yet.
         page = await page_of(self._core, kind, after, limit, all_projects=all_projects)
         return [*page["items"]]
 
     def everywhere(self) -> LocalBackend:
-        return self  # Nobody has chosen its scope: it is the whole cluster, or a token's limit.
+        # The scope is already as wide as possible: the whole cluster, or the token's project.
+        return self
 
     def locate(self, *names: str) -> tuple[LocalBackend, Sequence[str]]:
         return self, names
@@ -202,7 +203,7 @@ class LocalBackend:
         return dict(json.loads(content))
 
     async def nodes(self, selector: str, after: int, limit: int, *, stale: bool) -> Any:
-        # Reading a page takes milliseconds; other tasks run before the next one.
+        # Reading a page takes milliseconds, so yield to other tasks before each one.
         await (asyncio.sleep(0) if stale or after else self._core.read_barrier())
         if stale:
             self._core.check_open()
@@ -214,16 +215,16 @@ class LocalBackend:
         return dict(page)
 
     async def find_node(self, wanted: str, *, or_client: bool = False) -> int:
-        found: list[int] = []
+        matches: list[int] = []
         after = 0
         while page := (await self.nodes("", after, 1000, stale=False))["items"]:
-            found += (one["id"] for one in page if wanted in (str(one["id"]), one["name"]))
+            matches += (node["id"] for node in page if wanted in (str(node["id"]), node["name"]))
             after = page[-1]["id"]
-        if not found:
+        if not matches:
             raise NodeNotFound(f"there is no node {wanted}", code="node_not_found")
-        if found[1:]:
-            raise Refused(f"{len(found)} nodes are named {wanted}: give the id", code="ambiguous")
-        return found[0]
+        if matches[1:]:
+            raise Refused(f"{len(matches)} nodes are named {wanted}: give the id", code="ambiguous")
+        return matches[0]
 
     async def change_node(self, node_id: int, what: str, **body: Any) -> None:
         node = NodeOperations(self._core, owner())

@@ -17,7 +17,7 @@ class NodeOperations:
     actor: str
 
     async def cordon(self, node_id: int, *, on: bool) -> None:
-        """Keep new replicas from a node, or allow them again."""
+        """Stop placing new replicas on a node, or allow that again."""
         await self._propose({"type": "set_cordoned", "node_id": node_id, "cordoned": on})
 
     async def drain(
@@ -31,7 +31,7 @@ class NodeOperations:
     ) -> None:
         """Start or stop moving a node's replicas to other nodes."""
         command: SetDraining = {"type": "set_draining", "node_id": node_id, "draining": on}
-        # Left out unless they are given: they need higher feature levels.
+        # These fields need higher feature levels, so they are sent only if they are set.
         if force:
             command["force"] = True
         if keep_serving:
@@ -51,7 +51,7 @@ class NodeOperations:
         await self._propose({"type": "set_name", "node_id": node_id, "name": name})
 
     async def choose_machine(self, node_id: int, machine: MachineChoice) -> None:
-        """Settle which of two machines is a node."""
+        """Decide which of two machines may use a node's identity."""
         await self._propose({"type": "choose_machine", "node_id": node_id, "choice": machine})
 
     async def grant(self, node_id: int, add: list[str], remove: list[str]) -> None:
@@ -63,7 +63,7 @@ class NodeOperations:
     async def remove(self, node_id: int, *, force: bool = False) -> None:
         """Remove a node or a client permanently; with `force`, even if it runs a singleton."""
         command: RemoveNode = {"type": "remove_node", "node_id": node_id}
-        if force:  # Left out otherwise: it needs feature level 4.
+        if force:  # Sent only if set, because it needs feature level 4.
             command["force"] = True
         await self._propose(command)
 

@@ -1,4 +1,4 @@
-"""What only the leader knows of nodes: their sessions, and so their health."""
+"""Fetches what only the leader knows about nodes: their sessions, and therefore their health."""
 
 from __future__ import annotations
 
@@ -11,18 +11,19 @@ from zlayer_native.errors import ZLayerError
 from zlayer_native.model.generated.views import Node
 from zlayer_native.system.time_limits import time_limit
 
-#: Seconds for the leader to say what it observes. Chosen: a list does not wait for a dead one.
+#: Time limit for the leader's observations. It is short, so that listing nodes does not wait for a
+#: dead leader.
 _OBSERVE_SECS = 1.0
-#: Feature level from which every leader can say it. An older one refuses the question, which is
-#: then asked again for all of that time.
+#: First feature level at which every leader supports the request. An older leader would reject it,
+#: and it would be retried until the time limit.
 _OBSERVE_LEVEL = 3
 
 
 async def observe(core: Server, nodes: Sequence[Node]) -> bool:
-    """Fill in what only the leader observes; return whether anything was.
+    """Fill in the fields that only the leader observes; return whether any were filled in.
 
-    It stays unknown while no leader answers. In mode `static` each server observes the others
-    itself, and takes only the leader's verdicts on those that both reach.
+    They stay unknown while no leader responds. In mode `static` each server observes the others
+    itself, and takes only the leader's verdicts on the nodes that both can reach.
     """
     unknown = [node["id"] for node in nodes if node["connected"] is None]
     if not unknown and not (nodes and all(node["role"] == "server" for node in nodes)):
@@ -37,11 +38,11 @@ async def observe(core: Server, nodes: Sequence[Node]) -> bool:
         async with time_limit(_OBSERVE_SECS):
             observed = await core.admin_request({"observed": {"ids": ids}})
         for node in nodes:
-            if (seen := observed.get(str(node["id"]))) is None:
+            if (observation := observed.get(str(node["id"]))) is None:
                 continue
             if unknown:
-                node.update(seen)  # type: ignore[typeddict-item]
-            elif node["connected"] and seen["connected"] and "verdict" in seen:
-                node["verdict"] = seen["verdict"]
+                node.update(observation)  # type: ignore[typeddict-item]
+            elif node["connected"] and observation["connected"] and "verdict" in observation:
+                node["verdict"] = observation["verdict"]
         return True
     return False

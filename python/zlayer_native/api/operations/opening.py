@@ -16,15 +16,17 @@ if TYPE_CHECKING:
     from zlayer_native._bridge.server import Server
     from zlayer_native.model.generated.commands import NoteAccess
 
-#: Seconds in which a worker has to bring a stream.
+#: Seconds within which a worker has to open a stream.
 _OPEN_SECS = 5.0
-#: The kind that only a server's own operations may open: its worker checks no rights.
+#: The kind of stream that only the server's own operations may open, because the worker checks no
+#: permissions for it.
 VOLUMES_KIND = "volumes"
-#: The kinds that are an event, as people know them.
+#: The kinds of streams that are recorded as events, with the names that users know them by.
 _RECORDED = {"exec": "exec", "cp": "cp", "attach": "run -i", "port-forward": "port-forward"}
-#: A forwarded port has a stream for each connection: those within these seconds are one event.
+#: A forwarded port opens a stream for each connection. All streams within this many seconds are
+#: recorded as one event.
 _FORWARD_SECS = 600.0
-#: When each was recorded, by server, caller and replica; the oldest first.
+#: When each forward was recorded, by server, caller and replica; the oldest first.
 _forwards: dict[tuple[int, str, str], float] = {}
 
 
@@ -38,11 +40,11 @@ async def open_stream(
 ) -> Stream:
     """Return a stream of this kind once its worker has accepted it.
 
-    With `lanes`, the worker gives out only the files that the lanes with these fences have left.
+    With `lanes`, the worker serves only the files left by the lanes with these fences.
 
     Raises:
         Refused: the worker is too old, or does not serve this kind.
-        Unreachable: it is not connected, or does not answer.
+        Unreachable: the worker is not connected, or does not respond.
     """
     number = secrets.randbits(63)
     stream = await SocketStream.of(core.expect_stream(node_id, number))
@@ -50,15 +52,15 @@ async def open_stream(
         limit = {} if lanes is None else {"lanes": lanes}
         await stream.send({"kind": kind, "caller": caller, "replica": replica, **limit})
         async with time_limit(_OPEN_SECS):
-            can = await core.admin_request(
+            is_supported = await core.admin_request(
                 {"open_stream": {"node_id": node_id, "server": core.node_id, "id": number}}
             )
-            if can is None:
+            if is_supported is None:
                 raise broken("its worker is not connected, or only to a server before 0.2.0")
-            if not can:
+            if not is_supported:
                 raise Refused("its worker is older than 0.2.0: upgrade it", code="older_worker")
             acceptance, _ = await stream.receive()
-        if acceptance.get("is_missing"):  # The worker's next frame says so to the caller.
+        if acceptance.get("is_missing"):  # The worker's next frame tells the caller that.
             return stream
         if kind == "port-forward":
             await _record_forward(core, node_id, caller, replica)
@@ -84,5 +86,5 @@ async def _record_forward(core: Server, node_id: int, caller: str, replica: str)
 async def _record(core: Server, node_id: int, kind: str, caller: str, replica: str) -> None:
     detail = f"{_RECORDED[kind]} {replica.rpartition('.')[0]}"
     command: NoteAccess = {"type": "note_access", "node_id": node_id, "detail": detail}
-    with contextlib.suppress(FeatureLevelTooLow):  # The audit log has it all the same.
+    with contextlib.suppress(FeatureLevelTooLow):  # The audit log still records the access.
         await core.propose({"type": "by", "actor": caller, "command": command})

@@ -1,6 +1,6 @@
-"""The output of a service or a run as it is written: part after part, from one server.
+"""Follows the output of a service or a run as it is written, in parts, through one server.
 
-A part comes as soon as there is more, and at least every second. The reader ends the flow.
+A part is yielded as soon as there is new output, and at least every second, until the reader stops.
 """
 
 from __future__ import annotations
@@ -29,7 +29,8 @@ if TYPE_CHECKING:
 
 #: Seconds between two checks for new replicas of a service.
 _SERVICE_SECS = 0.5
-#: Longest wait for a change of a job. Why a run waits may change without a new revision.
+#: Maximum wait for a change of a job, in milliseconds. The reason why a run waits can change
+#: without a new revision.
 _JOB_MS = 1000
 
 
@@ -38,50 +39,50 @@ async def service_parts(
 ) -> AsyncGenerator[Output]:
     """Yield the parts of a service's output; `which` and the errors are those of `read_output`.
 
-    Once the service is removed, its replicas are read to their end before the error.
+    If the service is removed, its replicas' remaining output is yielded before the error is raised.
     """
 
-    async def look(secs: float) -> ServiceView:
+    async def poll(secs: float) -> ServiceView:
         await asyncio.sleep(secs)
         return await core.admin_request({"service": {"name": name, "why": False}})
 
-    found = await look(0)
+    service = await poll(0)
     with contextlib.closing(StreamedLogs(core, name, None, hold=False)) as logs:
-        source, looking = cast("Administers", logs), start(look(_SERVICE_SECS))
+        source, polling = cast("Administers", logs), start(poll(_SERVICE_SECS))
         logs.tail = tail
         try:
             while True:
-                part = await read_output(source, name, cursors, found=found, **which)
+                part = await read_output(source, name, cursors, found=service, **which)
                 cursors = part["cursors"]
                 if not _has_more(part):
-                    logs.tail = None  # Later replicas are read whole.
+                    logs.tail = None  # Replicas that start later are read from the beginning.
                 yield part
                 if not _has_more(part):
-                    await logs.wait(part["replicas"], looking)
-                if looking.done():
-                    found, looking = looking.result(), start(look(_SERVICE_SECS))
+                    await logs.wait(part["replicas"], polling)
+                if polling.done():
+                    service, polling = polling.result(), start(poll(_SERVICE_SECS))
         except ServiceNotFound:
             logs.forget_waits()
             async for last in _last_parts(source, name, part, which):
                 yield last
             raise
         finally:
-            _drop(looking)
+            _drop(polling)
 
 
 async def run_parts(core: Server, name: str, position: Position) -> AsyncGenerator[RunOutput]:
     """Yield the parts of a run's output; raises as `read_run_output`."""
     task, cursors = position.get("task"), position.get("cursors", "")
 
-    async def look(known: JobView) -> JobView:
-        await asyncio.sleep(runs.pause(known["run"]))
-        run = known["run"] and known["run"]["run"]
+    async def poll(previous: JobView) -> JobView:
+        await asyncio.sleep(runs.pause(previous["run"]))
+        run = previous["run"] and previous["run"]["run"]
         return await read_job(
             core,
             name,
             run=run or None,
             task=task,
-            after_revision=known["revision"],
+            after_revision=previous["revision"],
             wait_ms=_JOB_MS,
         )
 
@@ -89,42 +90,44 @@ async def run_parts(core: Server, name: str, position: Position) -> AsyncGenerat
     with contextlib.closing(
         StreamedLogs(core, name, task, hold=position.get("hold", False))
     ) as logs:
-        source, looking = cast("Administers", logs), start(look(job))
+        source, polling = cast("Administers", logs), start(poll(job))
         logs.tail = position.get("tail")
         try:
             while True:
                 if runs.has_ended(job["run"]):
-                    logs.forget_waits()  # The last words may be on their way.
+                    logs.forget_waits()  # The final output may still be in transit.
                 logs.reads_ahead = position.get("raw", False) and len(job["lanes"]) == 1
                 part = await read_lanes(source, job, position, Cursors.parse(cursors))
                 cursors = part["cursors"]
                 yield part
                 if not part["more"]:
                     logs.tail = None
-                    await logs.wait(part["replicas"], looking)
-                if looking.done():
-                    job = looking.result()
-                    looking = start(look(job))
+                    await logs.wait(part["replicas"], polling)
+                if polling.done():
+                    job = polling.result()
+                    polling = start(poll(job))
         finally:
-            _drop(looking)
+            _drop(polling)
 
 
 def _has_more(part: Output) -> bool:
-    readable = (one for one in part["replicas"] if not one["failed"])
-    return any(one["end"] is None or one["position"] < one["end"] for one in readable)
+    readable = (replica for replica in part["replicas"] if not replica["failed"])
+    return any(
+        replica["end"] is None or replica["position"] < replica["end"] for replica in readable
+    )
 
 
 def _drop(task: asyncio.Task[Any]) -> None:
     if not task.cancel() and not task.cancelled():
-        task.exception()  # Nobody needs it any more.
+        task.exception()  # Mark the exception as retrieved.
 
 
 async def _last_parts(
     source: Administers, name: str, before: Output, which: dict[str, Any]
 ) -> AsyncGenerator[Output]:
-    """Yield what the replicas of a service that was removed wrote last."""
+    """Yield the remaining output of the replicas of a removed service."""
     options = {key: which[key] for key in ("since_ms", "brief") if key in which}
-    for replica in (one for one in before["replicas"] if not one["ended"]):
+    for replica in (replica for replica in before["replicas"] if not replica["ended"]):
         place: Any = {
             "node_id": replica["node_id"],
             "slot": replica["slot"],
@@ -133,7 +136,7 @@ async def _last_parts(
         cursors, has_more = before["cursors"], True
         while has_more:
             part = await read_last_output(source, name, cursors, **place, **options)
-            for one in (*part["items"], *part["errors"]):
-                one["node_name"] = replica["node_name"]
+            for entry in (*part["items"], *part["errors"]):
+                entry["node_name"] = replica["node_name"]
             cursors, has_more = part["cursors"], part["cursors"] != cursors
             yield part

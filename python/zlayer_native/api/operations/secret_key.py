@@ -31,8 +31,8 @@ class SecretKey:
     """Encrypts and decrypts the secrets of one cluster.
 
     Attributes:
-        key_id: tells this key from others, and reveals nothing about it.
-        session_key: a key of its own for the sessions of browsers.
+        key_id: identifies this key without revealing anything about it.
+        session_key: a separate key for browser sessions.
     """
 
     def __init__(self, material: bytes) -> None:
@@ -59,7 +59,7 @@ class SecretKey:
         }
 
     def name_for(self, project: str, owner: str, value: bytes) -> str:
-        """Return the name that an owner's equal values share. It is no help in guessing them."""
+        """Return a name that is the same for an owner's equal values, and does not leak them."""
         digest = hmac.digest(self._name_key, f"{project}\0{owner}\0".encode() + value, "sha256")
         return f"job-{digest[:_ID_BYTES].hex()}"
 

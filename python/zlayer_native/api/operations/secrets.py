@@ -27,7 +27,7 @@ class SecretSummary(TypedDict):
     updated_by: str
     #: Names of the services that use it.
     services: list[str]
-    #: Those of them that are jobs; left out if there are none.
+    #: The jobs among `services`; left out if there are none.
     jobs: NotRequired[list[str]]
     #: False if it was restored from a backup without the original cluster's keys; set it again.
     is_readable: bool
@@ -45,8 +45,8 @@ class SecretStored(TypedDict):
     changed: bool
     #: Names of the services and jobs that got a new version; services now replace their replicas.
     restarted: list[str]
-    #: Names of those that keep the old value until they are applied again, because their project's
-    #: settings have changed; left out if there are none.
+    #: Names of the services and jobs that keep the old value until they are applied again, because
+    #: their project's settings have changed; left out if there are none.
     outdated: NotRequired[list[str]]
 
 
@@ -67,8 +67,8 @@ class SecretsStored(TypedDict):
     secrets: list[SecretVersion]
     #: Names of the services and jobs that got a new version, which has all the new values.
     restarted: list[str]
-    #: Names of those that keep the old values until they are applied again, because their
-    #: project's settings have changed.
+    #: Names of the services and jobs that keep the old values until they are applied again, because
+    #: their project's settings have changed.
     outdated: list[str]
 
 
@@ -84,19 +84,19 @@ class SecretOperations:
         """Encrypt and store a value; `for_job` is described at `NewSecret`."""
         _check_name(name)
         _check_size("value", value)
-        full = qualify(self.core.project, name)
-        sealed = self.key.seal(full, value)
+        qualified = qualify(self.core.project, name)
+        sealed = self.key.seal(qualified, value)
         if for_job:
             sealed["for_job"] = True
-        command: Command = {"type": "put_secret", "name": full, "value": sealed}
-        done = cast("SecretWritten", await self._propose(command))
+        command: Command = {"type": "put_secret", "name": qualified, "value": sealed}
+        outcome = cast("SecretWritten", await self._propose(command))
         stored: SecretStored = {
             "name": name,
-            "version": done["version"],
-            "changed": done["changed"],
-            "restarted": [*map(local_name, done["restarted"])],
+            "version": outcome["version"],
+            "changed": outcome["changed"],
+            "restarted": [*map(local_name, outcome["restarted"])],
         }
-        if outdated := done.get("outdated"):
+        if outdated := outcome.get("outdated"):
             stored["outdated"] = [*map(local_name, outdated)]
         return stored
 
@@ -112,18 +112,22 @@ class SecretOperations:
         for name, value in values.items():
             _check_name(name)
             _check_size(f"values.{name}", value)
-            full = qualify(self.core.project, name)
-            sealed[full] = self.key.seal(full, value)
-        done = cast(
+            qualified = qualify(self.core.project, name)
+            sealed[qualified] = self.key.seal(qualified, value)
+        outcome = cast(
             "SecretsWritten", await self._propose({"type": "put_secrets", "values": sealed})
         )
         return {
             "secrets": [
-                {"name": local_name(name), "version": version, "changed": name in done["changed"]}
-                for name, version in sorted(done["versions"].items())
+                {
+                    "name": local_name(name),
+                    "version": version,
+                    "changed": name in outcome["changed"],
+                }
+                for name, version in sorted(outcome["versions"].items())
             ],
-            "restarted": [*map(local_name, done["restarted"])],
-            "outdated": [*map(local_name, done["outdated"])],
+            "restarted": [*map(local_name, outcome["restarted"])],
+            "outdated": [*map(local_name, outcome["outdated"])],
         }
 
     async def remove(self, name: str) -> None:
@@ -135,7 +139,7 @@ class SecretOperations:
         """Return the project's secrets by name, or all in the core's scope."""
         core = self.core if all_projects else self.core.within(self.core.project)
         await self.core.read_barrier()
-        found = []
+        summaries = []
         for item in parse(core.secrets())["items"]:
             summary: SecretSummary = {
                 "name": item["name"],
@@ -149,8 +153,8 @@ class SecretOperations:
                 summary["jobs"] = jobs
             if item.get("for_job"):
                 summary["for_job"] = True
-            found.append(summary)
-        return found
+            summaries.append(summary)
+        return summaries
 
     async def _propose(self, command: Command) -> object:
         return await self.core.propose({"type": "by", "actor": self.actor, "command": command})
@@ -158,11 +162,11 @@ class SecretOperations:
 
 def _check_size(field: str, value: bytes) -> None:
     if not 1 <= len(value) <= VALUE_BYTES_MAX:
-        why = f"{field}: a secret has 1 to {VALUE_BYTES_MAX} bytes, got {len(value)}"
-        raise InvalidRequest(why, code="invalid")
+        reason = f"{field}: a secret has 1 to {VALUE_BYTES_MAX} bytes, got {len(value)}"
+        raise InvalidRequest(reason, code="invalid")
 
 
 def _check_name(name: str) -> None:
-    # Not quoted: the value may have been given in its place.
+    # The error does not quote the name, because the user may have passed the value by mistake.
     if not labels.is_name(name):
         raise InvalidRequest(f"name: expected {labels.NAME_EXPECTED}", code="invalid")

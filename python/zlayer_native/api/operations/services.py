@@ -24,9 +24,9 @@ def noted(spec: Spec, note: VersionNote | None) -> Spec:
 
 
 class Member(NamedTuple):
-    """What matters of a caller's token within a project, beside its name."""
+    """The attributes of a caller's token that matter within a project, besides its name."""
 
-    #: The account that its work runs as; None for the project's.
+    #: The account that its services and jobs run as; None for the project's account.
     user: str | None = None
     is_admin: bool = False
 
@@ -57,9 +57,9 @@ class ServiceOperations:
         """Create or update the service; the result's notes include advice on the declaration."""
         spec = noted(to_spec(service), note)
         await keep_digests(cast("Server", self.core), service, spec)
-        done = await self.change({"apply": {"replicas": service.replicas, "spec": spec}})
+        result = await self.change({"apply": {"replicas": service.replicas, "spec": spec}})
         notes = [*advise(service), *account_notes(self.core, service, self.member.user)]
-        return {**done, "notes": [*done["notes"], *notes]}
+        return {**result, "notes": [*result["notes"], *notes]}
 
     async def scale(self, replicas: int | None, by: int | None = None) -> ServiceChanged:
         """Set the number of replicas or, without one, change it `by` a difference."""

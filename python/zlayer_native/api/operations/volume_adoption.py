@@ -1,4 +1,4 @@
-"""Adoption: a copy that a worker has found on its disk becomes a volume's data."""
+"""Adoption: making a copy that a worker has found on its disk the data of a volume."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ if TYPE_CHECKING:
     from zlayer_native._bridge.server import Server
     from zlayer_native.model.generated.admin import FoundCopy
 
-#: Services whose volumes are adopted at a time.
-_AT_ONCE = 16
+#: Number of services whose volumes are adopted concurrently.
+_CONCURRENCY = 16
 
 
 class VolumeAdopted(TypedDict):
-    """A volume that has taken over data that was found."""
+    """A volume that has adopted found data."""
 
     name: str
     project: str
@@ -39,7 +39,7 @@ class VolumeSkipped(TypedDict):
 
 
 class VolumesAdopted(TypedDict):
-    """What became of all found volumes."""
+    """The result of adopting all found volumes."""
 
     adopted: list[VolumeAdopted]
     skipped: list[VolumeSkipped]
@@ -48,20 +48,24 @@ class VolumesAdopted(TypedDict):
 def found_copies(slot: Slot, node: int | str | None) -> list[FoundCopy]:
     """Return the found copies of the named volume, on one node or on all."""
     copies = [
-        one
-        for one in slot.view["found"]
-        if (one["copy"]["slot"], one["copy"]["name"]) == (slot.number, slot.volume)
-        and (node is None or str(node) in (str(one["node_id"]), one["node_name"]))
+        candidate
+        for candidate in slot.view["found"]
+        if (candidate["copy"]["slot"], candidate["copy"]["name"]) == (slot.number, slot.volume)
+        and (node is None or str(node) in (str(candidate["node_id"]), candidate["node_name"]))
     ]
-    # A machine that has enrolled again is also remembered as the node that it was.
-    seen = {one["copy"]["id"] for one in copies if slot.is_connected(one["node_id"])}
+    # A machine that has enrolled again also still appears as its former node. Skip that duplicate.
+    connected_ids = {
+        candidate["copy"]["id"] for candidate in copies if slot.is_connected(candidate["node_id"])
+    }
     return [
-        one for one in copies if slot.is_connected(one["node_id"]) or one["copy"]["id"] not in seen
+        candidate
+        for candidate in copies
+        if slot.is_connected(candidate["node_id"]) or candidate["copy"]["id"] not in connected_ids
     ]
 
 
 def check_reachable(slot: Slot, found: FoundCopy) -> None:
-    """Refuse a copy that is known only from a worker's last report."""
+    """Reject a copy whose worker is not connected."""
     if not slot.is_connected(node := found["node_id"]):
         raise Refused(
             f"that data of volume {slot.name} is on {slot.label(node)}, which is not connected:"
@@ -74,28 +78,32 @@ def _is_leftover(found: FoundCopy) -> bool:
     return "superseded_at" in found["copy"] or found["copy"].get("is_staged", False)
 
 
-def _chosen(slot: Slot, node: int | str | None) -> FoundCopy:
-    """Return the one copy that is meant. What a move has left is meant only with its node."""
+def _choose_copy(slot: Slot, node: int | str | None) -> FoundCopy:
+    """Choose the copy to adopt. A leftover of a move is chosen only if its node is named."""
     if not (copies := found_copies(slot, node)):
         where = "any node" if node is None else f"node {str(node)[:100]}"
-        why = f"no data of volume {slot.name} of project {slot.project} was found on {where}"
-        raise VolumeNotFound(f"{why}: see `zlayerd volume ls`", code="volume_not_found")
+        reason = f"no data of volume {slot.name} of project {slot.project} was found on {where}"
+        raise VolumeNotFound(f"{reason}: see `zlayerd volume ls`", code="volume_not_found")
     choose = f"`zlayerd volume adopt {slot.name} --node NODE --project {slot.project}`"
-    best = [one for one in copies if not _is_leftover(one)]
+    best = [candidate for candidate in copies if not _is_leftover(candidate)]
     if not best and node is not None:
-        best = [one for one in copies if not one["copy"].get("is_staged")] or copies[:1]
-    names = " and ".join(f"{one['node_name']} ({one['node_id']})" for one in best or copies)
+        best = [
+            candidate for candidate in copies if not candidate["copy"].get("is_staged")
+        ] or copies[:1]
+    names = " and ".join(
+        f"{candidate['node_name']} ({candidate['node_id']})" for candidate in best or copies
+    )
     if not best:
-        why = f"a move or an import has left this copy of {slot.name} on node {names}"
-        raise Refused(f"{why}, and it may be out of date: {choose} uses it", code="refused")
+        reason = f"a move or an import has left this copy of {slot.name} on node {names}"
+        raise Refused(f"{reason}, and it may be out of date: {choose} uses it", code="refused")
     if len(best) > 1:
-        why = f"the nodes {names} all have data of volume {slot.name}"
-        raise Refused(f"{why}: choose one with {choose}", code="refused")
+        reason = f"the nodes {names} all have data of volume {slot.name}"
+        raise Refused(f"{reason}: choose one with {choose}", code="refused")
     return best[0]
 
 
-async def _look_again(slot: Slot, node: int | str) -> None:
-    """Have a worker read its disk: somebody may have put the data there a moment ago."""
+async def _rescan(slot: Slot, node: int | str) -> None:
+    """Make a worker rescan its disk, in case the data was put there a moment ago."""
     with contextlib.suppress(ZLayerError, TimeoutError):
         await slot.ask(slot.find_node(node), {"measure": []})
         async with time_limit(REPORT_SECS):
@@ -113,30 +121,41 @@ async def adopt(
     *,
     is_named: bool = True,
 ) -> VolumeAdopted:
-    """Adopt the data of one volume. Unless it `is_named`, no other data may exist anywhere."""
+    """Adopt the data of one volume. Unless `is_named`, no other copy may exist anywhere."""
     slot = Slot(core, actor, project, name)
     await slot.read()
     slot.check_upgraded()
     record = slot.records.get(slot.volume)
     if record and record["has_data"] and not found_copies(slot, node):
-        own = slot.node(record["node_id"])
-        if own and (node is None or str(node) in (str(own["id"]), own["name"])):
-            return {"name": name, "project": project, "node_id": own["id"], "node": own["name"]}
+        current_node = slot.node(record["node_id"])
+        if current_node and (
+            node is None or str(node) in (str(current_node["id"]), current_node["name"])
+        ):
+            return {
+                "name": name,
+                "project": project,
+                "node_id": current_node["id"],
+                "node": current_node["name"],
+            }
     if node is not None and not found_copies(slot, node):
-        await _look_again(slot, node)
-    check_reachable(slot, found := _chosen(slot, node))
+        await _rescan(slot, node)
+    check_reachable(slot, found := _choose_copy(slot, node))
     target, copy = found["node_id"], found["copy"]
     if record is not None:
         where = slot.label(record["node_id"])
         if record["has_data"]:
-            why = f"volume {name} has its own data on {where}, and {slot.label(target)} has another"
+            reason = (
+                f"volume {name} has its own data on {where}, and {slot.label(target)} has another"
+            )
             remove = f"`zlayerd volume rm {name} --node {target} --project {project}`"
-            raise Refused(f"{why} copy: delete that with {remove}, or the volume", code="refused")
+            raise Refused(
+                f"{reason} copy: delete that with {remove}, or the volume", code="refused"
+            )
         may_return = record["has_data"] is None and slot.node(record["node_id"]) is not None
         if not is_named and may_return and record["id"] not in (0, copy["id"]):
-            why = f"{where} is away, and may have newer data of volume {name}"
+            reason = f"{where} is away, and may have newer data of volume {name}"
             use = f"`zlayerd volume adopt {name} --node {target} --project {project}`"
-            raise Refused(f"{why}: to go on without that, run {use}", code="refused")
+            raise Refused(f"{reason}: to go on without that, run {use}", code="refused")
     request = {"find": slot.qualified(slot.volume), "id": copy["id"]}
     former = None
     if slot.view["is_per_node"] and slot.number != target:  # The node has enrolled again.
@@ -154,33 +173,35 @@ async def adopt(
         target, {"activate": slot.qualified(slot.volume), "id": copy["id"], "adopt": True}
     )
     if former is not None and record is not None:
-        with contextlib.suppress(ZLayerError):  # Its replica may not have been given up yet.
+        with contextlib.suppress(ZLayerError):  # Its replica may still be assigned.
             async with former.held():
                 await former.forget()
     return {"name": slot.name, "project": project, "node_id": target, "node": found["node_name"]}
 
 
 async def adopt_all(core: Server, actor: str) -> VolumesAdopted:
-    """Adopt each found volume, of any project, about which there is no doubt."""
+    """Adopt every found volume, of any project, whose data is unambiguous."""
     by_service: dict[str, dict[str, None]] = {}
     for found in (await core.admin_request({"volumes": {}}))["found"]:
         copy = found["copy"]
         name = volume_name(copy["service"], copy["slot"], copy["name"])
         by_service.setdefault(copy["service"], {})[name] = None
-    done: VolumesAdopted = {"adopted": [], "skipped": []}
-    room = asyncio.Semaphore(_AT_ONCE)
+    result: VolumesAdopted = {"adopted": [], "skipped": []}
+    slots = asyncio.Semaphore(_CONCURRENCY)
 
-    async def each(project: str, names: dict[str, None]) -> None:
-        async with room:
+    async def adopt_service(project: str, names: dict[str, None]) -> None:
+        async with slots:
             for name in names:
                 try:
-                    done["adopted"].append(
+                    result["adopted"].append(
                         await adopt(core, actor, project, name, None, is_named=False)
                     )
                 except ZLayerError as error:
-                    done["skipped"].append({"name": name, "project": project, "why": str(error)})
+                    result["skipped"].append({"name": name, "project": project, "why": str(error)})
 
-    await asyncio.gather(*(each(project_of(one), names) for one, names in by_service.items()))
-    done["adopted"].sort(key=lambda one: (one["project"], one["name"]))
-    done["skipped"].sort(key=lambda one: (one["project"], one["name"]))
-    return done
+    await asyncio.gather(
+        *(adopt_service(project_of(service), names) for service, names in by_service.items())
+    )
+    result["adopted"].sort(key=lambda volume: (volume["project"], volume["name"]))
+    result["skipped"].sort(key=lambda volume: (volume["project"], volume["name"]))
+    return result

@@ -1,4 +1,4 @@
-"""One slot's volumes, for an operation on them: their records, their workers, and the hold."""
+"""The volumes of one slot during an operation: their records, their workers, and the hold."""
 
 from __future__ import annotations
 
@@ -39,22 +39,23 @@ _NAME = re.compile(
     r"([A-Za-z0-9][\w.-]{0,62})\.(0|[1-9]\d{0,9})\.([A-Za-z0-9][\w-]{0,62})", re.ASCII
 )
 _SHARED_NAME = re.compile(r"[A-Za-z0-9][\w-]{0,62}", re.ASCII)
-#: What a message says of the names of volumes.
+#: The format of volume names, for error messages.
 NAMES = "a name is SERVICE.SLOT.VOLUME, such as db.0.data, or that of a shared volume"
-#: The feature level from which on a worker keeps identities.
+#: First feature level at which a worker tracks the identities of volumes.
 _LEVEL = 6
-#: Seconds between two renewals of a hold, which the leader ends after 15.
+#: Seconds between renewals of a hold. The leader ends a hold after 15 seconds without one.
 _RENEW_SECS = 3.0
-#: Seconds for which a request is repeated while no server leads, and between two tries.
+#: Seconds for which a request is retried while there is no leader, and between two attempts.
 _ELECTION_SECS, _RETRY_SECS = 12.0, 0.1
-#: Seconds that a replica is waited for, by the state of its node. A lease may have to end first.
+#: Seconds to wait for a replica to stop, by the state of its node. A Suspect node's lease may have
+#: to expire first.
 _AWAY_SECS = {"Suspect": 60.0, "Unreachable": 5.0, "Left": 5.0}
-#: Seconds after which a silent worker is taken to be gone.
+#: Seconds of silence after which a worker counts as gone.
 _SILENCE_SECS = 6 * ALIVE_SECS
 
 
 def new_id() -> int:
-    """Return a random number above 0 that JSON's readers keep exact."""
+    """Return a random positive id that is small enough for any JSON parser to keep exact."""
     return secrets.randbits(52) + 1
 
 
@@ -63,13 +64,13 @@ def split(name: str) -> tuple[str, int, str]:
     if _SHARED_NAME.fullmatch(name):
         return shared_key("", name), 0, name
     if not (parts := _NAME.fullmatch(name)) or ".." in name or int(parts[2]) >> 32:
-        why = f"there is no volume {name[:200]}; {NAMES}"
-        raise VolumeNotFound(why, code="volume_not_found")
+        reason = f"there is no volume {name[:200]}; {NAMES}"
+        raise VolumeNotFound(reason, code="volume_not_found")
     return parts[1], int(parts[2]), parts[3]
 
 
 async def receive(stream: Stream) -> tuple[Head, bytes]:
-    """Wait for a worker's next frame, but not for one that has fallen silent."""
+    """Wait for a worker's next frame, skipping keep-alives, and fail if it falls silent."""
     while True:
         try:
             async with time_limit(_SILENCE_SECS):
@@ -81,62 +82,71 @@ async def receive(stream: Stream) -> tuple[Head, bytes]:
 
 
 class Slot:
-    """The volumes of the slot of the volume `name`; or that alone, if it is a shared one.
+    """All volumes in the slot of the volume `name`; only that volume if it is shared.
 
     Attributes:
-        view: what the leader said last of the service's volumes.
-        records: those of this slot, by their names within the service.
-        is_released: a hold has ended for certain, so that no switch under it can follow.
+        view: the leader's last response about the service's volumes.
+        records: the records of this slot, by their names within the service.
+        is_released: the hold has certainly ended, so no switch can still happen under it.
     """
 
     view: DisksView
     records: dict[str, VolumeRecord]
 
     def __init__(self, core: Server, actor: str, project: str, name: str) -> None:
-        self._core, self._actor, self.project, self.name = core, actor, project, name
+        self._core = core
+        self._actor = actor
+        self.project = project
+        self.name = name
         self.local_service, self.number, self.volume = split(name)
         self.service = qualify(project, self.local_service)
-        self._token, self.is_released = 0, False
+        self._token = 0
+        self.is_released = False
 
     def qualified(self, volume: str) -> str:
-        """Return what a worker calls one of its volumes."""
+        """Return the name by which a worker knows one of the slot's volumes."""
         return f"{self.service}.{self.number}.{volume}"
 
     def name_of(self, volume: str) -> str:
-        """Return what people call one of its volumes."""
+        """Return the name by which users know one of the slot's volumes."""
         return volume_name(self.service, self.number, volume)
 
     def tied(self) -> list[Slot]:
-        """Return the other slots that the move which was read last takes along, still unread."""
+        """Return the other slots that must move along, as of the last `read`. They are unread."""
         tied = self.view.get("tied", ())
-        names = (volume_name(one["service"], one["slot"], one["name"]) for one in tied)
+        names = (
+            volume_name(tied_slot["service"], tied_slot["slot"], tied_slot["name"])
+            for tied_slot in tied
+        )
         return [Slot(self._core, self._actor, self.project, name) for name in names]
 
     @property
     def node_id(self) -> int | None:
         """The node of its volumes; None if it has none."""
-        return next((one["node_id"] for one in self.records.values()), None)
+        return next((record["node_id"] for record in self.records.values()), None)
 
     @property
     def record(self) -> VolumeRecord:
-        """That of the named volume. Raises `VolumeNotFound`."""
+        """The record of the named volume. Raises `VolumeNotFound`."""
         if self.volume not in self.records:
-            why = f"there is no volume {self.name} in project {self.project}"
-            raise VolumeNotFound(why, code="volume_not_found")
+            reason = f"there is no volume {self.name} in project {self.project}"
+            raise VolumeNotFound(reason, code="volume_not_found")
         return self.records[self.volume]
 
     async def read(self, **move: int | None) -> None:
-        """Ask the leader; `move` are further fields of the query."""
+        """Fetch the records from the leader; `move` has further fields of the query."""
         request: Any = {"volumes": {"service": self.service, **move}}
-        self.view = await _repeated(lambda: self._core.admin_request(request))
-        own = (one for one in self.view["records"] if one["slot"] == self.number)
-        self.records = {one["name"]: one for one in own}
+        self.view = await _with_retries(lambda: self._core.admin_request(request))
+        records = (record for record in self.view["records"] if record["slot"] == self.number)
+        self.records = {record["name"]: record for record in records}
 
     def check_upgraded(self) -> None:
-        """Refuse what servers of 0.2.0 could not read."""
+        """Reject the operation while servers of 0.2.0, which can't read it, may be present."""
         if not self.view["identifies"]:
-            why = "this needs feature level 6 on all servers: see `zlayerd raft feature-level show`"
-            raise Refused(why, code="feature_level_too_low")
+            reason = (
+                "this needs feature level 6 on all servers: see `zlayerd raft feature-level show`"
+            )
+            raise Refused(reason, code="feature_level_too_low")
 
     def settings(self) -> Mapping[str, Any]:
         """Return the settings of its project."""
@@ -154,43 +164,45 @@ class Slot:
         return (self.node(node_id) or {}).get("state") in ("Ready", "Draining")
 
     def label(self, node_id: int) -> str:
-        """Return what a message calls a node."""
+        """Return a node's label for messages."""
         return f"node {(self.node(node_id) or {'name': node_id})['name']}"
 
     def find_node(self, wanted: int | str) -> int:
         """Return the id of the connected node with this id or name that the project may use."""
         query = {"states": ["Ready", "Draining"], "selector": self.settings().get("select", "")}
-        found, after = [], 0
+        matches, after = [], 0
         while page := parse(self._core.nodes(cast("Any", query | {"after_id": after})))["items"]:
-            found += [one["id"] for one in page if str(wanted) in (str(one["id"]), one["name"])]
+            matches += [
+                node["id"] for node in page if str(wanted) in (str(node["id"]), node["name"])
+            ]
             after = page[-1]["id"]
-        if len(found) > 1:
-            why = f"the nodes {', '.join(map(str, found))} are named {wanted}: give the id"
-            raise InvalidRequest(why, code="invalid")
-        if not found:
-            may = "" if self.project == DEFAULT else f" that project {self.project} may use"
-            why = f"there is no connected node {str(wanted)[:100]}{may}: see `zlayerd node ls`"
-            raise NodeNotFound(why, code="node_not_found")
-        return int(found[0])
+        if len(matches) > 1:
+            reason = f"the nodes {', '.join(map(str, matches))} are named {wanted}: give the id"
+            raise InvalidRequest(reason, code="invalid")
+        if not matches:
+            restriction = "" if self.project == DEFAULT else f" that project {self.project} may use"
+            reason = f"there is no connected node {str(wanted)[:100]}{restriction}"
+            raise NodeNotFound(f"{reason}: see `zlayerd node ls`", code="node_not_found")
+        return int(matches[0])
 
     @contextlib.contextmanager
     def blaming(self, node_id: int) -> Iterator[None]:
-        """Name the volume and the node in the errors of a worker."""
+        """Add the volume and the node to the errors of a worker."""
         try:
             yield
         except (Refused, Unreachable) as error:
-            why, code = f"volume {self.name} on {self.label(node_id)}: {error}", error.code
+            reason, code = f"volume {self.name} on {self.label(node_id)}: {error}", error.code
             kind = Unreachable if isinstance(error, Unreachable) else REFUSALS.get(code, Refused)
-            raise kind(why, code=code) from None
+            raise kind(reason, code=code) from None
 
     async def open(self, node_id: int, request: Mapping[str, Any]) -> Stream:
-        """Send a request to a worker that keeps identities, and return its stream."""
+        """Send a request to a worker, which must track identities, and return its stream."""
         with self.blaming(node_id):
             if (node := self.node(node_id)) is None:
                 raise Refused("the node was removed", code="refused")
             if ((node["inventory"] or {}).get("feature_level") or 0) < _LEVEL:
-                why = "its worker runs no services, or is older than 0.3.0: upgrade it"
-                raise Refused(why, code="older_worker")
+                reason = "its worker runs no services, or is older than 0.3.0: upgrade it"
+                raise Refused(reason, code="older_worker")
             stream = await open_stream(self._core, node_id, VOLUMES_KIND)
             try:
                 await stream.send(request)
@@ -200,12 +212,12 @@ class Slot:
         return stream
 
     async def ask(self, node_id: int, request: Mapping[str, Any]) -> Head:
-        """Return a worker's one answer to a request."""
+        """Send a request to a worker, and return its single response."""
         with await self.open(node_id, request) as stream, self.blaming(node_id):
             return (await receive(stream))[0]
 
     async def change(self, change: VolumeChange) -> None:
-        """Take a step under the hold. The core answers a repeat as it did the first time."""
+        """Commit a step under the hold. Steps are idempotent, so they are retried."""
         command: Command = {
             "type": "change_volumes",
             "service": self.service,
@@ -214,26 +226,26 @@ class Slot:
             "change": change,
         }
         by: Command = {"type": "by", "actor": self._actor, "command": command}
-        await _repeated(lambda: self._core.propose(by))
+        await _with_retries(lambda: self._core.propose(by))
 
     async def switch(self, node_id: int, number: int, others: Sequence[Slot]) -> None:
-        """Switch all its volumes and those of the `others` to the copies with one id, at once."""
+        """Atomically switch this slot's and the `others'` volumes to the copies with one id."""
         if not others:
             ids = dict.fromkeys(self.records, number)
             await self.change({"switch": {"node_id": node_id, "ids": ids}})
             return
         copies: list[SlotCopies] = [
             {
-                "service": one.service,
-                "slot": one.number,
-                "token": one._token,
-                "ids": dict.fromkeys(one.records, number),
+                "service": slot.service,
+                "slot": slot.number,
+                "token": slot._token,
+                "ids": dict.fromkeys(slot.records, number),
             }
-            for one in (self, *others)
+            for slot in (self, *others)
         ]
         command: Command = {"type": "switch_volumes", "node_id": node_id, "slots": copies}
         by: Command = {"type": "by", "actor": self._actor, "command": command}
-        await _repeated(lambda: self._core.propose(by))
+        await _with_retries(lambda: self._core.propose(by))
 
     async def forget(self) -> None:
         """Remove the record of the named volume."""
@@ -254,28 +266,29 @@ class Slot:
         if not self.records:
             yield
             return
-        before, self._token = self._copies(), new_id()
+        before = self._copies()
+        self._token = new_id()
         renewing = None
         try:
             await self.change("hold")
             renewing = start(self._renew())
             await self._wait_until_stopped(renewing)
             if self._has_changed(before):
-                why = f"another command has changed volume {self.name} meanwhile: try again"
-                raise Refused(why, code="refused")
+                reason = f"another command has changed volume {self.name} meanwhile: try again"
+                raise Refused(reason, code="refused")
             yield
         finally:
             if renewing is not None:
                 renewing.cancel()
-            with contextlib.suppress(ZLayerError):  # It also ends by itself.
+            with contextlib.suppress(ZLayerError):  # The hold also expires on its own.
                 await self.change("release")
                 self.is_released = True
 
     def _copies(self) -> dict[str, tuple[int, int]]:
-        return {name: (one["node_id"], one["id"]) for name, one in self.records.items()}
+        return {name: (record["node_id"], record["id"]) for name, record in self.records.items()}
 
     def _has_changed(self, before: dict[str, tuple[int, int]]) -> bool:
-        """A volume that had no id may have got one."""
+        """Whether any volume has another node or id. Getting its first id is no change."""
         now = self._copies()
         return now.keys() != before.keys() or any(
             now[name][0] != node or number not in (0, now[name][1])
@@ -288,12 +301,12 @@ class Slot:
             await self.change("renew")
 
     async def _wait_until_stopped(self, renewing: asyncio.Task[None]) -> None:
-        """A worker ends a replica within its stop policy; only one that is away may never."""
+        """Wait until the replica has stopped. That can only time out if its worker is away."""
         loop = asyncio.get_running_loop()
         state, since = "", loop.time()
         while True:
             await self.read()
-            if all(one["state"] != "in_use" for one in self.records.values()):
+            if all(record["state"] != "in_use" for record in self.records.values()):
                 return
             if renewing.done():
                 renewing.result()
@@ -301,10 +314,10 @@ class Slot:
             if node["state"] != state:
                 state, since = node["state"], loop.time()
             if loop.time() - since > _AWAY_SECS.get(state, math.inf):
-                own = f"{self.local_service}.{self.number}"
-                who = f"a user of {self.name}" if is_shared(self.service) else own
+                replica = f"{self.local_service}.{self.number}"
+                subject = f"a user of {self.name}" if is_shared(self.service) else replica
                 raise VolumeInUse(
-                    f"{who} may still run on node {node['name']},"
+                    f"{subject} may still run on node {node['name']},"
                     f" which is {node['state']}: once that machine is off, run"
                     f" `zlayerd node remove {node['id']} --force`",
                     code="volume_in_use",
@@ -312,8 +325,8 @@ class Slot:
             await asyncio.sleep(_RETRY_SECS)
 
 
-async def _repeated(request: Callable[[], Awaitable[Any]]) -> Any:
-    """Make a request that may be repeated, through an election."""
+async def _with_retries(request: Callable[[], Awaitable[Any]]) -> Any:
+    """Make an idempotent request, and retry it for the duration of an election."""
     deadline = asyncio.get_running_loop().time() + _ELECTION_SECS
     while True:
         try:

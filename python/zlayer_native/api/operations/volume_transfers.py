@@ -1,7 +1,7 @@
-"""Export, import and move of named volumes. The data passes through this server, unstored.
+"""Export, import and move of named volumes. The data streams through this server.
 
-A new copy is staged beside what is in use, and one entry of the log switches to it. Whatever is
-cut before that entry leaves the old data in use, and whatever is cut after it, the new.
+A new copy is staged next to the one in use, and a single log entry switches to it. An interruption
+before that entry leaves the old data in use, and one after it the new data.
 """
 
 from __future__ import annotations
@@ -23,19 +23,20 @@ from zlayer_native.system.time_limits import time_limit
 
 #: Seconds between two reports of progress.
 _PROGRESS_SECS = 0.1
-#: Seconds for tidying up on the workers. What is left after them is listed as `found`.
-_TIDY_SECS = 60.0
-#: Seconds in which a worker reports what is new on its disk.
+#: Time limit for cleaning up on the workers. Any copy that remains is listed as `found`.
+_CLEAN_UP_SECS = 60.0
+#: Seconds within which a worker reports changes on its disk.
 REPORT_SECS = 2.0
 
-#: Raises unless the caller may move the volume with a name.
+#: Raises unless the caller may move the volume with the given name.
 Check: TypeAlias = Callable[[str], Awaitable[None]]
 
 
 class VolumeCopied(TypedDict):
     """The result of an export, an import or a move."""
 
-    #: Name of each volume. A move takes all those of the slot, and those that share their users.
+    #: Name of each volume. A move includes all volumes of the slot, and those that share their
+    #: users.
     names: list[str]
     project: str
     #: The node that has them now.
@@ -47,19 +48,19 @@ class VolumeCopied(TypedDict):
 
 class _Progress:
     def __init__(self, tell: Tell, whole: int | None) -> None:
-        self._tell, self._whole, self._told_at = tell, whole, 0.0
+        self._tell, self._whole, self._reported_at = tell, whole, 0.0
         self.done = 0
 
     async def add(self, count: int) -> None:
         self.done += count
-        if time.monotonic() - self._told_at >= _PROGRESS_SECS:
-            self._told_at = time.monotonic()
+        if time.monotonic() - self._reported_at >= _PROGRESS_SECS:
+            self._reported_at = time.monotonic()
             whole = self._whole and max(self._whole, self.done)
             await self._tell({"done": self.done, "whole": whole})
 
 
 async def export(slot: Slot, write: Write, tell: Tell, *, stop: bool) -> VolumeCopied:
-    """Write a volume's archive. One that fails has no end, so that `import` refuses it."""
+    """Write a volume's archive. A failed export lacks the end marker, so `import` rejects it."""
     await slot.read()
     node_id = slot.record["node_id"]
     if stop:
@@ -85,29 +86,31 @@ async def import_(
     node: int | str | None,
     size: int | None,
 ) -> VolumeCopied:
-    """Replace a volume's data by an archive, or make the volume. Its replica stops last."""
+    """Replace or create a volume's data from an archive. Its replica stops only at the end."""
     await slot.read()
     slot.check_upgraded()
     if (target := slot.node_id if node is None else slot.find_node(node)) is None:
-        why = f"there is no volume {slot.name} in project {slot.project} yet"
-        raise InvalidRequest(f"{why}: to make it, choose its node with --node", code="invalid")
+        reason = f"there is no volume {slot.name} in project {slot.project} yet"
+        raise InvalidRequest(f"{reason}: to make it, choose its node with --node", code="invalid")
     if node is None and not slot.is_connected(target):
-        why = f"volume {slot.name} is on {slot.label(target)}, which is not connected"
-        raise Refused(f"{why}: start it, or choose another node with --node", code="refused")
+        reason = f"volume {slot.name} is on {slot.label(target)}, which is not connected"
+        raise Refused(f"{reason}: start it, or choose another node with --node", code="refused")
     check_can_leave(slot, target, [*slot.records])
-    number, progress = new_id(), _Progress(tell, size)
+    copy_id, progress = new_id(), _Progress(tell, size)
 
     async def counted() -> AsyncIterator[bytes]:
         async for chunk in chunks:
             yield chunk
             await progress.add(len(chunk))
 
-    await _stage(slot, target, _order(slot, slot.volume, target, number, size or 0), counted())
+    await _stage(
+        slot, target, _receive_request(slot, slot.volume, target, copy_id, size or 0), counted()
+    )
     try:
         async with slot.held():
-            await slot.change({"switch": {"node_id": target, "ids": {slot.volume: number}}})
+            await slot.change({"switch": {"node_id": target, "ids": {slot.volume: copy_id}}})
     finally:
-        await _tidy(slot, target, number, [slot.volume])
+        await _clean_up(slot, target, copy_id, [slot.volume])
     await _await_report(slot, target)
     return _result(slot, [slot.name], target, progress)
 
@@ -129,7 +132,7 @@ async def move(
 ) -> VolumeCopied:
     """Move all volumes of a slot to a node; without one, to any that could run its replica.
 
-    Those that shared volumes tie to them move too, if `check` allows each of their names.
+    Volumes that are tied to them by shared volumes move too, if `check` allows each of their names.
     """
     await slot.read()
     slot.check_upgraded()
@@ -140,38 +143,41 @@ async def move(
         return _result(slot, _names([slot]), source, _Progress(tell, 0))
     await slot.read(move_slot=slot.number, move_to=target)
     if slot.view["obstacle"]:
-        who = "users" if is_shared(slot.service) else "replica"
-        why = f"volume {slot.name} can't move, since its {who} could not run there"
-        raise Refused(f"{why}: {slot.view['obstacle']}", code="refused")
+        subject = "users" if is_shared(slot.service) else "replica"
+        reason = f"volume {slot.name} can't move, since its {subject} could not run there"
+        raise Refused(f"{reason}: {slot.view['obstacle']}", code="refused")
     if (target := target or slot.view["target"]) is None:
-        why = f"volume {slot.name} has no service that could choose a node: name one with --to"
-        raise InvalidRequest(why, code="invalid")
+        reason = f"volume {slot.name} has no service that could choose a node: name one with --to"
+        raise InvalidRequest(reason, code="invalid")
     for other in (others := slot.tied()):
         if check is not None:
             await check(other.name)
         await other.read()
     slots, size = [slot, *others], 0
-    if any(one.node_id != source for one in slots):
-        why = f"another command has changed volume {slot.name} meanwhile: try again"
-        raise Refused(why, code="refused")
-    for one in slots:
-        size += await _size(one, [*one.records])
+    if any(member.node_id != source for member in slots):
+        reason = f"another command has changed volume {slot.name} meanwhile: try again"
+        raise Refused(reason, code="refused")
+    for member in slots:
+        size += await _size(member, [*member.records])
     if others:
         tied = ", ".join(_names(others))
         await tell({"note": f"the users of {slot.name} also have {tied}, so all move together"})
-    number, progress = new_id(), _Progress(tell, size)
-    for one in slots:
-        for volume in one.records:
-            await one.ask(target, _order(one, volume, target, number, size) | {"check": True})
-    await _copy_and_switch(slots, (source, target), number, progress, tell)
+    copy_id, progress = new_id(), _Progress(tell, size)
+    for member in slots:
+        for volume in member.records:
+            await member.ask(
+                target, _receive_request(member, volume, target, copy_id, size) | {"check": True}
+            )
+    await _copy_and_switch(slots, (source, target), copy_id, progress, tell)
     return _result(slot, _names(slots), target, progress)
 
 
 async def _copy_and_switch(
-    slots: list[Slot], nodes: tuple[int, int], number: int, progress: _Progress, tell: Tell
+    slots: list[Slot], nodes: tuple[int, int], copy_id: int, progress: _Progress, tell: Tell
 ) -> None:
     """Hold the slots, copy their volumes from one node to the other, and switch all at once."""
-    (source, target), left = nodes, list[str]()
+    source, target = nodes
+    left: list[str] = []
     volumes = {slot: [*slot.records] for slot in slots}
     superseded: dict[Slot, dict[str, int]] = {slot: {} for slot in slots}
     try:
@@ -180,7 +186,7 @@ async def _copy_and_switch(
                 await holds.enter_async_context(slot.held())
             for slot in slots:
                 for volume in volumes[slot]:
-                    order = _order(slot, volume, target, number, 0)
+                    order = _receive_request(slot, volume, target, copy_id, 0)
                     archive = _archive(slot, volume, progress, is_held=True)
                     async with contextlib.aclosing(archive) as chunks:
                         await _stage(slot, target, order, chunks)
@@ -188,12 +194,12 @@ async def _copy_and_switch(
                 await slot.change("hand_over")
                 for volume, record in slot.records.items():
                     mark = {"id": record["id"], "failed_moves": record["failed_moves"]}
-                    done = await slot.ask(source, {"supersede": slot.qualified(volume), **mark})
-                    superseded[slot][volume] = done["superseded"]
-            await slots[0].switch(target, number, slots[1:])
+                    response = await slot.ask(source, {"supersede": slot.qualified(volume), **mark})
+                    superseded[slot][volume] = response["superseded"]
+            await slots[0].switch(target, copy_id, slots[1:])
     finally:
         for slot, marked in superseded.items():
-            is_in_use = await _tidy(slot, target, number, volumes[slot])
+            is_in_use = await _clean_up(slot, target, copy_id, volumes[slot])
             stay = await _delete_sources(slot, source, marked) if is_in_use else marked
             left += map(slot.name_of, stay)
     project, where = slots[0].project, slots[0].label(source)
@@ -207,10 +213,10 @@ def _names(slots: list[Slot]) -> list[str]:
 
 
 def check_can_leave(slot: Slot, target: int, volumes: list[str]) -> None:
-    """Refuse to put a slot on another node while its own has the data of these volumes."""
+    """Refuse to put a slot on another node while its current node has these volumes' data."""
     if slot.view["is_per_node"] and target != slot.number:
-        why = f"slot {slot.number} of a per_node service belongs to node {slot.number}"
-        raise InvalidRequest(why, code="invalid")
+        reason = f"slot {slot.number} of a per_node service belongs to node {slot.number}"
+        raise InvalidRequest(reason, code="invalid")
     for volume in volumes if slot.node_id != target else ():
         record = slot.records[volume]
         if record["has_data"] is not False and slot.is_connected(record["node_id"]):
@@ -233,7 +239,7 @@ def _result(slot: Slot, names: list[str], node_id: int, progress: _Progress) -> 
 
 
 async def _size(slot: Slot, volumes: list[str]) -> int:
-    node_id, ids = slot.record["node_id"], [slot.records[one]["id"] for one in volumes]
+    node_id, ids = slot.record["node_id"], [slot.records[volume]["id"] for volume in volumes]
     request = {"measure": [*map(slot.qualified, volumes)], "ids": ids}
     with await slot.open(node_id, request) as stream, slot.blaming(node_id):
         for _ in volumes:
@@ -245,9 +251,10 @@ async def _size(slot: Slot, volumes: list[str]) -> int:
 async def _archive(
     slot: Slot, volume: str, progress: _Progress, *, is_held: bool
 ) -> AsyncGenerator[bytes]:
-    """Yield a volume's archive. Its end follows only if the slot was held throughout, as asked."""
+    """Yield a volume's archive. With `is_held`, the end marker needs the hold to be intact."""
     record = slot.records[volume]
-    # Without a hold, the leader knows whether a mark is that of a move that has not switched.
+    # Without a hold, the leader knows whether a "superseded" mark comes from a move that never
+    # switched.
     void = record["failed_moves"] + (not is_held and bool(record["has_data"]))
     request = {"export": slot.qualified(volume), "id": record["id"], "idle": is_held}
     with await slot.open(record["node_id"], request | {"failed_moves": void}) as stream:
@@ -262,11 +269,13 @@ async def _archive(
                 return
 
 
-def _order(slot: Slot, volume: str, target: int, number: int, size: int) -> dict[str, Any]:
+def _receive_request(
+    slot: Slot, volume: str, target: int, copy_id: int, size: int
+) -> dict[str, Any]:
     record = slot.records.get(volume)
     return {
         "receive": slot.qualified(volume),
-        "id": number,
+        "id": copy_id,
         "replaces": record["id"] if record and record["node_id"] == target else None,
         "bytes": size,
         "user": slot.settings().get("user"),
@@ -280,45 +289,45 @@ async def _stage(
 
     async def send(stream: Stream) -> None:
         async for chunk in chunks:
-            for at in range(0, len(chunk), CHUNK_BYTES):
+            for offset in range(0, len(chunk), CHUNK_BYTES):
                 with slot.blaming(target):
-                    await stream.send({"fd": 0}, chunk[at : at + CHUNK_BYTES])
+                    await stream.send({"fd": 0}, chunk[offset : offset + CHUNK_BYTES])
         with slot.blaming(target):
             await stream.send({"eof": True})
 
-    async def answer(stream: Stream) -> None:
+    async def acknowledged(stream: Stream) -> None:
         with slot.blaming(target):
             await receive(stream)
 
     with await slot.open(target, order) as stream:
-        await answer(stream)
-        await all_of(answer(stream), send(stream))
+        await acknowledged(stream)
+        await all_of(acknowledged(stream), send(stream))
 
 
-async def _tidy(slot: Slot, target: int, number: int, volumes: list[str]) -> bool:
-    """Put the staged copies to use or delete them, as the log says; return whether in use."""
+async def _clean_up(slot: Slot, target: int, copy_id: int, volumes: list[str]) -> bool:
+    """Activate or delete the staged copies, according to the log; return whether activated."""
     with contextlib.suppress(ZLayerError, TimeoutError):
-        async with time_limit(_TIDY_SECS):
+        async with time_limit(_CLEAN_UP_SECS):
             await slot.read()
             records = [slot.records.get(volume) for volume in volumes]
-            if all(one and one["id"] == number for one in records):
+            if all(record and record["id"] == copy_id for record in records):
                 for volume in volumes:
-                    await slot.ask(target, {"activate": slot.qualified(volume), "id": number})
+                    await slot.ask(target, {"activate": slot.qualified(volume), "id": copy_id})
                 return True
-            # While the hold lasts, a switch whose answer was lost may still come.
+            # While the hold lasts, a switch whose response was lost may still commit.
             if slot.is_released:
                 for volume in volumes:
-                    drop = {"remove": slot.qualified(volume), "id": number, "staged": True}
+                    drop = {"remove": slot.qualified(volume), "id": copy_id, "staged": True}
                     await slot.ask(target, drop)
     return False
 
 
 async def _delete_sources(slot: Slot, source: int, ids: Mapping[str, int]) -> list[str]:
-    """Delete the superseded copies; return the volumes of those that stay."""
+    """Delete the superseded copies; return the volumes whose copies could not be deleted."""
     left = [*ids]
-    for volume, number in ids.items():
+    for volume, copy_id in ids.items():
         with contextlib.suppress(ZLayerError, TimeoutError):
-            async with time_limit(_TIDY_SECS):
-                await slot.ask(source, {"remove": slot.qualified(volume), "id": number})
+            async with time_limit(_CLEAN_UP_SECS):
+                await slot.ask(source, {"remove": slot.qualified(volume), "id": copy_id})
                 left.remove(volume)
     return left

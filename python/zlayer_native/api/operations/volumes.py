@@ -1,4 +1,4 @@
-"""Operations on named volumes. The core knows where they are, and their workers have the data."""
+"""Operations on named volumes. The core knows where they are, and the workers have the data."""
 
 from __future__ import annotations
 
@@ -36,10 +36,14 @@ if TYPE_CHECKING:
     from zlayer_native.model.jobs.declaration import Job
     from zlayer_native.model.workload.workload import Workload
 
-#: Workers that are asked at a time, volumes in one question, and seconds for all answers.
-_ASKED_MAX, _NAMES_MAX, _MEASURE_SECS = 32, 200, 15.0
+#: Maximum number of workers that are queried concurrently.
+_ASKED_MAX = 32
+#: Maximum number of volumes in one request to a worker.
+_NAMES_MAX = 200
+#: Time limit for measuring all volumes.
+_MEASURE_SECS = 15.0
 _UNMEASURED = "not measured"
-#: Below this feature level, the leader may be one of 0.2.0, which knows no disks.
+#: Below this feature level the leader may run 0.2.0, which does not track disks.
 _DISKS_LEVEL = 6
 
 
@@ -47,7 +51,8 @@ class _Located(TypedDict):
     #: `SERVICE.SLOT.VOLUME`, or `VOLUME` alone for a shared one.
     name: str
     project: str
-    #: It belongs to its project, and all services and jobs that name it have the same folder.
+    #: Whether it belongs to the project as a whole: all services and jobs that name it get the same
+    #: folder.
     shared: bool
     #: Empty for a shared one.
     service: str
@@ -72,14 +77,14 @@ class VolumeSummary(_Located):
     created_ms: int
     #: `in_use`: a replica has it; `wanted`: its slot waits to start with it.
     state: Literal["in_use", "wanted", "unused"]
-    #: Its worker has reported that it does not have the data.
+    #: Whether its worker has reported that it does not have the data.
     is_missing: bool
     #: Names of the services and jobs that declare it.
     users: list[str]
 
 
 class FoundVolume(_Located):
-    """Data on a node that is not the own data of any volume."""
+    """Data on a node that no volume's record refers to."""
 
     state: Literal["found"]
     #: Id of this copy.
@@ -122,14 +127,14 @@ def _located(service: str, slot: int, volume: str, node_id: int, node: str | Non
 
 def _found(found: FoundCopy) -> FoundVolume:
     copy = found["copy"]
-    one = _located(
+    located = _located(
         copy["service"], copy["slot"], copy["name"], found["node_id"], found["node_name"]
     )
     if copy.get("is_staged"):
-        one["detail"] = "received by a move or an import that has not switched to it"
+        located["detail"] = "received by a move or an import that has not switched to it"
     elif "superseded_at" in copy:
-        one["detail"] = "superseded by a move"
-    return {**one, "state": "found", "copy_id": copy["id"]}
+        located["detail"] = "superseded by a move"
+    return {**located, "state": "found", "copy_id": copy["id"]}
 
 
 @dataclass(frozen=True)
@@ -148,9 +153,9 @@ class VolumeOperations:
     def _slot(self, name: str, project: str | None = None) -> Slot:
         return Slot(self.core, self.actor, project or self.scope or DEFAULT, name)
 
-    def _on_disk(self, one: _Located) -> str:
-        """Return what its worker calls a volume."""
-        return self._slot(one["name"], one["project"]).qualified(one["volume"])
+    def _on_disk(self, volume: _Located) -> str:
+        """Return the name by which a volume's worker knows it."""
+        return self._slot(volume["name"], volume["project"]).qualified(volume["volume"])
 
     async def listing(self, *, sizes: bool) -> VolumesAnswer:
         """Return the recorded volumes and the found ones; with `sizes`, ask their workers."""
@@ -180,39 +185,39 @@ class VolumeOperations:
             }
             for volume in recorded["items"]
         ]
-        found = [one for one in found if self.scope in (None, one["project"])]
-        for one in (one for one in items if one["is_missing"]):
-            one["detail"] = "its node does not have its data"
+        found = [volume for volume in found if self.scope in (None, volume["project"])]
+        for item in (item for item in items if item["is_missing"]):
+            item["detail"] = "its node does not have its data"
         if sizes:
             await self.measure([*items, *found])
-        answer: VolumesAnswer = {"items": items, "found": found}
+        response: VolumesAnswer = {"items": items, "found": found}
         if "unreported" in recorded:
-            answer["unreported"] = recorded["unreported"]
-        return answer
+            response["unreported"] = recorded["unreported"]
+        return response
 
     async def on_node(self, node_id: int) -> list[VolumeSummary]:
         """Return the recorded volumes of one node."""
         items = (await self.listing(sizes=False))["items"]
-        return [one for one in items if one["node_id"] == node_id]
+        return [volume for volume in items if volume["node_id"] == node_id]
 
     async def find(self, name: str) -> VolumeSummary:
         """Return one recorded volume, without its path and size."""
         project = self.scope or DEFAULT
         listed = await self.listing(sizes=False)
-        for one in listed["items"]:
-            if (one["project"], one["name"]) == (project, name):
-                return one
-        why = f"there is no volume {name[:200]} in project {project}; {NAMES}"
+        for volume in listed["items"]:
+            if (volume["project"], volume["name"]) == (project, name):
+                return volume
+        reason = f"there is no volume {name[:200]} in project {project}; {NAMES}"
         for found in listed["found"]:
             if (found["project"], found["name"]) == (project, name):
                 node = found["node_id"]
-                why = (
+                reason = (
                     f"there is no volume {name} in project {project}, but data for it was found on"
                     f" node {found['node']}: to use it, run"
                     f" `zlayerd volume adopt {name} --node {node} --project {project}`"
                     f"; to delete it, `zlayerd volume rm {name} --node {node} --project {project}`"
                 )
-        raise VolumeNotFound(why, code="volume_not_found")
+        raise VolumeNotFound(reason, code="volume_not_found")
 
     async def show(self, name: str) -> VolumeSummary:
         """Return one recorded volume, with its path and size if its worker answers."""
@@ -220,74 +225,77 @@ class VolumeOperations:
         return found
 
     async def measure(self, volumes: Sequence[VolumeSummary | FoundVolume]) -> None:
-        """Fill in the paths and sizes, as far as their workers answer."""
+        """Fill in the paths and sizes, for the workers that respond."""
         by_node: dict[int, list[VolumeSummary | FoundVolume]] = {}
-        for one in volumes:
-            if one["node"] is not None:
-                by_node.setdefault(one["node_id"], []).append(one)
-        room = asyncio.Semaphore(_ASKED_MAX)
+        for volume in volumes:
+            if volume["node"] is not None:
+                by_node.setdefault(volume["node_id"], []).append(volume)
+        slots = asyncio.Semaphore(_ASKED_MAX)
 
-        async def ask(own: list[VolumeSummary | FoundVolume]) -> None:
+        async def ask(batch: list[VolumeSummary | FoundVolume]) -> None:
             try:
-                async with time_limit(_MEASURE_SECS), room:
-                    while own:
-                        await self._measure(own[:_NAMES_MAX])
-                        own = own[_NAMES_MAX:]
+                async with time_limit(_MEASURE_SECS), slots:
+                    while batch:
+                        await self._measure(batch[:_NAMES_MAX])
+                        batch = batch[_NAMES_MAX:]
             except (ZLayerError, TimeoutError) as error:
-                for one in own:
-                    one["detail"] = str(error) or f"not measured within {_MEASURE_SECS:g} s"
+                for volume in batch:
+                    volume["detail"] = str(error) or f"not measured within {_MEASURE_SECS:g} s"
 
         await asyncio.gather(*map(ask, by_node.values()))
 
-    async def _measure(self, own: list[VolumeSummary | FoundVolume]) -> None:
-        names = [*map(self._on_disk, own)]
-        with await open_stream(self.core, own[0]["node_id"], VOLUMES_KIND) as stream:
-            await stream.send({"measure": names, "ids": [one.get("copy_id", 0) for one in own]})
-            for one in own:
-                one["path"] = (await stream.receive())[0]["path"]
-            for one, size in zip(own, (await stream.receive())[0]["bytes"], strict=False):
-                one["size_bytes"] = size if one["path"] and not one.get("is_missing") else None
-                if one["detail"] == _UNMEASURED:
-                    one["detail"] = "" if one["path"] else "its node has no folder for it"
+    async def _measure(self, batch: list[VolumeSummary | FoundVolume]) -> None:
+        names = [*map(self._on_disk, batch)]
+        with await open_stream(self.core, batch[0]["node_id"], VOLUMES_KIND) as stream:
+            await stream.send(
+                {"measure": names, "ids": [volume.get("copy_id", 0) for volume in batch]}
+            )
+            for volume in batch:
+                volume["path"] = (await stream.receive())[0]["path"]
+            for volume, size in zip(batch, (await stream.receive())[0]["bytes"], strict=False):
+                volume["size_bytes"] = (
+                    size if volume["path"] and not volume.get("is_missing") else None
+                )
+                if volume["detail"] == _UNMEASURED:
+                    volume["detail"] = "" if volume["path"] else "its node has no folder for it"
 
     async def remove(
         self, name: str, *, force: bool, node: int | str | None = None
     ) -> VolumeRemoved:
-        """Delete a volume's data, then its record: after a failure, the call can be repeated."""
+        """Delete a volume's data and then its record, so that a failed call can be retried."""
         if node is not None:
             return await self._remove_found(name, node)
         volume, slot = await self.find(name), self._slot(name)
         slot.records = {}
-        with contextlib.suppress(Refused):  # A leader of 0.2.0 knows no identities.
+        with contextlib.suppress(Refused):  # A leader of 0.2.0 does not support this request.
             await slot.read()
         record = slot.records.get(slot.volume)
         if record and record["is_held"]:
             raise VolumeInUse(f"volume {name} is being copied: wait for that", code="volume_in_use")
         node_state = (slot.node(volume["node_id"]) or {}).get("state")
         is_gone = volume["is_missing"] or node_state in ("Unreachable", "Left")
-        # Its replica has a node, but can't be running on the data for all that is known.
+        # The replica is still assigned to a node, but as far as is known it is not running on the
+        # data.
         is_awaited = volume["state"] == "in_use" and is_gone and record and slot.view["identifies"]
         stop = f"run `zlayerd service stop {volume['service']} --wait` first"
         if volume["shared"]:
             stop = f"stop or remove its users first ({', '.join(volume['users'][:10])})"
         if volume["state"] == "in_use" and not is_awaited:
-            why = f"volume {name} is in use: {stop}, or remove its node if that is lost for good"
-            raise VolumeInUse(why, code="volume_in_use")
+            reason = f"volume {name} is in use: {stop}, or remove its node if that is lost for good"
+            raise VolumeInUse(reason, code="volume_in_use")
         if volume["state"] != "unused" and not force:
-            who = "users" if volume["shared"] else "slot"
-            why = (
-                f"volume {name} is wanted, and its {who} would start empty: {stop}, or use --force"
-            )
-            raise VolumeInUse(why, code="volume_in_use")
+            subject = "users" if volume["shared"] else "slot"
+            reason = f"volume {name} is wanted, and its {subject} would start empty"
+            raise VolumeInUse(f"{reason}: {stop}, or use --force", code="volume_in_use")
         async with slot.held() if is_awaited else contextlib.nullcontext():
-            number = record["id"] if record else 0
+            copy_id = record["id"] if record else 0
             is_deleted = volume["node"] is not None and await self._delete(
-                volume, number, force=force
+                volume, copy_id, force=force
             )
             await slot.forget()
         return {"name": name, "data_deleted": is_deleted}
 
-    async def _delete(self, volume: VolumeSummary, number: int, *, force: bool) -> bool:
+    async def _delete(self, volume: VolumeSummary, copy_id: int, *, force: bool) -> bool:
         try:
             stream = await open_stream(self.core, volume["node_id"], VOLUMES_KIND)
         except Unreachable:
@@ -299,30 +307,33 @@ class VolumeOperations:
                 code="refused",
             ) from None
         with stream:
-            await stream.send({"remove": self._on_disk(volume), "id": number})
+            await stream.send({"remove": self._on_disk(volume), "id": copy_id})
             return bool((await stream.receive())[0]["removed"])
 
     async def _remove_found(self, name: str, node: int | str) -> VolumeRemoved:
         await (slot := self._slot(name)).read()
-        if any(one["is_held"] for one in slot.records.values()):
+        if any(record["is_held"] for record in slot.records.values()):
             raise VolumeInUse(f"volume {name} is being copied: wait for that", code="volume_in_use")
         if not (copies := volume_adoption.found_copies(slot, node)):
-            why = f"no data of volume {name} of project {slot.project} was found on node"
-            raise VolumeNotFound(f"{why} {str(node)[:100]}", code="volume_not_found")
-        if len(ids := sorted({str(one["node_id"]) for one in copies})) > 1:
+            reason = f"no data of volume {name} of project {slot.project} was found on node"
+            raise VolumeNotFound(f"{reason} {str(node)[:100]}", code="volume_not_found")
+        if len(ids := sorted({str(candidate["node_id"]) for candidate in copies})) > 1:
             raise Refused(f"the nodes {', '.join(ids)} are named {node}: give the id")
-        for one in copies:
-            volume_adoption.check_reachable(slot, one)
-            copy = {"id": one["copy"]["id"], "staged": one["copy"].get("is_staged", False)}
-            await slot.ask(one["node_id"], {"remove": slot.qualified(slot.volume), **copy})
+        for candidate in copies:
+            volume_adoption.check_reachable(slot, candidate)
+            copy = {
+                "id": candidate["copy"]["id"],
+                "staged": candidate["copy"].get("is_staged", False),
+            }
+            await slot.ask(candidate["node_id"], {"remove": slot.qualified(slot.volume), **copy})
         return {"name": name, "data_deleted": True}
 
     async def adopt(self, name: str, node: int | str | None) -> VolumeAdopted:
-        """Make found data a volume's own."""
+        """Make found data the data of a volume."""
         return await volume_adoption.adopt(self.core, self.actor, self.scope or DEFAULT, name, node)
 
     async def adopt_all(self) -> VolumesAdopted:
-        """Adopt the found data of all projects, as far as there is no doubt about it."""
+        """Adopt the found data of all projects, where it is unambiguous."""
         return await volume_adoption.adopt_all(self.core, self.actor)
 
     async def export(self, name: str, write: Write, tell: Tell, *, stop: bool) -> VolumeCopied:
@@ -354,16 +365,18 @@ class VolumeOperations:
         return await volume_transfers.move(self._slot(name, project), tell, to=to, check=check)
 
     async def announce(self, users: Sequence[Workload]) -> None:
-        """Refuse declarations that can't share their volumes; have new ones placed to suit all."""
+        """Reject declarations that can't share their volumes, and place new volumes for all."""
         announced: list[Announced] = [
             {
-                "name": qualify(self.scope or DEFAULT, one.name),
-                "replicas": (one.replicas or 0) if isinstance(one, Service) else 0,
-                "spec": to_spec(one) if isinstance(one, Service) else job_to_spec(cast("Job", one)),
+                "name": qualify(self.scope or DEFAULT, user.name),
+                "replicas": (user.replicas or 0) if isinstance(user, Service) else 0,
+                "spec": to_spec(user)
+                if isinstance(user, Service)
+                else job_to_spec(cast("Job", user)),
             }
-            for one in users
+            for user in users
         ]
-        if why := (await self.core.admin_request({"volumes": {"announced": announced}}))[
+        if reason := (await self.core.admin_request({"volumes": {"announced": announced}}))[
             "obstacle"
         ]:
-            raise InvalidRequest(why, code="invalid")
+            raise InvalidRequest(reason, code="invalid")

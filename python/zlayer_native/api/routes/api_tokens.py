@@ -1,4 +1,4 @@
-"""Handlers of `/api/v1/cluster/api-tokens`: who may do what through this API, at every server."""
+"""Handlers of `/api/v1/cluster/api-tokens`: the tokens that authorize requests to this API."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from zlayer_native.errors import PASSING, TokenNotFound
 from zlayer_native.model.generated.commands import ApiScope, ApiSecret, Command, CreateApiToken
 from zlayer_native.model.generated.views import ApiTokensPage, OwnedWork
 
-#: Longest life of a secret, and longest time that the one before stays good. Chosen.
+#: Maximum lifetime of a secret, and of the previous secret after a rotation.
 _TTL_MAX, _KEEP_MAX = 10 * 365 * 24 * 3600, 30 * 24 * 3600
 
 _Ttl = Annotated[int | None, fields.Whole(10, _TTL_MAX)]
@@ -84,12 +84,12 @@ class ApiTokenRevoked(TypedDict):
 
     name: str
     revoked: bool
-    #: The services and jobs that go on in its name; omitted if there are none.
+    #: The services and jobs that keep running under its name; omitted if there are none.
     work: NotRequired[OwnedWork]
 
 
 class ApiTokenHandlers(Handlers):
-    """Handlers that make, list, rotate and revoke API tokens."""
+    """Handlers that create, list, rotate and revoke API tokens."""
 
     def __init__(self, core: Server, options: ApiOptions, cluster_id: str) -> None:
         super().__init__(core, options)
@@ -107,8 +107,8 @@ class ApiTokenHandlers(Handlers):
     async def create(self, request: Request, body: NewApiToken) -> Created[ApiTokenCreated]:
         """Create an API token. Its secret is returned only in this response."""
         if body.name == "admin":
-            why = "the name admin is reserved for the servers' own secrets"
-            raise parsing.invalid_field("name", why)
+            reason = "the name admin is reserved for the servers' own secrets"
+            raise parsing.invalid_field("name", reason)
         if body.scope == "none" and not body.grants:
             raise parsing.invalid_field("scope", "a token with scope none needs at least one grant")
         secret = new_secret()
@@ -119,14 +119,14 @@ class ApiTokenHandlers(Handlers):
             "grants": body.grants,
             "secret": self._hashed(secret, body.ttl_secs),
         }
-        # One that is named only in the query must not give a token of the whole cluster.
+        # A project given only in the query must not result in a cluster-wide token.
         if project := body.project or request.query_params.get(parsing.PROJECT_PARAMETER):
             command["project"] = project
         if body.user is not None:
             command["user"] = body.user
         access = self._access()
         await self._propose(request, command)
-        return Created({**_made(body.name, secret, command["secret"]), "access": access})
+        return Created({**_secret_response(body.name, secret, command["secret"]), "access": access})
 
     async def rotate(self, request: Request, body: Rotation) -> Json[ApiTokenMade]:
         """Rotate an API token's secret. The new secret is returned only in this response."""
@@ -136,31 +136,31 @@ class ApiTokenHandlers(Handlers):
             "type": "rotate_api_token",
             "name": name,
             "secret": hashed,
-            "keep_until_ms": self._after(body.keep_secs),
+            "keep_until_ms": self._deadline_ms(body.keep_secs),
         }
         await self._change(request, command)
-        return Json(_made(name, secret, hashed))
+        return Json(_secret_response(name, secret, hashed))
 
     async def revoke(self, request: Request) -> Json[ApiTokenRevoked]:
         """Revoke an API token. Each server rejects its secrets once the change reaches it.
 
-        Its services, schedules and runs go on. The answer names them. Only a schedule that runs as
-        the token's own account starts no further run.
+        Its services, schedules and runs continue, and the response lists them. A schedule starts no
+        more runs only if it runs as the token's own account.
         """
         name = request.path_params["name"]
         await self._change(request, {"type": "revoke_api_token", "name": name})
-        with contextlib.suppress(*PASSING):  # It is revoked all the same.
+        with contextlib.suppress(*PASSING):  # The token is revoked even if this fails.
             await self._core.read_barrier()
-        answer: ApiTokenRevoked = {"name": name, "revoked": True}
+        response: ApiTokenRevoked = {"name": name, "revoked": True}
         if (work := parse(self._core.owned_work(name)))["total"]:
-            answer["work"] = work
-        return Json(answer)
+            response["work"] = work
+        return Json(response)
 
     async def _change(self, request: Request, command: Command) -> None:
         try:
             await self._propose(request, command)
         except TokenNotFound as error:
-            # The usual hint points to the list of the tokens that let machines in.
+            # The default hint points to the bootstrap tokens.
             hint = "list them with `zlayerd api-token ls`"
             raise Problem(404, "token_not_found", f"{error}", hint) from None
 
@@ -170,12 +170,12 @@ class ApiTokenHandlers(Handlers):
         return {"cluster_id": self._cluster_id, "urls": urls, "ca_pem": self._options.https_ca()}
 
     def _hashed(self, secret: str, ttl_secs: int | None) -> ApiSecret:
-        expires_ms = None if ttl_secs is None else self._after(ttl_secs)
+        expires_ms = None if ttl_secs is None else self._deadline_ms(ttl_secs)
         return {"hash": secret_hash(secret), "expires_ms": expires_ms}
 
-    def _after(self, secs: int) -> int:
+    def _deadline_ms(self, secs: int) -> int:
         return int((self._core.cluster_time_s() + secs) * 1000)
 
 
-def _made(name: str, secret: str, hashed: ApiSecret) -> ApiTokenMade:
+def _secret_response(name: str, secret: str, hashed: ApiSecret) -> ApiTokenMade:
     return {"name": name, "secret": secret, "expires_ms": hashed.get("expires_ms")}

@@ -1,4 +1,4 @@
-"""The ASGI application: every route with the scope that it needs, behind the middleware."""
+"""The ASGI application: the middleware, and every route with its scope and consistency."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ from zlayer_native.api.server_origins import ServerOrigins
 from zlayer_native.api.stale_proxies import ROUTES_PATH
 from zlayer_native.api.ui.files import PageFiles
 
-#: A plain `ApiRoute` refuses the tokens of projects; these two admit them.
+#: A plain `ApiRoute` rejects project tokens; these two accept them.
 _in_project = partial(ApiRoute, reach=Reach.PROJECT)
 _shared = partial(ApiRoute, reach=Reach.SHARED)
 
@@ -229,7 +229,7 @@ def create_app(
             Reads.FEED,
             grant=read_services,
         ),
-        # What programs print may be anything.
+        # Audited, because a program's output may contain secrets.
         _in_project(
             "GET", f"{service}/logs", Scope.READ, logs.show, Reads.LINEARIZABLE, is_audited=True
         ),
@@ -322,7 +322,7 @@ def create_app(
         ],
         exception_handlers={HTTPException: _http_error},
     )
-    app.router.redirect_slashes = False  # One path for one thing.
+    app.router.redirect_slashes = False  # Each resource has exactly one path.
     app.state.dashboard, app.state.history = dashboard, dashboard.history
     app.state.core = core
     app.state.proxy_middlewares = options.proxy_middlewares
@@ -330,13 +330,13 @@ def create_app(
 
 
 def _dashboard_routes(core: Server, dashboard: Dashboard, options: ApiOptions) -> list[ApiRoute]:
-    whole = DashboardHandlers(core, dashboard, options.stopping)
+    cluster = DashboardHandlers(core, dashboard, options.stopping)
     nodes, services = dashboard_nodes, dashboard_services
     base = "/api/v1/dashboard"
     return [
-        _in_project("GET", f"{base}/summary", Scope.READ, whole.summary, Reads.CACHED),
-        _in_project("GET", f"{base}/stream", Scope.READ, whole.stream, Reads.CACHED),
-        _in_project("GET", f"{base}/history", Scope.READ, whole.history, Reads.CACHED),
+        _in_project("GET", f"{base}/summary", Scope.READ, cluster.summary, Reads.CACHED),
+        _in_project("GET", f"{base}/stream", Scope.READ, cluster.stream, Reads.CACHED),
+        _in_project("GET", f"{base}/history", Scope.READ, cluster.history, Reads.CACHED),
         _in_project("GET", f"{base}/events", Scope.READ, DashboardEvents().index, Reads.LOCAL),
         _in_project("GET", f"{base}/map", Scope.READ, nodes.map, Reads.CACHED),
         _in_project("GET", f"{base}/nodes", Scope.READ, nodes.index, Reads.CACHED),
@@ -364,7 +364,7 @@ async def _http_error(request: Request, error: Exception) -> Response:
 
 
 def _allowed(request: Request) -> str:
-    """List every method of the path; the router names those of the first match only."""
+    """List all methods of the path. The router reports only those of the first match."""
     routes = (route for route in request.app.routes if isinstance(route, Route))
-    fits = (route for route in routes if route.path_regex.match(request.scope["path"]))
-    return ", ".join(sorted({method for route in fits for method in route.methods or ()}))
+    matching = (route for route in routes if route.path_regex.match(request.scope["path"]))
+    return ", ".join(sorted({method for route in matching for method in route.methods or ()}))

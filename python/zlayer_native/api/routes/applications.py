@@ -1,4 +1,4 @@
-"""Handlers of `/api/v1/applications`. Any server can be asked; the leader answers."""
+"""Handlers of `/api/v1/applications`. Any server forwards these requests to the leader."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class NewRelease(parsing.Body):
     #: 1 to 100 documents as in a service file or a job file, each with its `name`, in the order of
     #: their needs. A job has `"kind": "job"`.
     declarations: list[dict[str, Any]]
-    #: One line of at most 200 characters, which says why.
+    #: The reason for the release: one line of at most 200 characters.
     message: str = ""
     #: The git commit that it comes from.
     commit: str = ""
@@ -76,18 +76,18 @@ class Applications:
         for item in page["items"]:
             if (project := _project_of(request, item["name"])) in projects:
                 with contextlib.suppress(ZLayerError):  # It may have been removed since.
-                    found = await caller.show(item["name"])  # Only this has the members.
-                    mark_dead_routes(found, project, dead)
-                    item["verdict"] = found["verdict"]
+                    application = await caller.show(item["name"])  # The listing lacks the members.
+                    mark_dead_routes(application, project, dead)
+                    item["verdict"] = application["verdict"]
         return Json(page)
 
     async def show(self, request: Request) -> Json[ApplicationView]:
         """Get an application with its kept releases, and its services and jobs."""
-        found = await _as_caller(request).show(_name(request))
-        project = _project_of(request, found["name"])
-        mark_dead_routes(found, project, _dead_routes(request))
-        published = published_ports(access.core(request).within(project), found["members"])
-        return Json({**found, **published})
+        application = await _as_caller(request).show(_name(request))
+        project = _project_of(request, application["name"])
+        mark_dead_routes(application, project, _dead_routes(request))
+        published = published_ports(access.core(request).within(project), application["members"])
+        return Json({**application, **published})
 
     async def release(self, request: Request, body: NewRelease) -> Json[ApplicationChanged]:
         """Make a release, and the application if it is new. All of it is applied, or nothing.
@@ -98,10 +98,10 @@ class Applications:
         if not is_name(name := request.path_params["name"]):
             raise parsing.invalid_field("name", f"expected {NAME_EXPECTED}")
         if not 1 <= (count := len(body.declarations)) <= PARTS_MAX:
-            why = f"1 to {PARTS_MAX} services and jobs in a release, got {count}"
-            raise parsing.invalid_field("declarations", why)
+            reason = f"1 to {PARTS_MAX} services and jobs in a release, got {count}"
+            raise parsing.invalid_field("declarations", reason)
         declared = [*map(_declared, body.declarations)]
-        done = await _as_caller(request).release(
+        result = await _as_caller(request).release(
             name,
             declared,
             {"message": body.message, "commit": body.commit},
@@ -110,7 +110,7 @@ class Applications:
             dry_run=body.dry_run,
             submission=submission_of(request, dry_run=body.dry_run),
         )
-        return Json(done)
+        return Json(result)
 
     async def roll_back(self, request: Request, body: EarlierRelease) -> Json[ApplicationChanged]:
         """Make a release with the declarations of an earlier one. No job runs for it."""
@@ -140,15 +140,15 @@ def _dead_routes(request: Request) -> dict[str, str]:
 
 
 def _project_of(request: Request, name: str) -> str:
-    """Return the project of a name in the core's answer, which is local within a project."""
+    """Return the project of a name in a response. Within a project, names are unqualified."""
     return access.named(request) or project_of(name)
 
 
 def _name(request: Request) -> str:
     name: str = request.path_params["name"]
     if not is_name(name):
-        why = f"there is no such application: a name must be {NAME_EXPECTED}"
-        raise Problem(404, "application_not_found", why)
+        reason = f"there is no such application: a name must be {NAME_EXPECTED}"
+        raise Problem(404, "application_not_found", reason)
     return name
 
 

@@ -17,7 +17,7 @@ from zlayer_native.model.generated.admin import ArtifactsInUse
 from zlayer_native.model.scalars.projects import DEFAULT
 from zlayer_native.model.workload.artifact import SHA256
 
-#: Bytes of an upload that restart the time limit for a request's body. Chosen: about 35 kbit/s.
+#: An upload restarts the body's time limit after this many bytes, so it needs about 35 kbit/s.
 _PROGRESS_BYTES = 64 << 10
 
 
@@ -45,7 +45,7 @@ class ArtifactContent(FileResponse):
 
 
 class Artifacts:
-    """Handlers of the artifacts that the servers store. Any server can be asked."""
+    """Handlers of the artifacts that the servers store. Any server accepts these requests."""
 
     async def index(self, request: Request) -> Json[ArtifactsInUse]:
         """List the stored artifacts that retained service versions use."""
@@ -86,18 +86,18 @@ class Artifacts:
     def _artifact(self, request: Request) -> ArtifactOperations:
         sha256 = request.path_params["sha256"]
         if not SHA256.fullmatch(sha256):
-            told = "an artifact is named by its SHA-256: 64 lower-case hexadecimal digits"
-            raise Problem(404, "artifact_missing", told)
+            reason = "an artifact is named by its SHA-256: 64 lower-case hexadecimal digits"
+            raise Problem(404, "artifact_missing", reason)
         return ArtifactOperations(access.core(request), sha256)
 
 
 async def _body(request: Request) -> AsyncIterator[bytes]:
-    """Yield the body. The listener lets it take as long as it keeps arriving."""
+    """Yield the body, and report progress so that the listener does not time it out."""
     note_progress = request.scope["state"].get("note_progress")
-    unnoted = 0
+    unreported = 0
     async for chunk in request.stream():
-        unnoted += len(chunk)
-        if note_progress and unnoted >= _PROGRESS_BYTES:
+        unreported += len(chunk)
+        if note_progress and unreported >= _PROGRESS_BYTES:
             note_progress()
-            unnoted = 0
+            unreported = 0
         yield chunk

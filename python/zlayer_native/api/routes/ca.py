@@ -16,7 +16,7 @@ from zlayer_native.api.messages.problem import Problem
 from zlayer_native.api.protocol import Authority
 from zlayer_native.model.generated.commands import CaStage, StartCaRotation
 
-#: Ids of nodes in an answer; their number is always there.
+#: Maximum number of node ids in a response. The total count is always included.
 _NODES_SHOWN = 100
 
 
@@ -78,7 +78,7 @@ class Ca(Handlers):
     async def show(self, request: Request, query: Consistency) -> Json[CaAnswer]:
         """Get the trusted CAs, and what a rotation in progress is waiting for."""
         headers = await wait_until_fresh(query, self._core)
-        return Json(self._answer(self._present()), headers)
+        return Json(self._describe(self._authority()), headers)
 
     async def rotate(self, request: Request, body: Spread) -> Json[CaAnswer]:
         """Start a CA rotation. It advances automatically; no member has to enrol again.
@@ -86,7 +86,7 @@ class Ca(Handlers):
         First all members are told to trust the new CA, then the new CA starts signing, and finally
         the old CA is retired.
         """
-        authority = self._present()
+        authority = self._authority()
         ca = await asyncio.to_thread(authority.make_next_ca)
         command: StartCaRotation = {
             "type": "start_ca_rotation",
@@ -96,21 +96,21 @@ class Ca(Handlers):
             "spread_ms": body.spread_secs * 1000,
         }
         await self._propose(request, command)
-        return Json(self._answer(authority))
+        return Json(self._describe(authority))
 
     async def advance(self, request: Request, body: Advance) -> Json[CaAnswer]:
         """Advance the rotation without the missing nodes and tokens; those nodes must re-enrol."""
-        authority = self._present()
+        authority = self._authority()
         await self._propose(request, {"type": "advance_ca_rotation", "stage": body.stage})
-        return Json(self._answer(authority))
+        return Json(self._describe(authority))
 
     async def cancel(self, request: Request) -> Json[CaAnswer]:
         """Cancel the rotation and keep the current CA, if the new CA has not signed anything."""
-        authority = self._present()
+        authority = self._authority()
         await self._propose(request, {"type": "cancel_ca_rotation"})
-        return Json(self._answer(authority))
+        return Json(self._describe(authority))
 
-    def _present(self) -> Authority:
+    def _authority(self) -> Authority:
         if self._options.authority is None:
             raise Problem(
                 409,
@@ -121,7 +121,7 @@ class Ca(Handlers):
             )
         return self._options.authority
 
-    def _answer(self, authority: Authority) -> CaAnswer:
+    def _describe(self, authority: Authority) -> CaAnswer:
         certificates: list[CaCertificate] = [
             {
                 "fingerprint": certificate.fingerprint(hashes.SHA256()).hex(),

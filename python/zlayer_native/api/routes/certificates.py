@@ -1,4 +1,4 @@
-"""Handler of `/api/v1/cluster/certificates`: which certificates end when, and who renews them."""
+"""Handler of `/api/v1/cluster/certificates`: when certificates expire, and who renews them."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ _Member = TypeVar("_Member", Node, ClientView)
 
 RenewedBy: TypeAlias = Literal["itself", "ca_rotate", "operator"]
 
-#: Seconds between two looks at all nodes for the metrics. Chosen: certificates live for a day.
-_LOOK_SECS = 300.0
+#: Seconds between scans of all nodes for the metrics. Certificates are valid for a day.
+_SCAN_SECS = 300.0
 
 
 class CertificateView(TypedDict):
@@ -69,9 +69,11 @@ class Certificates(Handlers):
         shown = await self._options.certificates()
         nodes = _nodes(self._core, [])
         clients = _members(lambda after: parse(self._core.clients(after, PAGE_MAX))["items"])
-        members = [_view("node", one, end) async for one, end in nodes if one["state"] != "Left"]
-        members += [_view("client", one, end) async for one, end in clients]
-        first = heapq.nsmallest(query.limit, members, key=lambda each: each["not_after_ms"] or 0)
+        members = [
+            _view("node", member, end) async for member, end in nodes if member["state"] != "Left"
+        ]
+        members += [_view("client", member, end) async for member, end in clients]
+        first = heapq.nsmallest(query.limit, members, key=lambda view: view["not_after_ms"] or 0)
         items = [*map(self._of_server, shown), *first]
         return Json({"items": items, "left_out": len(members) - len(first)})
 
@@ -95,30 +97,30 @@ class Certificates(Handlers):
 
 
 class NodeCertificates:
-    """The end of the first certificate among the nodes that are there, for the metrics."""
+    """The earliest certificate expiry among the connected nodes, for the metrics."""
 
     def __init__(self, core: Server) -> None:
         self._core = core
         self._first_ms: int | None = None
-        self._looked = -math.inf
+        self._scanned_at = -math.inf
 
     async def first_end(self) -> float | None:
-        """Return it in Unix seconds, as it was some minutes ago at most; None without nodes."""
-        if time.monotonic() > self._looked + _LOOK_SECS:
-            self._looked = time.monotonic()
+        """Return the expiry in Unix seconds, cached for some minutes; None without nodes."""
+        if time.monotonic() > self._scanned_at + _SCAN_SECS:
+            self._scanned_at = time.monotonic()
             ends = [end async for _, end in _nodes(self._core, ["Ready", "Draining"])]
             self._first_ms = min(ends, default=None)
         return None if self._first_ms is None else self._first_ms / 1000
 
 
 def _nodes(core: Server, states: list[NodeState]) -> AsyncIterator[tuple[Node, int]]:
-    """Yield as `_members` does the nodes in these states, or in all."""
+    """Yield the nodes in these states, or all nodes, each with its certificate's expiry."""
     wanted: NodesQuery = {"limit": PAGE_MAX, "states": states, "brief": True}
     return _members(lambda after: parse(core.nodes({**wanted, "after_id": after}))["items"])
 
 
 async def _members(read: Callable[[int], list[_Member]]) -> AsyncIterator[tuple[_Member, int]]:
-    """Yield each member that has a certificate, and its end; `read` gives the page after an id."""
+    """Yield each member that has a certificate, with its expiry. `read` pages by id."""
     after = 0
     while True:
         page = read(after)
@@ -128,7 +130,7 @@ async def _members(read: Callable[[int], list[_Member]]) -> AsyncIterator[tuple[
         if len(page) < PAGE_MAX:
             return
         after = page[-1]["id"]
-        await asyncio.sleep(0)  # Reading a page takes milliseconds: others have their turn.
+        await asyncio.sleep(0)  # Reading a page takes milliseconds, so yield to other tasks.
 
 
 def _view(kind: Literal["node", "client"], member: _Member, end_ms: int) -> CertificateView:

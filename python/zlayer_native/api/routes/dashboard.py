@@ -18,11 +18,11 @@ from zlayer_native.api.security import access
 
 
 class DashboardHandlers:
-    """Handlers of what every page of the dashboard shows."""
+    """Handlers of the data that every page of the dashboard shows."""
 
     def __init__(self, core: Server, dashboard: Dashboard, stopping: asyncio.Event) -> None:
         self._dashboard = dashboard
-        # With a limit of their own: forgotten tabs must not lock `zlayerd events -f` out.
+        # These streams have their own limit, so forgotten tabs can't lock out `zlayerd events -f`.
         self._streams = Events(core, stopping)
 
     async def summary(self, request: Request) -> Json[FleetSummary]:

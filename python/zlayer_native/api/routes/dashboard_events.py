@@ -18,11 +18,11 @@ from zlayer_native.api.security import access
 from zlayer_native.model.generated.views import Event, EventClass, EventKind
 from zlayer_native.model.scalars.projects import shown
 
-#: Events that one request searches, and that it reads at once. Chosen: some 50 ms in all.
+#: Events that one request scans, and that it reads in one batch. A full scan takes about 50 ms.
 SEARCHED_MAX, _BATCH = 10_000, 500
 
-#: Searches whose results are kept. Chosen: one for each stream that may be open.
-_KEPT_MAX = 64
+#: Maximum number of cached searches: one for each stream that may be open.
+_CACHED_MAX = 64
 
 
 class EventSearch(parsing.Parameters):
@@ -66,26 +66,27 @@ class EventsFound(TypedDict):
 
 
 class DashboardEvents:
-    """Handler of searches of events. A search that is repeated reads only what is new."""
+    """Handler of event searches. A repeated search reads only the new events."""
 
     def __init__(self) -> None:
-        #: By project and query: the newest revision then, and what was found; the oldest first.
-        self._kept: dict[str, tuple[int, EventsFound]] = {}
+        #: By project and query: the newest revision at the time, and the result. Least recently
+        #: used first.
+        self._cache: dict[str, tuple[int, EventsFound]] = {}
 
     async def index(self, request: Request, query: EventSearch) -> Json[EventsFound]:
         """Search the event log, newest first. One request scans at most 10,000 events."""
         core, key = access.core(request), f"{access.named(request)}?{request.url.query}"
         newest = min(parse(core.events(0, 1))["revision"], max(query.before - 1, 0))
-        revision, page = self._kept.pop(key, (0, None))
+        revision, page = self._cache.pop(key, (0, None))
         if page is None or not 0 <= newest - revision <= _BATCH:
             page = await self._search(core, query, newest + 1)
         else:
             new = self._read(core, query, revision, newest + 1, _BATCH)
             found = [*filter(query.matches, new), *page["items"]]
             page = _page(query, found, page["next_before"])
-        self._kept[key] = newest, page
-        if len(self._kept) > _KEPT_MAX:
-            del self._kept[next(iter(self._kept))]
+        self._cache[key] = newest, page
+        if len(self._cache) > _CACHED_MAX:
+            del self._cache[next(iter(self._cache))]
         return Json(page)
 
     async def _search(self, core: Server, query: EventSearch, before: int | None) -> EventsFound:
@@ -109,5 +110,5 @@ class DashboardEvents:
 
 def _page(query: EventSearch, found: list[Event], next_before: int | None) -> EventsFound:
     items = paging.fitting(found[: query.limit])
-    is_cut = len(items) < len(found)
-    return {"items": items, "next_before": items[-1]["revision"] if is_cut else next_before}
+    is_truncated = len(items) < len(found)
+    return {"items": items, "next_before": items[-1]["revision"] if is_truncated else next_before}

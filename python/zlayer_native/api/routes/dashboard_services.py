@@ -1,6 +1,6 @@
 """Handlers of `/api/v1/dashboard/services`: one service of any size, and the list's alias.
 
-Answers may be a second or two old.
+Responses may be a second or two old.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from zlayer_native.model.generated import services
 from zlayer_native.model.views.verdicts import verdict_of
 from zlayer_native.model.workload.network import published_from_spec
 
-#: Former replicas, and waits, that an answer names.
+#: Maximum number of former replicas, and of waits, in a response.
 _LISTED_MAX = 50
 
 
@@ -110,9 +110,9 @@ async def show(request: Request, query: ReplicaSearch) -> Json[ServiceWithReplic
     service, counts = await _read(request, why=False)
     replicas = service["replicas"]
     if query.state:
-        replicas = [one for one in replicas if one["state"] in query.state]
+        replicas = [replica for replica in replicas if replica["state"] in query.state]
     if query.endpoints:
-        replicas = [one for one in replicas if one.get("is_endpoint")]
+        replicas = [replica for replica in replicas if replica.get("is_endpoint")]
     page = query.page(replicas)
     lists = {
         "replicas": page["items"],
@@ -126,8 +126,10 @@ async def show(request: Request, query: ReplicaSearch) -> Json[ServiceWithReplic
 async def why(request: Request, query: ReasonSearch) -> Json[ReasonsFound]:
     """List the nodes on which no more replicas can be placed, each with the reason."""
     service, _ = await _read(request, why=True)
-    nodes = [one for one in service["nodes"] if query.reason in ("", one["reason"])]
-    return Json({**query.page(nodes), "counts": Counter(one["reason"] for one in service["nodes"])})
+    nodes = [node for node in service["nodes"] if query.reason in ("", node["reason"])]
+    return Json(
+        {**query.page(nodes), "counts": Counter(node["reason"] for node in service["nodes"])}
+    )
 
 
 def _row_of(service: services.ServiceSummary) -> ServiceRow:
@@ -136,7 +138,7 @@ def _row_of(service: services.ServiceSummary) -> ServiceRow:
 
 
 async def _read(request: Request, *, why: bool) -> tuple[services.ServiceView, dict[str, Any]]:
-    """Ask the leader for a service and count its replicas, once for all pages that show it."""
+    """Read a service from the leader and count its replicas. All open pages share the read."""
     name, view = service_name(request), view_of(request)
 
     async def read() -> tuple[services.ServiceView, dict[str, Any]]:
@@ -148,13 +150,13 @@ async def _read(request: Request, *, why: bool) -> tuple[services.ServiceView, d
 
 def _counts(replicas: list[services.ReplicaView]) -> dict[str, Any]:
     """Return the fields of a `ServiceWithReplicas` that count replicas."""
-    versions = Counter(one["version"] for one in replicas)
-    healthy = Counter(one["version"] for one in replicas if one["state"] == "healthy")
+    versions = Counter(replica["version"] for replica in replicas)
+    healthy = Counter(replica["version"] for replica in replicas if replica["state"] == "healthy")
     return {
-        "counts": Counter(one["state"] for one in replicas),
+        "counts": Counter(replica["state"] for replica in replicas),
         "by_version": [
             VersionCount(version=version, replicas=count, healthy=healthy[version])
             for version, count in sorted(versions.items())
         ],
-        "endpoints": sum(one.get("is_endpoint", False) for one in replicas),
+        "endpoints": sum(replica.get("is_endpoint", False) for replica in replicas),
     }

@@ -1,4 +1,4 @@
-"""Handlers that tell where services are: their endpoints, and targets for Prometheus."""
+"""Handlers of service discovery: the endpoints of services, and targets for Prometheus."""
 
 from __future__ import annotations
 
@@ -97,11 +97,15 @@ class Discovery:
         service = await endpoints.read_service(services_of_core(access.core(request), [name]), name)
         port = endpoints.chosen_port(service, port)
         shown = _shown(name, port, endpoints.endpoints_of(service, port))
-        # The core's warnings about addresses end the details of replicas, and name this option.
+        # The core appends address warnings to a replica's detail. They all name this option.
         warned = (
-            one for one in service.replicas if one.is_endpoint and "--advertise" in one.detail
+            replica
+            for replica in service.replicas
+            if replica.is_endpoint and "--advertise" in replica.detail
         )
-        if notes := {one.node_id: f"node {one.node}: {one.detail}" for one in warned}:
+        if notes := {
+            replica.node_id: f"node {replica.node}: {replica.detail}" for replica in warned
+        }:
             shown["notes"] = list(notes.values())
         if service.stale:
             shown.setdefault("notes", []).append(_STALE_NOTE)
@@ -109,7 +113,7 @@ class Discovery:
 
     async def _watch(self, request: Request, name: str, port: str | None, send: Send) -> None:
         changes = endpoints.follow_endpoints(services_of_core(access.core(request), [name]), port)
-        # A plain request tells the reader what is wrong with its port.
+        # An invalid port ends the stream. The client learns why from a plain request.
         with contextlib.suppress(InvalidRequest):
             while not self._events.is_stopping:
                 found = await self._events.keeping_alive(anext(changes), send, needs_leader=True)
@@ -131,26 +135,30 @@ class Discovery:
         services = await endpoints.read_services(parts)
         groups: list[TargetGroup] = [
             {
-                "targets": [str(one)],
-                "labels": _labels(qualify(access.project(request), service.name), query.port, one),
+                "targets": [str(endpoint)],
+                "labels": _labels(
+                    qualify(access.project(request), service.name), query.port, endpoint
+                ),
             }
             for service in services
-            for one in endpoints.endpoints_of(service, query.port)
+            for endpoint in endpoints.endpoints_of(service, query.port)
         ]
         return Json(groups, stale_if(any(service.stale for service in services)))
 
 
 def _shown(name: str, port: str | None, found: Sequence[endpoints.Endpoint]) -> EndpointsShown:
-    items = [narrowed(EndpointShown, {"endpoint": str(one), **vars(one)}) for one in found]
+    items = [
+        narrowed(EndpointShown, {"endpoint": str(endpoint), **vars(endpoint)}) for endpoint in found
+    ]
     shown: EndpointsShown = {"service": name, "port": port, "items": items}
     if any(endpoint.stale for endpoint in found):
         shown["stale"] = True
     return shown
 
 
-def _labels(service: str, port: str, one: endpoints.Endpoint) -> dict[str, str]:
-    labels = {name: getattr(one, name) for name in ("replica", "version", "node", "node_id")}
+def _labels(service: str, port: str, endpoint: endpoints.Endpoint) -> dict[str, str]:
+    labels = {name: getattr(endpoint, name) for name in ("replica", "version", "node", "node_id")}
     labels = {"service": local_name(service), **labels, "port": port}
     if project_of(service) != DEFAULT:
-        labels |= {"project": project_of(service), "replica": local_name(one.replica)}
+        labels |= {"project": project_of(service), "replica": local_name(endpoint.replica)}
     return {f"__meta_zlayer_{name}": str(value) for name, value in labels.items()}

@@ -1,8 +1,8 @@
 """Handlers of `/api/v1/cluster/events`: pages, or a stream that resumes by revision.
 
-A stream buffers one page: it pulls the next from the core when the client has taken the last. A
-client that falls behind what is kept of a class of events gets a `lost` event, and then what is
-kept; one that stops reading is disconnected.
+A stream buffers one page, and reads the next from the core once the client has consumed it. A
+client that falls behind the retention of a class of events gets a `lost` event, and then the
+retained ones. A client that stops reading is disconnected.
 """
 
 from __future__ import annotations
@@ -33,23 +33,23 @@ from zlayer_native.model.generated.views import EventClass, EventsPage
 from zlayer_native.system.supervision import first_of, start
 from zlayer_native.system.time_limits import time_limit
 
-#: Events that a stream takes from the core at once: what one slow client can hold in memory.
+#: Events that a stream reads from the core at once. This bounds the memory for a slow client.
 _BATCH = 100
 
-#: Streams of one token at one server. Each costs a task and a socket.
+#: Maximum number of streams per token and server. Each costs a task and a socket.
 STREAMS_MAX = 64
 
-#: Seconds between comments that keep proxies from closing a silent stream. Chosen.
+#: Seconds between the comments that keep proxies from closing an idle stream.
 KEEP_ALIVE = 15.0
 
-#: Seconds that a client may leave what it was sent unread. Chosen.
+#: Seconds after which a client that does not read is disconnected.
 SEND_TIMEOUT = 30.0
 
 CLASSES: tuple[EventClass, ...] = get_args(EventClass)
 
 
 _T = TypeVar("_T")
-_Why = Literal["ahead_of_the_log", "other_history", "no_longer_kept"]
+_GapReason = Literal["ahead_of_the_log", "other_history", "no_longer_kept"]
 
 
 class EventsParameters(parsing.Page, Consistency, Marks):
@@ -78,7 +78,7 @@ class Lost(TypedDict):
     complete_from: int
     #: Revision of the newest event.
     revision: int
-    why: _Why
+    why: _GapReason
 
 
 class EventsAnswer(EventsPage):
@@ -127,19 +127,19 @@ class Events:
         return Json({**page, "lost": lost(page, after)}, headers)
 
     async def _catch_up(self, query: Consistency, after: int) -> dict[str, str]:
-        """Wait as `wait_until_fresh` does, and also if the reader has more than this server."""
+        """Like `wait_until_fresh`, but also wait if the client is ahead of this server."""
         if after and after > parse(self._core.events(after, 1))["revision"]:
             await self._core.read_barrier()
         return await wait_until_fresh(query, self._core)
 
     def new_stream(self, run: Callable[[Send], Coroutine[Any, Any, None]]) -> EventStream:
-        """Return a response that streams what `run` sends, or says that too many are open."""
+        """Return a response that streams what `run` sends. It fails if too many are open."""
         return EventStream(self._streams, run)
 
     async def until_stop(
         self, work: Coroutine[Any, Any, _T], timeout: float | None = None
     ) -> _T | None:
-        """Return what `work` does; None if the time is up, or the server stops, before."""
+        """Return the result of `work`; None on a timeout or if the server stops first."""
         waiting = start(work)
         stopping = start(self._stopping.wait())
         try:
@@ -157,13 +157,13 @@ class Events:
     async def keeping_alive(
         self, work: Coroutine[Any, Any, _T], send: Send, *, needs_leader: bool = False
     ) -> _T | None:
-        """Return what `work` does, and send comments meanwhile; None if the stream has to end.
+        """Return the result of `work`, sending keep-alives meanwhile; None if the stream must end.
 
         Args:
             work: waits for the next part of a stream.
-            send: the stream's.
-            needs_leader: end once this server reaches no leader, so that the reader does not take
-                its silence for a cluster without changes.
+            send: the stream's ASGI `send`.
+            needs_leader: end when this server can't reach a leader, so that the client does not
+                mistake silence for an unchanged cluster.
         """
         waiting = start(work)
         try:
@@ -184,27 +184,27 @@ class Events:
 
     @property
     def is_stopping(self) -> bool:
-        """Whether the server stops: streams end."""
+        """Whether the server is stopping, which ends all streams."""
         return self._stopping.is_set()
 
     def _mark_of(self, revision: int, reader: Resumption) -> int:
-        """Return the time of a revision's event, which differs in another history; 0 for none."""
+        """Return the mark of a revision: its event's time, which tells histories apart; or 0."""
         if not (revision and reader.wants_marks):
             return 0
         items = parse(self._core.events(revision - 1, 1))["items"]
         return next((item["at_ms"] for item in items if item["revision"] == revision), 0)
 
     async def _begin(self, reader: Resumption, send: Send) -> tuple[int, int]:
-        """Compare a reader's mark with this log; return the revision and mark to go on after."""
+        """Compare the client's mark with this log; return the revision and mark to resume after."""
         if not reader.wants_marks:
             return reader.revision, 0
-        after, own = reader.revision, self._mark_of(reader.revision, reader)
-        if own and reader.mark and own != reader.mark:
+        after, local_mark = reader.revision, self._mark_of(reader.revision, reader)
+        if local_mark and reader.mark and local_mark != reader.mark:
             gap = _gap(parse(self._core.events(after, 1)), after, "other_history")
             await send_chunk(send, frame(reader.id_at(0, 0), "lost", gap))
             return 0, 0
-        await send_chunk(send, frame(reader.id_at(after, own), "position", {}))
-        return after, own
+        await send_chunk(send, frame(reader.id_at(after, local_mark), "position", {}))
+        return after, local_mark
 
     async def run_stream(
         self,
@@ -213,17 +213,19 @@ class Events:
         send: Send,
         project: str | None = None,
     ) -> None:
-        """Send events until the server stops; cancelled by its caller when the client is gone."""
+        """Send events until the server stops. The caller cancels this if the client disconnects."""
         after, mark = await self._begin(reader, send)
-        told = 0  # Up to this revision the client knows that events are missing.
+        reported = 0  # The client has been told of missing events up to this revision.
         loop = asyncio.get_running_loop()
         comment_at = loop.time() + self._keep_alive
         while not self._stopping.is_set():
             page = parse(self._core.within(project).events(after, _BATCH, classes))
             gap = lost(page, after)
             frames: list[bytes] = []
-            if gap is not None and (gap["resumes_after"] < after or gap["complete_from"] > told):
-                told = gap["complete_from"]
+            if gap is not None and (
+                gap["resumes_after"] < after or gap["complete_from"] > reported
+            ):
+                reported = gap["complete_from"]
                 frames.append(frame(reader.id_at(gap["resumes_after"], mark), "lost", gap))
             is_ahead = gap is not None and gap["resumes_after"] < after
             for item in page["items"]:
@@ -237,13 +239,13 @@ class Events:
             if is_ahead:
                 after = 0
             elif len(page["items"]) < _BATCH:
-                if page["revision"] > after:  # What is between is of other classes.
+                if page["revision"] > after:  # The events in between belong to other classes.
                     after, mark = page["revision"], self._mark_of(page["revision"], reader)
                 timeout = max(comment_at - loop.time(), 0.0)
                 await self.until_stop(self._core.wait_revision(after, timeout))
             else:
                 after = page["items"][-1]["revision"]
-                await asyncio.sleep(0)  # A long log must not keep the loop from everybody else.
+                await asyncio.sleep(0)  # A long log must not starve other tasks.
 
 
 class EventStream(Response):
@@ -256,12 +258,12 @@ class EventStream(Response):
     ) -> None:
         super().__init__()
         del self.headers["content-length"]
-        self.headers["x-accel-buffering"] = "no"  # A proxy that buffers would hold events back.
+        self.headers["x-accel-buffering"] = "no"  # A buffering proxy would delay events.
         self._streams = streams
         self._send_all = run
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Send events until one of the sides has gone."""
+        """Send events until the client or the server ends the stream."""
         state = scope["state"]
         with ExitStack() as stack:
             try:
@@ -272,13 +274,13 @@ class EventStream(Response):
                 return
             await send({"type": "http.response.start", "status": 200, "headers": self.raw_headers})
             if scope["method"] != "HEAD" and not await self._run(scope, receive, send):
-                return  # The client stopped reading or has gone: the connection is dropped.
+                return  # The client stopped reading or disconnected, so drop the connection.
         with suppress(TimeoutError):
             async with time_limit(SEND_TIMEOUT):
                 await send({"type": "http.response.body", "body": b"", "more_body": False})
 
     async def _run(self, scope: Scope, receive: Receive, send: Send) -> bool:
-        """Stream until a side or the token ends; return False where nothing more can be sent."""
+        """Stream until either side stops or the token expires; return whether sending works."""
         sending = start(self._send_all(send))
         leaving = start(
             first_of(_disconnected(receive), watch_token(scope["state"]["check_token"]))
@@ -302,7 +304,7 @@ async def _disconnected(receive: Receive) -> None:
 
 
 async def send_chunk(send: Send, chunk: bytes) -> None:
-    """Send a part of a stream; fail if the client does not take it in time."""
+    """Send a part of a stream; fail if the client does not read it in time."""
     async with time_limit(SEND_TIMEOUT):
         await send({"type": "http.response.body", "body": chunk, "more_body": True})
 
@@ -314,17 +316,18 @@ def frame(event_id: int | str, kind: str, document: Mapping[str, Any]) -> bytes:
 
 
 def lost(page: EventsPage, after: int) -> Lost | None:
-    """Describe the events that a reader at `after` can't get any more; None without a gap.
+    """Describe the events that a client at `after` can no longer get; None if there is no gap.
 
-    From `complete_from` on nothing is missing; of what is older, some is kept, and the reader gets
-    it. A reader ahead of the log has read another log (an older copy was restored): it starts anew.
+    The log is complete from `complete_from` on, and the client also gets the older events that are
+    retained. A client that is ahead of the log read it before a backup was restored, and starts
+    over.
     """
     if after > page["revision"]:
         return _gap(page, after, "ahead_of_the_log")
     return _gap(page, after, "no_longer_kept") if page["first_kept"] > after + 1 else None
 
 
-def _gap(page: EventsPage, after: int, why: _Why) -> Lost:
+def _gap(page: EventsPage, after: int, why: _GapReason) -> Lost:
     return {
         "after": after,
         "resumes_after": after if why == "no_longer_kept" else 0,
@@ -341,6 +344,6 @@ def _wants_stream(request: Request, query: EventsParameters) -> bool:
 
 
 def accepts_stream(request: Request) -> bool:
-    """Whether the caller asks for a stream by its header `Accept`."""
+    """Return whether the `Accept` header asks for a stream."""
     accepted = request.headers.get("accept", "").lower()
     return any(part.split(";")[0].strip() == "text/event-stream" for part in accepted.split(","))

@@ -14,9 +14,9 @@ from zlayer_native.model.views.verdicts import verdict_of
 def of_each(
     kind: str, label: str, judged: Iterable[Mapping[str, Any]], key: str = "name"
 ) -> prometheus.Metric:
-    """Convert the verdicts of one kind. `label` gets the field `key` of each."""
+    """Convert the verdicts of one kind. The label `label` takes its value from the field `key`."""
     text = f"1 for the present health of a {kind}"
-    series = ((str(one[key]), *_labels(one), 1) for one in judged)
+    series = ((str(item[key]), *_labels(item), 1) for item in judged)
     return prometheus.family(f"{kind}_health", text, [label, "health", "alarm"], series)
 
 
@@ -25,13 +25,17 @@ def of_cluster(health: ClusterHealth | None, *, is_leader: bool) -> Iterator[pro
     text = "1 for the present health of the cluster"
     series = [(*_labels(health), 1)] if health else []
     yield prometheus.family("cluster_health", text, ["health", "alarm"], series)
-    own = health if health and is_leader and health["by_leader"] else None
-    nodes = [(state, own["nodes"].get(state, 0)) for state in get_args(HealthState)] if own else []
+    by_leader = health if health and is_leader and health["by_leader"] else None
+    nodes = (
+        [(state, by_leader["nodes"].get(state, 0)) for state in get_args(HealthState)]
+        if by_leader
+        else []
+    )
     yield prometheus.family("nodes_by_health", "nodes by health", ["health"], nodes)
-    stalled = [(own.get("nodes_stalled"),)] if own else []
+    stalled = [(by_leader.get("nodes_stalled"),)] if by_leader else []
     text = "nodes that are connected, but whose daemon or guard does no work"
     yield prometheus.family("nodes_stalled", text, [], stalled)
-    yield of_each("server", "server", own["servers"] if own else (), "id")
+    yield of_each("server", "server", by_leader["servers"] if by_leader else (), "id")
 
 
 def _labels(judged: Mapping[str, Any]) -> list[str]:

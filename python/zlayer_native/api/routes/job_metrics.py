@@ -1,4 +1,4 @@
-"""What `/metrics` tells of jobs. The label is `job_name`, since Prometheus has its own `job`."""
+"""The job series of `/metrics`. Their label is `job_name`, since Prometheus has its own `job`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from zlayer_native.api.routes import health_metrics
 from zlayer_native.errors import ZLayerError
 from zlayer_native.model.generated.jobs import JobSummary
 
-#: Jobs that are read for one scrape. Chosen: each has up to 17 series, and a scrape has 10 s.
+#: Maximum number of jobs in one scrape. Each has up to 17 series, and a scrape has 10 s.
 JOBS_MAX = 10_000
 _TASK_STATES = ("pending", "running", "succeeded", "failed")
 #: The times in a job's summary, by their names without the unit.
@@ -22,7 +22,7 @@ _TIMES = {
     "last_missed": "when a scheduled run of a job was last missed, Unix time",
     "next_run": "when the next scheduled run of a job is due, Unix time",
 }
-#: What attempts have used: the field of each metric, and how many of its units make one.
+#: Resource usage of attempts: each metric's field, its divisor and its description.
 _USED = {
     "cpu_seconds": ("cpu_ms", 1000, "CPU time"),
     "busy_seconds": ("busy_ms", 1000, "run time"),
@@ -31,10 +31,10 @@ _USED = {
 
 
 async def read_job_metrics(core: Administers, *, is_leader: bool) -> list[prometheus.Metric]:
-    """Describe the jobs if this server leads: the others would only repeat its numbers."""
+    """Return the job metrics if this server leads. Followers would only duplicate them."""
     if not is_leader:
         return [*of_jobs([], is_complete=None)]
-    # It may just have lost the leadership, or stop: the other metrics are given all the same.
+    # The server may have just lost leadership, or be stopping. Other metrics are still served.
     with contextlib.suppress(ZLayerError):
         jobs = await list_jobs(core, JOBS_MAX)
         return [*of_jobs(jobs[:JOBS_MAX], is_complete=len(jobs) <= JOBS_MAX)]
@@ -42,11 +42,11 @@ async def read_job_metrics(core: Administers, *, is_leader: bool) -> list[promet
 
 
 def of_jobs(jobs: Sequence[JobSummary], *, is_complete: bool | None) -> Iterator[prometheus.Metric]:
-    """Convert jobs. A temporary one has no series of its own, since its name is used only once.
+    """Convert jobs. Temporary jobs get no series, because each name is used only once.
 
     Args:
         jobs: the jobs.
-        is_complete: whether these are all of them; None at a server that does not report any.
+        is_complete: whether these are all jobs; None on a server that reports no jobs.
     """
     declared: list[Any] = [job for job in jobs if not job["temporary"]]
     runs = ((job["name"], *total) for job in declared for total in job["totals"].items())

@@ -1,6 +1,6 @@
-"""Handlers of `/api/v1/jobs`. Any server can be asked; the leader answers.
+"""Handlers of `/api/v1/jobs`. Any server forwards these requests to the leader.
 
-A job is written and read in the job file's form, as JSON; the core's own form stays inside.
+Jobs are written and read in the job file's format, as JSON. The core's format is not exposed.
 """
 
 from __future__ import annotations
@@ -36,10 +36,10 @@ from zlayer_native.model.scalars.labels import NAME_EXPECTED, is_name
 #: A job in the job file's form; `read_workload` checks it.
 JobDocument: TypeAlias = Annotated[dict[str, Any], DocumentedAs(Job)]
 
-#: Above the live and the former lanes that the core keeps of a run.
+#: More than the live and former lanes that the core retains for a run.
 _LANES_MAX = 10_000
-#: The parameters of a listing that the leader applies, and that a search does not have.
-_OF_LEADER = {"names", "active", "ended_since_ms", "tasks", "env_prefix"}
+#: The list parameters that the leader applies. A search does not support them.
+_LEADER_FILTERS = {"names", "active", "ended_since_ms", "tasks", "env_prefix"}
 
 
 class JobsParameters(parsing.Page, JobSearch):
@@ -176,10 +176,10 @@ class Jobs:
         `q`, `sort`, `order`, `offset`, `state` or `owner` make the request a search, which is
         paged with `offset` instead of `after`, and may be a second or two behind.
         """
-        filters = query.model_dump(include=_OF_LEADER, exclude_defaults=True)
+        filters = query.model_dump(include=_LEADER_FILTERS, exclude_defaults=True)
         if query.names:
             filters["names"] = query.names.split(",")
-        if query.is_search(*_OF_LEADER):
+        if query.is_search(*_LEADER_FILTERS):
             if filters:
                 raise parsing.invalid_field(min(filters), "can't be combined with a search")
             found = await query.find(request)
@@ -199,18 +199,16 @@ class Jobs:
         `ended_ms`.
         """
         name = job_name(request)
-        found = await read_job(
-            access.core(request), name, **query.model_dump(exclude={"max_lanes"})
-        )
-        # If not all fit, those that run come first, and then those that were stopped.
+        job = await read_job(access.core(request), name, **query.model_dump(exclude={"max_lanes"}))
+        # If not all lanes fit, prefer the running ones, and then those that were stopped.
         lanes = sorted(
-            found["lanes"],
+            job["lanes"],
             key=lambda lane: 0 if lane["state"] else 1 if "stop_cause" in lane else 2,
         )
         return Json(
             {
-                **found,
-                "spec": job_declaration_of(name, found["spec"]),
+                **job,
+                "spec": job_declaration_of(name, job["spec"]),
                 "lanes": lanes[: query.max_lanes],
                 "lane_count": len(lanes),
             }
@@ -249,8 +247,8 @@ class Jobs:
             member=accounts.member(request),
             submission=submission_of(request, dry_run=query.dry_run),
         )
-        done = await change.apply(job, query.note(), query.only)
-        return Created(done) if done["is_new"] and not query.dry_run else Json(done)
+        result = await change.apply(job, query.note(), query.only)
+        return Created(result) if result["is_new"] and not query.dry_run else Json(result)
 
     async def trigger(self, request: Request) -> Json[JobChanged]:
         """Start another run of the job."""

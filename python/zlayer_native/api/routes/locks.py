@@ -1,6 +1,6 @@
-"""Handlers of `/api/v1/locks`: locks for programs that have nothing but HTTP.
+"""Handlers of `/api/v1/locks`: locks for programs that use plain HTTP.
 
-The caller renews by itself, and counts the TTL from the moment that it sent its last request.
+The caller renews the lock itself, and counts the TTL from when it sent its last request.
 """
 
 from __future__ import annotations
@@ -76,8 +76,10 @@ class Locks:
         if access.token(request).project is None:
             return Json(self._core.locks(), headers)
         page = parse(self._core.locks())
-        own = [one for one in page["items"] if access.is_within(request, of_lock(one["name"]))]
-        return Json({**page, "items": own}, headers)
+        visible = [
+            lock for lock in page["items"] if access.is_within(request, of_lock(lock["name"]))
+        ]
+        return Json({**page, "items": visible}, headers)
 
     async def acquire(self, request: Request, body: WantedLock) -> Json[LockClaim]:
         """Acquire a lock or join its queue, which is first come, first served."""

@@ -13,7 +13,7 @@ from zlayer_native.api.messages.answers import Json
 from zlayer_native.api.messages.fields import Expected
 from zlayer_native.system.log_level import EXPECTED
 
-#: Characters of a level.
+#: Maximum length of a level, in characters.
 _LEVEL_MAX = 2048
 
 

@@ -1,4 +1,4 @@
-"""What `/metrics` tells, as families of Prometheus."""
+"""The Prometheus metric families of `/metrics`."""
 
 from __future__ import annotations
 
@@ -15,27 +15,27 @@ from zlayer_native.model.generated.services import ServiceSummary
 from zlayer_native.model.generated.views import NodeState, Status
 from zlayer_native.model.views.verdicts import ready_of
 
-#: The texts of the core's numbers that it has for each class of events, as `events_kept_audit`.
-_OF_EVENTS = {
+#: Help texts of the core's metrics that exist per class of events, such as `events_kept_audit`.
+_EVENT_METRICS = {
     "events_kept": "events kept, by class",
     "events_dropped_total": "events dropped for newer ones, by class",
 }
-_BY_CLASS = re.compile(rf"(?P<name>{'|'.join(_OF_EVENTS)})_(?P<part>{'|'.join(CLASSES)})")
+_BY_CLASS = re.compile(rf"(?P<name>{'|'.join(_EVENT_METRICS)})_(?P<part>{'|'.join(CLASSES)})")
 
 #: A counter of the core that is split by a reason: `handshakes_failed_total_timeout`.
 _BY_REASON = re.compile(r"(?P<name>[a-z0-9_]+)_total_(?P<part>[a-z0-9_]+)")
 
 #: A part of a histogram of the core: `fsync_us_up_to_250`, `fsync_us_count`, `fsync_us_sum`.
-_OF_TIMES = re.compile(r"(?P<name>[a-z0-9_]+)_us_(?P<part>up_to_[0-9]+|count|sum)")
+_HISTOGRAM_PART = re.compile(r"(?P<name>[a-z0-9_]+)_us_(?P<part>up_to_[0-9]+|count|sum)")
 
-#: What tells the unit in names of the core: `ttl_ms`, `tick_lag_ms_max`. Prometheus wants seconds.
+#: The unit in the core's metric names: `ttl_ms`, `tick_lag_ms_max`. Prometheus expects seconds.
 _MILLISECONDS = re.compile(r"_ms(?=_|$)")
 
 
 def of_core(metrics: Mapping[str, float]) -> Iterator[prometheus.Metric]:
     """Convert the core's counters and gauges, by their names."""
     parts: dict[re.Pattern[str], dict[str, dict[str, float]]] = {
-        pattern: defaultdict(dict) for pattern in (_BY_CLASS, _OF_TIMES, _BY_REASON)
+        pattern: defaultdict(dict) for pattern in (_BY_CLASS, _HISTOGRAM_PART, _BY_REASON)
     }
     for name, value in sorted(metrics.items()):
         if split := next(filter(None, (pattern.fullmatch(name) for pattern in parts)), None):
@@ -44,17 +44,17 @@ def of_core(metrics: Mapping[str, float]) -> Iterator[prometheus.Metric]:
             in_seconds = _MILLISECONDS.sub("_seconds", name)
             value = value if in_seconds == name else value / 1000
             yield from prometheus.single(in_seconds, text_of(name.removesuffix("_total")), value)
-    yield from (_histogram(name, times) for name, times in parts[_OF_TIMES].items())
+    yield from (_histogram(name, times) for name, times in parts[_HISTOGRAM_PART].items())
     for name, reasons in parts[_BY_REASON].items():
         text = f"{text_of(name)}, by reason"
         yield prometheus.family(f"{name}_by_reason_total", text, ["reason"], reasons.items())
-    for name, text in _OF_EVENTS.items():
+    for name, text in _EVENT_METRICS.items():
         if classes := parts[_BY_CLASS][name]:
             yield prometheus.family(name, text, ["class"], classes.items())
 
 
 def _histogram(name: str, parts: dict[str, float]) -> prometheus.Metric:
-    """Make a histogram in seconds of the core's, which has microseconds."""
+    """Convert one of the core's histograms from microseconds to seconds."""
     count, sum_us = parts.pop("count"), parts.pop("sum")
     bounds = sorted((int(part.removeprefix("up_to_")), n) for part, n in parts.items())
     buckets = [*((str(bound / 1e6), n) for bound, n in bounds), ("+Inf", count)]
@@ -62,7 +62,7 @@ def _histogram(name: str, parts: dict[str, float]) -> prometheus.Metric:
 
 
 def of_status(status: Status) -> Iterator[prometheus.Metric]:
-    """Convert what the core's own metrics do not have: no number is there under two names."""
+    """Convert the parts of the status that the core's metrics do not already have."""
     counts = cast("Mapping[str, int]", status.get("workers", {}))
     workers = ((state, counts.get(state, 0)) for state in get_args(NodeState))
     yield prometheus.family("workers", "workers by state", ["state"], workers)
@@ -80,13 +80,16 @@ def of_status(status: Status) -> Iterator[prometheus.Metric]:
 def of_services(
     services: Sequence[ServiceSummary], *, is_complete: bool | None
 ) -> Iterator[prometheus.Metric]:
-    """Convert each service's health, its replicas, and whether its update waits for a person.
+    """Convert each service's health, its replicas, and whether its update is on hold.
 
     Args:
         services: the services.
-        is_complete: whether these are all of them; None at a server that does not report any.
+        is_complete: whether these are all services; None on a server that reports no services.
     """
-    wanted = ((one["name"], one["wanted"] if one["intent"] == "run" else 0) for one in services)
+    wanted = (
+        (service["name"], service["wanted"] if service["intent"] == "run" else 0)
+        for service in services
+    )
     ready = ((service["name"], ready_of(service)) for service in services)
     held = ((service["name"], service["phase"] == "held") for service in services)
     for name, text, series in (

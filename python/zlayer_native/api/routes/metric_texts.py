@@ -1,4 +1,4 @@
-"""What the core's metrics mean, as `/metrics` says it: the HELP lines."""
+"""The HELP lines of the core's metrics in `/metrics`."""
 
 from __future__ import annotations
 

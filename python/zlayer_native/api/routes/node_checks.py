@@ -15,9 +15,9 @@ from zlayer_native.api.security import access, actor
 from zlayer_native.errors import NodeNotFound, ZLayerError
 from zlayer_native.system.time_limits import time_limit
 
-#: Seconds to wait for a node. The dashboard gives a request 20.
+#: Seconds to wait for a node. The dashboard's requests time out after 20.
 _CHECKS_SECS = 15.0
-#: Most checks of a node, and most characters of each text, that are passed on.
+#: Maximum number of checks from a node, and maximum length of each text.
 _CHECKS_MAX, _TEXT_MAX = 64, 4096
 
 
@@ -29,7 +29,7 @@ class NodeCheck(TypedDict):
     #: `warning` stands for a limit of the machine that may be intended.
     status: Literal["ok", "warning", "failed"]
     detail: str
-    #: A shell command that mends it, for root on that machine; empty if there is none.
+    #: A shell command that fixes it, to run as root on that machine; empty if there is none.
     fix: str
 
 
@@ -60,8 +60,8 @@ class Checks(Handlers):
         try:
             async with time_limit(_CHECKS_SECS):
                 with await open_stream(self._core, node_id, "checks", actor.name(request)) as node:
-                    answer, _ = await node.receive()
-            items = [_checked(one) for one in answer["checks"][:_CHECKS_MAX]]
+                    response, _ = await node.receive()
+            items = [_checked(check) for check in response["checks"][:_CHECKS_MAX]]
         except TimeoutError:
             return _unavailable(f"the node has not finished them within {_CHECKS_SECS:g} s")
         except ZLayerError as error:
@@ -76,8 +76,8 @@ class Checks(Handlers):
         return Json({"items": items, "unavailable": None})
 
 
-def _unavailable(why: str) -> Json[NodeChecks]:
-    return Json({"items": [], "unavailable": why})
+def _unavailable(reason: str) -> Json[NodeChecks]:
+    return Json({"items": [], "unavailable": reason})
 
 
 def _checked(sent: dict[str, Any]) -> NodeCheck:

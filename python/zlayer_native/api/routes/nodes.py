@@ -26,9 +26,9 @@ from zlayer_native.model.generated.commands import MachineChoice
 from zlayer_native.model.generated.views import ClientsPage, Node, NodesQuery
 from zlayer_native.model.scalars import labels
 
-#: One spelling for one node: no sign, no leading zero.
+#: Each node id has one spelling: no sign, no leading zero.
 _ID = re.compile(r"[1-9][0-9]{0,17}")
-#: Nodes of one preview. Derived: their ids fit into the body of a request.
+#: Maximum number of nodes in one preview, so that their ids fit in a request body.
 _PREVIEW_NODES_MAX = 5000
 
 
@@ -227,8 +227,8 @@ class Nodes(Handlers):
         """Start or stop draining a node: its replicas move, and no new ones are placed on it."""
         node_id, draining = node_id_of(request), body.draining
         if not draining and (body.force or body.reason):
-            why = "force and reason apply only when starting a drain"
-            raise parsing.invalid_field("draining", why)
+            reason = "force and reason apply only when starting a drain"
+            raise parsing.invalid_field("draining", reason)
         if not draining and body.keep_serving:
             raise parsing.invalid_field("keep_serving", "it applies only when starting a drain")
         await self._as_caller(request).drain(
@@ -291,7 +291,7 @@ class Nodes(Handlers):
 
 
 def checked_selector(text: str) -> str:
-    """Return a selector in its normal spelling."""
+    """Validate a selector, and return it in its normal form."""
     try:
         return str(Selector(text))
     except ConfigError as error:
@@ -299,7 +299,7 @@ def checked_selector(text: str) -> str:
 
 
 def _labels(values: list[str]) -> dict[str, str]:
-    found: dict[str, str] = {}
+    parsed: dict[str, str] = {}
     for value in values:
         key, equals, wanted = value.partition("=")
         if not equals:
@@ -308,11 +308,11 @@ def _labels(values: list[str]) -> dict[str, str]:
             raise parsing.invalid_field("label", f"expected {labels.KEY_EXPECTED}")
         if not labels.is_label_value(wanted):
             raise parsing.invalid_field("label", f"expected {labels.VALUE_EXPECTED}")
-        if found.setdefault(key, wanted) != wanted:
+        if parsed.setdefault(key, wanted) != wanted:
             raise parsing.invalid_field("label", f"{key} is given with two different values")
-    if len(found) > labels.LABELS_MAX:
+    if len(parsed) > labels.LABELS_MAX:
         raise parsing.invalid_field("label", f"at most {labels.LABELS_MAX} labels are allowed")
-    return found
+    return parsed
 
 
 def node_id_of(request: Request) -> int:

@@ -30,11 +30,11 @@ from zlayer_native.model.generated.admin import ClusterHealth
 from zlayer_native.model.generated.services import ServiceSummary
 from zlayer_native.model.generated.views import Status
 
-#: Services whose replicas are counted. Chosen: each has four series, and a scrape has 10 s.
+#: Maximum number of services in one scrape. Each has four series, and a scrape has 10 s.
 SERVICES_MAX = 20_000
 
-#: Gauges of the core that are true at the leader alone.
-_OF_LEADER = frozenset(
+#: Gauges of the core that are accurate only on the leader.
+_LEADER_GAUGES = frozenset(
     {
         "beats_per_second",
         "connected_workers",
@@ -112,18 +112,18 @@ class Overview(Handlers):
         of that project's services and jobs.
         """
         if access.named(request):
-            return await _of_project(access.core(request))
+            return await _project_metrics(access.core(request))
         status = parse(self._core.status())
         metrics = {**self._core.metrics(), **self._options.metrics()}
-        # The leader alone tells what all servers know.
+        # Only the leader reports cluster-wide values, so that they are not duplicated.
         is_leader = "leader" in status and status["leader"] == status["node_id"]
         if is_leader and (end := await self._nodes.first_end()) is not None:
             metrics["certificate_node_expires_seconds"] = end
         if not follows_heartbeats(status):
-            metrics = {name: value for name, value in metrics.items() if name not in _OF_LEADER}
-        # Together: on a leader that has lost its quorum each waits 5 s, and a scrape has 10 s.
+            metrics = {name: value for name, value in metrics.items() if name not in _LEADER_GAUGES}
+        # Concurrently: on a leader without a quorum each waits 5 s, and a scrape has 10 s.
         of_services, of_jobs, of_queue, health = await asyncio.gather(
-            _of_services(self._core, is_leader=is_leader),
+            _service_metrics(self._core, is_leader=is_leader),
             read_job_metrics(self._core, is_leader=is_leader),
             read_queue_metrics(self._core, is_leader=is_leader),
             self._health(),
@@ -140,15 +140,15 @@ class Overview(Handlers):
         return Metrics(await asyncio.to_thread(prometheus.exposition, families))
 
     async def _health(self) -> ClusterHealth | None:
-        with contextlib.suppress(ZLayerError):  # The core stops.
+        with contextlib.suppress(ZLayerError):  # The core is stopping.
             health = await self._core.admin_request({"health": {}})
             return self._options.with_proxy_alarms(health)
         return None
 
 
-async def _of_project(core: Server) -> Metrics:
+async def _project_metrics(core: Server) -> Metrics:
     of_services, of_jobs, of_queue = await asyncio.gather(
-        _of_services(core, is_leader=True),
+        _service_metrics(core, is_leader=True),
         read_job_metrics(core, is_leader=True),
         read_queue_metrics(core, is_leader=True),
     )
@@ -157,13 +157,13 @@ async def _of_project(core: Server) -> Metrics:
     )
 
 
-async def _of_services(core: Server, *, is_leader: bool) -> Iterable[prometheus.Metric]:
-    """Describe the services if this server leads: the others would only repeat its numbers."""
+async def _service_metrics(core: Server, *, is_leader: bool) -> Iterable[prometheus.Metric]:
+    """Return the service metrics if this server leads. Followers would only duplicate them."""
     if not is_leader:
         return metric_families.of_services([], is_complete=None)
     services: list[ServiceSummary] = []
     is_complete = False
-    # It may just have lost the leadership, or stop: the other metrics are given all the same.
+    # The server may have just lost leadership, or be stopping. Other metrics are still served.
     with contextlib.suppress(ZLayerError):
         async for page in pages_of(core, "services", SERVICES_MAX, all_projects=True):
             services += page["items"]

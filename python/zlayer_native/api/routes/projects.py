@@ -22,10 +22,10 @@ from zlayer_native.model.scalars import units
 from zlayer_native.model.scalars.labels import is_name
 from zlayer_native.model.scalars.projects import is_project_name
 
-#: Likely slips. Each would be a kind of device that nothing asks for, and so limit nothing.
-_MEANT = {"cpus": "cpu", "cores": "cpu", "gpus": "gpu", "mem": "memory", "ram": "memory"}
+#: Likely typos. Each would otherwise be a kind of device that nothing requests, and limit nothing.
+_TYPOS = {"cpus": "cpu", "cores": "cpu", "gpus": "gpu", "mem": "memory", "ram": "memory"}
 _RESOURCES = ("cpu", "memory", "gpu")
-#: The settings that are amounts by resource.
+#: The settings that map resources to amounts.
 _AMOUNTS = ("quota", "owner_quota", "defaults")
 
 _Amounts = Annotated[
@@ -126,27 +126,27 @@ class Projects(Handlers):
     async def show(self, request: Request) -> Json[ProjectShown]:
         """Get a project."""
         access.check_project(request, name := request.path_params["name"])
-        return Json(_shown(await self._one(name)))
+        return Json(_shown(await self._read_one(name)))
 
     async def create(self, request: Request, body: NewProject) -> Created[ProjectShown]:
         """Create a project. Mode `static` has only `default`."""
         try:
             shown = await self._put(request, body.model_dump(), 0)
         except RevisionMismatch:
-            why = f"project {body.name} already exists"
+            reason = f"project {body.name} already exists"
             hint = f"`zlayerd project update {body.name} --help` lists what can be changed"
-            raise Problem(409, "project_exists", why, hint) from None
+            raise Problem(409, "project_exists", reason, hint) from None
         if parse(self._core.values(f"{body.name}/", "", 1))["items"]:
             shown["notes"].append(f"its tokens reach the values that are below {body.name}/")
         return Created(shown)
 
     async def update(self, request: Request, body: ProjectSettings) -> Json[ProjectShown]:
         """Change settings of a project. Nothing that runs is stopped or changed by this."""
-        known = await self._one(request.path_params["name"])
-        old: Mapping[str, Any] = _shown(known)
+        current = await self._read_one(request.path_params["name"])
+        old: Mapping[str, Any] = _shown(current)
         merged = {key: old[key] | getattr(body, key) for key in _AMOUNTS}
         new = {**old, **body.model_dump(exclude_unset=True), **merged}
-        return Json(await self._put(request, new, known["revision"]))
+        return Json(await self._put(request, new, current["revision"]))
 
     async def remove(self, request: Request) -> Json[ProjectRemoved]:
         """Delete a project. Fails with `project_in_use` unless it is empty."""
@@ -165,20 +165,22 @@ class Projects(Handlers):
         await self._propose(
             request, {"type": "put_project", "project": record, "if_revision": revision}
         )
-        return _shown(await self._one(given["name"]))
+        return _shown(await self._read_one(given["name"]))
 
     async def _read(self, name: str | None) -> list[ProjectView]:
         await self._core.read_barrier()
         return parse(self._core.projects(name))["items"]
 
-    async def _one(self, name: str) -> ProjectView:
+    async def _read_one(self, name: str) -> ProjectView:
         if is_project_name(name) and (found := await self._read(name)):
             return found[0]
         raise ProjectNotFound(f"there is no project {name}")
 
 
 def _quota(field: str, given: Mapping[str, float | str | None]) -> Quota:
-    amounts = {kind: _amount(field, kind, one) for kind, one in given.items() if one is not None}
+    amounts = {
+        kind: _amount(field, kind, value) for kind, value in given.items() if value is not None
+    }
     cpu, memory = amounts.pop("cpu", None), amounts.pop("memory", None)
     return {"cpu_millicores": cpu, "memory_bytes": memory, "devices": amounts}
 
@@ -193,7 +195,7 @@ def _defaults(given: Mapping[str, float | str | None]) -> ProjectDefaults:
 
 
 def _amount(field: str, kind: str, value: float | str) -> int:
-    meant = _MEANT.get(kind.lower(), kind.lower())
+    meant = _TYPOS.get(kind.lower(), kind.lower())
     if not is_name(kind) or (meant != kind and meant in _RESOURCES):
         raise parsing.invalid_field(field, f"expected cpu, memory, gpu or a device, got {kind}")
     read = {"cpu": units.millicores, "memory": units.byte_count}.get(kind, units.thousandths)
@@ -216,7 +218,7 @@ def _shown(view: ProjectView) -> ProjectShown:
 
 def _in_units(of_core: Mapping[str, Any]) -> dict[str, float]:
     counted = {"cpu": of_core.get("cpu_millicores"), **of_core.get("devices", {})}
-    amounts = {kind: units.number(one) for kind, one in counted.items() if one is not None}
+    amounts = {kind: units.number(count) for kind, count in counted.items() if count is not None}
     if (memory := of_core.get("memory_bytes")) is not None:
         amounts["memory"] = memory
     return amounts

@@ -1,4 +1,4 @@
-"""Handlers of `/api/v1/queue` and `/api/v1/accounting`. The leader answers, through any server."""
+"""Handlers of `/api/v1/queue` and `/api/v1/accounting`. Any server forwards to the leader."""
 
 from __future__ import annotations
 

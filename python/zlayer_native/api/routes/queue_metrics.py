@@ -1,4 +1,4 @@
-"""What `/metrics` tells of the queue: what projects hold, and the demand that has no node."""
+"""The queue series of `/metrics`: what projects reserve, and the demand that fits on no node."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _RESOURCES = {
 
 
 async def read_queue_metrics(core: Administers, *, is_leader: bool) -> list[prometheus.Metric]:
-    """Describe the queue if this server leads. If it can't be read, there are no series."""
+    """Return the queue metrics if this server leads and can read the queue."""
     if is_leader:
         with contextlib.suppress(ZLayerError):
             view = await core.admin_request({"queue": {}})
@@ -30,16 +30,16 @@ async def read_queue_metrics(core: Administers, *, is_leader: bool) -> list[prom
 
 
 def of_projects(projects: Sequence[Any], devices: Sequence[str]) -> Iterator[prometheus.Metric]:
-    """Convert the totals of projects. Demand that is gone stays as 0, for a scaler to see."""
+    """Convert the totals of projects. Demand that has ended is reported as 0, for autoscalers."""
     zeros = dict.fromkeys(("gpu", *devices), 0.0)
     for key, (name, text) in _RESOURCES.items():
         known = {} if key == "quota" else zeros
         series = (
-            (one["project"], *amount)
-            for one in projects
-            for amount in (known | amounts(one[key], keeps_zero=True)).items()
+            (totals["project"], *amount)
+            for totals in projects
+            for amount in (known | amounts(totals[key], keeps_zero=True)).items()
         )
         yield prometheus.family(name, text, ["project", "resource"], series)
-    counts = ((one["project"], one["unplaced_count"]) for one in projects)
+    counts = ((totals["project"], totals["unplaced_count"]) for totals in projects)
     text = "tasks and replicas that wait for a node, within the project's quota"
     yield prometheus.family("unplaced_tasks", text, ["project"], counts)

@@ -1,4 +1,4 @@
-"""Handlers of `/api/v1/secrets`. No answer has a secret's value."""
+"""Handlers of `/api/v1/secrets`. No response contains a secret's value."""
 
 from __future__ import annotations
 
@@ -68,7 +68,8 @@ class Secrets(Handlers):
         except ValueError:
             raise parsing.invalid_field("value", "expected base64") from None
         if body.deduplicate:
-            # There, one node could drop the secret with a job while another gives it to the next.
+            # In mode `static`, one node could delete the secret with its job while another node
+            # gives it to the next job.
             if self._options.mode == "static" or not body.for_job:
                 raise parsing.invalid_field(
                     "deduplicate", "only with for_job, and not in mode static"
@@ -80,7 +81,9 @@ class Secrets(Handlers):
     async def put_many(self, request: Request, body: NewSecrets) -> Json[SecretsStored]:
         """Create or update several secrets, or none. Each of their users gets one new version."""
         try:
-            values = {key: base64.b64decode(one, validate=True) for key, one in body.values.items()}
+            values = {
+                key: base64.b64decode(text, validate=True) for key, text in body.values.items()
+            }
         except ValueError:
             raise parsing.invalid_field("values", "expected base64") from None
         return Json(await self._operations(request).put_many(values))
@@ -93,6 +96,6 @@ class Secrets(Handlers):
 
     def _operations(self, request: Request) -> SecretOperations:
         if self._options.secret_key is None:
-            why = "secrets are unavailable: this API was started without the cluster's keys"
-            raise Problem(409, "refused", why)
+            reason = "secrets are unavailable: this API was started without the cluster's keys"
+            raise Problem(409, "refused", reason)
         return SecretOperations(access.core(request), self._options.secret_key, actor.name(request))

@@ -1,4 +1,4 @@
-"""Handlers of `/api/v1/raft`: members, leadership and backups. Any server can be asked."""
+"""Handlers of `/api/v1/raft`: members, leadership and backups. Any server accepts them."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from zlayer_native.model.generated.views import FeatureLevel
 from zlayer_native.model.validation.fields import SERVER_ID_MAX
 from zlayer_native.system.supervision import start
 
-#: Beginning of the names of backups on their way to a caller.
+#: Prefix of the temporary files of backups that are being downloaded.
 BACKUP_PREFIX = "backup-"
 
 
@@ -91,10 +91,10 @@ class Servers(Handlers):
             members = await self._core.admin_request({"members": {}})
         except NoLeader:
             members = {**self._core.members(), "leader": None}
-        answer = cast("ServerList", dict(members))
+        response = cast("ServerList", dict(members))
         if notes := self._options.peer_notes(members):
-            answer["notes"] = notes
-        return Json(answer, stale_if(members["leader"] is None))
+            response["notes"] = notes
+        return Json(response, stale_if(members["leader"] is None))
 
     async def add(self, request: Request, body: NewServer) -> Created[ServerAdded]:
         """Add a server as a learner, then promote it to voter once it has caught up."""
@@ -119,7 +119,7 @@ class Servers(Handlers):
         try:
             await self._core.admin_request({"remove": removal})
         except OutcomeUnknown:
-            # A leader that removes itself may stop before it answers.
+            # A leader that removes itself may stop before it responds.
             if not (was_member and await self._is_gone(server_id)):
                 raise
         return Json({"id": server_id, "removed": True})
@@ -156,14 +156,14 @@ class Servers(Handlers):
         try:
             await asyncio.shield(saving)
         except BaseException:
-            # A caller who has gone ends the wait and not the core's work: the file may come later.
+            # A disconnect ends the wait but not the core's work, so the file may appear later.
             saving.add_done_callback(lambda done: _discard(done, path))
             raise
         return Backup(path)
 
 
 class Backup(FileResponse):
-    """Response with the file of a backup, which is removed at its end, however that comes."""
+    """Response that sends a backup file and then removes it, even if sending fails."""
 
     media_type = "application/octet-stream"
 
@@ -179,16 +179,16 @@ class Backup(FileResponse):
 
 
 def _has(members: admin.MembersView, server_id: int) -> bool:
-    return any(each["id"] == server_id for each in members["items"])
+    return any(member["id"] == server_id for member in members["items"])
 
 
 def _discard(saving: asyncio.Future[admin.BackupHeader], path: Path) -> None:
     if not saving.cancelled():
-        saving.exception()  # Nobody else looks at it.
+        saving.exception()  # Retrieve the exception, so that asyncio does not log it.
     path.unlink(missing_ok=True)
 
 
 def remove_backups(scratch: Path) -> None:
-    """Remove what an earlier process left of its downloads."""
+    """Remove the backup files that an earlier process left behind."""
     for path in scratch.glob(f"{BACKUP_PREFIX}*"):
         path.unlink(missing_ok=True)

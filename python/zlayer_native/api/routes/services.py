@@ -1,6 +1,7 @@
-"""Handlers of `/api/v1/services`. Any server can be asked; the leader answers.
+"""Handlers of `/api/v1/services`. Any server forwards these requests to the leader.
 
-A service is written and read in the service file's form, as JSON; the core's own form stays inside.
+Services are written and read in the service file's format, as JSON. The core's format is not
+exposed.
 """
 
 from __future__ import annotations
@@ -142,7 +143,7 @@ class VersionShown(TypedDict):
 
 
 class Services:
-    """Handlers of the services that people declare."""
+    """Handlers of services."""
 
     def __init__(self, events: Events) -> None:
         self._events = events
@@ -193,7 +194,9 @@ class Services:
             if state is None:
                 return
             kind = "removed" if state.phase == "removed" else "service"
-            replicas = [{**vars(one), "ports": dict(one.ports)} for one in state.replicas]
+            replicas = [
+                {**vars(replica), "ports": dict(replica.ports)} for replica in state.replicas
+            ]
             await send_chunk(
                 send, frame(state.version, kind, {**vars(state), "replicas": replicas})
             )
@@ -228,7 +231,7 @@ class Services:
         name = service_name(request)
         version = parsing.whole_number("version", request.path_params["version"], 1, fields.ID_MAX)
         spec = access.core(request).service_spec(name, version)
-        if spec is None:  # This server may be behind the one that named the version.
+        if spec is None:  # This server may be behind the one that reported the version.
             await access.core(request).read_barrier()
             spec = access.core(request).service_spec(name, version)
         if spec is None:
@@ -257,11 +260,11 @@ class Services:
             member=accounts.member(request),
             submission=submission_of(request, dry_run=query.dry_run),
         )
-        done = await change.apply(service, query.note())
+        result = await change.apply(service, query.note())
         if service.route is not None:
             known: ProxyMiddlewares = request.app.state.proxy_middlewares
-            done["notes"] += known.warnings(access.project(request), service.route.middlewares)
-        return Created(done) if done["is_new"] and not query.dry_run else Json(done)
+            result["notes"] += known.warnings(access.project(request), service.route.middlewares)
+        return Created(result) if result["is_new"] and not query.dry_run else Json(result)
 
     async def scale(self, request: Request, body: NewScale) -> Json[ServiceChanged]:
         """Scale a service to `replicas`, or up or down by `by`."""
@@ -297,29 +300,29 @@ class Services:
 
     async def restart(self, request: Request) -> Json[ServiceChanged]:
         """Replace all replicas, as an update would."""
-        return await self._plain(request, "restart")
+        return await self._change(request, "restart")
 
     async def stop(self, request: Request) -> Json[ServiceChanged]:
         """Stop all replicas; the service stays declared."""
-        return await self._plain(request, "stop")
+        return await self._change(request, "stop")
 
     async def start(self, request: Request) -> Json[ServiceChanged]:
         """Run the replicas of a stopped service again."""
-        return await self._plain(request, "start")
+        return await self._change(request, "start")
 
     async def pause(self, request: Request) -> Json[ServiceChanged]:
         """Pause an update: no more replicas are updated until it is resumed."""
-        return await self._plain(request, "pause")
+        return await self._change(request, "pause")
 
     async def resume(self, request: Request) -> Json[ServiceChanged]:
         """Resume an update that is paused or on hold."""
-        return await self._plain(request, "resume")
+        return await self._change(request, "resume")
 
     async def remove(self, request: Request, query: Forcing) -> Json[ServiceChanged]:
         """Stop all replicas, then delete the service."""
-        return await self._plain(request, "remove", query.force)
+        return await self._change(request, "remove", query.force)
 
-    async def _plain(
+    async def _change(
         self, request: Request, verb: PlainVerb, force: bool = False
     ) -> Json[ServiceChanged]:
         if await request.body() not in (b"", b"{}"):
@@ -342,7 +345,7 @@ class Services:
 async def _with_listing_marked(
     parts: AsyncIterator[ServicesNews], send: Send
 ) -> AsyncIterator[ServicesNews]:
-    """Pass the parts on; send `reset` before the first listing, and `listed` once it is sent."""
+    """Yield the parts; send `reset` before the first listing, and `listed` after it."""
     part = await anext(parts)
     await send_chunk(send, frame(0, "reset", {}))
     yield part

@@ -19,7 +19,8 @@ from zlayer_native.errors import NoLeader, OutcomeUnknown
 from zlayer_native.model.generated.admin import KeptCode
 from zlayer_native.model.generated.commands import ApiScope
 
-#: Life of a session in seconds: default and most. Chosen: a working day; a screen on a wall.
+#: Default and maximum lifetime of a session, in seconds: a working day, and a month for wall
+#: displays.
 _TTL, _TTL_MAX = 12 * 3600, 30 * 24 * 3600
 
 
@@ -84,8 +85,8 @@ class SignIn(Handlers):
         """Create a one-time code for signing in with a browser at `/ui/#code=CODE`."""
         token: ApiToken = request.scope["state"]["token"]
         if token.is_session:
-            why = "a browser session can't create sign-in links; use an API token"
-            raise Problem(403, "not_allowed", why, SIGN_IN_HINT)
+            reason = "a browser session can't create sign-in links; use an API token"
+            raise Problem(403, "not_allowed", reason, SIGN_IN_HINT)
         scope = Scope[body.scope.upper()]
         session = self._sessions.issue(bearer_secret(request.headers), scope, body.ttl_secs)
         code = self._sessions.new_code(self._options.node_id)
@@ -104,24 +105,24 @@ class SignIn(Handlers):
         secret = await self._take(body.code)
         token = None if secret is None else self._sessions.authenticate(secret)
         if secret is None or token is None:
-            why = "this link has been used or has expired, or its server has restarted"
-            raise Problem(401, "invalid_code", why, SIGN_IN_HINT)
+            reason = "this link has been used or has expired, or its server has restarted"
+            raise Problem(401, "invalid_code", reason, SIGN_IN_HINT)
         request.scope["state"]["token"] = token  # For the audit line.
         return Json(narrowed(SignedIn, {"secret": secret, **_identity(token)}))
 
     async def _take(self, code: str) -> str | None:
-        """Use a code up at the server that keeps it; return its session's secret, if it has one."""
+        """Redeem a code at the server that issued it; return the session's secret, if valid."""
         server = self._sessions.server_of(code)
         if server is None:
-            why = "this link is incomplete, or is not of this cluster"
-            raise Problem(401, "invalid_code", why, SIGN_IN_HINT)
+            reason = "this link is incomplete, or is not of this cluster"
+            raise Problem(401, "invalid_code", reason, SIGN_IN_HINT)
         try:
             return await self._core.admin_request(
                 {"take_code": {"server": server, "hash": secret_hash(code)}}
             )
         except (NoLeader, OutcomeUnknown):
-            why = f"server {server} made this link, and does not answer"
-            raise Problem(401, "invalid_code", why, SIGN_IN_HINT) from None
+            reason = f"server {server} made this link, and does not answer"
+            raise Problem(401, "invalid_code", reason, SIGN_IN_HINT) from None
 
     async def whoami(self, request: Request) -> Json[Identity]:
         """Get the caller's name and permissions."""

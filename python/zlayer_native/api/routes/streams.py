@@ -29,10 +29,10 @@ from zlayer_native.model.output.service_reader import TAIL_MAX
 from zlayer_native.model.scalars.projects import qualify
 from zlayer_native.system.supervision import first_of
 
-#: Seconds between two checks that a watch's server still reaches a leader.
+#: Seconds between a watch's checks that this server can still reach a leader.
 _LEADER_SECS = 15.0
-#: Kinds of streams that reach nothing but the replica that they are opened for.
-_OF_ONE_REPLICA = ("exec", "attach", "cp", "port-forward")
+#: Kinds of streams that give access only to the replica that they are opened for.
+_REPLICA_STREAMS = ("exec", "attach", "cp", "port-forward")
 
 
 class _Tail(parsing.Parameters):
@@ -120,7 +120,7 @@ class Streams(Handlers):
         await self._watch(socket, parts())
 
     async def _watch(self, socket: Socket, parts: AsyncGenerator[Any]) -> None:
-        """End without a leader, so that silence is not taken for a cluster without changes."""
+        """Send the parts. End if no leader is reachable, so that silence means no changes."""
 
         async def check_leader() -> None:
             while True:
@@ -138,7 +138,7 @@ class Streams(Handlers):
             raise InvalidRequest(
                 "this kind is not for callers: use /api/v1/volumes", code="invalid"
             )
-        if not (query.replica and kind in _OF_ONE_REPLICA):
+        if not (query.replica and kind in _REPLICA_STREAMS):
             access.check_whole_cluster(socket.request)
         replica = query.replica and qualify(access.project(socket.request), query.replica)
         lanes = await accounts.check_entry(socket.request, query.replica) if replica else None

@@ -22,15 +22,15 @@ from zlayer_native.errors import TokenNotFound
 from zlayer_native.model.generated.commands import CreateToken, Role
 from zlayer_native.model.generated.views import Token, TokenNodesPage, TokensPage, TokensQuery
 
-#: Validity of a token in seconds: default, shortest (chosen) and longest; a server allows less.
+#: Default, minimum and maximum lifetime of a token, in seconds. A server may set a lower maximum.
 TTL_DEFAULT, TTL_MIN, TTL_MAX = 3600, 10, 365 * 24 * 3600
 
-#: Most uses of one token: as many as a cluster holds nodes.
+#: Maximum uses of one token: the maximum number of nodes in a cluster.
 USES_MAX = 100_000
 
 _JTI = re.compile(r"[0-9a-f]{32}")
 
-#: Most uses of a token for servers: as many servers as a cluster has, and some that are replaced.
+#: Maximum uses of a server token: the maximum number of servers, plus some replacements.
 SERVER_USES_MAX = 16
 
 _NO_LABELS = {
@@ -45,7 +45,7 @@ _WITHOUT_TOKENS = (
 )
 
 
-_IdBeginning = Annotated[
+_IdPrefix = Annotated[
     str, Field(pattern="^[0-9a-f]{0,32}$"), fields.Expected("an id or id prefix in hex digits")
 ]
 
@@ -54,9 +54,9 @@ class TokensParameters(parsing.Page, Consistency):
     """Which tokens to list."""
 
     #: Only ids after this one in lexical order; pass the last id of the previous page.
-    after: _IdBeginning = ""
+    after: _IdPrefix = ""
     #: Only ids with this prefix.
-    prefix: _IdBeginning = ""
+    prefix: _IdPrefix = ""
 
 
 class TokenNodesParameters(parsing.Page, Consistency):
@@ -131,7 +131,8 @@ class Tokens(Handlers):
         """Get a bootstrap token, without its secret."""
         jti = _jti(request)
         headers = await wait_until_fresh(query, self._core)
-        found = parse(self._core.tokens({"prefix": jti}))["items"]  # A page alone has `uses`.
+        # Only the listing includes `uses`.
+        found = parse(self._core.tokens({"prefix": jti}))["items"]
         if not found:
             raise TokenNotFound(f"there is no token {jti}")
         return Json(found[0], headers)
@@ -154,10 +155,10 @@ class Tokens(Handlers):
     async def create(self, request: Request, body: NewToken) -> Created[TokenMade]:
         """Create a bootstrap token. The token string is returned only in this response."""
         if not (address := self._options.join_address):
-            told = "this cluster's mode has no workers"
+            reason = "this cluster's mode has no workers"
             if body.role == "server":
-                told = "this cluster's mode does not admit servers by token"
-            raise Problem(409, "no_workers", told, _WITHOUT_TOKENS)
+                reason = "this cluster's mode does not admit servers by token"
+            raise Problem(409, "no_workers", reason, _WITHOUT_TOKENS)
         _check_role(body)
         ttl_secs, created_s = self._ttl_of(body), int(self._core.cluster_time_s())
         claims = TokenClaims(
@@ -168,7 +169,7 @@ class Tokens(Handlers):
             labels=body.labels,
             labels_allowed=body.labels_allowed,
         )
-        # Signed first: labels that do not fit into a line must not leave a record behind.
+        # Sign first, so that labels that are too long for a token leave no record behind.
         line = self._issuer.issue(claims)
         jti = self._issuer.jti_of(line)
         command: CreateToken = {
@@ -181,7 +182,7 @@ class Tokens(Handlers):
             "labels": body.labels,
             "labels_allowed": body.labels_allowed,
         }
-        if body.grants:  # Left out without any: they are of feature level 3.
+        if body.grants:  # Omitted if empty, because the field needs feature level 3.
             command["grants"] = body.grants
         await self._propose(request, command)
         others = (server["worker_addr"] for server in self._core.members()["items"])
@@ -212,7 +213,7 @@ class Tokens(Handlers):
 
 
 def _check_role(body: NewToken) -> None:
-    """Refuse what a token of this role can't have."""
+    """Reject options that a token of this role can't have."""
     if body.role == "server" and body.grants:
         raise parsing.invalid_field("grants", "a server needs no grants: it has full access")
     if body.role in _NO_LABELS and (body.labels or body.labels_allowed):
@@ -224,8 +225,8 @@ def _check_role(body: NewToken) -> None:
 def _jti(request: Request) -> str:
     text: str = request.path_params["jti"]
     if not _JTI.fullmatch(text):
-        why = "there is no such token: a token id must be 32 hex digits"
-        raise Problem(404, "token_not_found", why)
+        reason = "there is no such token: a token id must be 32 hex digits"
+        raise Problem(404, "token_not_found", reason)
     return text
 
 

@@ -1,4 +1,4 @@
-"""The handlers that list routes, and give them with their endpoints to Traefik's HTTP provider."""
+"""Handlers that list routes, and serve them with their endpoints to Traefik's HTTP provider."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from zlayer_native.model.scalars.projects import local_name, project_of
 from zlayer_native.model.services.ingress import server_balancer
 from zlayer_native.model.services.route import MIDDLEWARES_HEADER, SERVERS_HEADER
 
-#: Feature level from which on every server tells an ingress where to poll.
+#: Feature level from which every server tells an ingress which URLs to poll.
 _SERVERS_LEVEL = 7
 
 
@@ -92,7 +92,7 @@ class Traefik:
         core = access.core(request)
         core = core if access.lists_all(request, query) else core.within(core.project)
         items = [*map(self._summary, served(*await self._routed.read(core)))]
-        items.sort(key=lambda one: (one["project"], one["host"], one["path"]))
+        items.sort(key=lambda route: (route["project"], route["host"], route["path"]))
         return Json({"items": items})
 
     async def show(self, request: Request, query: TraefikParameters) -> Json[TraefikConfiguration]:
@@ -106,18 +106,18 @@ class Traefik:
         address = request.client.host if request.client else "-"
         if (names := request.headers.get(MIDDLEWARES_HEADER)) is not None:
             self._options.proxy_middlewares.note(address, access.named(request), names, routes)
-        answer = configuration(served(routes, services, by_service=False), query.ping)
+        document = configuration(served(routes, services, by_service=False), query.ping)
         if (header := request.headers.get(SERVERS_HEADER)) and self._level() >= _SERVERS_LEVEL:
             urls = self._urls_to_poll(address, header)
             for key, part in server_balancer(urls, self._options.https_ca(), priority=2).items():
-                answer["http"].setdefault(key, {}).update(part)
-        return Json(answer)
+                document["http"].setdefault(key, {}).update(part)
+        return Json(document)
 
     def _level(self) -> int:
         return parse(self._core.status())["feature_level"]["level"]
 
     def _urls_to_poll(self, address: str, header: str) -> list[str]:
-        """Those of its file stay: they may be the only ones that it can reach."""
+        """Return the URLs to poll. Those in the proxy's file stay: it may reach no others."""
         listed = listed_urls(header)
         if not header.endswith("*"):
             return listed

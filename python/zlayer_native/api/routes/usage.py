@@ -45,7 +45,7 @@ class UsageAnswer(TypedDict):
 
 
 class Usages(Handlers):
-    """Handler of what replicas use."""
+    """Handlers of the resource usage of replicas."""
 
     async def index(self, request: Request, query: UsageListed) -> Json[UsageAnswer]:
         """Get the CPU and memory that replicas and tasks use now, as their workers measure it."""
@@ -65,11 +65,11 @@ class Usages(Handlers):
 
 
 def usage_families(rows: Sequence[Any], project: str = "") -> list[prometheus.Metric]:
-    """Convert usage. A slot's old and new replica on one node are added up."""
+    """Convert usage to metrics. A slot's old and new replica on the same node are summed."""
     families = []
     for name, (key, text) in _METRICS.items():
         sums: dict[tuple[str, ...], float] = {}
-        for row in (one for one in rows if one[key] is not None):
+        for row in (row for row in rows if row[key] is not None):
             labels = (*row["name"].rsplit(".", 1), row["node"], project)
             sums[labels] = sums.get(labels, 0) + row[key]
         series = ((*labels, total) for labels, total in sums.items())

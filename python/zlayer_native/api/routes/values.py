@@ -25,7 +25,7 @@ from zlayer_native.model.coordination import watch_numbers
 from zlayer_native.model.generated.coordination import ValueDocument, ValuesNews
 from zlayer_native.model.limits import VALUE_BYTES_MAX
 
-#: Most characters of a value in base64.
+#: Maximum length of a value in base64.
 _VALUE_CHARACTERS_MAX = (VALUE_BYTES_MAX + 2) // 3 * 4
 
 
@@ -110,12 +110,12 @@ class Values:
         if accepts_stream(request):
             reader = Resumption.of(request, query, query.after_revision)
             own_ids = compat.prints_ids(request)
-            await self._core.read_barrier()  # A refusal lets the reader turn to another server.
+            await self._core.read_barrier()  # If this fails, the client can try another server.
             return self._events.new_stream(
                 lambda send: self._watch(query.prefix, reader, send, own_ids=own_ids)
             )
         items = await self._core.list_values(query.prefix, query.after, stale=False)
-        # How many a page holds depends on their size: only an empty one is surely the last.
+        # The page size depends on the values' sizes, so only an empty page marks the end.
         link = next_page(request, max(len(items), 1), [item["key"] for item in items])
         return Json({"items": list(items)}, link)
 
@@ -132,7 +132,7 @@ class Values:
                     await send_chunk(send, parts)
                 is_listing = is_listing and news["more"]
         except PASSING:
-            return  # The reader comes back.
+            return  # The client will reconnect.
         finally:
             self._core.close_watch(watch)
 
@@ -172,9 +172,13 @@ def _frames(
     changes, end = news["changes"], {"revision": news["revision"]}
     if news["reset"]:
         yield frame(0, "reset", end)
-    for at, change in enumerate(changes, 1):
+    for next_index, change in enumerate(changes, 1):
         revision = change["revision"]
-        is_last = changes[at]["revision"] != revision if at < len(changes) else not news["more"]
+        is_last = (
+            changes[next_index]["revision"] != revision
+            if next_index < len(changes)
+            else not news["more"]
+        )
         # Only the end of a part has a mark.
         is_whole = is_last and not is_listing and not reader.wants_marks
         kind = "deleted" if change["value"] is None else "put"
@@ -189,7 +193,7 @@ def _frames(
 
 
 def _decoded(text: str) -> bytes:
-    """Decode base64; refuse a text that is not exactly what encoding would give."""
+    """Decode base64, and reject any text that is not in canonical form."""
     with contextlib.suppress(binascii.Error, ValueError):
         value = base64.b64decode(text, validate=True)
         if len(text) <= _VALUE_CHARACTERS_MAX and base64.b64encode(value).decode() == text:

@@ -1,4 +1,4 @@
-"""Handlers of `/api/v1/volumes`. docs/protocol.md has the frames of those that are WebSockets."""
+"""Handlers of `/api/v1/volumes`. docs/protocol.md describes the frames of the WebSockets."""
 
 from __future__ import annotations
 
@@ -102,8 +102,8 @@ class Volumes(Handlers):
             return Json(await self._operations(request).listing(sizes=query.sizes))
         operations = VolumeOperations(self._core, "", access.token(request).project)
         listed = await operations.listing(sizes=False)
-        items = [one for one in listed["items"] if one["node_id"] == query.node]
-        found = [one for one in listed["found"] if one["node_id"] == query.node]
+        items = [volume for volume in listed["items"] if volume["node_id"] == query.node]
+        found = [volume for volume in listed["found"] if volume["node_id"] == query.node]
         if query.sizes:
             await operations.measure([*items, *found])
         return Json({"items": items, "found": found})
@@ -124,11 +124,15 @@ class Volumes(Handlers):
         For ten minutes, a new volume then goes to a node that suits them all. Nothing is stored.
         """
         users = [
-            read_workload(Job if one.get("kind") == "job" else Service, str(one.get("name")), one)
-            for one in body.declarations
+            read_workload(
+                Job if document.get("kind") == "job" else Service,
+                str(document.get("name")),
+                document,
+            )
+            for document in body.declarations
         ]
         await self._operations(request).announce(users)
-        return Json({"names": [one.name for one in users]})
+        return Json({"names": [user.name for user in users]})
 
     async def adopt(self, request: Request, body: VolumeAdoption) -> Json[VolumeAdopted]:
         """Make data that was found on a node the volume's own. A project's token is refused."""
@@ -161,10 +165,10 @@ class Volumes(Handlers):
 
         await accounts.check_volume(socket.request, socket.request.path_params["volume"])
         name, operations = await self._accept(socket)
-        await _answer(socket, operations.export(name, write, socket.send_frame, stop=query.stop))
+        await _respond(socket, operations.export(name, write, socket.send_frame, stop=query.stop))
 
     async def stream_import(self, socket: Socket, query: _Import) -> None:
-        """Take an archive as a volume's data. Once it is all there, the caller may go."""
+        """Import an archive as a volume's data. After the upload, the caller may disconnect."""
 
         async def chunks() -> AsyncIterator[bytes]:
             while "eof" not in (frame := await socket.receive_frame())[0]:
@@ -173,16 +177,16 @@ class Volumes(Handlers):
         await accounts.check_volume(socket.request, socket.request.path_params["volume"])
         name, operations = await self._accept(socket)
         tell = socket.send_frame
-        done = await operations.import_(name, chunks(), tell, node=query.node, size=query.size)
-        await socket.send_frame({"result": done})
+        result = await operations.import_(name, chunks(), tell, node=query.node, size=query.size)
+        await socket.send_frame({"result": result})
         await socket.until_gone()
 
     async def stream_move(self, socket: Socket, query: _Move) -> None:
-        """Move a slot's volumes, for as long as the caller stays."""
+        """Move a slot's volumes. The move is cancelled if the caller disconnects."""
         await accounts.check_volume(socket.request, socket.request.path_params["volume"])
         name, operations = await self._accept(socket)
         check = functools.partial(accounts.check_volume, socket.request)
-        await _answer(socket, operations.move(name, socket.send_frame, to=query.to, check=check))
+        await _respond(socket, operations.move(name, socket.send_frame, to=query.to, check=check))
 
     async def _accept(self, socket: Socket) -> tuple[str, VolumeOperations]:
         socket.request.scope["method"] = "CONNECT"  # Audited as a write.
@@ -193,11 +197,11 @@ class Volumes(Handlers):
         return VolumeOperations(self._core, actor.name(request), access.named(request))
 
 
-async def _answer(socket: Socket, work: Coroutine[Any, Any, VolumeCopied]) -> None:
-    """Do the work unless the caller goes. The caller closes first, so that it loses no frame."""
+async def _respond(socket: Socket, work: Coroutine[Any, Any, VolumeCopied]) -> None:
+    """Send the result of `work` unless the caller disconnects. The caller closes first."""
 
-    async def answer() -> None:
+    async def send_result() -> None:
         await socket.send_frame({"result": await work})
 
-    await first_of(answer(), socket.until_gone())
+    await first_of(send_result(), socket.until_gone())
     await socket.until_gone()

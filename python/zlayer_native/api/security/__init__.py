@@ -1,1 +1,1 @@
-"""Who is calling, what they may do, and the record of what they did."""
+"""Authentication, authorisation and the audit log."""

@@ -1,4 +1,4 @@
-"""Who may make a request, and in which project. Every route and WebSocket passes `admit`."""
+"""Authorises requests and determines their project. Every route and WebSocket calls `admit`."""
 
 from __future__ import annotations
 
@@ -38,24 +38,24 @@ class Reach(enum.Enum):
 
 
 async def admit(request: Request, needed: Scope, grant: NeededGrant | None, reach: Reach) -> None:
-    """Check the caller's token against a route, and settle the request's project.
+    """Check the caller's token against a route, and determine the request's project.
 
     Raises:
         Problem: the token does not allow the request.
         ProjectNotFound: the request names a project that does not exist.
     """
-    own, given = token(request).project, _given(request)
-    if given is not None:
-        check_project(request, given)
+    token_project, requested = token(request).project, _project_parameter(request)
+    if requested is not None:
+        check_project(request, requested)
     if reach is Reach.CLUSTER:
         check_whole_cluster(request)
     check_allowed(request, needed, grant)
-    if own is not None and grant is not None:
+    if token_project is not None and grant is not None:
         check_within(request, grant(request))
     if reach is Reach.PROJECT:
-        if own is None and given is not None:
-            await _check_exists(request.app.state.core, given)
-        request.scope["state"]["project"] = own or given
+        if token_project is None and requested is not None:
+            await _check_exists(request.app.state.core, requested)
+        request.scope["state"]["project"] = token_project or requested
 
 
 def token(request: Request) -> ApiToken:
@@ -75,15 +75,15 @@ def project(request: Request) -> str:
 
 def core(request: Request) -> Server:
     """Return the core as the request's project sees it."""
-    whole: Server = request.app.state.core
-    return whole.within(named(request))
+    cluster: Server = request.app.state.core
+    return cluster.within(named(request))
 
 
 def lists_all(request: Request, query: AcrossProjects) -> bool:
-    """Return whether a list is asked for all projects.
+    """Return whether the request asks for a list of all projects.
 
     Raises:
-        Problem: the request also names one.
+        Problem: the request also names a project.
     """
     if query.all_projects and PROJECT_PARAMETER in request.query_params:
         raise invalid_field("all_projects", f"can't be combined with {PROJECT_PARAMETER}")
@@ -91,14 +91,14 @@ def lists_all(request: Request, query: AcrossProjects) -> bool:
 
 
 def other_projects(request: Request) -> dict[str, str]:
-    """Return the header that tells a caller who may see all projects how many others there are."""
+    """Return the header with the number of other projects, for a caller who may see them."""
     others = 0 if token(request).project else request.app.state.core.project_count() - 1
     return {OTHER_PROJECTS_HEADER: str(others)} if others else {}
 
 
-def may_force(request: Request, asked: bool) -> bool:
+def may_force(request: Request, is_requested: bool) -> bool:
     """Return whether a change may cancel the runs of other owners. `default` has no such rule."""
-    return project(request) != DEFAULT and (asked or token(request).scope is Scope.ADMIN)
+    return project(request) != DEFAULT and (is_requested or token(request).scope is Scope.ADMIN)
 
 
 def check_allowed(request: Request, needed: Scope, grant: NeededGrant | None) -> None:
@@ -109,48 +109,48 @@ def check_allowed(request: Request, needed: Scope, grant: NeededGrant | None) ->
     scopes = f"the scope {needed.name.lower()}"
     has = caller.scope.name.lower()
     if grant is not None:
-        enough = grant(request)
-        if is_grant(enough) and grants_allow(caller.grants, enough):
+        sufficient = grant(request)
+        if is_grant(sufficient) and grants_allow(caller.grants, sufficient):
             return
-        scopes += f" or the grant {enough}"
+        scopes += f" or the grant {sufficient}"
         has = ", ".join([has, *caller.grants])
     raise Problem(403, "not_allowed", f"this request needs {scopes}; token {caller.name} has {has}")
 
 
 def check_project(request: Request, name: str) -> None:
-    """Raise a problem if the caller's token is another project's."""
+    """Raise a problem if the caller's token is limited to another project."""
     if token(request).project not in (None, name):
         raise _outside(request, f"this request names the project {name}")
 
 
 def check_whole_cluster(request: Request) -> None:
-    """Raise a problem if the caller's token is a project's."""
+    """Raise a problem if the caller's token is limited to a project."""
     if token(request).project is not None:
         raise _outside(request, "this request needs a token of the whole cluster")
 
 
 def is_within(request: Request, grant: str) -> bool:
-    """Return whether the token's project, if it has one, reaches all that a grant covers."""
-    own = token(request).project
-    if own is None or not grant.startswith(_WITH_PREFIX):
+    """Return whether all that a grant covers is within the token's project, if it has one."""
+    token_project = token(request).project
+    if token_project is None or not grant.startswith(_WITH_PREFIX):
         return True
-    return grant.startswith(tuple(f"{kind}{own}/" for kind in _WITH_PREFIX))
+    return grant.startswith(tuple(f"{kind}{token_project}/" for kind in _WITH_PREFIX))
 
 
 def check_within(request: Request, grant: str) -> None:
     """Raise a problem unless `is_within`."""
     if not is_within(request, grant):
-        why = f"keys, prefixes and names of locks must begin with {token(request).project}/"
-        raise _outside(request, why)
+        reason = f"keys, prefixes and names of locks must begin with {token(request).project}/"
+        raise _outside(request, reason)
 
 
-def _outside(request: Request, why: str) -> Problem:
+def _outside(request: Request, reason: str) -> Problem:
     caller = token(request)
-    detail = f"{why}; token {caller.name} is limited to the project {caller.project}"
+    detail = f"{reason}; token {caller.name} is limited to the project {caller.project}"
     return Problem(403, "not_allowed", detail)
 
 
-def _given(request: Request) -> str | None:
+def _project_parameter(request: Request) -> str | None:
     names = request.query_params.getlist(PROJECT_PARAMETER)
     if len(names) > 1:
         raise invalid_field(PROJECT_PARAMETER, "given twice")
@@ -159,8 +159,8 @@ def _given(request: Request) -> str | None:
     return names[0] if names else None
 
 
-async def _check_exists(whole: Server, name: str) -> None:
-    if not whole.has_project(name):
-        await whole.read_barrier()  # It may have been created through another server just now.
-        if not whole.has_project(name):
+async def _check_exists(cluster: Server, name: str) -> None:
+    if not cluster.has_project(name):
+        await cluster.read_barrier()  # Another server may have just created the project.
+        if not cluster.has_project(name):
             raise ProjectNotFound(f"there is no project {name}")

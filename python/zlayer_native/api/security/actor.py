@@ -1,4 +1,4 @@
-"""Who asks: the name of the caller's API token, for the events that the request causes."""
+"""The actor of a request: the name of the caller's API token, as events record it."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ from starlette.requests import Request
 from zlayer_native.api.security.auth import ApiToken
 from zlayer_native.model.generated.commands import By, Command
 
-#: Bytes of a name that an event can have.
+#: Maximum length of an actor's name in an event, in bytes.
 _BYTES_MAX = 128
 
 
 def name(request: Request) -> str:
-    """Return the name of the caller's token, as an event can have it."""
+    """Return the name of the caller's token, made printable and truncated for an event."""
     token: ApiToken = request.scope["state"]["token"]
     printable = "".join(c if c.isprintable() else "?" for c in token.name) or "?"
     return printable.encode()[:_BYTES_MAX].decode(errors="ignore")

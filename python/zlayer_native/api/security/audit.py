@@ -12,18 +12,18 @@ from zlayer_native.api.messages.problem import shown
 from zlayer_native.api.security.auth import ApiToken
 from zlayer_native.system.log import get_logger
 
-#: Characters of a path in an audit line. Chosen: ours have some 60.
+#: Maximum length of a path in an audit line. The API's own paths have about 60 characters.
 _PATH_CHARACTERS_MAX = 200
 
-#: Lines for requests without a valid token: at once, and then a second. Chosen: a person who errs
-#: is seen whole, and a flood is a line a second with a count.
+#: Burst and rate of lines for requests without a valid token. A user's few mistakes are all logged,
+#: while a flood gets one line a second and a count.
 _UNKNOWN_BURST, _UNKNOWN_PER_SECOND = 20, 1.0
-#: Seconds after which the requests that got no line are counted in one of their own.
+#: Seconds after which the suppressed requests are reported in a summary line.
 _SUMMARY_SECS = 10.0
 
-#: Seconds in which the same read has one line. Chosen: who follows an output asks twice a second.
+#: A repeated read is logged once in this many seconds. Following a log polls twice a second.
 _SAME_READ_SECS = 60.0
-#: Reads that are remembered for that. Chosen: some 200 bytes each.
+#: Maximum number of reads remembered for that, at about 200 bytes each.
 _READS_MAX = 10_000
 
 _READS = frozenset({"GET", "HEAD", "OPTIONS"})
@@ -32,25 +32,25 @@ _audit = get_logger("zlayer.audit")
 
 
 class Audit:
-    """Writer of audit lines: one for each request of a known caller, at a bounded rate for others.
+    """Writes audit lines, at a limited rate for callers without a valid token.
 
-    A request of a known caller has a line if it is a write, or if its route says so in
-    `scope["state"]["is_audited"]`; the same read from the same address has one in a minute. A
-    request without a valid token has one when it is a write or is refused.
+    An authenticated request is logged if it is a write, or if its route sets
+    `scope["state"]["is_audited"]`; the same read from the same address is logged once a minute. A
+    request without a valid token is logged if it is a write or is rejected.
     """
 
     def __init__(self, monotonic: Callable[[], float] = time.monotonic) -> None:
         self._monotonic = monotonic
-        self._lines = float(_UNKNOWN_BURST)
-        self._filled = monotonic()
-        self._left_out = 0
+        self._budget = float(_UNKNOWN_BURST)
+        self._refilled_at = monotonic()
+        self._suppressed = 0
         self._summary: asyncio.TimerHandle | None = None
-        #: Reads that have had their line since `_reads_began`.
+        #: The reads that have been logged since `_reads_began`.
         self._reads: set[tuple[object, ...]] = set()
         self._reads_began = monotonic()
 
     def note(self, scope: AsgiScope, status: int, code: str, seconds: float) -> None:
-        """Write the line of an answered request, if it gets one."""
+        """Log a finished request, if it is audited."""
         state = scope["state"]
         token: ApiToken | None = state.get("token")
         is_write = scope["method"] not in _READS
@@ -72,20 +72,20 @@ class Audit:
 
     def _may_write_unknown(self) -> bool:
         now = self._monotonic()
-        filled = self._lines + (now - self._filled) * _UNKNOWN_PER_SECOND
-        self._lines, self._filled = min(float(_UNKNOWN_BURST), filled), now
-        if self._lines >= 1:
-            self._lines -= 1
+        filled = self._budget + (now - self._refilled_at) * _UNKNOWN_PER_SECOND
+        self._budget, self._refilled_at = min(float(_UNKNOWN_BURST), filled), now
+        if self._budget >= 1:
+            self._budget -= 1
             return True
-        self._left_out += 1
+        self._suppressed += 1
         if self._summary is None:
             loop = asyncio.get_running_loop()
             self._summary = loop.call_later(_SUMMARY_SECS, self._summarize)
         return False
 
     def _summarize(self) -> None:
-        _audit.warning("refused", requests=self._left_out, seconds=_SUMMARY_SECS, actor="-")
-        self._left_out, self._summary = 0, None
+        _audit.warning("refused", requests=self._suppressed, seconds=_SUMMARY_SECS, actor="-")
+        self._suppressed, self._summary = 0, None
 
     def _write(
         self, scope: AsgiScope, token: ApiToken | None, status: int, code: str, seconds: float

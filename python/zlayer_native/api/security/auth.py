@@ -1,4 +1,4 @@
-"""API tokens: bearer secrets with scopes, and the file of those that are this server's own."""
+"""API tokens: bearer secrets with scopes, and the file with this server's own tokens."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ PREFIX = "zlat_"
 #: Prefix of the secrets of browser sessions; see `sessions`.
 SESSION_PREFIX = "zlas_"
 
-#: Longest secret that is hashed at all. Chosen: ours have 48 characters.
+#: Maximum length of a secret that is hashed. Generated secrets have 48 characters.
 _SECRET_CHARS_MAX = 256
 
-#: Tokens in one file. Chosen: each costs one comparison a request.
+#: Maximum number of tokens in one file. Each costs one comparison for every request.
 _TOKENS_MAX = 256
 
 _SHA256 = re.compile(r"[0-9a-f]{64}")
@@ -56,15 +56,15 @@ class ApiToken:
     scope: Scope
     #: SHA-256 of the secret, lower-case hex. The secret has 256 random bits: no stretching needed.
     sha256: str
-    #: Unix seconds; None: until it is taken out of the file.
+    #: Expiry time in Unix seconds; None if it is valid until it is removed from the file.
     expires_s: int | None = None
     #: Permissions in addition to the scope, such as `kv:rw:app/`.
     grants: tuple[str, ...] = ()
     #: The project that it is limited to; None for the whole cluster.
     project: str | None = None
-    #: The account that its work runs as; None for its project's.
+    #: The account that its services and jobs run as; None for the project's account.
     user: str | None = None
-    #: Whether the caller is a browser's session, which stands for this token.
+    #: Whether the caller is a browser session that was derived from this token.
     is_session: bool = False
 
     @classmethod
@@ -79,7 +79,7 @@ class Authenticator(Protocol):
     """Authenticator of bearer secrets."""
 
     def authenticate(self, secret: str) -> ApiToken | None:
-        """Find the token of a secret, or None. An error that says more is a `Problem`."""
+        """Return the token of a secret, or None. A more specific failure raises a `Problem`."""
 
 
 def new_secret() -> str:
@@ -88,7 +88,7 @@ def new_secret() -> str:
 
 
 def is_secret(text: str) -> bool:
-    """Return whether a text may be a secret: what is longer is not even hashed."""
+    """Return whether a text could be a secret. Longer texts are not even hashed."""
     return 0 < len(text) <= _SECRET_CHARS_MAX
 
 
@@ -104,17 +104,17 @@ class ApiTokens:
         self._tokens = tuple(tokens)
 
     def authenticate(self, secret: str, now_s: float) -> ApiToken | None:
-        """Find the token of `secret`, or None; compares with every token, whatever matches."""
+        """Return the token of `secret`, or None. Compares all tokens, to take constant time."""
         if not is_secret(secret):
             return None
         digest = secret_hash(secret)
-        found: ApiToken | None = None
+        match: ApiToken | None = None
         for token in self._tokens:
             if hmac.compare_digest(digest, token.sha256):
-                found = token
-        if found is not None and found.expires_s is not None and now_s >= found.expires_s:
+                match = token
+        if match is not None and match.expires_s is not None and now_s >= match.expires_s:
             return None
-        return found
+        return match
 
     def to_json(self) -> str:
         """Serialize as the document of a token file."""
@@ -150,8 +150,8 @@ class ApiTokens:
             ) from error
 
 
-def _invalid_file(why: str) -> IdentityError:
-    return IdentityError(f"not a valid API token file: {why}")
+def _invalid_file(reason: str) -> IdentityError:
+    return IdentityError(f"not a valid API token file: {reason}")
 
 
 def _token_of(item: dict[str, object]) -> ApiToken:
@@ -186,15 +186,15 @@ class TokenFile:
         with self._lock:
             try:
                 stat = self._path.stat()
-                # The change time as well: a new mode or owner changes nothing else.
+                # Include ctime, because a new mode or owner changes nothing else.
                 seen = (stat.st_ino, stat.st_mtime_ns, stat.st_ctime_ns, stat.st_size)
                 if seen != self._seen:
-                    # With the checks of a start: whose it is, and who else may read it.
+                    # Check the file's owner and permissions, as at the start.
                     self._tokens = ApiTokens.from_json(files.read_private(self._path))
                     self._seen, self._error = seen, ""
             except (OSError, IdentityError) as error:
                 self._tokens, self._seen = ApiTokens(()), None
-                if str(error) != self._error:  # Once, and not for each request.
+                if str(error) != self._error:  # Log each error once, and not for each request.
                     _log.error("api tokens unreadable", path=str(self._path), error=str(error))
                 self._error = str(error)
             return self._tokens

@@ -1,4 +1,4 @@
-"""Who calls: the API token of a request's secret, in this server's file or among the cluster's."""
+"""Finds the API token of a request's secret, in this server's file or in the cluster's state."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from zlayer_native.api.security.auth import ApiToken, Scope, TokenFile, is_secre
 class Callers:
     """Finds the API token of a secret.
 
-    The file decides about this server's own secret: whoever administers the machine is let in also
-    without a leader, and refused once the secret was taken out.
+    For this server's own secret, only the file counts. The machine's administrator is therefore
+    admitted even without a leader, and rejected as soon as the secret is removed from the file.
 
     Args:
         own: secrets of this server.
@@ -29,36 +29,36 @@ class Callers:
         """Find the token of a secret, or None.
 
         Raises:
-            Problem: the secret was good, and has expired.
+            Problem: the secret was valid, but has expired.
         """
         if (own := self._own.authenticate(secret)) is not None:
             return own
         if not is_secret(secret):
             return None
         sha256 = secret_hash(secret)
-        # A look-up by hash, not by secret: how long it takes tells nothing about a secret.
+        # The lookup uses the hash, so its timing reveals nothing about any secret.
         document = self._cluster.secret_holder(sha256)
         if document is None:
             return None
-        found = parse(document)
-        server_id = found["server_id"]
+        record = parse(document)
+        server_id = record["server_id"]
         if server_id == self._own_id:
             return None
-        expires_ms = found["expires_ms"]
+        expires_ms = record["expires_ms"]
         if expires_ms is not None and expires_ms <= self._cluster.cluster_time_s() * 1000:
             raise Problem(
                 401,
                 "api_token_expired",
-                f"this secret of the API token {found['name']} has expired",
-                f"ask for a new one: `zlayerd api-token rotate {found['name']}`",
+                f"this secret of the API token {record['name']} has expired",
+                f"ask for a new one: `zlayerd api-token rotate {record['name']}`",
             )
         return ApiToken(
-            # No API token can be called so.
-            name=found["name"] if server_id is None else f"{found['name']}@{server_id}",
-            scope=Scope[found["scope"].upper()],
+            # No API token can have `@` in its name.
+            name=record["name"] if server_id is None else f"{record['name']}@{server_id}",
+            scope=Scope[record["scope"].upper()],
             sha256=sha256,
             expires_s=None if expires_ms is None else expires_ms // 1000,
-            project=found.get("project"),
-            user=found.get("user"),
-            grants=tuple(found["grants"]),
+            project=record.get("project"),
+            user=record.get("user"),
+            grants=tuple(record["grants"]),
         )

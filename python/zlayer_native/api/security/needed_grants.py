@@ -1,4 +1,4 @@
-"""The grant that is enough for a request, where the caller's API token lacks the route's scope."""
+"""The grant that allows a request if the caller's API token lacks the route's scope."""
 
 from __future__ import annotations
 
@@ -46,6 +46,6 @@ def take_lock(request: Request) -> str:
 
 
 def of_lock(name: str) -> str:
-    """Return the grant of one lock; `elect/` begins the names of elections."""
+    """Return the grant for one lock. The names of elections start with `elect/`."""
     election = name.removeprefix("elect/")
     return f"lock:{name}" if election == name else f"elect:{election}"

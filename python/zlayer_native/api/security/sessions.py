@@ -1,9 +1,10 @@
-"""Browser sessions: a weaker, shorter-lived stand-in for an API token, got with a one-time code.
+"""Browser sessions: weaker, short-lived substitutes for API tokens, issued for one-time codes.
 
     session secret = "zlas_" base64url(nonce | AES-256-GCM(scope, end, the token's secret))
 
-No server stores a session. Each has the key, opens the secret, and authenticates the token in it.
-So a session is valid on every server and across restarts, and it ends when its token does.
+No server stores a session. Each server has the key, decrypts the secret, and authenticates the
+token in it. A session is therefore valid on every server and across restarts, and ends with its
+token.
 """
 
 from __future__ import annotations
@@ -20,22 +21,22 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from zlayer_native.api.messages.problem import Problem
 from zlayer_native.api.security.auth import SESSION_PREFIX, ApiToken, Authenticator, Scope
 
-#: Seconds that a code can be used. Chosen: time to carry a link to another machine.
+#: Lifetime of a code in seconds: long enough to copy a link to another machine.
 CODE_SECS = 300
 
 SIGN_IN_HINT = "run `zlayerd ui` for a new link"
 
 _NONCE_BYTES = 12
-#: Associated data of codes, so that a code can't pass for a session.
+#: Associated data of codes, so that a code can't be used as a session.
 _CODE = b"sign-in code"
-#: The scope, and the end in Unix seconds.
+#: The scope, and the expiry time in Unix seconds.
 _HEAD = struct.Struct(">BQ")
-#: Longest session secret that is decoded. Chosen: room for the longest secret of a token.
+#: Maximum length of a session secret that is decoded. It fits the longest secret of a token.
 _SECRET_CHARS_MAX = 1024
 
 
 class Sessions:
-    """Authenticator of API tokens, and of the sessions that stand for them.
+    """Authenticates API tokens, and the sessions that are derived from them.
 
     Args:
         tokens: authenticates API tokens.
@@ -49,7 +50,7 @@ class Sessions:
         self._now_s = now_s
 
     def issue(self, token_secret: str, scope: Scope, ttl_secs: int) -> str:
-        """Make the secret of a session that has at most this scope and this life."""
+        """Create the secret of a session with at most this scope and lifetime."""
         content = _HEAD.pack(scope, int(self._now_s()) + ttl_secs) + token_secret.encode()
         return SESSION_PREFIX + self._seal(content)
 
@@ -69,8 +70,8 @@ class Sessions:
             raise Problem(401, "session_expired", "this session has expired", SIGN_IN_HINT)
         token = self._tokens.authenticate(content[_HEAD.size :].decode())
         if token is None:
-            why = "the API token of this session is no longer valid"
-            raise Problem(401, "not_authenticated", why, SIGN_IN_HINT)
+            reason = "the API token of this session is no longer valid"
+            raise Problem(401, "not_authenticated", reason, SIGN_IN_HINT)
         return replace(
             token,
             scope=min(token.scope, Scope(scope)),
@@ -80,11 +81,11 @@ class Sessions:
         )
 
     def new_code(self, server_id: int) -> str:
-        """Make a one-time code that tells every server of the cluster which one keeps it."""
+        """Create a one-time code that contains the id of the server that stores it."""
         return self._seal(server_id.to_bytes(2), _CODE)
 
     def server_of(self, code: str) -> int | None:
-        """Return the id of the server that keeps a code; None if it is no code of this cluster."""
+        """Return the id of the server that stores a code; None if the code is not valid here."""
         content = self._open(code, _CODE)
         return None if content is None else int.from_bytes(content)
 

@@ -40,24 +40,24 @@ _POLICY = (
     " base-uri 'none'; form-action 'none'; frame-ancestors 'none'; connect-src 'self'"
 )
 
-_REFUSES = re.compile(r"q=0(\.0*)?")
+_ZERO_WEIGHT = re.compile(r"q=0(\.0*)?")
 
 
 @dataclass(frozen=True)
 class _File:
-    #: Time and size of the file that was read.
+    #: Modification time and size of the file when it was read.
     stamp: tuple[int, int]
     plain: bytes
     compressed: bytes
 
 
 class PageFiles:
-    """ASGI middleware that answers `/ui/`, and passes all other paths on.
+    """ASGI middleware that serves `/ui/`, and passes all other paths on.
 
     Args:
         app: the API.
         other_servers: returns the origins that the page may call besides its own.
-        folder: has the files.
+        folder: the folder with the files.
     """
 
     def __init__(
@@ -69,12 +69,12 @@ class PageFiles:
         self._files: dict[str, _File] = {}
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Answer with a file, or pass the request on."""
+        """Serve a file, or pass the request on."""
         is_ours = scope["type"] == "http" and is_page(scope["path"])
-        app = await self._answer(Request(scope)) if is_ours else self._app
+        app = await self._respond(Request(scope)) if is_ours else self._app
         await app(scope, receive, send)
 
-    async def _answer(self, request: Request) -> Response:
+    async def _respond(self, request: Request) -> Response:
         if request.method not in ("GET", "HEAD"):
             refusal = Problem(405, "method_not_allowed", "this method is not allowed at this path")
             return refusal.response({"allow": "GET, HEAD"})
@@ -88,7 +88,8 @@ class PageFiles:
         origins = self._other_servers() if name.endswith(".html") else ()
         sockets = ["ws" + origin.removeprefix("http") for origin in origins]
         headers = {
-            "cache-control": "no-cache",  # Always revalidated: an upgrade shows at once.
+            # Always revalidated, so that an upgrade takes effect immediately.
+            "cache-control": "no-cache",
             "content-security-policy": " ".join([_POLICY, *origins, *sockets]),
             "cross-origin-resource-policy": "same-origin",
             "vary": "accept-encoding",
@@ -104,12 +105,12 @@ class PageFiles:
         try:
             path = own_package.current(self._folder / name)
             stat = path.stat()
-            stamp, known = (stat.st_mtime_ns, stat.st_size), self._files.get(name)
-            if known is None or known.stamp != stamp:
-                known = self._files[name] = await asyncio.to_thread(_read, path, stamp)
+            stamp, cached = (stat.st_mtime_ns, stat.st_size), self._files.get(name)
+            if cached is None or cached.stamp != stamp:
+                cached = self._files[name] = await asyncio.to_thread(_read, path, stamp)
         except OSError:
             return None
-        return known
+        return cached
 
 
 def _read(path: Path, stamp: tuple[int, int]) -> _File:
@@ -121,5 +122,5 @@ def _accepts_gzip(request: Request) -> bool:
     for part in request.headers.get("accept-encoding", "").lower().split(","):
         coding, _, weight = part.partition(";")
         if coding.strip() == "gzip":
-            return not _REFUSES.fullmatch(weight.strip())
+            return not _ZERO_WEIGHT.fullmatch(weight.strip())
     return False

@@ -1,4 +1,4 @@
-"""How far the output of a service's replicas has been read, and its form as text."""
+"""Read positions in the output of a service's replicas, and their text format."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ PATTERN = f"^(?:{_ONE}(?:,{_ONE})*)?$"
 
 
 class Shown(NamedTuple):
-    """The start of a read that a reader has got already: positions exist only between reads."""
+    """The prefix of a read that the reader already has. Positions exist only between reads."""
 
     characters: int = 0
-    #: CRC-32 of their text. After a rotation the same position gives other text.
+    #: CRC-32 of that prefix, because after a rotation the same position has other text.
     checksum: int = 0
 
 
@@ -33,7 +33,7 @@ class Cursor:
         position: position in its log.
         unfinished: by stream, the first bytes of a character whose rest has not been read.
         is_done: the replica is gone, and all of its output has been read.
-        shown: how much the reader has got of the read that begins at `position`.
+        shown: how much the reader already has of the read that starts at `position`.
     """
 
     position: int = 0
@@ -44,8 +44,8 @@ class Cursor:
     def __str__(self) -> str:
         if self.is_done:
             return f"{self.position}:end"
-        begun = [self.unfinished.get(stream, b"").hex() for stream in STREAMS]
-        text = f"{self.position}:{'-'.join(begun)}" if any(begun) else str(self.position)
+        partial = [self.unfinished.get(stream, b"").hex() for stream in STREAMS]
+        text = f"{self.position}:{'-'.join(partial)}" if any(partial) else str(self.position)
         characters, checksum = self.shown
         return f"{text}_{characters}_{checksum}" if characters else text
 
@@ -55,9 +55,9 @@ class Cursors:
     """The cursors of a reader.
 
     Attributes:
-        by_fence: those of the replicas that it reads.
-        newest: highest fence that it has seen; None before the first part. A replica above it is
-            read even if it is gone already.
+        by_fence: the cursor of each replica that is being read.
+        newest: highest fence that the reader has seen; None before the first part. A replica with a
+            higher fence is read even if it is already gone.
     """
 
     by_fence: dict[int, Cursor] = field(default_factory=dict)
@@ -73,9 +73,9 @@ class Cursors:
             cursor = by_fence[int(fence)] = Cursor(int(position), is_done=rest == ["end"])
             cursor.shown = Shown(*map(int, shown))
             if rest and not cursor.is_done:
-                begun = map(bytes.fromhex, rest[0].split("-"))
-                cursor.unfinished = dict(zip(STREAMS, begun, strict=True))
-        # No replica has fence 0: that entry holds the highest fence where no other one does.
+                partial = map(bytes.fromhex, rest[0].split("-"))
+                cursor.unfinished = dict(zip(STREAMS, partial, strict=True))
+        # No replica has fence 0, so that entry carries the highest fence if no other entry does.
         newest = by_fence.pop(0, Cursor()).position
         return cls(by_fence, max([newest, *by_fence]) if text else None)
 

@@ -10,7 +10,7 @@ from pydantic_core import to_json
 from zlayer_native.api.operations.logs.cursors import Shown
 from zlayer_native.model.output.lines import Piece
 
-#: Most bytes of a character in JSON, as in `\u001b`.
+#: Maximum size of a character in JSON, as in `\u001b`.
 _CHARACTER_BYTES_MAX = 6
 
 
@@ -20,28 +20,28 @@ def json_bytes(piece: Piece) -> int:
 
 
 def fitting(pieces: Sequence[Piece], room: int) -> list[Piece]:
-    """Return the start of the pieces that takes at most `room` bytes; the last one may be cut."""
-    found: list[Piece] = []
+    """Return the first pieces that fit into `room` bytes; the last one may be truncated."""
+    taken: list[Piece] = []
     for piece in pieces:
         size = json_bytes(piece)
         if size > room:
             characters = (room - json_bytes({**piece, "text": ""})) // _CHARACTER_BYTES_MAX
             if characters > 0:
-                found.append({**piece, "text": piece["text"][:characters]})
+                taken.append({**piece, "text": piece["text"][:characters]})
             break
         room -= size
-        found.append(piece)
-    return found
+        taken.append(piece)
+    return taken
 
 
 def shown_with(before: Shown, pieces: Sequence[Piece]) -> Shown:
-    """Return what has been shown once these pieces follow on `before`."""
+    """Return the shown prefix after these pieces are appended to `before`."""
     text = "".join(piece["text"] for piece in pieces)
     return Shown(before.characters + len(text), zlib.crc32(text.encode(), before.checksum))
 
 
 def after(shown: Shown, pieces: Sequence[Piece]) -> list[Piece] | None:
-    """Return the pieces without what was shown; None if they begin with something else."""
+    """Return the pieces without the shown prefix; None if they start with other text."""
     start: list[Piece] = []
     rest: list[Piece] = []
     left = shown.characters

@@ -22,18 +22,18 @@ if TYPE_CHECKING:
         ReplicaView,
     )
 
-#: A position beyond every log. A read there is answered with the position of the log's end.
+#: A position beyond the end of every log. Reading there returns the position of the log's end.
 BEYOND = (1 << 63) - 1
 
 #: States of a replica that may have no log yet.
 _NEW = ("fetching", "installing", "starting")
 
-#: The guard's note on output that the disk did not take.
+#: The guard's message about output that could not be written to disk.
 _DROPPED = re.compile(r"[0-9]+ bytes of output were dropped")
 
 
 def raw_of(record: LogLine) -> bytes:
-    """Return the bytes of a record that has come over a stream; none for one that was polled."""
+    """Return the bytes of a record that came over a stream; empty for a polled record."""
     return cast("bytes", record.get("raw", b""))
 
 
@@ -44,14 +44,15 @@ class ReplicaOutput:
         core: a server's core.
         service: name of the service.
         replica: the replica, present or former.
-        cursor: where to begin; it is changed.
+        cursor: where to start; it is advanced in place.
         since_ms: only output from this time on, Unix milliseconds.
         task: only the output of this task, where the replica is a lane of a job.
-        may_lack_log: it may have ended before it wrote a log, so a missing one is no error.
+        may_lack_log: the replica may have ended before it wrote a log, so a missing log is no
+            error.
         why_gone: what the reader is told if the log is not there.
         is_over: nothing more will be written, even if the replica has not ended yet.
-        with_bytes: give `data` to the pieces whose text is not what was written.
-        is_raw: give pieces their bytes as `raw`, and no text, where a stream has brought them.
+        with_bytes: add `data` to the pieces whose text differs from the written bytes.
+        is_raw: return pieces with their bytes as `raw` and no text, if they came over a stream.
     """
 
     def __init__(
@@ -70,15 +71,20 @@ class ReplicaOutput:
         is_raw: bool = False,
     ) -> None:
         self._is_raw = is_raw
-        self._why_gone, self._is_over, self._with_bytes = why_gone, is_over, with_bytes
+        self._why_gone = why_gone
+        self._is_over = is_over
+        self._with_bytes = with_bytes
         self._task = task
         self._may_lack_log = may_lack_log or replica.get("state") in _NEW
-        self._core, self._service, self._since_ms = core, service, since_ms
-        self.replica, self.cursor = replica, cursor
+        self._core = core
+        self._service = service
+        self._since_ms = since_ms
+        self.replica = replica
+        self.cursor = cursor
         self.pieces: list[Piece] = []
-        #: Why it can't be read now; empty if it can.
+        #: Why the log can't be read now; empty if it can.
         self.error = ""
-        #: Whether the part had no room for all of the last read.
+        #: Whether the last read did not fit into the part.
         self.is_cut = False
         self._end = cursor.position if cursor.is_done else None
         self._has_ended = cursor.is_done
@@ -86,7 +92,7 @@ class ReplicaOutput:
 
     @property
     def has_more(self) -> bool:
-        """Whether it has not been read up to where its log ended when this part began."""
+        """Whether the cursor is still before where the log ended when this part was started."""
         return not self.error and (self._end is None or self.cursor.position < self._end)
 
     def progress(self) -> Progress:
@@ -104,27 +110,28 @@ class ReplicaOutput:
         }
 
     async def fetch(self) -> LogsPart | None:
-        """Ask for what follows the cursor; None if its worker has no session."""
-        part = await self._ask(self.cursor.position, self._since_ms)
+        """Fetch the output after the cursor; None if the worker has no session."""
+        part = await self._read_at(self.cursor.position, self._since_ms)
         if part is None or part["error"]:
             return part
         if part["records"] and self._end is None:
-            last = await self._ask(BEYOND, self._since_ms)
+            last = await self._read_at(BEYOND, self._since_ms)
             if last is not None and not last["error"]:
                 self._end = last["next"]
         if part["skipped"] and self._since_ms:
-            # What is gone was not asked for if even the oldest record that is kept is too old.
-            oldest = await self._ask(0, 0)
+            # If even the oldest retained record is before `since_ms`, nothing that was requested is
+            # lost.
+            oldest = await self._read_at(0, 0)
             if oldest and oldest["records"] and oldest["records"][0]["at_ms"] < self._since_ms:
                 part["skipped"] = 0
         return part
 
     def take(self, part: LogsPart | None, room: int | None = None) -> None:
-        """Take what `fetch` returned. After a failure the cursor stays where it was.
+        """Consume the result of `fetch`. After a failure the cursor does not move.
 
         Args:
             part: what `fetch` returned.
-            room: most bytes of JSON that it may add to `pieces`; the rest is for the next part.
+            room: maximum bytes of JSON to add to `pieces`; the rest is left for the next part.
         """
         if part is None:
             self.error = "its worker is not connected"
@@ -136,7 +143,7 @@ class ReplicaOutput:
             self._take_refusal(part["error"], missing_logs.code_of(part))
 
     def _take_refusal(self, error: str, code: str) -> None:
-        """Take an answer that another read would not change."""
+        """Handle an error that a retry would not change."""
         if code == "unknown" and not self.cursor.position and self._may_lack_log:
             self._end = 0  # It has no log yet.
         else:
@@ -144,7 +151,7 @@ class ReplicaOutput:
             self._has_gap = True
 
     def _take_new(self, part: LogsPart, room: int | None) -> None:
-        """Take what the reader lacks of a read. If that does not fit, the read will be repeated."""
+        """Add the unseen pieces of a read. If they don't all fit, the read will be repeated."""
         cursor, first = self.cursor, len(self.pieces)
         before = (cursor.position, dict(cursor.unfinished), self._end)
         shown, cursor.shown = cursor.shown, Shown()
@@ -165,15 +172,16 @@ class ReplicaOutput:
         records, position = part["records"], self.cursor.position
         at_ms = records[0]["at_ms"] if records else 0
         if part["skipped"]:
-            self._tell_gap(at_ms, f"{part['skipped']} bytes of its log were rotated away")
-            # A reader that names no time asks for what is kept, so its start is not a gap.
+            self._report_gap(at_ms, f"{part['skipped']} bytes of its log were rotated away")
+            # Without `since_ms`, the first read asks only for what is retained, so a rotated start
+            # is no gap.
             self._has_gap |= bool(position or self._since_ms)
         elif part["next"] < position:
-            self._tell_gap(at_ms, "its log was deleted while it was read")
+            self._report_gap(at_ms, "its log was deleted while it was read")
             self._has_gap = True
         for record in records:
             if record["stream"] == "guard" and _DROPPED.match(record["text"]):
-                self._tell_gap(record["at_ms"], record["text"].rstrip("\n"))
+                self._report_gap(record["at_ms"], record["text"].rstrip("\n"))
                 self._has_gap = True
             elif self._is_raw and record["stream"] != "guard" and "raw" in record:
                 self._finish_characters()
@@ -189,40 +197,40 @@ class ReplicaOutput:
             self._finish_characters()
         if part["ended"]:
             self._has_ended = True
-            self.cursor.is_done = "state" not in self.replica  # A present one may start again.
+            self.cursor.is_done = "state" not in self.replica  # A current replica may restart.
 
     def _content_of(self, record: LogLine) -> tuple[str, bytes | None]:
-        """Return the text of a record, and its bytes if those are asked for and known."""
+        """Return the text of a record, and its bytes if they are requested and known."""
         unfinished, stream, encoded = self.cursor.unfinished, record["stream"], record.get("data")
         is_exact = "\ufffd" not in record["text"]
-        if not (own := raw_of(record)):
+        if not (raw := raw_of(record)):
             if not self._with_bytes or not (encoded or (is_exact and unfinished.get(stream))):
                 return self._text_of(record), None
-            own = base64.b64decode(encoded) if encoded else record["text"].encode()
-        data = unfinished.get(stream, b"") + own
+            raw = base64.b64decode(encoded) if encoded else record["text"].encode()
+        data = unfinished.get(stream, b"") + raw
         text, used = codecs.utf_8_decode(data, "replace", False)
         unfinished[stream] = data[used:]
         return text, data[:used]
 
     def _text_of(self, record: LogLine) -> str:
-        """Return the text of a record, with the character that was cut before it made whole."""
+        """Return the text of a record, completing a character that was split across records."""
         unfinished, stream, text = self.cursor.unfinished, record["stream"], record["text"]
         head, tail = bytes(record.get("head", ())), bytes(record.get("tail", ()))
         if not (head or tail or unfinished.get(stream)):
             return text
         text = text[len(head) : len(text) - bool(tail)]
-        begun = unfinished.get(stream, b"") + head
-        joined, used = codecs.utf_8_decode(begun, "replace", bool(text or tail))
-        unfinished[stream] = begun[used:] + tail
+        partial = unfinished.get(stream, b"") + head
+        joined, used = codecs.utf_8_decode(partial, "replace", bool(text or tail))
+        unfinished[stream] = partial[used:] + tail
         return joined + text
 
     def _finish_characters(self) -> None:
         at_ms = self.pieces[-1]["at_ms"] if self.pieces else 0
-        for stream, begun in self.cursor.unfinished.items():
-            self._add(at_ms, stream, begun.decode(errors="replace"), data=begun)
+        for stream, partial in self.cursor.unfinished.items():
+            self._add(at_ms, stream, partial.decode(errors="replace"), data=partial)
         self.cursor.unfinished.clear()
 
-    def _tell_gap(self, at_ms: int, text: str) -> None:
+    def _report_gap(self, at_ms: int, text: str) -> None:
         self._finish_characters()
         self._add(at_ms, MISSING, f"{text}\n")
 
@@ -245,7 +253,7 @@ class ReplicaOutput:
             piece.update({"replica": f"{self._service}.{task}", "task": task})
         self.pieces.append(piece)
 
-    async def _ask(self, position: int, since_ms: int) -> LogsPart | None:
+    async def _read_at(self, position: int, since_ms: int) -> LogsPart | None:
         query: LogsQuery = {
             "node_id": self.replica["node_id"],
             "service": self._service,

@@ -20,11 +20,11 @@ if TYPE_CHECKING:
     from zlayer_native.model.generated.jobs import JobView, LaneView
     from zlayer_native.model.generated.services import FormerReplica
 
-#: Milliseconds between two reads of silent logs: at first, and at most. The end of a task does not
-#: wait for them, since it changes the job.
+#: Initial and maximum milliseconds between two reads of idle logs. The end of a task is noticed
+#: sooner, because it changes the job.
 _PERIOD_MS_MIN, _PERIOD_MS_MAX = 20, 250
 
-#: Lanes that the core remembers of a run.
+#: Number of lanes that the core remembers for a run.
 _REMEMBERED_MAX = 1_000
 
 
@@ -38,7 +38,7 @@ async def read_run_output(core: Administers, name: str, position: Position) -> R
         InvalidRequest: it has no such run or task, or too many lanes to read without `batch`.
     """
     deadline = time.monotonic() + position.get("wait_ms", 0) / 1000
-    known, wait_ms = position.get("after_revision", 0), 0
+    seen_revision, wait_ms = position.get("after_revision", 0), 0
     cursors = position.get("cursors", "")
     while True:
         job = await core.admin_request(
@@ -48,14 +48,14 @@ async def read_run_output(core: Administers, name: str, position: Position) -> R
                     "run": position.get("run"),
                     "task": position.get("task"),
                     "why": False,
-                    "after_revision": known,
+                    "after_revision": seen_revision,
                     "wait_ms": wait_ms,
                 }
             }
         )
         part = await read_lanes(core, job, position, Cursors.parse(cursors))
         left_ms = int((deadline - time.monotonic()) * 1000)
-        is_news = part["items"] or job["revision"] != known or has_ended(job["run"])
+        is_news = part["items"] or job["revision"] != seen_revision or has_ended(job["run"])
         if is_news or left_ms <= 0:
             return part
         cursors = part["cursors"]
@@ -75,7 +75,7 @@ async def read_lanes(
             " followed at once: choose a task, or read the output without following it",
             code="too_many_lanes",
         )
-    after = Cursors({one["fence"]: before.by_fence.get(one["fence"], Cursor()) for one in lanes})
+    after = Cursors({lane["fence"]: before.by_fence.get(lane["fence"], Cursor()) for lane in lanes})
     since_ms, task = position.get("since_ms", 0), position.get("task")
     run, brief = job["run"], position.get("brief", False)
     age_ms = time.time() * 1000 - (run["created_ms"] if run else 0)
@@ -85,7 +85,8 @@ async def read_lanes(
         ReplicaOutput,
         since_ms=since_ms,
         task=task,
-        # A lane that could not start has no log. An older worker says that of a deleted one too.
+        # A lane that could not start has no log. An older worker reports a deleted log the same
+        # way.
         may_lack_log=age_ms < keep_ms and not has_run,
         why_gone=missing_logs.lane_reason(age_ms, keep_ms),
         is_over=has_ended(run),
@@ -93,12 +94,12 @@ async def read_lanes(
         is_raw=position.get("raw", False) and not brief,
     )
     outputs = [
-        output_of(core, name, _as_replica(name, one), cursor)
-        for one, cursor in zip(lanes, after.by_fence.values(), strict=True)
+        output_of(core, name, _as_replica(name, lane), cursor)
+        for lane, cursor in zip(lanes, after.by_fence.values(), strict=True)
     ]
     part = await read_part(outputs, after, brief=brief)
     if not position.get("batch") and _has_forgotten_lanes(job):
-        _tell_forgotten(part, name)
+        _report_forgotten(part, name)
     return {
         **part,
         "run": job["run"],
@@ -109,14 +110,16 @@ async def read_lanes(
 
 
 def _has_forgotten_lanes(job: JobView) -> bool:
-    """Whether the cluster no longer knows some lanes that have output that is asked for."""
+    """Whether the cluster has forgotten some of the lanes whose output is requested."""
     if (task := job["task"]) is not None:
         return task["state"] in ("succeeded", "failed") and not job["lanes"]
     is_all_there = job["run"] is None or (job["gang"] and job["run"]["count"] == len(job["lanes"]))
-    return not is_all_there and sum(one["state"] is None for one in job["lanes"]) >= _REMEMBERED_MAX
+    return (
+        not is_all_there and sum(lane["state"] is None for lane in job["lanes"]) >= _REMEMBERED_MAX
+    )
 
 
-def _tell_forgotten(part: Output, name: str) -> None:
+def _report_forgotten(part: Output, name: str) -> None:
     text = f"only the output of a run's last {_REMEMBERED_MAX} lanes can be found"
     part["errors"].append({"replica": name, "node_name": "", "text": text})
     part["replicas"].append(
@@ -125,7 +128,7 @@ def _tell_forgotten(part: Output, name: str) -> None:
 
 
 def _as_replica(name: str, lane: LaneView) -> FormerReplica:
-    """Return a lane as the reader of replicas takes it: only a live one has a `state`."""
+    """Convert a lane to the replica that `ReplicaOutput` takes; only a live one has `state`."""
     replica = {**lane, "name": name, "version": 0}
     if lane["state"] is None:
         del replica["state"]

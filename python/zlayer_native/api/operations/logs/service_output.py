@@ -20,27 +20,28 @@ if TYPE_CHECKING:
     from zlayer_native._bridge.calls import Administers
     from zlayer_native.model.generated.services import FormerReplica, ReplicaView, ServiceView
 
-#: Most replicas whose output is read at once. Chosen: what a person can follow, and some more.
+#: Maximum number of replicas whose output is read together: somewhat more than a person can follow.
 _REPLICAS_MAX = 100
 
-#: Characters after which a part is full. Chosen: even escaped as JSON it stays below 16 MiB.
+#: Number of characters at which a part is full. Even escaped as JSON, it stays below 16 MiB.
 _PART_CHARACTERS = 2 << 20
 
 #: The same for a brief part.
 _BRIEF_CHARACTERS = 16 << 10
 
-#: Bytes of JSON of a brief part's items: at most, and at least however many replicas there are.
-#: Chosen: with its other fields, such as the run of a job, an answer stays below 256 KiB.
+#: Maximum and minimum size of a brief part's items as JSON. With its other fields, such as the run
+#: of a job, the response stays below 256 KiB.
 _BRIEF_BYTES_MAX, _BRIEF_BYTES_MIN = 240 << 10, 16 << 10
 
-#: Bytes of those that are left for a replica's progress, cursor and error, without its node's name.
+#: Bytes of that size reserved for each replica's progress, cursor and error, besides its node's
+#: name.
 _REPLICA_BYTES = 640
 
-#: What a piece counts for without its text.
+#: The size that a piece counts as, besides its text.
 _PIECE_CHARACTERS = 64
 
-#: Reads under way for one part: in all, and of one node. Chosen: little is read in vain when the
-#: part is full, and a slow link answers each read in time.
+#: Maximum number of reads in flight for one part: in total, and for one node. Little is then read
+#: in vain when the part fills up, and a slow link still completes each read in time.
 _READS_MAX, _READS_PER_NODE_MAX = 12, 4
 
 
@@ -58,12 +59,12 @@ async def read_output(
 ) -> Output:
     """Read the next part of what a service's replicas write.
 
-    A replica that was there at any time since the first part is read to its end.
+    Every replica that has existed at any time since the first part is read to its end.
 
     Args:
         core: a server's core.
         name: name of the service.
-        cursors: those of the part before; empty for the first one.
+        cursors: the cursors of the previous part; empty for the first.
         slot: read the replicas of one slot alone.
         fence: read one replica alone, whether it has ended or not.
         since_ms: only output from this time on, Unix milliseconds.
@@ -79,23 +80,26 @@ async def read_output(
     before = Cursors.parse(cursors)
     known: list[ReplicaView | FormerReplica] = [*found["former"], *found["replicas"]]
     if fence is not None:
-        wanted = [one for one in known if one["fence"] == fence]
+        wanted = [replica for replica in known if replica["fence"] == fence]
     elif previous:
         wanted = [*found["former"]]
     else:
-        wanted = [*(one for one in found["former"] if _is_read(one, before)), *found["replicas"]]
-    wanted = [one for one in wanted if slot in (None, one["slot"])]
-    _check_count(name, len({one["slot"] for one in wanted if "state" in one}))
+        wanted = [
+            *(replica for replica in found["former"] if _is_read(replica, before)),
+            *found["replicas"],
+        ]
+    wanted = [replica for replica in wanted if slot in (None, replica["slot"])]
+    _check_count(name, len({replica["slot"] for replica in wanted if "state" in replica}))
 
-    after = Cursors(newest=max([before.newest or 0, *(one["fence"] for one in known)]))
+    after = Cursors(newest=max([before.newest or 0, *(replica["fence"] for replica in known)]))
     outputs = []
-    for one in wanted:
-        cursor = after.by_fence[one["fence"]] = before.by_fence.pop(one["fence"], Cursor())
-        outputs.append(ReplicaOutput(core, name, one, cursor, since_ms))
+    for replica in wanted:
+        cursor = after.by_fence[replica["fence"]] = before.by_fence.pop(replica["fence"], Cursor())
+        outputs.append(ReplicaOutput(core, name, replica, cursor, since_ms))
     part = await read_part(outputs, after, brief=brief)
     for forgotten, cursor in before.by_fence.items():
         if fence in (None, forgotten) and not cursor.is_done:
-            _tell_forgotten(part, name, forgotten, cursor)
+            _report_forgotten(part, name, forgotten, cursor)
     return part
 
 
@@ -129,8 +133,8 @@ async def read_part(
 ) -> Output:
     """Read from each replica until the part is full; `cursors` has the cursors of `outputs`."""
     if brief:
-        beside = sum(_REPLICA_BYTES + 2 * len(one.replica["node_name"]) for one in outputs)
-        reader = _PartReader(_BRIEF_CHARACTERS, max(_BRIEF_BYTES_MAX - beside, _BRIEF_BYTES_MIN))
+        overhead = sum(_REPLICA_BYTES + 2 * len(output.replica["node_name"]) for output in outputs)
+        reader = _PartReader(_BRIEF_CHARACTERS, max(_BRIEF_BYTES_MAX - overhead, _BRIEF_BYTES_MIN))
     else:
         reader = _PartReader(_PART_CHARACTERS)
     await reader.read(outputs)
@@ -138,7 +142,7 @@ async def read_part(
 
 
 def _is_read(former: FormerReplica, cursors: Cursors) -> bool:
-    """Whether a replica that is gone was there at some time since the first part."""
+    """Whether a former replica has existed at some time since the first part."""
     is_new = cursors.newest is not None and former["fence"] > cursors.newest
     return is_new or former["fence"] in cursors.by_fence
 
@@ -156,7 +160,7 @@ class _PartReader:
     """Reads replicas in turns until each is at its end or the part is full.
 
     Args:
-        room: characters after which no further read is taken.
+        room: number of characters after which no further read is accepted.
         json_room: bytes of JSON that the pieces never exceed; None for no such limit.
     """
 
@@ -166,7 +170,8 @@ class _PartReader:
         self._reads_of_node: dict[int, asyncio.Semaphore] = defaultdict(
             lambda: asyncio.Semaphore(_READS_PER_NODE_MAX)
         )
-        #: Why a node gave no answer. It is not waited for once more for each of its replicas.
+        #: The error of each node that did not respond, so that its other replicas don't wait for it
+        #: again.
         self._silent: dict[int, str] = {}
 
     async def read(self, outputs: Sequence[ReplicaOutput]) -> None:
@@ -186,7 +191,7 @@ class _PartReader:
         part = await output.fetch()
         records = part["records"] if part else []
         if records and self._room <= 0:
-            return  # Others have filled the part meanwhile; the next one reads this again.
+            return  # Other reads have filled the part; the next part repeats this read.
         self._room -= sum(
             _PIECE_CHARACTERS + len(record["text"]) + len(record.get("data") or raw_of(record))
             for record in records
@@ -203,24 +208,25 @@ class _PartReader:
 
 def _merged(outputs: Sequence[ReplicaOutput], cursors: Cursors) -> Output:
     return {
-        # Not sorted: the pieces of a replica keep their order when its node's clock goes back.
-        "items": [*heapq.merge(*(one.pieces for one in outputs), key=itemgetter("at_ms"))],
+        # Merged and not sorted, so that a replica's pieces keep their order if its node's clock
+        # goes back.
+        "items": [*heapq.merge(*(output.pieces for output in outputs), key=itemgetter("at_ms"))],
         "errors": [
             {
-                "replica": one.replica["name"],
-                "node_name": one.replica["node_name"],
-                "text": one.error,
+                "replica": output.replica["name"],
+                "node_name": output.replica["node_name"],
+                "text": output.error,
             }
-            for one in outputs
-            if one.error
+            for output in outputs
+            if output.error
         ],
         "cursors": str(cursors),
-        "replicas": [one.progress() for one in outputs],
+        "replicas": [output.progress() for output in outputs],
     }
 
 
-def _tell_forgotten(part: Output, name: str, fence: int, cursor: Cursor) -> None:
-    """Add the gap of a replica that the cluster has forgotten: it knows one former per slot."""
+def _report_forgotten(part: Output, name: str, fence: int, cursor: Cursor) -> None:
+    """Report a gap for a replica that the cluster has forgotten; it keeps one per slot."""
     text = f"the replica with fence {fence} was replaced before it was read to its end\n"
     part["items"].append(
         {

@@ -24,39 +24,39 @@ if TYPE_CHECKING:
     from zlayer_native._bridge.server import Server
     from zlayer_native.model.generated.services import LogsQuery
 
-#: Seconds that a worker may take for a read, and that it keeps a wait.
-_ANSWER_SECS, _WAIT_SECS = 10.0, 10.0
-#: Seconds until a worker without a stream is asked for one again, and until it is polled again.
+#: Time limit for a worker's read, and for its long poll, in seconds.
+_RESPONSE_SECS, _WAIT_SECS = 10.0, 10.0
+#: Seconds before a failed stream is reopened, and between polls of a worker without a stream.
 _REOPEN_SECS, _POLL_SECS = 3.0, 0.25
-#: Reads that are made ahead: as many as fill a part.
+#: Number of reads that are prefetched: as many as fill a part.
 _AHEAD = 4
 
 
 class _Worker:
-    """The stream to one worker, and the requests that wait for its answers."""
+    """The stream to one worker, and the requests that wait for its responses."""
 
     def __init__(self, core: Server, node_id: int) -> None:
         self._stream: asyncio.Future[Stream | None] = asyncio.get_running_loop().create_future()
-        self._answers: dict[int, asyncio.Future[tuple[Head, bytes] | None]] = {}
+        self._responses: dict[int, asyncio.Future[tuple[Head, bytes] | None]] = {}
         self._ids = itertools.count(1)
         self.ended_at: float | None = None
         self.task = spawn(self._run(core, node_id), "zlayer-logs")
 
     async def ask(self, request: Head, secs: float) -> tuple[Head, bytes] | None:
-        """Return the worker's answer; None if there is no stream, or it takes too long."""
+        """Return the worker's response; None if there is no stream, or on a timeout."""
         stream = await asyncio.shield(self._stream)
         if stream is None or self.ended_at is not None:
             return None
-        self._answers[number := next(self._ids)] = self._stream.get_loop().create_future()
+        self._responses[number := next(self._ids)] = self._stream.get_loop().create_future()
         try:
             async with time_limit(secs):
                 await stream.send({**request, "id": number})
-                return await self._answers[number]
+                return await self._responses[number]
         except (ZLayerError, TimeoutError):
             self.task.cancel()
             return None
         finally:
-            del self._answers[number]
+            del self._responses[number]
 
     async def _run(self, core: Server, node_id: int) -> None:
         try:
@@ -64,30 +64,30 @@ class _Worker:
                 self._stream.set_result(stream)
                 while True:
                     head, data = await stream.receive()
-                    if (answer := self._answers.get(head.get("id", 0))) and not answer.done():
-                        answer.set_result((head, data))
+                    if (response := self._responses.get(head.get("id", 0))) and not response.done():
+                        response.set_result((head, data))
         except (ZLayerError, OSError):
-            pass  # Its readers poll.
+            pass  # The readers fall back to polling.
         finally:
             self.ended_at = time.monotonic()
-            unanswered: list[asyncio.Future[Any]] = [self._stream, *self._answers.values()]
+            unanswered: list[asyncio.Future[Any]] = [self._stream, *self._responses.values()]
             for waiting in unanswered:
                 if not waiting.done():
                     waiting.set_result(None)
 
 
 class StreamedLogs:
-    """Answers the request `read_logs` as a core does. A worker that has no streams is polled.
+    """Serves `read_logs` requests like a core, over streams. Workers without them are polled.
 
     Args:
         core: a server's core.
-        service: whose logs are read.
+        service: the service whose logs are read.
         task: only the output of this task is waited for.
-        hold: this is the reader that tasks wait for.
+        hold: whether tasks wait for this reader before they write more.
 
     Attributes:
-        tail: a log that is read from its start may begin so many lines before its end.
-        reads_ahead: there is one log, whose reader wants it as fast as it can be had.
+        tail: a first read may start this many lines before the end of the log.
+        reads_ahead: whether to prefetch, because there is a single log and throughput matters.
     """
 
     def __init__(self, core: Server, service: str, task: int | None, *, hold: bool) -> None:
@@ -95,9 +95,10 @@ class StreamedLogs:
         service = qualify(core.project, service)
         self._common: Head = {"service": service, "since_ms": 0, "task": task, "hold": hold}
         self.tail: int | None = None
-        self.reads_ahead, self._ahead = False, ReadAhead(self._read, _AHEAD)
+        self.reads_ahead = False
+        self._ahead = ReadAhead(self._read, _AHEAD)
         self._workers: dict[int, _Worker] = {}
-        #: By fence: the position after which more is waited for, and the wait.
+        #: By fence: the position after which more output is awaited, and the task that waits.
         self._waits: dict[int, tuple[int, asyncio.Task[None]]] = {}
 
     async def admin_request(self, request: Any) -> Any:
@@ -106,29 +107,33 @@ class StreamedLogs:
         cursor, wait = self._waits.get(query["fence"], (None, None))
         if wait and cursor == query["cursor"] and not wait.done():
             return {"next": cursor, "skipped": 0, "ended": False, "error": "", "records": []}
-        asked = {**query, "hold": self._common["hold"] and query["cursor"] != BEYOND}
-        asked["service"] = self._common["service"]
+        message = {**query, "hold": self._common["hold"] and query["cursor"] != BEYOND}
+        message["service"] = self._common["service"]
         if not query["cursor"]:
-            asked["tail"] = self.tail
+            message["tail"] = self.tail
         if self.reads_ahead and query["cursor"] != BEYOND:
-            answer = await self._ahead.read({**asked, "ahead": True})
+            response = await self._ahead.read({**message, "ahead": True})
         else:
-            answer = await self._read(asked)
-        if answer is None:
+            response = await self._read(message)
+        if response is None:
             return await self._core.admin_request({"read_logs": query})
-        return {**answer[0], "records": [*_records(*answer)]}
+        return {**response[0], "records": [*_records(*response)]}
 
     async def wait(self, replicas: Iterable[Progress], other: asyncio.Future[Any]) -> None:
         """Wait until one of these replicas has written more, or `other` is done."""
-        live = {one["fence"]: one for one in replicas if not (one["ended"] or one["failed"])}
-        self.forget_waits(but={one["fence"]: one["position"] for one in live.values()})
+        live = {
+            replica["fence"]: replica
+            for replica in replicas
+            if not (replica["ended"] or replica["failed"])
+        }
+        self.forget_waits(but={replica["fence"]: replica["position"] for replica in live.values()})
         for fence in live.keys() - self._waits.keys():
             self._waits[fence] = (live[fence]["position"], start(self._wait(live[fence])))
         waits = [wait for _, wait in self._waits.values()]
         await asyncio.wait([other, *waits], return_when=asyncio.FIRST_COMPLETED)
 
     def forget_waits(self, but: dict[int, int] | None = None) -> None:
-        """End the waits, so that the next reads ask the workers; keep those at these positions."""
+        """Cancel the waits, except at these positions, so that reads go to the workers again."""
         for fence, (position, wait) in [*self._waits.items()]:
             if wait.done() or (but or {}).get(fence) != position:
                 self._waits.pop(fence)[1].cancel()
@@ -140,13 +145,13 @@ class StreamedLogs:
         for worker in self._workers.values():
             worker.task.cancel()
 
-    async def _read(self, asked: Head) -> tuple[Head, bytes] | None:
-        return await self._worker(asked["node_id"]).ask(asked, _ANSWER_SECS)
+    async def _read(self, message: Head) -> tuple[Head, bytes] | None:
+        return await self._worker(message["node_id"]).ask(message, _RESPONSE_SECS)
 
     async def _wait(self, replica: Progress) -> None:
         place = {"slot": replica["slot"], "fence": replica["fence"], "cursor": replica["position"]}
-        asked = {**self._common, **place, "wait_ms": int(_WAIT_SECS * 1000)}
-        if await self._worker(replica["node_id"]).ask(asked, _WAIT_SECS + _ANSWER_SECS) is None:
+        message = {**self._common, **place, "wait_ms": int(_WAIT_SECS * 1000)}
+        if await self._worker(replica["node_id"]).ask(message, _WAIT_SECS + _RESPONSE_SECS) is None:
             await asyncio.sleep(_POLL_SECS)
 
     def _worker(self, node_id: int) -> _Worker:
@@ -157,9 +162,9 @@ class StreamedLogs:
 
 
 def _records(head: Head, data: bytes) -> Iterator[Head]:
-    """Yield the records of an answer, each with its bytes as `raw`."""
-    at, tasks = 0, head.get("tasks") or itertools.repeat(None)
+    """Yield the records of a response, each with its bytes as `raw`."""
+    offset, tasks = 0, head.get("tasks") or itertools.repeat(None)
     for (at_ms, stream, length), task in zip(head["records"], tasks, strict=False):
-        raw = data[at : (at := at + length)]
+        raw = data[offset : (offset := offset + length)]
         text = raw.decode(errors="replace") if stream == "guard" else ""
         yield {"at_ms": at_ms, "stream": stream, "text": text, "raw": raw, "task": task}
