@@ -1,19 +1,19 @@
-// Requests to the HTTP API, its stream of updates, and the session that they are made with.
+// Requests to the HTTP API, its stream of updates, and the session that authenticates them.
 
 import { project, queryString } from "./route.js";
 import { Store, keptStore } from "./store.js";
 
-/** A server that takes longer than this has most likely gone. */
+/** A server that takes longer than this is probably down. */
 const ANSWER_MS = 20000;
 
 /** The session's secret, shared by the tabs of this origin; null if signed out. */
 export const secret = keptStore("localStorage", "session", null);
-/** Why the reader is signed out, if it was not by choice. */
+/** Why the user was signed out, unless they signed out themselves. */
 export const signInProblem = new Store(null);
 /** Origin of the server that requests go to; "" for the one that served the page. */
 export const server = new Store("");
 
-/** A failed request. `status` is 0 if no answer came. */
+/** A failed request. `status` is 0 if there was no response. */
 export class Problem extends Error {
   constructor({ status = 0, code = "", detail = "the server does not answer", hint = "" } = {}) {
     super(detail);
@@ -51,7 +51,7 @@ export async function send(path, { method = "GET", query, body, signal, accept =
   throw problem;
 }
 
-/** The same, for an answer in JSON. */
+/** Send a request, and return its JSON response. */
 export async function request(path, { signal, ...options } = {}) {
   const timeout = new AbortController();
   const abort = () => timeout.abort();
@@ -101,7 +101,7 @@ export function sleep(ms, signal) {
   });
 }
 
-/** A server sends an update at least every two seconds. */
+/** A server sends an update at least every two seconds, so a longer silence means a dead connection. */
 const SILENCE_MS = 6000;
 const RETRY_MS = 1000;
 

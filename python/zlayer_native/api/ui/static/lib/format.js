@@ -34,10 +34,10 @@ export function duration(ms) {
   return `${seconds} s`;
 }
 
-/** Return a measured time; 0 is a server that has measured none. */
+/** Format a measured time. A server that has measured none reports 0. */
 export const micros = (us) => (!us ? "–" : us < 1000 ? `${us} µs` : `${number(us / 1000)} ms`);
 
-/** `2026-12-24 18:00:00`, in the zone that the reader has chosen. */
+/** `2026-12-24 18:00:00`, in the time zone that the user has chosen. */
 export function dateTime(ms) {
   const offset = usesUtc.value ? 0 : new Date(ms).getTimezoneOffset() * 60000;
   const date = new Date(ms - offset);
@@ -51,7 +51,7 @@ function quoted(word) {
   return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }
 
-/** Return the option by which a command lists what a page of all projects does. */
+/** Return the option that makes a command list the same projects as the page. */
 export const allOption = () => !project && hasProjects.value && "-A";
 
 /** Return a `zlayerd` command that a shell reads as these words. Lists are flattened; `false`, null and "" are left out. */

@@ -7,9 +7,9 @@ import { follow, secret, server } from "./api.js";
 import { project } from "./route.js";
 import { Store } from "./store.js";
 
-/** The reading tab sends a message at least every eight seconds, unless it hangs. */
+/** The tab that reads the stream sends a message at least every eight seconds, unless it hangs. */
 const READER_SILENCE_MS = 12000;
-/** The summary is that of a project, so only tabs with the same one share a stream. */
+/** A summary covers one project, so only tabs with the same project share a stream. */
 const NAME = project ? `zlayer.stream.${project}` : "zlayer.stream";
 
 /** The newest summary; null before the first. */
@@ -18,16 +18,16 @@ export const summary = new Store(null);
 export const fleet = new Store({ ids: [], letters: [] });
 /** The newest update, which says what has changed. */
 export const updates = new Store(null);
-/** Null while the stream flows; otherwise `{reason}`. */
+/** Null while the stream is connected; otherwise `{reason}`. */
 export const lost = new Store(null);
 export const isPaused = new Store(false);
 
 const channel = new BroadcastChannel(NAME);
-/** The state that the stream has told. The stores follow it unless the page is paused. */
+/** The state according to the stream. The stores follow it unless the page is paused. */
 let told = null;
-/** Every origin heard of: a server's list leaves out that server. */
+/** All origins seen so far. They accumulate, because a server's list omits that server. */
 let origins = [];
-/** Aborts this tab's part: reading, or waiting for the lock. Null while hidden or signed out. */
+/** Aborts this tab's reading, or its wait for the lock. Null while hidden or signed out. */
 let part = null;
 let isReader = false;
 let watchdog;
@@ -91,7 +91,7 @@ function watchReader() {
   watchdog = setTimeout(() => join({ steal: true }), READER_SILENCE_MS);
 }
 
-/** Take part anew if the tab is visible and signed in; otherwise stop. */
+/** Rejoin the shared stream if the tab is visible and signed in; otherwise leave it. */
 function join({ steal = false } = {}) {
   part?.abort();
   clearTimeout(watchdog);

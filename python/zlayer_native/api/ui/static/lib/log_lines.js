@@ -1,4 +1,4 @@
-// The last lines of a log: read from the API, and put together from its pieces.
+// The last lines of a log, assembled from the pieces that the API returns.
 
 import { Problem, apiUrl, request, secret, server, sleep } from "./api.js";
 import { bytes, duration, words } from "./format.js";
@@ -15,13 +15,13 @@ export class LogLines {
   /** Whether older lines were dropped. */
   isCut = false;
   #count = 0;
-  /** The line that has no end yet, by replica and stream. */
+  /** The incomplete last line, by replica and stream. */
   #unfinished = new Map();
 
   add({ text, ...source }) {
     const key = `${source.replica} ${source.fence} ${source.stream}`;
     const parts = text.split("\n");
-    // Lines that would be dropped at once are not looked at.
+    // Skip the lines that would be dropped immediately.
     if (parts.splice(0, parts.length - LINES_MAX - 2).length) this.#unfinished.delete(key);
     parts.forEach((part, index) => {
       const isEnded = index < parts.length - 1;
@@ -45,9 +45,9 @@ export class LogLines {
   }
 }
 
-// The guard's lines, as people read them. `cli/verbs/service/guard_notes.py` does the same for the command line.
+// Renders the guard's lines for people. `cli/verbs/service/guard_notes.py` does the same for the command line.
 
-/** Begins the line about the end of a process; the rest of it is JSON. */
+/** Prefix of the line that reports a process's exit. The rest of the line is JSON. */
 const ENDED = "ended: ";
 /** Linux's signals, from 1. */
 const SIGNALS = "HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM".split(" ");
@@ -85,7 +85,7 @@ function readable(line) {
   try {
     end = JSON.parse(line.slice(ENDED.length));
   } catch {
-    return line; // Cut short.
+    return line; // The line was truncated.
   }
   if (typeof end?.reason !== "string" || typeof end.ran_ms !== "number") return line;
   return `ended after ${end.ran_ms < 1000 ? `${end.ran_ms} ms` : duration(end.ran_ms)}: ${why(end)}`;
@@ -93,15 +93,15 @@ function readable(line) {
 
 // Reads a log part after part: from a WebSocket, or by polling where none can be opened.
 
-/** Milliseconds until the next request: at the log's end or after a break, and while there is more. */
+/** Milliseconds until the next request: at the end of the log or after a disconnect, and while there is more. */
 const POLL_MS = 1000;
 const CATCH_UP_MS = 50;
 /** A server sends a message at least every five seconds, unless it hangs. */
 const SILENCE_MS = 12000;
-/** Characters a second from a socket. A browser can't slow the sender down, so beyond this it closes the socket for a moment. */
+/** Maximum characters per second from a socket. A browser can't apply backpressure, so above this it closes the socket briefly. */
 const RATE_MAX = 2_000_000;
 
-/** Give `take` each part while it returns true. Resolve to whether any message came; reject with the server's last word. */
+/** Pass each part to `take` while it returns true. Resolve to whether any message arrived; reject with the server's error. */
 function readSocket(url, signal, take) {
   return new Promise((resolve, reject) => {
     const socket = new WebSocket(new URL(url, location).href.replace(/^http/, "ws"), ["zlayer.v1", `bearer.${secret.value}`]);
@@ -130,10 +130,10 @@ function readSocket(url, signal, take) {
 const hasMore = ({ items, more, replicas }) =>
   items.length > 0 && (more ?? replicas.some(({ position, end, failed, ended }) => !failed && !ended && (end == null || position < end)));
 
-/** Call `show` with each `{part}` or `{problem}`, until `signal` aborts or a problem is final. After a break, go on at the cursors. */
+/** Call `show` with each `{part}` or `{problem}`, until `signal` aborts or a problem is permanent. Reconnects resume at the cursors. */
 export async function readLog(path, fixed, signal, show) {
   let cursors = null;
-  /** The server that answers requests, but to which no socket could be opened. */
+  /** The server that responds to requests, but to which no socket could be opened. */
   let polled = null;
   const isWanted = () => !signal.aborted && (cursors === null || !(document.hidden || isPaused.value));
   function take(part) {
@@ -147,7 +147,7 @@ export async function readLog(path, fixed, signal, show) {
     let pause = POLL_MS;
     try {
       const isRead = !isWanted() || (origin !== polled && (await readSocket(apiUrl(path, { ...query, tail: LINES_MAX }, origin), signal, take)));
-      // A browser does not tell why a handshake failed; the answer to a request does.
+      // A browser does not report why a handshake failed; the response to a plain request does.
       if (!isRead && !signal.aborted) {
         const part = await request(path, { query, origin, signal });
         polled = origin;

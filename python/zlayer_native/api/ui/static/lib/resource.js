@@ -6,14 +6,14 @@ import { queryString } from "./route.js";
 import { Store } from "./store.js";
 import { useLayoutEffect, useRef, useState } from "./view.js";
 
-/** Least time between two fetches, however busy the cluster is. */
+/** Minimum time between two fetches, however busy the cluster is. */
 const GAP_MS = 2000;
-/** Most time between two fetches: the stream does not report ages, such as that of a heartbeat. */
+/** Maximum time between two fetches: the stream does not report ages, such as that of a heartbeat. */
 const AGE_MS = 10000;
 
 const changesMade = new Store(0);
 
-/** Fetch everything that is shown, now: the reader has changed something. */
+/** Refetch everything that is shown, because the user has changed something. */
 export const refreshAll = () => changesMade.set(changesMade.value + 1);
 
 export const nodesChanged = (update) => update.nodes_changed;

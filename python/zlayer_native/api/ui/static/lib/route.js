@@ -2,7 +2,7 @@
 
 import { Store } from "./store.js";
 
-/** The project that the page's own query names, as in `/ui/?project=vision`; null for all that the reader may see. */
+/** The project in the page's query, as in `/ui/?project=vision`; null for all that the user may see. */
 export const project = new URLSearchParams(location.search).get("project") || null;
 
 function decoded(part) {
@@ -21,7 +21,7 @@ function current() {
   };
 }
 
-/** Whether the reader may see other projects than `default`. */
+/** Whether the user may see projects other than `default`. */
 export const hasProjects = new Store(false);
 
 /** `{path: ["nodes"], query: {state: "Suspect"}}` */
@@ -57,14 +57,14 @@ export function link(path, query) {
   return `${queryString({ project: other })}#/${parts.map(encodeURIComponent).join("/")}${queryString(query)}`;
 }
 
-/** Return the link to this page with some filters changed, from its first row on. */
+/** Return the link to the first rows of this page with some filters changed. */
 export const linkWith = (changes) => link(route.value.path, { ...route.value.query, offset: null, ...changes });
 
 export function go(href) {
   location.assign(href);
 }
 
-/** Go there without a new entry in the browser's history. */
+/** Navigate without adding an entry to the browser's history. */
 export function replace(href) {
   history.replaceState(null, "", href);
   route.set(current());

@@ -1,4 +1,4 @@
-// The reader's preferences, shared by all tabs.
+// The user's preferences, shared by all tabs.
 
 import { keptStore } from "./store.js";
 

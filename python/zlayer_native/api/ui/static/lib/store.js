@@ -2,7 +2,7 @@
 
 import { useLayoutEffect, useState } from "./view.js";
 
-/** A value that tells its listeners when it changes. */
+/** A value that notifies its listeners when it changes. */
 export class Store {
   #listeners = new Set();
 

@@ -42,7 +42,7 @@ export function ApplicationsPage({ query: { q = "" } }) {
     <${SameInCli} text=${command("app", "ls", allOption())} />`;
 }
 
-/** The release is named, so that one by somebody else does not change what was confirmed. */
+/** The request names the release, so that a concurrent release does not change what the user confirmed. */
 const rollBack = (name, to) => ({
   verb: "Roll back",
   title: `Roll ${name} back to release ${to}?`,

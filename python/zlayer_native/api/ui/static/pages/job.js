@@ -19,7 +19,7 @@ import { Settings } from "./service_versions.js";
 import { ReasonTable } from "./service_why.js";
 
 const TASK_STATES = { S: "succeeded", F: "failed", R: "running", P: "pending" };
-/** The most squares of a strip; beyond that, one stands for several tasks. */
+/** Maximum number of squares in a strip. Beyond that, a square stands for several tasks. */
 const STRIP_MAX = 500;
 const RANGES_SHOWN = 8;
 
@@ -125,7 +125,7 @@ const TABS = new Map([
 
 const span = (ms) => (ms < 1000 ? `${ms} ms` : duration(ms));
 
-/** What the attempts of a run have used, as far as they have ended. */
+/** The resources that the ended attempts of a run have used. */
 function Used({ job, run: { usage, busy_ms, count } }) {
   const slowest = usage && count > 1 && html`Slowest: <a href=${logLink(job, usage.slowest_task)}>task ${usage.slowest_task}</a>, ${span(usage.slowest_ms)}`;
   return html`
@@ -152,7 +152,7 @@ function Figures({ job }) {
   </div>`;
 }
 
-/** What is to be said of the run that is shown, and of the job if that is something else. */
+/** The verdict on the run that is shown, and on the job if it differs. */
 function Notices({ job }) {
   const [own, ofRun] = [verdictOf(job), job.run?.verdict];
   const tone = ({ health }) => (health === "ok" ? "warn" : toneOf(health));

@@ -14,7 +14,7 @@ import { nodeActions } from "./node_actions.js";
 import { Labels, cpuUse, memoryUse, nodeNote, stateSince } from "./nodes.js";
 
 const EVENTS = 15;
-/** The node starts a process and a container for its checks, so they are rarely asked for. */
+/** The node starts a process and a container for its checks, so they are fetched rarely. */
 const CHECKS_AGE_MS = 60000;
 
 const REPLICA_COLUMNS = [

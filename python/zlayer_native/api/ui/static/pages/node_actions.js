@@ -7,10 +7,10 @@ import { html, useEffect, useState } from "../lib/view.js";
 import { canOperateCluster } from "../parts/action.js";
 import { Notice } from "../parts/basics.js";
 
-/** Replicas that the preview of a drain names. */
+/** Maximum number of replicas that the preview of a drain lists. */
 const NAMED_MAX = 8;
 
-/** Return an action that puts `body(values)` to `part` of each node; the first failure stops it. */
+/** Return an action that sends `body(values)` by PUT to `part` of each node, and stops at the first failure. */
 function change(nodes, { verb, done, part, body, options = () => [], fields = [], ...rest }) {
   const whom = nodes.length === 1 ? nodes[0].name : counted(nodes.length, "node");
   const count = { name: "count", label: `Type ${nodes.length} to confirm`, required: true, pattern: String(nodes.length), inputmode: "numeric" };
@@ -32,10 +32,10 @@ function change(nodes, { verb, done, part, body, options = () => [], fields = []
   };
 }
 
-/** Return how to drain. `force` wins, and servers before 0.4.0 refuse the other field. */
+/** Return the drain options. `force` takes precedence, and servers before 0.4.0 reject the other field. */
 const drainMode = ({ force, keepServing }) => ({ force, ...(keepServing && !force && { keep_serving: true }) });
 
-/** The replicas that a drain finds no other place for. */
+/** The replicas for which a drain finds no other node. */
 function DrainPreview({ nodes, values }) {
   const [{ items = [], omitted = 0, problem }, setPreview] = useState({});
   useEffect(() => {

@@ -78,7 +78,7 @@ export function NodesPage({ query: { q, state, selector, sort = "state" } }) {
   });
   const [ids, setIds] = useState([]);
   const { items = [], counts } = nodes.data ?? {};
-  // Only rows that are in sight can be acted on.
+  // Actions apply only to the rows that are shown.
   const chosen = items.filter((node) => ids.includes(node.id));
   const states = STATES.filter((one) => counts?.[one] || one === state);
   const all = counts && sum(Object.values(counts));

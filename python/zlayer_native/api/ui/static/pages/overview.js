@@ -74,7 +74,7 @@ const FINDING_COLUMNS = [
   { name: "Why", kind: "text", cell: (finding) => html`<${Reason} of=${finding} />` },
 ];
 
-/** What is not as it should be, or is changing; nothing if there is none. */
+/** The problems and the changes in progress; nothing if there are none. */
 function Attention() {
   const { findings = [], omitted } = summary.value.health ?? {};
   if (!findings.length) return null;

@@ -67,7 +67,7 @@ function PastUsage() {
 
 export function QueuePage({ query: { owner, waiting } }) {
   const end = pageOffset() + PAGE_ROWS;
-  // The order changes with usage, of which no event tells.
+  // The order changes with usage, which causes no events.
   const queue = useResource("queue", { query: { owner, waiting, offset: pageOffset(), limit: PAGE_ROWS }, ageMs: 2000 });
   return html`
     <${Heading} title="Queue" />

@@ -1,4 +1,4 @@
-// The servers: who leads, who lags, and in mode static who sees whom.
+// The servers: which one leads, which ones lag, and in mode static which ones reach each other.
 
 import { request } from "../lib/api.js";
 import { bytes, capital, command, counted, micros, number } from "../lib/format.js";
@@ -10,7 +10,7 @@ import { Card, Heading, Health, Loaded, Notice, Reason, SameInCli, Sentence, Sta
 import { Chart } from "../parts/chart.js";
 import { Table } from "../parts/table.js";
 
-/** Return `{total, answering, note}` of the servers; `answering` is null unless the leader has said it. */
+/** Return `{total, answering, note}` of the servers; `answering` is null unless the leader has reported it. */
 export function quorum({ status, servers: { total }, mode, health }) {
   const answering = health?.servers_answering ?? null;
   if (status.leader === null) return { total, answering: null, note: "No leader" };
@@ -57,7 +57,7 @@ function Members({ members: { items }, status, isStatic }) {
   return html`<${Table} label="Servers" columns=${columns} rows=${items} rowKey=${({ id }) => id}>No servers are known.<//>`;
 }
 
-/** A row for each node: whom it takes for the leader, and which nodes answer its probes. */
+/** A row for each node: which node it considers the leader, and which nodes respond to its probes. */
 function WhoSeesWhom({ members: { items, leader } }) {
   const names = new Map(items.map((member) => [member.id, nameOf(member)]));
   function sight({ id, view }, other) {

@@ -15,9 +15,9 @@ import { serviceActions } from "./service_actions.js";
 import { RolloutTab, VersionsTab, rolloutParts } from "./service_versions.js";
 import { WhyTab, failingCount } from "./service_why.js";
 
-/** The most replicas whose output the API merges. */
+/** Maximum number of replicas whose output the API merges. */
 const LOG_REPLICAS_MAX = 100;
-/** Minutes of output to begin with, by the CLI's word for them. */
+/** Minutes of output to show at first, keyed by the CLI's spelling. */
 const PERIODS = new Map([["1m", 1], ["15m", 15], ["1h", 60], ["24h", 1440], ["all", 0]]);
 
 const PHASES = { rolling: "Rolling out", rolling_back: "Rolling back", rolled_back: "Rolled back", held: "Held" };
@@ -135,7 +135,7 @@ export function ServicePage({ name, query }) {
   };
   const resource = useResource(path`dashboard/services/${name}`, { query: { ...rows[tab], limit: PAGE_ROWS }, changed: serviceChanged(name) });
   const service = resource.data;
-  // Jobs and services share their names, and a node's replicas and most events do not tell which one they mean.
+  // Jobs and services share a namespace, and a node's replicas and most events do not say which kind they mean.
   const job = useResource(resource.problem && !resource.problem.isPassing ? path`jobs/${name}` : null, { query: { max_lanes: 1 }, isFixed: true }).data;
   useEffect(() => void (job && replace(link(["jobs", name], { tab: tab === "logs" ? tab : null, run: query.run }))), [job]);
   const tabs = [...TABS].map(([value, [label]]) => [value, label, value === "why" && html`<${Count} count=${service?.pending} tone="warn" />`]);

@@ -1,4 +1,4 @@
-// What can be done to a service.
+// The actions on a service.
 
 import { path, request } from "../lib/api.js";
 import { capital, command, counted } from "../lib/format.js";
@@ -32,7 +32,7 @@ const scale = ({ name, wanted }) => ({
   run: ({ replicas }) => post(name, "scale", { replicas: Number(replicas) }, `Scaling ${name} to ${counted(Number(replicas), "replica")}.`),
 });
 
-/** The version is named, so that an update by somebody else does not change what was confirmed. */
+/** The request names the version, so that a concurrent update does not change what the user confirmed. */
 export function rollBack({ name, version, waiting, versions, rollback_to }, to) {
   // A leader before 0.3.0 does not say which versions have run.
   const isBack = to === rollback_to || (versions.find((one) => one.version === to)?.proven ?? to < version);

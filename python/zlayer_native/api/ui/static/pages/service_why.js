@@ -16,10 +16,10 @@ const isFailing = ({ state, detail }) => detail && ["unhealthy", "failed", "star
 
 const FAILING = ["failed", "unhealthy"];
 
-/** Return how many replicas fail, of all and not only of the page. */
+/** Return how many replicas are failing in the whole service, not only on this page. */
 export const failingCount = ({ counts }) => FAILING.reduce((sum, state) => sum + (counts[state] ?? 0), 0);
 
-/** The reasons with the number of nodes that give each. With `hasLinks`, a reason leads to its nodes. */
+/** Each reason with its number of nodes. With `hasLinks`, a reason links to its nodes. */
 export function ReasonTable({ reasons, hasLinks = false }) {
   const total = reasons.reduce((sum, { nodes }) => sum + nodes, 0);
   const name = ({ reason }) => (hasLinks ? html`<a href=${linkWith({ reason })}>${reasonName(reason)}</a>` : reasonName(reason));

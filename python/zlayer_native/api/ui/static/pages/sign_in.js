@@ -1,4 +1,4 @@
-// What a reader without a session sees.
+// The page for a user without a session.
 
 import { signIn, signInProblem } from "../lib/api.js";
 import { useStore } from "../lib/store.js";

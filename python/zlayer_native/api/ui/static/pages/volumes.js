@@ -16,7 +16,7 @@ const keyOf = (one) => `${one.project} ${one.name} ${one.copy_id ?? ""} ${one.no
 
 const users = ({ project, users = [] }) => users.map((name, at) => html`${at > 0 && ", "}${serviceLink(qualified(project, name))}`);
 
-/** `measured` has the workers' answers by `keyOf`; without it, there are no sizes. */
+/** `measured` has the workers' responses by `keyOf`; without it, there are no sizes. */
 export function VolumeTable({ rows, measured, children }) {
   const size = (one) => measured.get(keyOf(one))?.size_bytes;
   const columns = [

@@ -8,16 +8,16 @@ import { Command, Notice, ProblemNotice } from "./basics.js";
 
 const OUTCOME_MS = 8000;
 
-/** The answer of `whoami`; null until it has come. */
+/** The response of `whoami`; null until it arrives. */
 export const caller = new Store(null);
 const asked = new Store(null);
 const outcome = new Store(null);
 
 export const canOperate = () => Boolean(caller.value?.can_operate);
-/** Return a name in an answer about a node so that it leads to its own project: with another one chosen, a bare name would not. */
+/** Qualify a name from a response about a node, so that it links to its own project even if another one is chosen. */
 export const ofNode = (name) => (project && caller.value && !caller.value.project && !name.includes("..") ? `default..${name}` : name);
 
-/** Nodes and servers are beyond a project's token. */
+/** A project's token can't act on nodes and servers. */
 export const canOperateCluster = () => canOperate() && !caller.value.project;
 
 /**

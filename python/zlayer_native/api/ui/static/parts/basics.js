@@ -22,10 +22,10 @@ export const State = ({ state, tone = toneOf(state), children }) =>
 /** The verdict on a service, job, run, node or server. A leader of a release before 0.2.0 gives none. */
 export const verdictOf = ({ verdict }) => verdict ?? { health: "unknown", reason: "no verdict from a release before 0.2.0", alarm: true };
 
-/** The replicas that a service's verdict counts as ready. A leader of a release before 0.3.0 does not say. */
+/** The replicas that a service's verdict counts as ready. A leader before 0.3.0 does not report them. */
 export const readyOf = ({ serving, ready }) => serving ?? ready;
 
-/** The core's word for a health, in its colour. */
+/** A health state, in its colour. */
 export function Health({ health, kind, children }) {
   const label = { ok: "Healthy", failed: kind === "service" ? "Update failed" : null }[health];
   return html`<span class="state ${toneOf(health)}" data-health=${health}>${children ?? label ?? capital(health)}</span>`;
@@ -38,7 +38,7 @@ export const Reason = ({ of }) => verdictOf(of).reason && html`<${Sentence} text
 export const Note = ({ message, commit }) =>
   html`${message} ${commit && html`<code class="chip" title=${commit}>${commit.replace(/^([0-9a-f]{12})[0-9a-f]+/, "$1")}</code>`}`;
 
-/** A time as its distance from now; the time itself is in the tooltip. */
+/** A time relative to now; the absolute time is in the tooltip. */
 export function When({ ms }) {
   if (!ms) return "–";
   const ahead = ms - now();
@@ -77,7 +77,7 @@ export const Facts = ({ facts }) => html`<dl class="facts body">
 export const Notice = ({ tone, title, role, children }) =>
   html`<div class="notice ${tone}" role=${role}>${title && html`<strong>${title}</strong> `}${children}</div>`;
 
-/** A sentence of the API, which puts commands in backticks. */
+/** A message from the API, which puts commands in backticks. */
 export const Sentence = ({ text }) => capital(text).split("`").map((part, index) => (index % 2 ? html`<code>${part}</code>` : part));
 
 export const ProblemNotice = ({ problem }) => html`<${Notice} tone=${problem.isPassing ? "warn" : "bad"} role="alert">

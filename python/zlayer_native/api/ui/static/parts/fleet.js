@@ -59,7 +59,7 @@ const isGpu = ({ kind }) => kind === "gpu";
 /** `held` is a list of `[name, thousandths of a GPU]`. */
 const inUse = (held) => sum(held.map(([, share]) => share)) / 1000;
 
-/** Another project's work comes as `project NAME`, and has no page. */
+/** Another project's work is listed as `project NAME`, and has no page. */
 const holder = (name) => (name.includes(" ") ? name : serviceLink(name));
 
 function Holders({ held, most = HOLDERS_SHOWN }) {

@@ -61,7 +61,7 @@ function Connection() {
 function ProjectChoice() {
   const changed = ({ reset, events }) => reset || events.some(({ kind }) => kind === "project_changed");
   const names = useResource("projects", { changed }).data?.items.map(({ name }) => name) ?? [];
-  // A project's token is told of its own alone.
+  // A project's token sees only its own project.
   const seesAll = names.includes("default");
   const hasOthers = seesAll && names.length > 1;
   useEffect(() => hasProjects.set(hasOthers), [hasOthers]);
@@ -96,7 +96,7 @@ export function TopBar() {
   </div></header>`;
 }
 
-/** Return `[tone, title, text]` of what the reader must know on every page. */
+/** Return `[tone, title, text]` of the banner that every page shows. */
 function alarms() {
   if (lost.value) {
     const age = summary.value ? ` This page shows the state at ${timeOfDay(summary.value.now_ms)}.` : "";

@@ -9,7 +9,7 @@ import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from "../
 import { Notice, ProblemNotice } from "./basics.js";
 import { Search } from "./table.js";
 
-/** Least time between two renderings, however fast the lines come. */
+/** Minimum time between two renderings, however fast the lines arrive. */
 const RENDER_MS = 250;
 const ERRORS_SHOWN = 3;
 const STREAM_CLASSES = { stderr: "ink warn", guard: "ink busy", missing: "ink bad" };

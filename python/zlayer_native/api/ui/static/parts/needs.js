@@ -1,4 +1,4 @@
-// What a waiting version or a run needs, with a way to each need's log.
+// What a waiting version or a run needs, with a link to each need's log.
 
 import { path } from "../lib/api.js";
 import { jobsChanged, useResource } from "../lib/resource.js";
@@ -6,10 +6,10 @@ import { html } from "../lib/view.js";
 import { Card, Health, Reason, State, serviceLink, verdictOf } from "./basics.js";
 import { Table } from "./table.js";
 
-/** Each row asks the leader. */
+/** Each row costs a request to the leader. */
 const LIVE_MAX = 10;
 
-/** A need has a name and a number; only the answer tells whether that is a job's run or a service's version. */
+/** A need has a name and a number; only the response shows whether that is a job's run or a service's version. */
 function Standing({ name, run }) {
   const job = useResource(path`jobs/${name}`, { query: { run: run || null, max_lanes: 0 }, changed: jobsChanged });
   const service = useResource(job.problem ? path`dashboard/services/${name}` : null, { query: { limit: 1 } }).data;

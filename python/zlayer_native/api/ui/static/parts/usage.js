@@ -43,7 +43,7 @@ function withSamples(items, before) {
   return rows;
 }
 
-/** `noun` is what the service or job `name` consists of. */
+/** `noun` is the word for the parts of the service or job `name`: replicas or tasks. */
 export function Usage({ name, noun }) {
   const resource = useResource("usage", { query: { name }, ageMs: SAMPLE_MS });
   const kept = useRef(new Map());
