@@ -298,6 +298,7 @@ class EndpointsShown(TypedDict):
     port: str | None
     items: list[EndpointShown]
     notes: NotRequired[list[str]]
+    stale: NotRequired[bool]
 
 
 Event = TypedDict(
@@ -430,7 +431,7 @@ class FormerReplica(TypedDict):
 
 
 class FoundVolume(TypedDict):
-    """Data on a node that is not the own data of any volume."""
+    """Data on a node that no volume's record refers to."""
 
     name: str
     project: str
@@ -1697,7 +1698,7 @@ class Volume(TypedDict):
 
 
 class VolumeAdopted(TypedDict):
-    """A volume that has taken over data that was found."""
+    """A volume that has adopted found data."""
 
     name: str
     project: str
@@ -1775,7 +1776,7 @@ class VolumeUsersChecked(TypedDict):
 
 
 class VolumesAdopted(TypedDict):
-    """What became of all found volumes."""
+    """The result of adopting all found volumes."""
 
     adopted: list[VolumeAdopted]
     skipped: list[VolumeSkipped]

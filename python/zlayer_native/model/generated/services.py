@@ -809,6 +809,8 @@ class ServicesNews(TypedDict):
     """What was known before is of no use: from here on all services follow."""
     more: bool
     """The next part goes on with this one."""
+    stale: NotRequired[bool]
+    """The server could not catch up with the leader in time, so this is its last known state."""
 
 
 class ServicesPart(TypedDict):
@@ -821,3 +823,5 @@ class ServicesPart(TypedDict):
     """What was read before is of no use: from here on all items follow."""
     more: bool
     """There is more to read already."""
+    stale: NotRequired[bool]
+    """The server could not catch up with the leader in time, so this is its last known state."""
