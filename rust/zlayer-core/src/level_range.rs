@@ -1,14 +1,14 @@
-//! The range of feature levels that a version speaks.
+//! The range of feature levels that a version supports.
 
 use serde::{Deserialize, Serialize};
 
 /// Number of a feature level.
 pub type FeatureLevel = u32;
 
-/// Lowest level that this version speaks, and the level of a new cluster.
+/// Lowest level that this version supports, and the level of a new cluster.
 pub const MIN: FeatureLevel = 1;
 
-/// Highest level that this version speaks.
+/// Highest level that this version supports.
 pub const MAX: FeatureLevel = 8;
 
 /// Level of a worker that announces none.
@@ -17,7 +17,7 @@ pub const UNANNOUNCED_WORKER: FeatureLevel = 3;
 /// Active level from which all servers read a worker's level, and the causes in its reports.
 pub const ANNOUNCED_FROM: FeatureLevel = 4;
 
-/// The feature levels that a server speaks, both ends included.
+/// The feature levels that a server supports, both ends included.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -29,18 +29,18 @@ pub struct LevelRange {
 }
 
 impl LevelRange {
-    /// Levels that this version speaks.
+    /// Levels that this version supports.
     pub const OWN: Self = Self { min: MIN, max: MAX };
 
     /// Levels of a server that has not announced any: the first one.
     pub const UNANNOUNCED: Self = Self { min: 1, max: 1 };
 
-    /// Return whether `level` is one of them.
+    /// Return whether the range includes `level`.
     pub fn contains(self, level: FeatureLevel) -> bool {
         (self.min..=self.max).contains(&level)
     }
 
-    /// Return whether it is a range: from 1 on, and not empty.
+    /// Return whether the range is non-empty and starts at 1 or above.
     pub fn is_valid(self) -> bool {
         1 <= self.min && self.min <= self.max
     }

@@ -27,7 +27,8 @@ pub enum TaskEnd {
     Interrupted,
     /// The lane returned the task without starting it.
     Returned,
-    /// It was cancelled by itself, without its run. No worker reports this. Of feature level 7.
+    /// Only this task was cancelled, not its run. Workers never report this. Requires feature
+    /// level 7.
     Cancelled,
 }
 

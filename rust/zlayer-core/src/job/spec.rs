@@ -1,7 +1,8 @@
-//! What is declared of a job beyond what a service has.
+//! The job-specific part of a spec.
 //!
-//! A key's default, limits and feature level stand here alone: Python reads the first two, and the worker passes the key on to
-//! the guard unless `guard_spec` says otherwise. CONTRIBUTING.md has the steps for a new one.
+//! A key's default, limits and feature level are defined only here: Python reads the first two,
+//! and the worker passes the key on to the guard unless `guard_spec` says otherwise.
+//! CONTRIBUTING.md has the steps for adding a key.
 
 use std::collections::BTreeMap;
 use std::ops::{Not, RangeInclusive};
@@ -15,25 +16,27 @@ use crate::level_range::FeatureLevel;
 use crate::schedule::{Overlap, Schedule};
 use crate::workload::needs::JOB_NEEDS_MAX;
 
-/// Most tasks of a run.
+/// Maximum number of tasks of a run.
 pub const COUNT_MAX: u32 = 10_000_000;
 
-/// Most tasks of a run at a time. Chosen: every entry about a job copies the record with all its lanes.
+/// Maximum number of tasks of a run at a time. Every entry about a job copies the record with all
+/// its lanes.
 pub const PARALLEL_MAX: u32 = 2_000;
 
-/// Most tasks of a run with outputs or checkpoints: its record has a hash for each.
+/// Maximum number of tasks of a run with outputs or checkpoints: its record has a hash for each.
 pub const OUTPUT_TASKS_MAX: u32 = 10_000;
 
-/// Most patterns of outputs or of a checkpoint, and most bytes of one.
+/// Maximum number of patterns of outputs or of a checkpoint, and maximum size in bytes of one.
 const OUTPUTS_MAX: (usize, usize) = (64, 1_024);
 
 /// Feature level that brought checkpoints, and runs of only some tasks.
 pub const RESUME_LEVEL: FeatureLevel = 6;
 
-/// Feature level that brought the verbs on single tasks, their times and restarts, `requeue_on` and `needs_tasks`.
+/// Feature level that introduced operations on individual tasks, task times and restart counts,
+/// `requeue_on` and `needs_tasks`.
 pub const TASKS_LEVEL: FeatureLevel = 7;
 
-/// Most exit codes in `requeue_on`. Chosen.
+/// Maximum number of exit codes in `requeue_on`.
 const REQUEUE_CODES_MAX: usize = 16;
 
 /// Name of the port that each member of a gang is granted; that of rank 0 is `MASTER_PORT`.
@@ -47,22 +50,24 @@ pub const MASTER_PORT: &str = "master";
 pub struct JobSpec {
     /// Tasks of each run.
     pub count: u32,
-    /// Most tasks at a time. 0: as many as fit, or one for each core of the fleet if a task asks for no resources.
+    /// Maximum number of concurrent tasks. 0: as many as fit, or one for each core of the fleet if
+    /// a task asks for no resources.
     pub parallel: u32,
-    /// How often a task that failed is tried again. A lost node does not count.
+    /// Number of retries for a failed task. Losing a node does not use a retry.
     pub retries: u32,
     /// Time after which an attempt is stopped and has failed, milliseconds; none for no limit.
     pub timeout_ms: Option<u64>,
-    /// Runs with a higher priority get room first.
+    /// Runs with a higher priority get resources first.
     pub priority: i32,
     /// Its tasks may be stopped, and started again later, to make room for a higher priority.
     #[serde(skip_serializing_if = "Not::not")]
     pub preemptible: bool,
     /// All tasks start together or not at all, and start again together if one fails.
     pub gang: bool,
-    /// When it runs by itself; none if it runs once when it is applied.
+    /// The job's schedule; none if it runs once, when it is applied.
     pub schedule: Option<Schedule>,
-    /// Finished runs that are kept. As many failed runs are kept, however many others have followed them.
+    /// Number of finished runs to keep. The same number of failed runs is kept, however many other
+    /// runs follow them.
     pub keep_runs: u32,
     /// Time for which a finished run is kept, milliseconds. The newest one is kept whatever its age.
     pub keep_for_ms: u64,
@@ -75,29 +80,32 @@ pub struct JobSpec {
     /// A task waits for the caller that follows its output, as in a pipe. The leader unsets it while a node is too old for it.
     #[serde(skip_serializing_if = "Not::not")]
     pub wait_for_reader: bool,
-    /// The jobs among its `needs` whose run does not have to succeed, and how that has to end instead.
+    /// Jobs in `needs` whose run does not have to succeed, each with the outcome that is required
+    /// instead.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub needs_end: BTreeMap<String, NeededEnd>,
     /// A stored file with one line for each task, which gets it as `TASK_INPUT`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub each: Option<Output>,
-    /// The one task is started once a caller has attached to it, and has that caller's input and output.
+    /// The job's single task starts when a caller attaches, and uses that caller's input and
+    /// output.
     #[serde(skip_serializing_if = "Not::not")]
     pub interactive: bool,
-    /// Files that are kept of each task: paths or patterns, relative to where it starts.
+    /// Files to keep from each task: paths or patterns, relative to the task's working directory.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub outputs: Vec<String>,
     /// Files that are stored when an attempt does not succeed, and that the task's next attempt starts with; written like `outputs`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub checkpoint: Vec<String>,
-    /// Run only these tasks, and take the results of the others from the newest run. It is part of a request, and of no version.
+    /// Run only these tasks, and take the results of the others from the newest run. This is set
+    /// per request, and is not stored in the version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub only: Option<Only>,
     /// Exit codes with which a task asks to be started again, without using a retry. Workers do not get it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub requeue_on: Vec<i32>,
-    /// The jobs among its `needs` of which it waits only for some tasks: ranges, each with its first and last index. Workers do
-    /// not get it.
+    /// Jobs in `needs` for which only some tasks are awaited, as ranges of first and last index.
+    /// Not sent to workers.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub needs_tasks: BTreeMap<String, Vec<[u32; 2]>>,
 }
@@ -155,7 +163,7 @@ impl JobSpec {
             ("parallel", self.parallel.into(), 0..=PARALLEL_MAX.into()),
             ("retries", self.retries.into(), 0..=1_000),
             ("priority", self.priority.into(), i32::MIN.into()..=i32::MAX.into()),
-            // All of them fit into one answer.
+            // All kept runs must fit into one response.
             ("keep_runs", self.keep_runs.into(), 1..=100),
         ]
     }
@@ -205,7 +213,7 @@ impl JobSpec {
     /// Check the limits.
     ///
     /// # Errors
-    /// The first field that can't be as it is, and what it has to be.
+    /// The first invalid field, and what it must be.
     pub fn check(&self) -> Result<(), (String, String)> {
         for (field, value, range) in self.numbers() {
             if !range.contains(&value) {

@@ -1,4 +1,4 @@
-//! What an entry of the log does to a job, beside starting and stopping its lanes.
+//! A log entry's effect on a job, besides starting and stopping its lanes.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +11,8 @@ use crate::level_range::FeatureLevel;
 use crate::record::NodeId;
 use crate::time::UnixMs;
 
-/// Level that brought the events of preemptions, and the rules of owners that an entry's effect depends on.
+/// Feature level that introduced preemption events, and the ownership rules that affect how an
+/// entry is applied.
 pub const OWNERS_LEVEL: FeatureLevel = 6;
 
 /// The part of a step that concerns runs and tasks. Lanes are named by their slots, since new ones have no fence yet.
@@ -21,13 +22,13 @@ pub const OWNERS_LEVEL: FeatureLevel = 6;
 pub struct JobStep {
     /// The time at which the leader decided. Back-offs are counted from it, so every server finds the same tasks ready.
     pub at_ms: UnixMs,
-    /// Outcomes to record, each with the slot of its lane. They go first.
+    /// Outcomes to record, each with the slot of its lane. These are applied first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub outcomes: Vec<(u32, TaskOutcome)>,
-    /// What the schedule does.
+    /// How the schedule advances, and which run it starts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub firing: Option<Firing>,
-    /// What the replicas that the step starts are for.
+    /// The run and gang position of each replica that the step starts.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub lanes: Vec<NewLane>,
     /// Slots that get more tasks, and how many.
@@ -39,13 +40,14 @@ pub struct JobStep {
     /// Finished runs to forget.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub expire: Vec<u64>,
-    /// The job is temporary, and its time is over.
+    /// The job is temporary, and its retention time has passed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub remove: bool,
     /// Unfinished runs have a [`super::History`] from now on. This field and the next two need [`super::HISTORY_LEVEL`].
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keeps_history: bool,
-    /// Runs with a node that they avoid: its failures so far cost no retry. This follows the outcomes.
+    /// Runs, each with a node that it now avoids: failures on that node so far cost no retry.
+    /// Applied after the outcomes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub excuse: Vec<(u64, NodeId)>,
     /// Slots that get particular tasks: the slot, the first index, and the number of tasks.
@@ -105,7 +107,7 @@ pub struct NewLane {
 pub struct Firing {
     /// The instant that gets a run, if any does.
     pub instant: Option<UnixMs>,
-    /// Number of instants that have passed without one.
+    /// Number of instants that have passed without a run.
     pub missed: u32,
     /// The next instant.
     pub next: Option<UnixMs>,

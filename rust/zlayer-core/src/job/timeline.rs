@@ -6,10 +6,12 @@ use super::pending::Tasks;
 use crate::record::NodeId;
 use crate::time::UnixMs;
 
-/// Most tasks of a run that keeps the times of those that have ended. Chosen: the largest array of Slurm by default.
+/// Maximum number of tasks in a run that retains the times of finished tasks. This is Slurm's
+/// default maximum array size.
 pub(super) const TIMED_TASKS_MAX: u32 = 1_001;
 
-/// Number of entries from which on no further task has its restarts counted. Chosen: it bounds the record.
+/// Number of entries at which restarts of further tasks are no longer counted. This bounds the
+/// size of the record.
 const ENTRIES_MAX: usize = 10_000;
 
 /// The latest start of one task.
@@ -20,11 +22,11 @@ pub struct TaskTimes {
     pub index: u32,
     /// Node that it ran on.
     pub node: NodeId,
-    /// When it started; until its end, when its turn came in its lane.
+    /// Start time. Until the task ends, this is the time at which it became first in its lane.
     pub started_ms: UnixMs,
     /// When its end was recorded; none while it runs.
     pub ended_ms: Option<UnixMs>,
-    /// How often it was queued again without using a retry.
+    /// Number of times that the task was requeued without using a retry.
     pub restarts: u32,
 }
 
@@ -34,7 +36,7 @@ pub struct TaskTimes {
 pub struct Timeline {
     /// Sorted by index.
     pub(super) tasks: Vec<TaskTimes>,
-    /// Sum of the restarts of all tasks. That of a gang counts once.
+    /// Sum of the restarts of all tasks. A restart of a gang counts once.
     pub restarts: u64,
 }
 

@@ -1,4 +1,4 @@
-//! What a person asks of a job.
+//! Operations that a user can request on a job.
 
 use std::fmt;
 
@@ -9,7 +9,8 @@ use crate::level_range::FeatureLevel;
 /// Feature level of [`JobVerb::Kill`].
 pub const KILL_LEVEL: FeatureLevel = 7;
 
-/// What a person asks of a job. JSON form: `{"cancel": {"run": 3}}`, or `"trigger"`.
+/// An operation that a user requests on a job. JSON form: `{"cancel": {"run": 3}}`, or
+/// `"trigger"`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
@@ -64,7 +65,7 @@ pub enum JobVerb {
     },
 }
 
-/// Ranges of tasks that an event names. Chosen: its detail has 256 bytes.
+/// Maximum number of task ranges listed in an event, whose detail is limited to 256 bytes.
 const NAMED_MAX: usize = 8;
 
 fn write_tasks(

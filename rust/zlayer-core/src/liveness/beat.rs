@@ -1,4 +1,5 @@
-//! The hot path: one beat of one session. All sessions share it, without the engine.
+//! The hot path, which handles one heartbeat of one session. All sessions share it, and it
+//! bypasses the engine.
 //!
 //! Renewing is one compare-and-swap on the lease's slot. The pacer is behind a mutex of its own that nothing
 //! else takes; it is held for one look-up. TTL and number of workers come from one atomic word.
@@ -18,7 +19,7 @@ use super::planted_bug::{ActiveBug, LivenessBug};
 use crate::record::NodeId;
 use crate::time::MonoMs;
 
-/// Answer to a beat. All fields in milliseconds.
+/// Response to a heartbeat. All fields are in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ack {
     /// The lease ends this long plus `grace_ms` after receipt of the beat, at the earliest.
@@ -74,13 +75,13 @@ impl SessionLease {
 pub(super) struct LastBeat {
     /// Receipt of the newest beat; [`NONE`] before the first under this leader.
     beat_at: AtomicU64,
-    /// Slot that the pacer gave out last; [`NONE`] when it was given back.
+    /// Slot that the pacer assigned last; [`NONE`] once it was released.
     slot: AtomicU64,
     /// TTL handed out last, milliseconds; 0 before the first beat under this leader.
     ttl_ms: AtomicU64,
 }
 
-/// No time.
+/// Sentinel for an unset time.
 const NONE: u64 = u64::MAX;
 
 fn time_in(word: u64) -> Option<MonoMs> {
@@ -88,7 +89,8 @@ fn time_in(word: u64) -> Option<MonoMs> {
 }
 
 impl LastBeat {
-    /// Make the one of a session without a beat under this leader, that holds this slot.
+    /// Create the state of a session that holds `slot` and has sent no heartbeat to this leader
+    /// yet.
     pub(super) fn new(slot: Option<MonoMs>) -> Self {
         Self {
             beat_at: AtomicU64::new(NONE),
@@ -163,7 +165,8 @@ impl BeatPath {
         path
     }
 
-    /// Set the number of servers that can take workers. The more there are, the sooner the workers of a lost one dial.
+    /// Set the number of servers that accept workers. With more servers, the workers of a lost
+    /// server reconnect sooner.
     pub fn set_servers(&self, servers: u64) {
         self.servers.store(servers.max(1), Ordering::Relaxed);
     }
@@ -171,14 +174,16 @@ impl BeatPath {
     /// Return for how long a worker whose session has ended is expected back, and is not Suspect, milliseconds.
     pub fn return_ms(&self, handover: Handover) -> u64 {
         let (ttl_ms, n_workers) = self.pace.load();
-        // As for one server: a worker has the spread of its last answer, when fewer servers may have been up.
+        // Assume a single server: a worker uses the spread from its last response, when fewer
+        // servers may have been up.
         handover.return_ms(self.limits.reconnect_spread_ms(n_workers, ttl_ms))
     }
 
     /// Renew the lease for a beat that was received at `now`.
     ///
-    /// The lease lasts TTL + grace from `now`, or as long as an earlier answer of this session granted, if that
-    /// is longer: should this answer be lost, the worker still relies on the older one.
+    /// The lease lasts TTL + grace from `now`, or as long as an earlier response of this session
+    /// granted, if that is longer: if this response is lost, the worker still relies on the older
+    /// one.
     ///
     /// # Errors
     ///
@@ -190,15 +195,16 @@ impl BeatPath {
         Ok(self.acknowledge(&lease.last_beat, now, ttl_ms, n_workers, false))
     }
 
-    /// Pace the first beat of a session whose lease has just been granted. One that holds a slot of an earlier leader
-    /// keeps its phase; any other is spread over the TTL.
+    /// Pace the first beat of a session whose lease has just been granted. A session that holds a
+    /// slot of an earlier leader keeps its phase; any other is spread over the TTL.
     pub(super) fn first_beat(&self, last_beat: &LastBeat, now: MonoMs) -> Ack {
         let (ttl_ms, n_workers) = self.pace.load();
         let fresh = last_beat.next_beat().is_none();
         self.acknowledge(last_beat, now, ttl_ms, n_workers, fresh)
     }
 
-    /// Count the slot that a session holds from an earlier leader. Returns the one that is reserved for it.
+    /// Register the slot that a session holds from an earlier leader. Returns the slot that is now
+    /// reserved for the session.
     pub(super) fn adopt(&self, now: MonoMs, slot: MonoMs) -> MonoMs {
         self.pacer.lock().unwrap_or_else(PoisonError::into_inner).adopt(now, slot)
     }

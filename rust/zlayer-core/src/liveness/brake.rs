@@ -23,7 +23,7 @@ pub(super) enum BrakeDecision {
         /// End of the hold.
         until: MonoMs,
     },
-    /// Hold: the brake was raised before.
+    /// Hold: the brake was already raised.
     Hold,
 }
 

@@ -1,4 +1,5 @@
-//! How the connection of a node's session ended: what people are told beside the reason of a change.
+//! How the connection of a node's session ended. Users see this next to the reason for a liveness
+//! change.
 
 use std::fmt;
 
@@ -8,41 +9,42 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ConnectionEnd {
-    /// It is not known: a server of an earlier version told of it.
+    /// Unknown, because a server of an earlier version reported the end.
     #[default]
     Unknown,
-    /// The other end closed it in order.
+    /// The peer closed the connection cleanly.
     Closed,
-    /// The other end, or something on the way, reset it: its process ended, or does not know the connection.
+    /// The peer or a middlebox reset the connection: the peer's process exited, or does not know
+    /// the connection.
     Reset,
     /// The other end acknowledged nothing for too long.
     TimedOut,
-    /// There was no way to the other end.
+    /// There was no route to the peer.
     Unreachable,
-    /// It carried something that is not allowed.
+    /// The connection carried invalid data.
     Invalid,
-    /// The server ended it.
+    /// The server closed the connection.
     Ended,
-    /// The server that it led to is gone.
+    /// The server that held the connection is gone.
     ServerLost,
-    /// Its process was replaced, or does not answer probes.
+    /// The peer's process was replaced, or does not answer probes.
     NoAnswer,
-    /// It carried more bytes than a connection without grants may.
+    /// The connection exceeded the byte rate allowed without grants.
     ByteRate,
-    /// It carried more bytes than a connection with grants may.
+    /// The connection exceeded the byte rate allowed with grants.
     ByteRateWithGrants,
     /// Its node sent more reports than the limit.
     ReportRate,
-    /// It carried a report above the size limit.
+    /// The connection carried a report above the size limit.
     ReportSize,
-    /// Its node opened more connections than the limit, and it was the oldest.
+    /// The node exceeded its connection limit, and this connection was the oldest.
     ConnectionCount,
-    /// It exceeded a limit of HTTP/2 on cancelled streams or small frames.
+    /// The connection exceeded a limit of HTTP/2 on cancelled streams or small frames.
     FrameFlood,
 }
 
 impl ConnectionEnd {
-    /// All of them.
+    /// All variants, in order of their numbers.
     pub const ALL: [Self; 15] = [
         Self::Unknown,
         Self::Closed,
@@ -61,7 +63,7 @@ impl ConnectionEnd {
         Self::FrameFlood,
     ];
 
-    /// Return the one with this number, which is its position; one of a later version is not known.
+    /// Return the variant with this number; `Unknown` for a number from a later version.
     pub fn numbered(number: u32) -> Self {
         Self::ALL.get(number as usize).copied().unwrap_or_default()
     }

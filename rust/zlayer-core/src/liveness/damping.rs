@@ -1,8 +1,9 @@
 //! Damping of changes: a node that connects and disconnects without end must not fill the log.
 //!
 //! Each node has a bucket of [`LivenessLimits::changes_burst`] changes that refills by one in
-//! [`LivenessLimits::change_interval_ms`], kept as the time at which it is full again. A change beyond it waits; what is
-//! proposed then is what holds then, with a count of the changes between.
+//! [`LivenessLimits::change_interval_ms`], kept as the time at which it is full again. When the
+//! bucket is empty, a change waits. The eventual proposal carries the state at that time, and the
+//! number of changes that were skipped.
 
 use std::collections::BTreeSet;
 
@@ -10,21 +11,21 @@ use super::limits::LivenessLimits;
 use crate::record::NodeId;
 use crate::time::MonoMs;
 
-/// The changes of one node.
+/// Rate-limiting state for one node's liveness changes.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Damping {
     /// When the bucket is full again.
     full_at: MonoMs,
     /// Changes since the last proposal.
     seen: u32,
-    /// Changes that the proposal in flight stands for.
+    /// Number of changes that the proposal in flight covers.
     proposed: u32,
     /// The node is in [`DampedNodes`].
     pub(super) is_queued: bool,
 }
 
 impl Damping {
-    /// Note a change of what is observed.
+    /// Count a change of the observed state.
     pub(super) fn note(&mut self) {
         self.seen = self.seen.saturating_add(1);
     }
@@ -43,7 +44,7 @@ impl Damping {
         self.proposed.saturating_sub(1)
     }
 
-    /// Take the proposal back: it was not committed.
+    /// Undo the accounting for a proposal that was not committed.
     pub(super) fn refuse(&mut self, limits: &LivenessLimits) {
         self.full_at = MonoMs(self.full_at.0.saturating_sub(limits.change_interval_ms));
         self.seen = self.seen.saturating_add(std::mem::take(&mut self.proposed));

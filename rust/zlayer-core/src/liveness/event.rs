@@ -15,8 +15,8 @@ use crate::time::MonoMs;
 #[serde(transparent)]
 pub struct SessionId(pub u64);
 
-/// An event for the engine. Opening a session is no event but the call [`super::LivenessEngine::open`], which has an
-/// answer.
+/// An input event for the engine. Opening a session is not an event, because it returns a result:
+/// see [`super::LivenessEngine::open`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Event {
@@ -44,7 +44,8 @@ pub enum Event {
         /// Recorded epoch.
         epoch: u64,
     },
-    /// A session's connection is gone. The node is lost with the last one of its process.
+    /// A session's connection is gone. The node counts as disconnected once the last session of its
+    /// process is gone.
     Disconnected {
         /// The node's id.
         node: NodeId,
@@ -54,7 +55,8 @@ pub enum Event {
         #[serde(default)]
         end: ConnectionEnd,
     },
-    /// A session's connection is gone for no fault of its worker: `Disconnected` follows when its time to return is over.
+    /// A session's connection ended through no fault of its worker. `Disconnected` follows when the
+    /// time to reconnect is over.
     HandedOver {
         /// The node's id.
         node: NodeId,
@@ -81,7 +83,7 @@ pub enum Event {
         /// As [`Granted::lease_ms`].
         lease_ms: u64,
     },
-    /// The node's record is gone for good.
+    /// The node's record was removed permanently.
     Removed {
         /// The node's id.
         node: NodeId,
@@ -108,7 +110,7 @@ pub enum Event {
     Tick,
 }
 
-/// An action that the engine asks for. The caller carries them out after each call.
+/// An action that the engine requests. The caller performs the effects after each call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Effect {
@@ -156,9 +158,9 @@ pub enum CloseReason {
 pub struct ExpiryHeld {
     /// Lower bound of the leases that came due within the brake's window.
     pub due: u64,
-    /// Leases held in all.
+    /// Total number of leases.
     pub leases: u64,
-    /// When the brake opens by itself.
+    /// When the brake is released automatically.
     pub until: MonoMs,
 }
 

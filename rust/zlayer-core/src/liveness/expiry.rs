@@ -1,4 +1,4 @@
-//! Expiry of leases at ticks, unless this server itself may have slept.
+//! Expiry of leases at ticks, with protection against pauses of this server.
 
 use super::brake::BrakeDecision;
 use super::event::{Effect, ExpiryHeld};
@@ -10,7 +10,7 @@ use crate::record::NodeId;
 use crate::time::MonoMs;
 
 impl LivenessEngine {
-    /// Check whether this server slept, and if so, move all deadlines by that time.
+    /// Check whether this server was paused, and if so, move all deadlines by that time.
     pub(super) fn observe(&mut self, now: MonoMs) {
         let gap_ms = self.watch.observe(now, &self.limits);
         if gap_ms == 0 || self.bug.is(LivenessBug::NoShift) {
@@ -48,7 +48,7 @@ impl LivenessEngine {
             from: now.plus(window_ms),
             spread_ms,
         });
-        // Half as much again: the last workers to dial need time for it.
+        // Allow 1.5 times the spread, because the last workers to dial need time to connect.
         let reconnect_ms = self.limits.reconnect_window_ms.max(spread_ms + spread_ms / 2);
         self.awaited_until = now.plus(reconnect_ms);
     }
@@ -100,7 +100,7 @@ impl LivenessEngine {
         }
     }
 
-    /// Take a loaded node that has not come back for missing; returns whether it was awaited.
+    /// Mark a loaded node that has not reconnected as missed. Returns whether the node was awaited.
     pub(super) fn miss(&mut self, now: MonoMs, node: NodeId, out: &mut Vec<Effect>) -> bool {
         let awaited = self.nodes.get(&node).is_some_and(|m| m.phase == NodePhase::Awaited);
         if awaited {
@@ -169,7 +169,7 @@ impl LivenessEngine {
     fn returning(&mut self, now: MonoMs) -> Option<LoadedLeases> {
         let loaded = self.loaded.filter(|loaded| now >= loaded.from)?;
         let BrakeLimits { hold_ms, window_ms, .. } = self.limits.brake;
-        // Also a hold later, when the leases that the brake held expire.
+        // Include one hold period, after which the leases that the brake delayed expire.
         let last = loaded.from.plus(loaded.spread_ms + hold_ms + window_ms * 2);
         if now > last {
             self.loaded = None;

@@ -1,4 +1,4 @@
-//! Ends of a session that are no evidence against its worker, and the time that the worker has to return.
+//! Session ends that do not suggest a failed worker, and how long the worker has to reconnect.
 
 /// Time for one dial, milliseconds: a handshake under load, and still about the time in which a dead host is noticed.
 const DIAL_MS: u64 = 3_000;
@@ -9,18 +9,19 @@ const NOTICE_MS: u64 = 15_000;
 /// Why a worker is expected to open a new session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Handover {
-    /// Its server asked it to, so it dials at once.
+    /// The server asked the worker to reconnect, so the worker dials immediately.
     Asked,
-    /// Its server's process has ended, so it dials within the reconnect spread.
+    /// The server's process exited, so the worker dials within the reconnect spread.
     ServerEnded,
-    /// Its server fell silent and closed nothing, so it has to notice that first.
+    /// The server went silent without closing the connection, so the worker has to detect that
+    /// first.
     ServerSilent,
 }
 
 impl Handover {
     /// Return the time after which a worker that has not returned is Suspect, milliseconds. Its lease is not extended.
     pub(super) fn return_ms(self, spread_ms: u64) -> u64 {
-        // Half as much again: the last workers to dial need time for it.
+        // Allow 1.5 times the spread, because the last workers to dial need time to connect.
         let all_ms = spread_ms + spread_ms / 2;
         match self {
             Self::Asked => DIAL_MS,

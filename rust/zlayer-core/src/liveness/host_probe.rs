@@ -3,20 +3,23 @@
 //! The kernel sends a keepalive probe after [`keepalive_secs`] of silence, but counts whole seconds, so it can try only
 //! twice in three. Here a missed answer starts quick probes, and the host is gone when all of them are missed too.
 
-/// Keepalive probes a second in the whole fleet, until they are [`KEEPALIVE_MAX_SECS`] apart.
+/// Target rate of keepalive probes per second for the whole fleet, until the interval reaches
+/// [`KEEPALIVE_MAX_SECS`].
 const PROBES_PER_SECOND: usize = 1_500;
 
-/// Longest silence before a keepalive probe. Derived: with the quick probes, a host is given up within 10 s.
+/// Longest silence before a keepalive probe. With the quick probes, a host is given up within 10
+/// s.
 const KEEPALIVE_MAX_SECS: u64 = 7;
 
 /// Time between quick probes, milliseconds.
 pub const QUICK_PROBE_MS: u64 = 100;
 
-/// Quick probes before a host is given up. They are counted, not timed, so that a pause of the server is not taken for
-/// silence. Chosen: TCP sends at least five packets in that time.
+/// Quick probes before a host is given up. They are counted, not timed, so that a pause of the
+/// server is not mistaken for silence. TCP sends at least five packets in that time.
 const QUICK_PROBES: u64 = 15;
 
-/// Silent hosts from which on a silent majority is more likely a fault of the server's own network.
+/// Minimum number of silent hosts at which a silent majority suggests a fault in the server's own
+/// network.
 const MANY: usize = 4;
 
 /// Seconds of silence after which the kernel probes a host, in a fleet of `nodes`.
@@ -41,11 +44,11 @@ pub struct Heard {
 /// What to do about a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HostVerdict {
-    /// It answers. Look again after this many milliseconds.
+    /// The host responds. Check again after this many milliseconds.
     Answers(u64),
-    /// Send a probe, and look again after [`QUICK_PROBE_MS`].
+    /// Send a probe, and check again after [`QUICK_PROBE_MS`].
     Probe,
-    /// Close its connection.
+    /// The host is gone: close its connection.
     Gone,
 }
 
@@ -63,7 +66,7 @@ impl HostProbe {
 
     /// Judge a host that the kernel probes after `keepalive_secs`. It is not given up before `patience_ms` of silence.
     pub fn look(&mut self, heard: Heard, keepalive_secs: u64, patience_ms: u64) -> HostVerdict {
-        // A timer of the kernel may be an eighth late.
+        // A kernel timer may fire late by up to an eighth of its duration.
         let answer_due_ms = keepalive_secs * 1_125 + 2 * heard.round_trip_ms + 25;
         if heard.silent_ms < answer_due_ms {
             self.unanswered = 0;

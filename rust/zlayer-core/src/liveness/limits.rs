@@ -1,4 +1,4 @@
-//! Limits of the engine. Chosen, except where a derivation is given.
+//! Limits of the engine. The values are judgement calls unless a derivation is given.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,31 +6,35 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct LivenessLimits {
-    /// Leases held at once; a session beyond it is refused by name.
+    /// Maximum number of leases. A session beyond the limit is rejected with an error that names
+    /// it.
     pub leases_max: u32,
-    /// Most nodes that one `handle` call decides about; the rest waits for the next wake-up, which is at once.
+    /// Maximum number of nodes that one `handle` call processes. The rest wait for the next
+    /// wake-up, which is then immediate.
     pub decisions_max: usize,
     /// Planned time between ticks.
     pub tick_ms: u64,
-    /// A tick that comes later than planned by more than this is proof that the server slept: the whole gap is
-    /// added to every deadline. Half the slack of the bound "Unreachable by the window + 1 s".
+    /// A tick that is later than this shows that the server was paused, so the whole gap is added
+    /// to every deadline. This is half of the 1 s by which a node may become Unreachable after its
+    /// lease window.
     pub late_tick_ms: u64,
-    /// After such a tick nothing expires for this long, so that what waits in the sockets is read.
+    /// After a late tick nothing expires for this long, so that heartbeats queued in the sockets
+    /// are read first.
     pub drain_hold_ms: u64,
     /// A due lease is checked twice, at least this far apart; a beat in between saves it.
     pub confirm_ms: u64,
-    /// Loaded nodes have at least this long to reconnect before they are Suspect; and after a sleep of the server
-    /// that was longer than the grace, every lease lasts at least this long, as does a node's first lease, which begins
-    /// when it enrols. Twice a worker's longest wait.
+    /// Minimum time that loaded nodes have to reconnect before they are Suspect. It is also the
+    /// minimum length of every lease after a server pause longer than the grace, and of a node's
+    /// first lease, which starts at enrolment. This is twice a worker's longest reconnect delay.
     pub reconnect_window_ms: u64,
     /// Rate of first dials, for each server, that the reconnect spread aims at when every worker lost its connection. A TLS
     /// handshake costs a server about 1 ms of a core, so this is half a core.
     pub reconnects_per_second: u32,
-    /// A node's changes are proposed at most once in this time, in the long run. An expiry waits for nothing: it is as rare
-    /// as the node's leases.
+    /// A node's changes are proposed at most once in this time, in the long run. An expiry is never
+    /// delayed, because it happens at most once per lease.
     pub change_interval_ms: u64,
-    /// Changes that are proposed at once after a rest, so that a worker that is started, stopped and started again has all
-    /// of its events.
+    /// Number of changes that are proposed without delay after a quiet period, so that a worker
+    /// that is started, stopped and started again gets all its events.
     pub changes_burst: u32,
     /// Limits of the mass-expiry brake.
     pub brake: BrakeLimits,
@@ -55,8 +59,8 @@ impl Default for LivenessLimits {
 }
 
 impl LivenessLimits {
-    /// How long before its rest is complete a node may have its next change: the time that all but one change of the burst
-    /// take.
+    /// Return how long before its bucket is full a node may change again: the refill time for all
+    /// but one change of the burst.
     pub fn changes_ahead_ms(&self) -> u64 {
         self.change_interval_ms.saturating_mul(u64::from(self.changes_burst.saturating_sub(1)))
     }
@@ -81,7 +85,7 @@ pub struct BrakeLimits {
     pub share_percent: u64,
     /// Window in which expired leases are counted, milliseconds.
     pub window_ms: u64,
-    /// Time after which the brake opens by itself, milliseconds.
+    /// Time after which the brake is released automatically, milliseconds.
     pub hold_ms: u64,
 }
 

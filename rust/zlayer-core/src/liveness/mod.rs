@@ -14,13 +14,15 @@
 //! * A lease lasts TTL + grace from the receipt of a beat; a granted lease is never shortened, also not by a later
 //!   session.
 //! * Two signals: a lost connection makes Suspect at once, the end of the lease makes Unreachable.
-//! * A due lease is checked twice; a late tick moves every deadline and lets the sockets be drained first; after a
-//!   sleep longer than the grace every node has the reconnect window to reconnect.
+//! * A due lease is checked twice; a late tick moves every deadline and lets the sockets be
+//!   drained first; after a pause longer than the grace every node has the reconnect window to
+//!   reconnect.
 //! * Too many expiries at once are held back and reported, once.
 //! * Loaded nodes get the longest TTL that was handed out, plus grace, and a window to reconnect before they are
 //!   Suspect. One that reconnects, or whose session is announced with its last grant, has an ordinary lease again.
 //! * An enrolled node's first lease begins at its enrolment: one that never connects becomes Unreachable.
-//! * A node's changes are proposed once a second at most, five at once after a rest, and the others are counted.
+//! * A node's changes are proposed at most once a second, in bursts of up to five after a quiet
+//!   period. The others are only counted.
 //! * A node's newest session is current; older ones change nothing, unless the newest is gone and an older one of the
 //!   same process still sends beats.
 
@@ -104,7 +106,7 @@ pub struct LivenessEngine {
     unsettled: VecDeque<NodeId>,
     /// Nodes whose changes come too fast.
     damped: DampedNodes,
-    /// Whether the last tick left decisions over.
+    /// Whether the last tick ran out of budget before it processed every node.
     backlog: bool,
     connected: u64,
     /// Leases of nodes that have not reconnected since they were loaded.
@@ -166,7 +168,8 @@ impl LivenessEngine {
     }
 
     /// Apply one event at time `now` and append the effects to `out`: one, or for `Tick` at most
-    /// [`LivenessLimits::decisions_max`] and an alarm. If that limit is reached, [`Self::next_wakeup`] is at once.
+    /// [`LivenessLimits::decisions_max`] and an alarm. If that limit is reached,
+    /// [`Self::next_wakeup`] is immediate.
     ///
     /// Events about unknown nodes, ended sessions and unknown proposals change nothing.
     pub fn handle(&mut self, now: MonoMs, event: Event, out: &mut Vec<Effect>) {
@@ -216,7 +219,7 @@ impl LivenessEngine {
         LivenessStats { tick_lag_ms_max: self.watch.lag_ms_max, ..self.stats }
     }
 
-    /// Return the ids of all nodes that it was told of, in order.
+    /// Return the ids of all tracked nodes, in order.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
         self.nodes.keys().copied()
     }
@@ -261,7 +264,7 @@ impl LivenessEngine {
         self.in_flight += u64::from(node_state.pending != PendingChange::None);
     }
 
-    /// Make the TTL follow the number of leases.
+    /// Update the TTL for the current number of leases.
     fn publish(&self) {
         self.beats.set_workers(self.leases());
     }

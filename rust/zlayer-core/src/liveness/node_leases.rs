@@ -62,7 +62,7 @@ impl NodeLeases {
     /// End at most `max` leases that are due at `horizon`, earliest first, and append their nodes to `out`.
     pub(super) fn expire(&mut self, horizon: MonoMs, max: usize, out: &mut Vec<NodeId>) {
         self.expired.clear();
-        // Whether more are due is known from `max` leases coming out.
+        // The caller infers that more may be due when it gets `max` leases.
         let _ = self.table.expire(horizon, max, &mut self.expired);
         let owners = &self.owners;
         out.extend(self.expired.iter().map(|expired| owners[expired.handle.slot() as usize]));

@@ -1,4 +1,4 @@
-//! Records of the nodes: loading them, proposing changes, handling the answers.
+//! Node records: loading them, proposing changes, and handling the results.
 
 use super::LivenessEngine;
 use super::event::{CloseReason, Effect};
@@ -55,7 +55,7 @@ impl LivenessEngine {
         }
     }
 
-    /// Note that what is observed of a node has changed.
+    /// Count a change in a node's observed state.
     pub(super) fn note_change(&mut self, node: NodeId) {
         if let Some(node_state) = self.nodes.get_mut(&node) {
             node_state.damping.note();

@@ -38,7 +38,8 @@ impl LivenessEngine {
         self.replaced.remove(&(node, session));
         let node_state = self.nodes.get(&node).ok_or(LivenessError::UnknownNode { node })?;
         if session < node_state.session && !node_state.may_return_to(incarnation) {
-            // Sessions reach a leader in any order over followers: the newer one may be one that the process has given up.
+            // Sessions reach the leader through followers in any order, so the newer session may be
+            // one that the process has abandoned.
             if node_state.incarnation == incarnation {
                 return Err(LivenessError::SessionEnded { node, session });
             }
@@ -83,12 +84,13 @@ impl LivenessEngine {
         Ok((SessionLease::new(node, session, handle, last_beat), ack))
     }
 
-    /// Register a session that was opened under an earlier leader and continues at another server. Its worker has had no
-    /// answer of this engine and relies on the earlier ones, so its lease lasts from now for the longer of what it was granted
-    /// and the present TTL + grace. If the grant is not known, the failover window holds. The worker's next report calls
+    /// Register a session that was opened under an earlier leader and continues at another server.
+    /// Its worker has had no response from this engine and relies on the earlier leader's, so its
+    /// lease lasts from now for the longer of what it was granted and the present TTL + grace. If
+    /// the grant is not known, the failover window holds. The worker's next report calls
     /// [`Self::open`] with the same session, and counts as any beat.
     ///
-    /// If its slot is known, no other worker gets that, and the worker keeps its phase.
+    /// If the session's heartbeat slot is known, it stays reserved, so the worker keeps its phase.
     ///
     /// # Errors
     ///
@@ -133,8 +135,8 @@ impl LivenessEngine {
         Ok(())
     }
 
-    /// Note for how long a worker may rely on an earlier leader's answer. If it is still awaited, it gets the longer of that
-    /// and the present TTL + grace in place of the failover window.
+    /// Record how long a worker may rely on an earlier leader's response. A worker that is still
+    /// awaited gets the longer of that and the current TTL + grace, instead of the failover window.
     pub(super) fn note_grant(&mut self, now: MonoMs, node: NodeId, lease_ms: u64) {
         let Some(node_state) = self.nodes.get_mut(&node) else { return };
         node_state.owed_until = node_state.owed_until.max(now.plus(lease_ms));
@@ -150,8 +152,8 @@ impl LivenessEngine {
         }
     }
 
-    /// Move the deadlines of these sessions' leases by `by_ms`: their reports can't arrive for no fault of their workers.
-    /// A lease that was replaced or has ended stays as it is.
+    /// Move the deadlines of these sessions' leases by `by_ms`: their reports can't arrive, through
+    /// no fault of their workers. A lease that was replaced or has ended stays as it is.
     pub fn extend(
         &self,
         now: MonoMs,
@@ -177,14 +179,15 @@ impl LivenessEngine {
         node_state.last_beat.as_ref().filter(|_| goes_on)?.take_slot()
     }
 
-    /// Return the rest of the lease that an earlier session of the node was granted: should the answer to this one be
-    /// lost, the worker still relies on that. What was granted before a failover is known only from an announcement;
-    /// otherwise a session counts as a beat there.
+    /// Return the remaining time of the lease granted to the node's earlier session. If the
+    /// response to the new session is lost, the worker still relies on that lease. Grants from
+    /// before a failover are known only from announcements; without one, opening a session counts
+    /// as a heartbeat.
     fn granted_ms(&self, now: MonoMs, node_state: &TrackedNode) -> u64 {
         let deadline = match node_state.lease {
             NodeLease::None => None,
             NodeLease::Live(_) if node_state.has_loaded_lease() => None,
-            // No session was granted the first lease.
+            // The lease from enrolment was never promised to a session.
             NodeLease::Lost(_) if node_state.phase == NodePhase::Enrolled => None,
             NodeLease::Live(handle) => self.live.deadline(handle),
             NodeLease::Lost(handle) => self.lost.deadline(handle),
@@ -209,7 +212,8 @@ impl LivenessEngine {
         Ok(self.live.grant(node, now, window_ms)?)
     }
 
-    /// Note whether an open session is replaced. One of another process is closed as a duplicate.
+    /// Record that an open session is replaced. A session of another process is closed as a
+    /// duplicate.
     pub(super) fn note_replaced(
         &mut self,
         node: NodeId,
@@ -237,7 +241,8 @@ impl LivenessEngine {
         out.push(Effect::CloseSession { node, session: old, why: CloseReason::Duplicate });
     }
 
-    /// Note that a session is gone, although it counts as open for a while: no later one falls back on it.
+    /// Mark a session as handed over. It counts as open for a while, but the node never falls back
+    /// to it.
     pub(super) fn hand_over(&mut self, node: NodeId, session: SessionId) {
         self.replaced.remove(&(node, session));
         if let Some(known) = self.nodes.get_mut(&node).filter(|known| known.session == session) {

@@ -1,4 +1,5 @@
-//! Detection of sleeps of this server by late ticks, and the time up to which leases may be expired.
+//! Detection of pauses of this server by late ticks, and the time up to which leases may be
+//! expired.
 //!
 //! The process that expires leases also reads the beats. If it was stopped, starved or blocked, the beats of that time
 //! wait in the sockets: the gap is no evidence against any worker. (etcd lost leases that way:
@@ -9,7 +10,7 @@ use std::collections::VecDeque;
 use super::limits::LivenessLimits;
 use crate::time::MonoMs;
 
-/// Watch over the times of ticks.
+/// Tracks tick times to detect pauses of this server.
 #[derive(Debug, Default)]
 pub(super) struct TickWatch {
     last: Option<MonoMs>,

@@ -68,11 +68,13 @@ pub(super) struct TrackedNode {
     pub(super) session: SessionId,
     /// The newest session's connection is gone.
     pub(super) session_ended: bool,
-    /// It is gone, and counts only while its worker has time to open another.
+    /// The newest session is gone, and counts as open only while its worker has time to open
+    /// another.
     pub(super) is_handed_over: bool,
-    /// How it ended.
+    /// How the newest session's connection ended.
     pub(super) end: ConnectionEnd,
-    /// The session was opened under an earlier leader, and its worker has had no answer of this engine.
+    /// The session was opened under an earlier leader, and its worker has had no response from this
+    /// engine.
     pub(super) is_announced: bool,
     /// Until when its worker may rely on an earlier leader's answer, as far as that was announced.
     pub(super) owed_until: MonoMs,
@@ -80,7 +82,7 @@ pub(super) struct TrackedNode {
     pub(super) lease: NodeLease,
     pub(super) pending: PendingChange,
     pub(super) damping: Damping,
-    /// The node has said goodbye, and waits until that is recorded.
+    /// The node has reported that it is leaving, and waits for that to be committed.
     pub(super) goodbye_waits: bool,
     /// Last beat of the newest session.
     pub(super) last_beat: Option<Arc<LastBeat>>,
@@ -124,8 +126,9 @@ impl TrackedNode {
         }
     }
 
-    /// Return the change to propose, unless one is in flight. A new process of a Ready node is a change, too, and so is a
-    /// goodbye after a session that was too short to be recorded: the worker waits for its commit.
+    /// Return the change to propose, unless one is in flight. A new process of a Ready node is a
+    /// change, too, and so is a `leaving` report after a session that was too short to be recorded:
+    /// the worker waits for its commit.
     pub(super) fn change_due(&self) -> Option<(Liveness, Reason)> {
         let (to, reason) = self.wanted()?;
         let new_process = to == Liveness::Ready && self.incarnation != self.incarnation_recorded;
@@ -134,8 +137,9 @@ impl TrackedNode {
         (self.pending == PendingChange::None && is_change).then_some((to, reason))
     }
 
-    /// Return whether an older session of this process may go on. True if the newest one is gone: the worker abandoned
-    /// that one before its hello was answered, and still uses the older.
+    /// Return whether an older session of this process may continue. That is the case if the newest
+    /// session is gone: the worker abandoned it before its hello was answered, and still uses the
+    /// older session.
     pub(super) fn may_return_to(&self, incarnation: u64) -> bool {
         let same_process = self.incarnation == incarnation;
         self.session_ended && same_process && self.phase != NodePhase::Left

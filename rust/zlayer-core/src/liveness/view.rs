@@ -47,7 +47,7 @@ pub struct LivenessStats {
     pub tick_lag_ms_max: u64,
     /// Times that the mass-expiry brake held.
     pub brake_holds: u64,
-    /// Changes that were not proposed by themselves, because they came too fast.
+    /// Changes that were not proposed individually, because they came too fast.
     pub changes_folded: u64,
     /// Proposals whose condition did not hold.
     pub refreshes: u64,

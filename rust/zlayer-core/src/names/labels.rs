@@ -1,7 +1,7 @@
-//! Rules of names and labels. Python has the same ones (`model/scalars/labels.py`); `tests/contract/golden/labels.json`
-//! holds both to them.
+//! Rules of names and labels. Python has the same ones (`model/scalars/labels.py`);
+//! `tests/contract/golden/labels.json` tests both against the same cases.
 
-/// Most labels of one node, and most keys that a token may allow. Chosen.
+/// Maximum number of labels of one node, and of keys that a token may allow.
 pub const LABELS_MAX: usize = 32;
 
 /// Prefix of the labels that only zlayer itself sets.
@@ -10,21 +10,22 @@ pub const RESERVED_PREFIX: &str = "zlayer.io/";
 /// Key of the label that has the model of a node's GPUs. It follows from the node's inventory, and is not stored.
 pub const GPU_MODEL: &str = "zlayer.io/gpu-model";
 
-/// What a name may be, as messages say it.
+/// The rule for names, for error messages.
 pub const NAME_RULE: &str =
     "1 to 63 of A-Z, a-z, 0-9, '-', '_', '.', with a letter or digit at both ends and no '..'";
 
-/// What a label's key may be, as messages say it.
+/// The rule for label keys, for error messages.
 pub const KEY_RULE: &str = "1 to 63 of A-Z, a-z, 0-9, '-', '_', '.', with a letter or digit at both \
      ends, after an optional DNS name and '/'";
 
-/// What a label's value may be, as messages say it.
+/// The rule for label values, for error messages.
 pub const VALUE_RULE: &str = "at most 63 of A-Z, a-z, 0-9, '-', '_', '.'";
 
-/// Most bytes of a name, of a label's key after its prefix, and of its value. Kubernetes' limit.
+/// Maximum size in bytes of a name, of a label's key after its prefix, and of its value.
+/// Kubernetes' limit.
 const WORD_MAX: usize = 63;
 
-/// Most bytes of the DNS name before a label's key, by RFC 1035.
+/// Maximum size in bytes of the DNS name before a label's key, by RFC 1035.
 const PREFIX_MAX: usize = 253;
 
 /// Whether the text may be the name of a node or a service.
@@ -46,7 +47,8 @@ pub fn is_label_value(text: &str) -> bool {
     text.len() <= WORD_MAX && text.bytes().all(allowed)
 }
 
-/// Whether the text has a letter or digit at both ends, and nothing but such and `- _ .` between.
+/// Whether the text has a letter or digit at both ends, and only letters, digits and `- _ .` in
+/// between.
 fn is_word(text: &str) -> bool {
     let bytes = text.as_bytes();
     is_label_value(text)

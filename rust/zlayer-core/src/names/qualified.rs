@@ -4,16 +4,17 @@ use std::fmt;
 
 use crate::names::labels::{is_dns_label, is_name};
 
-/// The project of everything that names none. It has no limits, and always exists.
+/// The project used when none is named. It has no limits, and always exists.
 pub const DEFAULT: &str = "default";
 
 /// Between the project and the name. No name contains it, and it is safe in file names and URLs.
 pub const SEPARATOR: &str = "..";
 
-/// What a project's name may be, as messages say it.
+/// The rule for project names, for error messages.
 pub const PROJECT_RULE: &str = "1 to 32 of a-z, 0-9 and '-', with a letter or digit at both ends";
 
-/// Derived: with the longest name, slot and fence, a replica's name fits the guard's limit.
+/// Maximum length of a project name. With the longest name, slot and fence, a replica's name still
+/// fits the guard's limit.
 const PROJECT_BYTES_MAX: usize = 32;
 
 /// The name of a service, job or secret, with its project. Records hold its text.
@@ -32,7 +33,8 @@ impl<'a> QualifiedName<'a> {
         Self { project, name }
     }
 
-    /// Return it as people in a project read it: `web` in its own, and `vision/web` in any other.
+    /// Format the name for a reader in the given project: `web` in the same project, and
+    /// `vision/web` in any other.
     pub fn seen_from(self, reader: &str) -> String {
         let Self { project, name } = self;
         if project == reader { name.to_owned() } else { format!("{project}/{name}") }
@@ -73,7 +75,7 @@ pub fn is_project_name(text: &str) -> bool {
     text.len() <= PROJECT_BYTES_MAX && is_dns_label(text)
 }
 
-/// Whether the text is a qualified name, in its only spelling.
+/// Whether the text is a qualified name, in its canonical spelling.
 pub fn is_qualified(text: &str) -> bool {
     match text.split_once(SEPARATOR) {
         Some((project, name)) => project != DEFAULT && is_project_name(project) && is_name(name),

@@ -5,9 +5,9 @@ use core::net::{IpAddr, SocketAddr};
 /// Where the connection of a worker comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Origin {
-    /// The worker's own end of it; none from a worker that is too old to tell.
+    /// The worker's local address, as it reports it; none if the worker is too old to report it.
     pub own: Option<SocketAddr>,
-    /// The other end as the server sees it, which may be that of a proxy or NAT.
+    /// The source address that the server sees, which may be that of a proxy or NAT.
     pub source: SocketAddr,
 }
 
@@ -31,15 +31,18 @@ impl Origin {
     /// Choose the address.
     ///
     /// # Arguments
-    /// * `outward` - address of the server's machine on its way to another machine of the cluster; none if there is no other.
-    /// * `in_use` - the node's address so far, if replicas may listen at it. They keep it if it still leads to them.
+    /// * `outward` - the source address that the server's machine uses to reach another machine of
+    ///   the cluster; none if there is no other machine.
+    /// * `in_use` - the node's current address, if replicas may be listening on it. It is kept if
+    ///   it still reaches them.
     pub fn choose(&self, outward: Option<IpAddr>, in_use: Option<IpAddr>) -> NodeAddress {
         let source = self.source.ip().to_canonical();
         if self.is_local() {
             // After a restart, the server may not have found the other machines yet.
             let kept = in_use.filter(|ip| ip.is_loopback() || outward.is_none());
             let ip = kept.or(outward).unwrap_or(source);
-            // A worker that does not tell its own end may be elsewhere, behind a proxy on this machine.
+            // A worker that does not report its local address may be elsewhere, behind a proxy on
+            // this machine.
             let is_in_doubt = outward.is_some() && (ip.is_loopback() || self.own.is_none());
             return NodeAddress { ip, is_in_doubt };
         }

@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// What a node found out by starting a container. Each value can do all that those before it can.
+/// A node's container support, found by starting a test container. Each level includes the levels
+/// before it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -35,7 +36,7 @@ impl ContainerSupport {
         all.into_iter().find(|one| *one as u32 == number).unwrap_or_default()
     }
 
-    /// Say what a node that has this lacks for `wanted`, and what to do about it.
+    /// Describe what a node at this level is missing for `wanted`, and how to fix that.
     pub fn remedy(self, wanted: Self) -> &'static str {
         match self {
             Self::NoCrun if wanted == Self::Images => {
@@ -55,10 +56,10 @@ impl ContainerSupport {
 /// What a replica's container needs of a node. The default fits every node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ContainerDemand {
-    /// The least support.
+    /// The minimum level of support.
     pub support: ContainerSupport,
     /// The architectures that the image is built for; empty for any.
     pub arches: Vec<String>,
-    /// It is in a private network.
+    /// The container joins a private network.
     pub network: bool,
 }

@@ -1,4 +1,5 @@
-//! Which machine is a node, when copies of a worker's data folder claim it too.
+//! Decides which machine owns a node's identity when copies of a worker's data directory claim the
+//! same node.
 //!
 //! The node's record names the machine. So every server knows it, also after a change of leader.
 
@@ -9,18 +10,19 @@ use crate::level_range::FeatureLevel;
 /// Level from which the log records the machines of nodes.
 pub const MACHINES_LEVEL: FeatureLevel = 7;
 
-/// Where a worker runs, as hashes. They tell accidents apart, and prove nothing: a copy has the node's key.
+/// Hashes that identify where a worker runs. They detect accidental copies but are not a security
+/// measure, because a copy has the node's key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "NodeMachine"))]
 #[serde(deny_unknown_fields)]
 pub struct Machine {
-    /// Of the machine id, which a clone may have kept.
+    /// Hash of the machine id, which a clone may have kept.
     pub id: u32,
-    /// Of the boot id.
+    /// Hash of the boot id.
     pub boot: u32,
-    /// Of the data folder.
+    /// Hash of the data directory.
     pub folder: u32,
-    /// Of the IP addresses with which it claimed the node.
+    /// Hash of the IP addresses from which the machine claimed the node.
     pub address: u32,
 }
 
@@ -33,12 +35,14 @@ impl Machine {
         Self { id, boot, folder, address }
     }
 
-    /// Whether both are one folder in one boot. The folder's lock lets only one worker run there.
+    /// Whether both are the same data directory in the same boot. The directory's lock allows only
+    /// one worker there.
     pub fn is_same(self, other: Self) -> bool {
         (self.boot, self.folder) == (other.boot, other.folder)
     }
 
-    /// Whether both have one machine id and address, which two running machines hardly have.
+    /// Whether both have the same machine id and address, which is unlikely for two running
+    /// machines.
     fn shares_host(self, other: Self) -> bool {
         (self.id, self.address) == (other.id, other.address)
     }
@@ -58,7 +62,7 @@ impl Machine {
 pub struct OtherMachine {
     /// Where its worker ran.
     pub machine: Machine,
-    /// Its IP address, for people; may be empty.
+    /// The machine's IP address, for display; may be empty.
     pub address: String,
     /// What has become of its claim.
     pub standing: Standing,
@@ -68,11 +72,12 @@ pub struct OtherMachine {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Standing {
-    /// It had the node and its volumes before. If it returns, its disk was probably copied, not moved.
+    /// The machine previously owned the node and its volumes. If it returns, its disk was probably
+    /// copied, not moved.
     Former,
-    /// It is refused, and an administrator has to choose.
+    /// The machine is rejected until an administrator chooses between the two.
     Disputed,
-    /// It is refused, because an administrator has chosen.
+    /// The machine is rejected, because an administrator chose the other one.
     Rejected,
 }
 
@@ -90,7 +95,7 @@ pub enum MachineChoice {
 /// What is known of the session that a node had before a claim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HolderSession {
-    /// The node is not `Ready`, or the claim is of that very process.
+    /// The node is not `Ready`, or the claim comes from the same process.
     Gone,
     /// The node is `Ready`, and its worker has not been asked.
     Unasked,
@@ -103,13 +108,13 @@ pub enum HolderSession {
 /// What to do about a machine that claims a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClaimStep {
-    /// Open its session.
+    /// Open the claimant's session.
     Admit,
-    /// Refuse it for good.
+    /// Reject the claimant permanently.
     Refuse,
-    /// Record it as the node's machine.
+    /// Record the claimant as the node's machine.
     Record,
-    /// Record it as refused.
+    /// Record the claimant as disputed, and reject it.
     Dispute,
     /// Ask the node's worker whether it still runs.
     Ask,
@@ -130,7 +135,8 @@ pub fn judge_claim(
         if claimant.is_rather(refused.machine, holder) {
             return ClaimStep::Refuse;
         }
-        // Where there is one clone there may be more, so the node stays where it is until somebody has chosen.
+        // There may be further clones, so the node stays with its current machine until an
+        // administrator chooses.
         let is_holder = claimant.shares_host(holder) || claimant.is_rather(holder, refused.machine);
         if refused.standing == Standing::Disputed && !is_holder {
             return ClaimStep::Dispute;

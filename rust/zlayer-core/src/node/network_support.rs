@@ -1,4 +1,4 @@
-//! What a node has for private networks, and the addresses in them.
+//! A node's support for private networks, and the addresses in those networks.
 
 use core::net::{AddrParseError, Ipv4Addr};
 use std::num::NonZeroU16;
@@ -55,7 +55,7 @@ impl NetworkSupport {
         all.into_iter().find(|support| *support as u32 == number).unwrap_or_default()
     }
 
-    /// Say what a node that has this lacks, and what to do about it.
+    /// Describe what a node in this state is missing, and how to fix that.
     pub fn remedy(self) -> &'static str {
         match self {
             Self::NotRoot => "the daemon must run as root, with version 0.4.0 or later",

@@ -21,7 +21,8 @@ impl ProjectRecord {
         if place.memory_bytes == 0 {
             place.memory_bytes = self.defaults.memory_bytes.unwrap_or(0);
         }
-        // Not a restriction: that would suspend the schedules of versions which earlier releases have admitted.
+        // This is not in `restrict`, where it would suspend the schedules of versions that earlier
+        // releases admitted.
         if let Some(most) = self.max_time_ms.filter(|_| spec.is_job()) {
             spec.update.stop_within_ms = spec.update.stop_within_ms.min(most);
         }
@@ -72,7 +73,7 @@ impl ProjectRecord {
             let why = format!("{low} is privileged, and project {name} runs under an account");
             return refuse("publish", format!("{why}: use a port from 1024 up, or a route"));
         }
-        // That of an image is no path of the host.
+        // With an image, `workdir` is not a host path.
         let workdir = spec.workdir.as_ref().filter(|_| spec.image.is_none());
         workdir.into_iter().try_for_each(|path| self.check_path("workdir", path))?;
         for (volume, host) in
@@ -134,7 +135,7 @@ fn refuse(field: &str, why: String) -> Result<(), ServiceError> {
 /// Check that grants cover only values, locks and elections below `PROJECT/`.
 ///
 /// # Errors
-/// Which grant covers more.
+/// A message that names the grant that reaches outside the project.
 pub fn check_grants(project: &str, grants: &[Grant]) -> Result<(), String> {
     let own = format!("{project}/");
     let is_outside = |grant: &&Grant| match grant {
@@ -142,7 +143,7 @@ pub fn check_grants(project: &str, grants: &[Grant]) -> Result<(), String> {
         | Grant::WriteValues(prefix)
         | Grant::Lock(prefix)
         | Grant::Elect(prefix) => project != DEFAULT && !prefix.starts_with(&own),
-        // Their answers are limited to the project.
+        // Responses to these requests are filtered by project.
         Grant::ReadNodes | Grant::ReadServices | Grant::ReadEvents => false,
     };
     grants.iter().find(is_outside).map_or(Ok(()), |grant| {

@@ -1,4 +1,5 @@
-//! Members whose tokens have accounts of their own, and what colleagues may not do to their work.
+//! Project members whose tokens have their own accounts, and the checks that protect their work
+//! from other members.
 
 use crate::names::qualified::local_name;
 use crate::service::{ServiceRecord, SlotVolumes, Spec, VolumeOwner, volume_name};
@@ -22,7 +23,7 @@ impl<'a> Member<'a> {
     /// work only if it also has the same account.
     ///
     /// # Errors
-    /// The refusal for people, which ends with what the member wanted to do.
+    /// A human-readable refusal that ends with the attempted action.
     pub fn check_use(self, service: &str, spec: &Spec, deed: &str) -> Result<(), String> {
         let Member { name: owner, user: Some(user) } = Member::behind(spec) else { return Ok(()) };
         if (self.name, self.user) == (owner, Some(user)) {
@@ -40,7 +41,7 @@ impl<'a> Member<'a> {
     /// Return the lanes whose left files the member may then read, which are those of the same run; none if the fence is unknown.
     ///
     /// # Errors
-    /// The refusal for people.
+    /// A human-readable refusal.
     pub fn check_entry(
         self,
         service: &ServiceRecord,
@@ -62,7 +63,7 @@ impl<'a> Member<'a> {
     /// Check that this member may read, replace or delete the named volumes of a service.
     ///
     /// # Errors
-    /// The refusal for people.
+    /// A human-readable refusal.
     pub fn check_volumes(self, service: &ServiceRecord, deed: &str) -> Result<(), String> {
         let mut specs = service.current_specs().filter(|spec| spec.has_named_volumes());
         specs.try_for_each(|spec| self.check_use(&service.name, spec, deed))
@@ -71,7 +72,7 @@ impl<'a> Member<'a> {
     /// Check that this member may use recorded volumes, whatever their service declares now, and also once it is removed.
     ///
     /// # Errors
-    /// The refusal for people.
+    /// A human-readable refusal.
     pub fn check_recorded<'v>(
         self,
         key: &str,

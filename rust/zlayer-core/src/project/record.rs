@@ -9,13 +9,13 @@ use crate::names::labels::{NAME_RULE, is_name};
 use crate::names::qualified::{DEFAULT, PROJECT_RULE, is_project_name};
 use crate::selector::Selector;
 
-/// Highest weight. Chosen.
+/// Highest weight.
 const WEIGHT_MAX: u32 = 1_000;
 
-/// Most allowed paths, and most kinds of devices in a quota. Chosen.
+/// Maximum number of allowed paths, and of kinds of devices in a quota.
 const ITEMS_MAX: usize = 32;
 
-/// Most bytes of an allowed path. Chosen.
+/// Maximum size in bytes of an allowed path.
 const PATH_BYTES_MAX: usize = 1_024;
 
 /// The settings of a project.
@@ -34,7 +34,7 @@ pub struct ProjectRecord {
     pub weight: u32,
     /// Highest priority of its jobs; none for any.
     pub max_priority: Option<i32>,
-    /// Folders of the hosts that it may name, with all that is below them.
+    /// Host directories that the project may use, including everything below them.
     pub allow_paths: Vec<String>,
     /// The nodes that it may use.
     pub select: Selector,
@@ -153,7 +153,7 @@ impl ProjectRecord {
         };
         let is_below_defaults = |(_, quota): &&(&str, &Quota)| {
             let Defaults { cpu_millicores: cpu, memory_bytes: memory } = self.defaults;
-            // A quota of nothing closes a project on purpose.
+            // A quota of zero deliberately closes a project.
             let is_below = |most: u64, default| most > 0 && Some(most) < default;
             quota.cpu_millicores.is_some_and(|most| is_below(most, cpu.map(u64::from)))
                 || quota.memory_bytes.is_some_and(|most| is_below(most, memory))
@@ -163,7 +163,7 @@ impl ProjectRecord {
         } else if self.name == DEFAULT {
             ("name", "the project default always exists, and has no settings".into())
         } else if matches!(self.name.as_str(), "elect" | "session") {
-            // The locks below these names are the elections and sessions of all others.
+            // Locks under these prefixes are the elections and sessions of all other projects.
             ("name", format!("{} is reserved: choose another name", self.name))
         } else if self.user.as_ref().is_some_and(|user| !is_name(user)) {
             ("user", NAME_RULE.into())

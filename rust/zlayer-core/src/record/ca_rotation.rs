@@ -1,4 +1,5 @@
-//! A change of the cluster's CA while its members stay: first all of them trust the next one, then it signs.
+//! Rotation of the cluster's CA without re-enrolling members: first all members trust the next CA,
+//! then that CA starts signing.
 
 use std::collections::BTreeSet;
 
@@ -7,22 +8,22 @@ use serde::{Deserialize, Serialize};
 use crate::record::NodeId;
 use crate::time::UnixMs;
 
-/// Where a rotation of the CA is.
+/// Stage of a CA rotation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum CaStage {
     /// The old CA signs. Whoever gets a certificate is told to trust the next one, too.
     Trust,
-    /// The next CA signs. Certificates of the old one are taken until they are replaced.
+    /// The next CA signs. Certificates from the old CA are accepted until they are replaced.
     Sign,
 }
 
-/// A rotation of the CA that is under way.
+/// A CA rotation in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CaRotation {
-    /// Where it is.
+    /// The current stage.
     pub stage: CaStage,
     /// When it began.
     pub started_ms: UnixMs,
@@ -30,28 +31,30 @@ pub struct CaRotation {
     pub previous: String,
     /// Certificate of the next CA, PEM.
     pub next: String,
-    /// Private key of the next CA, for those who have the key of the one before; opaque here.
+    /// Private key of the next CA, encrypted for holders of the previous CA's key; opaque to this
+    /// crate.
     pub sealed_key: String,
     /// Members renew their certificates at random times within this, milliseconds.
     pub spread_ms: u64,
-    /// Servers that have taken this stage.
+    /// Servers that have applied this stage.
     pub servers: BTreeSet<NodeId>,
-    /// When the last of them had.
+    /// When the last server applied this stage.
     pub taken_ms: Option<UnixMs>,
     /// Nodes and clients that were given a certificate since then.
     pub renewed: BTreeSet<NodeId>,
-    /// Those that have come with it: an answer may be lost.
+    /// Those renewed nodes and clients that have connected with the new certificate. A renewal's
+    /// response may be lost.
     pub confirmed: BTreeSet<NodeId>,
 }
 
-/// Who keeps a rotation from its next stage.
+/// What blocks a CA rotation from advancing to its next stage.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct CaWaiting {
-    /// Servers that have not taken this stage.
+    /// Servers that have not applied this stage.
     pub servers: Vec<NodeId>,
-    /// Nodes and clients that have not come with a certificate of this stage.
+    /// Nodes and clients that have not connected with a certificate of this stage.
     pub nodes: Vec<NodeId>,
-    /// Tokens that admit machines, and name the old CA alone.
+    /// Enrolment tokens that still name only the old CA.
     pub tokens: Vec<String>,
 }

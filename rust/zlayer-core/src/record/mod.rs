@@ -45,12 +45,12 @@ pub enum Liveness {
     Left,
 }
 
-/// Why a node is in its state. `detail` is for people.
+/// Why a node is in its state. `detail` adds human-readable text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Reason {
-    /// It has an identity and has never had a session.
+    /// The node has enrolled, but has never had a session.
     Enrolled,
     /// A session was opened.
     SessionOpened,
@@ -58,7 +58,7 @@ pub enum Reason {
     ConnectionLost,
     /// TTL and grace went by without a beat.
     LeaseExpired,
-    /// After a restart or failover of the server it has not come back within the reconnect window.
+    /// The node did not reconnect within the reconnect window after a server restart or failover.
     NotReconnected,
     /// It reported `leaving`.
     Leaving,
@@ -125,7 +125,7 @@ pub struct Inventory {
     /// Model of its GPUs, which is the value of its label `zlayer.io/gpu-model`; omitted if unknown. From feature level 6.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub gpu_model: String,
-    /// What it has for private networks; omitted if it can have none. From feature level 7.
+    /// The worker's support for private networks; omitted if it has none. From feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<Box<NodeNetwork>>,
 }
@@ -184,7 +184,7 @@ pub struct CertificateRecord {
     pub serial: String,
     /// SHA-256 of the `SubjectPublicKeyInfo`, lower-case hex.
     pub key_hash: String,
-    /// End of validity.
+    /// Expiry time.
     pub not_after_ms: UnixMs,
 }
 
@@ -195,16 +195,16 @@ pub struct CertificateRecord {
 pub struct NodeRecord {
     /// Id of the node.
     pub id: NodeId,
-    /// Name for people; need not be unique.
+    /// Display name; need not be unique.
     pub name: String,
     /// Liveness as decided last.
     pub liveness: Liveness,
     /// Reason of the liveness.
     pub reason: Reason,
-    /// More about it, for people; may be empty. Of feature level 3.
+    /// Human-readable details of the reason; may be empty. Of feature level 3.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub detail: String,
-    /// It is suspect because its own end has closed or reset the connection. Of feature level 6.
+    /// The node is suspect because its side closed or reset the connection. Of feature level 6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub closed_by_peer: bool,
     /// Time since which the node has this liveness.
@@ -221,7 +221,7 @@ pub struct NodeRecord {
     pub cordoned: bool,
     /// Labels, recorded at enrolment within the token's bounds, and changed by operators.
     pub labels: Labels,
-    /// Self-description.
+    /// The machine's description of itself.
     pub profile: Profile,
     /// Token it enrolled with.
     pub token_jti: String,
@@ -237,10 +237,10 @@ pub struct NodeRecord {
     /// Time of the last event about a copy of its identity.
     #[serde(default)]
     pub copied_ms: Option<UnixMs>,
-    /// What it has for replicas; none for a node that runs no services.
+    /// Resources that the node offers to replicas; none for a node that runs no services.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inventory: Option<Inventory>,
-    /// What it may ask the cluster for, beyond its own session.
+    /// Permissions of the node beyond its own session.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub grants: Vec<Grant>,
     /// The machine that is this node; none until its worker has named one. Of feature level 7, as the next two.
@@ -249,7 +249,7 @@ pub struct NodeRecord {
     /// Another machine that has claimed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub other_machine: Option<Box<OtherMachine>>,
-    /// It has come back with a token, so it may have used several.
+    /// The node was readmitted with a token, so it may have used more than one token.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub readmitted: bool,
     /// The highest fence in the cluster when its worker process first connected. That process has seen the whole life of every
@@ -294,7 +294,7 @@ pub struct DrainRecord {
     pub by: String,
     /// The reason given for the drain; may be empty.
     pub reason: String,
-    /// Time of the order.
+    /// When the drain was requested.
     pub since_ms: UnixMs,
     /// Whether replicas stop immediately, without waiting for their replacements.
     pub force: bool,
@@ -326,7 +326,7 @@ pub enum TokenRole {
 pub struct ServerRecord {
     /// 1..=999.
     pub id: NodeId,
-    /// Name for people.
+    /// Display name.
     pub name: String,
     /// `host:port` for the other servers.
     pub raft_addr: String,
@@ -410,12 +410,12 @@ pub struct ValueRecord {
     pub created_revision: u64,
     /// When the value was put.
     pub changed_ms: UnixMs,
-    /// The value is deleted when this ends.
+    /// The lease or lock whose end deletes the value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub binding: Option<Binding>,
 }
 
-/// What a value is bound to: it is deleted by the entry that ends this.
+/// The lease or lock that a value is bound to. The log entry that ends it also deletes the value.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
@@ -442,9 +442,10 @@ pub struct LockRecord {
     pub holder: String,
     /// Description of the holder, for people.
     pub owner: String,
-    /// Time without a renewal after which it is free again, milliseconds.
+    /// Time without a renewal after which the lock is released, milliseconds.
     pub ttl_ms: u64,
-    /// Index of the log entry that asked for it. Grows from holder to holder, since who asked first is served first.
+    /// Index of the log entry that requested the lock. It grows from holder to holder, because
+    /// requests are served in order.
     pub fence: u64,
     /// When it was granted.
     pub since_ms: UnixMs,
@@ -474,11 +475,11 @@ pub struct LockWaiter {
 pub struct TokenRecord {
     /// Token id, 32 lower-case hex digits.
     pub jti: String,
-    /// Name for people; may be empty.
+    /// Display name; may be empty.
     pub name: String,
     /// When it was made.
     pub created_ms: UnixMs,
-    /// End of validity.
+    /// Expiry time.
     pub expires_ms: UnixMs,
     /// Role of the machines that it admits.
     #[serde(default)]

@@ -1,4 +1,4 @@
-//! Secrets as the control state has them: encrypted. The key is in the embedding program, never here.
+//! Secrets as the control state stores them: encrypted. The key stays in the embedding program.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,8 +16,8 @@ pub struct SealedSecret {
     pub key_id: String,
     /// Whether an environment variable can hold the value.
     pub is_text: bool,
-    /// It holds the variables of jobs: only its author may name it, nobody can change it, and it is removed with the last of them.
-    /// Of feature level 6.
+    /// The secret holds variables for jobs. Only its author may use it, nobody can change it, and
+    /// it is removed with the last of those jobs. Requires feature level 6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub for_job: bool,
     /// Nonce, ciphertext and tag.

@@ -1,10 +1,10 @@
-//! What a replica was given.
+//! The resources allocated to a replica.
 
 use serde::{Deserialize, Serialize};
 
 use crate::record::NodeId;
 
-/// A place for one replica.
+/// The node, ports and devices allocated to one replica.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Allocation {

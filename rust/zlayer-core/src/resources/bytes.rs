@@ -14,7 +14,7 @@ impl fmt::Display for Bytes {
             unit *= 1_024;
             at += 1;
         }
-        // Rounded down: what is said to be free is free.
+        // Round down, so that free capacity is never overstated.
         let tenths = u128::from(self.0) * 10 / u128::from(unit);
         match tenths % 10 {
             0 => write!(f, "{} {}", tenths / 10, units[at]),

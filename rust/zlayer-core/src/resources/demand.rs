@@ -12,19 +12,19 @@ use crate::selector::Selector;
 /// Thousandths of a whole device.
 pub const WHOLE_DEVICE: u32 = 1_000;
 
-/// Most ports of a replica. Chosen.
+/// Maximum number of ports of a replica.
 const PORTS_MAX: usize = 16;
 
-/// Most nodes in `nodes`, and in `exclude`. Chosen.
+/// Maximum number of nodes in `nodes`, and in `exclude`.
 const LISTED_NODES_MAX: usize = 1_000;
 
-/// Most kinds of devices of a replica. Chosen.
+/// Maximum number of kinds of devices of a replica.
 const DEVICES_MAX: usize = 8;
 
-/// Most whole devices of one kind of a replica. Chosen: several times what one machine has.
+/// Maximum number of whole devices of one kind per replica, several times what one machine has.
 const WHOLE_DEVICES_MAX: u32 = 64;
 
-/// Most bytes of a text to compare with a node's own. The limit of a profile's texts.
+/// Maximum length in bytes of `os` and `arch`, the same as for the strings in a node's profile.
 const TEXT_MAX: usize = 128;
 
 /// What one replica needs, and where replicas of its service prefer to be.
@@ -32,13 +32,14 @@ const TEXT_MAX: usize = 128;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Demand {
-    /// Name of the service if programs of the nodes run it themselves; else empty. The service's record fills it in.
+    /// Name of the service if it is attached, that is, run by the programs that embed the workers;
+    /// else empty. The service's record fills it in.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub attached: String,
     /// Lowest feature level of the node's worker. It is never stored: `Spec::demand` fills it in.
     #[serde(skip)]
     pub feature_level: u32,
-    /// What its container needs. It is never stored either.
+    /// Container support that the replica needs. Like `feature_level`, it is never stored.
     #[serde(skip)]
     pub container: ContainerDemand,
     /// Operating system; empty for any.
@@ -126,12 +127,12 @@ pub struct PortDemand {
 pub struct DemandError {
     /// The field, such as `ports[1].name`.
     pub field: String,
-    /// What it has to be.
+    /// What the field must be.
     pub why: String,
 }
 
 impl Demand {
-    /// Whether `node`, `nodes` and `exclude` leave this node open.
+    /// Whether `node`, `nodes` and `exclude` allow this node.
     pub fn allows(&self, node: NodeId) -> bool {
         self.node.is_none_or(|only| only == node) && !self.excludes(node)
     }
@@ -149,7 +150,7 @@ impl Demand {
     /// Check the shape of the demand.
     ///
     /// # Errors
-    /// The first field that can't be as it is.
+    /// The first invalid field.
     pub fn check(&self) -> Result<(), DemandError> {
         for (field, text) in [("os", &self.os), ("arch", &self.arch)] {
             if text.len() > TEXT_MAX || text.chars().any(char::is_control) {
@@ -226,7 +227,7 @@ impl Demand {
         self.cpu_millicores > 0 || self.memory_bytes > 0 || !self.devices.is_empty()
     }
 
-    /// Whether a replica can be in the way of another service's.
+    /// Whether a replica uses resources or fixed ports that another service's replica could need.
     pub fn takes_room(&self) -> bool {
         self.has_resources() || self.ports.iter().any(|port| port.port != 0)
     }
@@ -243,7 +244,7 @@ impl Demand {
             && other.devices.iter().all(|one| self.device(&one.kind) >= one.thousandths)
     }
 
-    /// Whether the other, of any service, fits wherever this one does.
+    /// Whether `other`, which may belong to any service, fits wherever this demand fits.
     pub fn implies(&self, other: &Self) -> bool {
         let Self {
             attached,

@@ -1,4 +1,4 @@
-//! When a job runs by itself: a cron line in a time zone.
+//! Job schedules: a cron expression in a time zone.
 //!
 //! The zone data is compiled in, so all servers of one release agree whatever their machines have installed.
 

@@ -15,7 +15,7 @@ use jiff::tz::{AmbiguousOffset, TimeZone, TimeZoneDatabase};
 
 use super::error::ScheduleError;
 
-/// Most bytes of a cron line, and of the name of a zone.
+/// Maximum size in bytes of a cron line, and of the name of a zone.
 const CRON_BYTES_MAX: usize = 256;
 const ZONE_BYTES_MAX: usize = 64;
 
@@ -79,7 +79,8 @@ impl Timetable {
             if is_skipped {
                 instant = self.zone.following(instant).next()?.timestamp();
             }
-            // Not so while the clocks repeat a time that has had its run.
+            // The instant is not later if the clocks repeat a local time that has already had its
+            // run.
             if instant > after {
                 return Some(instant);
             }

@@ -5,11 +5,11 @@ use std::fmt;
 /// Why a text is no selector, and where.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub struct SelectorError {
-    /// The text, cut to what a message can show.
+    /// The selector's text, truncated for the message.
     pub text: String,
     /// Position of the first character that does not fit, from 1.
     pub character: usize,
-    /// What stands there, and what belongs there.
+    /// What was found there, and what was expected.
     pub why: String,
 }
 

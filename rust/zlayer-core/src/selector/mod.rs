@@ -7,8 +7,9 @@
 //! values      = value { "," [ value ] }
 //! ```
 //!
-//! Whitespace between words means nothing. Keys and values obey [`crate::names::labels`]. All requirements must hold; an empty
-//! selector selects everything. `!=` and `notin` also select what lacks the key.
+//! Whitespace between words is ignored. Keys and values obey [`crate::names::labels`]. All
+//! requirements must hold; an empty selector selects everything. `!=` and `notin` also select what
+//! lacks the key.
 
 mod error;
 mod parse;
@@ -48,7 +49,8 @@ impl Selector {
         self.requirements.iter().all(|requirement| requirement.matches(labels))
     }
 
-    /// Whether no labels at all could meet both, because of what they say of one key.
+    /// Whether no set of labels can match both selectors, because they contradict each other on
+    /// some key.
     pub fn excludes(&self, other: &Self) -> bool {
         let both = || self.requirements.iter().chain(&other.requirements);
         self.keys().any(|key| {
@@ -57,7 +59,8 @@ impl Selector {
                 ValueRule::In(values) => values.iter().cloned().collect(),
                 _ => Vec::new(),
             });
-            // No selector can name this value, so it stands for all that they do not name.
+            // No selector can contain this value, so it represents every value that the two do not
+            // mention.
             let values = named.chain(["?".to_owned()]);
             let labels = values.map(|value| [(key.to_owned(), value)].into_iter().collect());
             !labels.chain([Labels::new()]).any(|labels| rules().all(|one| one.matches(&labels)))

@@ -9,10 +9,10 @@ use crate::names::labels::{
 use super::error::SelectorError;
 use super::requirement::{Requirement, ValueRule};
 
-/// Most bytes of a selector's text. Chosen: some twenty requirements with long names.
+/// Maximum length of a selector in bytes, enough for about twenty requirements with long names.
 pub const SELECTOR_BYTES_MAX: usize = 2_048;
 
-/// Most characters of the text, and of what was found, that an error repeats.
+/// Maximum number of characters of the selector, and of the offending word, that an error quotes.
 const ECHO_MAX: usize = 80;
 
 /// Read all requirements of a text.
@@ -130,14 +130,14 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The next character that is not whitespace; the place is at it then.
+    /// Skip whitespace, and return the next character without consuming it.
     fn peek(&mut self) -> Option<char> {
         let rest = self.rest();
         self.at += rest.len() - rest.trim_start().len();
         self.rest().chars().next()
     }
 
-    /// Take characters of one byte each.
+    /// Consume this many single-byte characters.
     fn take(&mut self, bytes: usize) {
         self.at += bytes;
     }
@@ -154,7 +154,7 @@ impl<'a> Reader<'a> {
         &self.text[self.at..]
     }
 
-    /// The error that something else belongs here.
+    /// Build an error that says what was expected at this position, and what was found.
     fn unexpected(&self, expected: &str) -> SelectorError {
         let rest = self.rest();
         let end = rest.find(ends_word).unwrap_or(rest.len());

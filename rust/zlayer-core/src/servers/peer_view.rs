@@ -1,4 +1,5 @@
-//! What a node of a cluster without a vote has found out about the others by probing them, and what it may do by that.
+//! What a node in mode `static` has learned about its peers by probing them, and what that allows
+//! it to do.
 //!
 //! Times are those since the start of the node's process.
 
@@ -7,17 +8,18 @@ use std::collections::BTreeMap;
 use crate::record::NodeId;
 use crate::time::MonoMs;
 
-/// Longest time to wait for an answer, however far apart the probes are, milliseconds. Chosen: a node that takes longer is
+/// Upper bound of the probe timeout in milliseconds, whatever the probe interval. A slower node is
 /// of no use.
 const ANSWER_LIMIT_MS: u64 = 3_000;
 
-/// Least time to wait for an answer, milliseconds. Chosen: a handshake on a busy machine.
+/// Lower bound of the probe timeout in milliseconds, enough for a handshake on a busy machine.
 const ANSWER_LIMIT_MIN_MS: u64 = 1_000;
 
-/// Percent of the interval that two regular probes are apart at least: their timers are late by different amounts.
+/// Minimum spacing of two regular probes, in percent of the interval. It is below 100 because
+/// timers fire late by varying amounts.
 const APART_PERCENT: u64 = 95;
 
-/// What all nodes of a cluster without a vote go by, as one of them sees it.
+/// The settings that all nodes in mode `static` share, from one node's point of view.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StaticRules {
     /// Id of the node itself.
@@ -28,7 +30,7 @@ pub struct StaticRules {
     pub interval_ms: u64,
     /// Time without a good answer after which a node has failed, milliseconds.
     pub threshold_ms: u64,
-    /// Number of nodes that a leader has to hear of to change anything, itself included.
+    /// Number of nodes, itself included, that a leader must be in contact with to change anything.
     pub act_with: usize,
 }
 
@@ -48,7 +50,8 @@ struct Observation {
     refused: Option<String>,
     /// The leader that it named with its last good answer.
     leader: Option<NodeId>,
-    /// Whether this node has had all of its desired state, since this process started; and whether it was ready itself then.
+    /// Set once this process has received all of the peer's desired state, to whether the peer was
+    /// ready at that time.
     caught_up: Option<bool>,
     /// When the first probe was sent that the node answered after it had failed.
     returned_at: Option<MonoMs>,
@@ -72,13 +75,13 @@ impl PeerView {
         &self.rules
     }
 
-    /// Note a good answer, and the leader that it names.
+    /// Record a healthy response, and the leader that it names.
     pub fn good(&mut self, id: NodeId, at: MonoMs, leader: NodeId) {
         let known = self.last.entry(id).or_default();
         (known.good_at, known.refused, known.leader) = (Some(at), None, Some(leader));
     }
 
-    /// Note why a probe found no healthy node. Return whether that is news.
+    /// Record why a probe failed. Return whether the reason has changed.
     pub fn bad(&mut self, id: NodeId, why: &str) -> bool {
         let known = self.last.entry(id).or_default();
         let is_new = known.refused.as_deref() != Some(why);
@@ -86,8 +89,9 @@ impl PeerView {
         is_new
     }
 
-    /// Note that a node which had failed has answered the probe sent at this time; return whether it counts again. It has to
-    /// answer two probes an interval apart, so that one which comes and goes does not take the lead each time.
+    /// Note that a node which had failed has answered the probe sent at this time; return whether
+    /// it counts again. It has to answer two probes an interval apart, so that a flapping node does
+    /// not become leader each time.
     ///
     /// The answers themselves are usually closer together, because the first one needs a new connection.
     pub fn returned(&mut self, id: NodeId, sent: MonoMs) -> bool {
@@ -95,10 +99,11 @@ impl PeerView {
         sent.since(returned_at) >= self.rules.interval_ms.saturating_mul(APART_PERCENT) / 100
     }
 
-    /// Whether a node that has returned counts before its second interval, because a request waits for a leader that acts.
-    /// `leader` is the one that this node sees.
+    /// Whether a returning node may count as healthy before the second probe interval, because a
+    /// request is waiting for an active leader. `leader` is the leader that this node sees.
     ///
-    /// The former leader goes first, and only after an earlier answer has made it stop acting: no two act at once.
+    /// The former leader counts the node first, and only after an earlier response has made it stop
+    /// acting, so two leaders never act at the same time.
     pub fn may_count_early(&self, id: NodeId, leader: NodeId) -> bool {
         if leader == self.rules.own {
             id > leader || self.named_by(id) == Some(id)
@@ -107,7 +112,8 @@ impl PeerView {
         }
     }
 
-    /// Note that this node has had all desired state of another one, which was ready itself or not. Return whether that is news.
+    /// Record that this node has received all of a peer's desired state, and whether that peer was
+    /// ready. Return whether this is new information.
     pub fn caught_up(&mut self, id: NodeId, is_ready: bool) -> bool {
         let known = self.last.entry(id).or_default();
         let is_new = known.caught_up < Some(is_ready);
@@ -120,7 +126,7 @@ impl PeerView {
         self.last.get(&id).and_then(|known| known.leader)
     }
 
-    /// Return the leaders that healthy nodes name, but for this one.
+    /// Return the leaders that healthy nodes name, except `leader`.
     pub fn other_leaders(&self, leader: NodeId) -> Vec<NodeId> {
         let mut others: Vec<NodeId> = self.last.values().filter_map(|known| known.leader).collect();
         others.sort_unstable();
@@ -143,8 +149,8 @@ impl PeerView {
         good_at.is_some_and(|at| now.since(at) <= within)
     }
 
-    /// Whether this node knows what the others know: all of them, or one that is ready itself. It does not wait for longer than
-    /// the threshold.
+    /// Whether this node has caught up with all peers, or with one peer that is itself ready. After
+    /// the failure threshold, it counts as ready regardless.
     pub fn is_ready(&self, now: MonoMs) -> bool {
         let with = || self.last.values().filter_map(|known| known.caught_up);
         now.0 >= self.rules.threshold_ms
@@ -152,8 +158,9 @@ impl PeerView {
             || with().count() == self.rules.others.len()
     }
 
-    /// Whether this node may change anything, which `leader` is the leader for: it leads, knows what the others know, most of
-    /// those that it hears do not follow another leader, and as many nodes are heard of as the rules ask for.
+    /// Whether this node may make changes, given the current `leader`. It must be that leader, be
+    /// caught up, have no rival leader with a lower id or more followers, and be in contact with as
+    /// many nodes as the rules require.
     pub fn may_act(&self, leader: NodeId, now: MonoMs) -> bool {
         let heard = |id: &&NodeId| self.is_heard(**id, now, self.rules.threshold_ms);
         leader == self.rules.own
@@ -162,9 +169,10 @@ impl PeerView {
             && 1 + self.rules.others.iter().filter(heard).count() >= self.rules.act_with
     }
 
-    /// Whether most nodes are there for what this one decides now.
+    /// Whether a majority of the nodes is responding to this node now.
     ///
-    /// Not all that were heard of within the threshold count: a leader that is cut off would outweigh the next one for as long.
+    /// This uses a shorter window than the failure threshold. Otherwise a partitioned leader would
+    /// outweigh its successor for that long.
     pub fn is_backed(&self, now: MonoMs) -> bool {
         let within = self.rules.interval_ms + self.rules.answer_limit_ms();
         2 * (1 + self.answering(now, within)) > 1 + self.rules.others.len()
@@ -176,7 +184,8 @@ impl PeerView {
         good.filter_map(|known| known.good_at).filter(|at| now.since(*at) <= within).count()
     }
 
-    /// Whether healthy nodes follow a leader with a lower id than this node, which follows itself, or more of them another one.
+    /// Whether a healthy peer follows a leader with a lower id than this node, or another leader
+    /// has more followers. This node counts as following itself.
     fn is_disputed(&self) -> bool {
         let own = self.rules.own;
         let mut followers = BTreeMap::from([(own, 1)]);

@@ -7,14 +7,15 @@ use serde::{Deserialize, Serialize};
 use crate::record::NodeId;
 use crate::time::MonoMs;
 
-/// Time after which calls count as failing, or as working again, milliseconds. Chosen: longer than a call and the pause after it.
+/// Time after which calls count as failing, or as working again, milliseconds. This is longer than
+/// a call and the pause after it.
 const STEADY_MS: u64 = 3_000;
 
-/// Calls in a row that have to fail. Chosen: a pause of the caller fails one.
+/// Number of consecutive calls that must fail. A pause of the caller can fail a single call.
 const FAILURES_MIN: u32 = 3;
 
-/// Answers of another process that prove it to run beside this one. Derived: a predecessor may have given the first, and one
-/// that was on its way.
+/// Number of sightings that prove that another process runs under this server's id. The first may
+/// come from a predecessor, and the second may have been in flight.
 const SIGHTINGS_MIN: u32 = 3;
 
 /// The process of a server, when it answered a call.
@@ -46,7 +47,7 @@ struct Calls {
     failures: u32,
     /// The latest answer; none from a release before 0.4.0.
     report: Option<ReachReport>,
-    /// Another process that the server reaches under this one's id, and how often it has.
+    /// Another process that the peer reaches under this server's id, and the number of sightings.
     twin: Option<(Sighting, u32)>,
 }
 
@@ -55,7 +56,7 @@ impl Calls {
         self.failures >= FAILURES_MIN && self.last.since(self.first) >= STEADY_MS
     }
 
-    /// Whether they had worked for a while at that time.
+    /// Whether the calls had been succeeding for a while at that time.
     fn worked_at(&self, at: MonoMs) -> bool {
         self.failures == 0 && at.since(self.first) >= STEADY_MS
     }
@@ -75,7 +76,7 @@ pub struct ServerReach {
 }
 
 impl ServerReach {
-    /// Begin for the process `incarnation` of the server `own`.
+    /// Create the state for the process `incarnation` of the server `own`.
     pub fn new(own: NodeId, incarnation: u64, started: MonoMs) -> Self {
         Self { own, incarnation, started, calls: BTreeMap::new() }
     }
@@ -144,7 +145,8 @@ impl ServerReach {
         self.calls.iter().filter(|(_, calls)| misses(calls)).map(|(caller, _)| *caller).collect()
     }
 
-    /// Whether another server reaches an older process under this one's id. Of two processes, only one can find that.
+    /// Whether a peer reaches an older process under this server's id. Only the younger of two such
+    /// processes gets true.
     pub fn is_copy(&self, now: MonoMs) -> bool {
         let mut twins = self.calls.values().filter_map(|calls| calls.twin);
         twins

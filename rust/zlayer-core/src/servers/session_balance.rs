@@ -7,23 +7,25 @@ use std::collections::BTreeMap;
 
 use crate::record::NodeId;
 
-/// Sessions that a server may have more than another. Chosen: too few to matter to anybody.
+/// Difference in session counts that is always tolerated, because it is too small to matter.
 const SLACK_MIN: u64 = 10;
 
-/// The same as a part of an even share: a tenth. Chosen: more than chance makes of workers that choose by themselves.
+/// Tolerated difference as a divisor of the even share: a tenth. This exceeds the imbalance from
+/// workers choosing servers at random.
 const SLACK_PART: u64 = 10;
 
-/// Part of all sessions that moves within a second: a hundredth, and one at least. Chosen: a server that is back has its share
-/// within a minute.
+/// Divisor for the sessions moved per second: a hundredth of all, and at least one. A returning
+/// server gets its share within a minute.
 const MOVED_PART: u64 = 100;
 
-/// Most sessions that move within a second. Chosen: a fifth of the handshakes after a failover.
+/// Maximum number of sessions moved per second, a fifth of the handshake rate after a failover.
 const MOVED_MAX: u64 = 100;
 
 /// Sessions that should move within the next second.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionMoves {
-    /// Servers that have too many. Workers are asked at their heartbeats, and in a large fleet one server has too few of those.
+    /// Servers that have too many sessions. Workers are asked to move at their heartbeats, and in a
+    /// large fleet a single server sees too few heartbeats.
     pub from: Vec<NodeId>,
     /// Server that has the fewest.
     pub to: NodeId,
@@ -31,8 +33,8 @@ pub struct SessionMoves {
     pub count: u64,
 }
 
-/// Return what should move within the next second, by the number of sessions of each server that can take some; `None` if they
-/// are even enough.
+/// Return the moves for the next second, given the session count of each server that accepts
+/// sessions; `None` if the counts are even enough.
 #[must_use]
 pub fn session_moves(sessions: &BTreeMap<NodeId, u64>) -> Option<SessionMoves> {
     let (&to, &fewest) = sessions.iter().min_by_key(|(_, count)| **count)?;

@@ -7,7 +7,7 @@ use super::error::{ServiceError, invalid};
 /// Longest file name, bytes: what file systems allow.
 const NAME_BYTES_MAX: usize = 255;
 
-/// Longest URL, bytes. Chosen: signed URLs of object stores fit.
+/// Longest URL, bytes. Signed URLs of object stores fit.
 const URL_BYTES_MAX: usize = 4096;
 
 /// A file that workers fetch before they start a replica. The control log only has this description, never the bytes.
@@ -55,7 +55,8 @@ impl Artifact {
     }
 }
 
-/// Whether the text is a SHA-256 as artifacts are named by. Such a text is safe as a file name.
+/// Whether the text is a SHA-256 in the format that names artifacts. Such a text is safe as a file
+/// name.
 pub fn is_sha256(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }

@@ -1,18 +1,20 @@
-//! What the passing of time does to a job: its schedule fires.
+//! Decides when a job's schedule fires.
 
 use super::record::ServiceRecord;
 use crate::job::{Firing, JobRecord};
 use crate::schedule::Schedule;
 use crate::time::UnixMs;
 
-/// Lateness that is never a miss, whatever `catch_up` says, milliseconds. Chosen: longer than an election.
+/// Lateness that is never a miss, whatever `catch_up` says, milliseconds. This is longer than an
+/// election.
 const ON_TIME_MS: u64 = 5_000;
 
-/// Missed instants that are counted one by one. Chosen: it bounds the work after a long outage.
+/// Maximum number of missed instants that are counted. This bounds the work after a long outage.
 const COUNTED_MAX: usize = 1_000;
 
-/// Step back of the clock from which on it counts as corrected, and the schedule is planned anew, milliseconds. After a
-/// smaller one the committed instant stands, so none runs twice. Chosen, as cron's.
+/// A backward clock step larger than this, in milliseconds, counts as a correction, and the
+/// schedule is recomputed. After a smaller step the committed instant stays, so nothing runs
+/// twice. The value is cron's.
 const CORRECTION_MS: u64 = 3 * 3_600_000;
 
 /// Return what the schedule does at this time; none if nothing is due. Of several instants that have passed, only the last runs.
@@ -35,7 +37,7 @@ pub fn firing(job: &JobRecord, schedule: &Schedule, now: UnixMs) -> Option<Firin
     Some(Firing { instant: is_in_time.then_some(UnixMs(last)), missed, next: next() })
 }
 
-/// Return the move of a job's schedule that counts all instants up to this time as missed; none if none has passed.
+/// Return the firing that counts all instants up to this time as missed; none if none has passed.
 pub fn missed_until(service: &ServiceRecord, now: UnixMs) -> Option<Firing> {
     let due = firing(service.job.as_ref()?, service.job_spec()?.schedule.as_ref()?, now)?;
     Some(without_run(due)).filter(|firing| firing.missed > 0)

@@ -8,16 +8,17 @@ use super::volume_identity::DiskVolume;
 use crate::level_range::FeatureLevel;
 use crate::record::NodeId;
 
-/// Level from which on the log has [`DiskRecords`].
+/// Level from which the log records [`DiskRecords`].
 pub const DISK_RECORDS_LEVEL: FeatureLevel = 7;
 
-/// Most found copies that are recorded, not counting the first of each further node. Chosen: as many as there may be volumes.
+/// Maximum number of found copies that are recorded, the same as the limit on volumes. Each
+/// further node may still record one copy.
 const FOUND_MAX: usize = 10_000;
 
-/// The same for one node. Chosen: an entry of the log stays small.
+/// Maximum number of found copies recorded per node. This keeps a log entry small.
 const FOUND_ON_NODE_MAX: usize = 500;
 
-/// The copies on a node's disk that are no volume's own.
+/// The copies on a node's disk that belong to no recorded volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -68,7 +69,8 @@ impl DiskRecords {
         }
     }
 
-    /// Return the copies of a note that there is room for. The first always fits, so that it guards its node.
+    /// Return the copies of a note that fit within the limits. The first always fits, so that the
+    /// node is known to hold data.
     pub fn within_limits<'a>(&self, note: &'a DiskNote) -> &'a [DiskVolume] {
         let recorded = self.on(note.node_id).len();
         if note.found.len() <= recorded.max(1) {

@@ -1,14 +1,14 @@
-//! The error of a change that a service does not take.
+//! The error for a rejected change to a service.
 
-/// Why a service does not take a change. Nothing has changed.
+/// Why a change to a service was rejected. Nothing has changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ServiceError {
-    /// A field can't be as it is.
+    /// A field is invalid.
     #[error("{field}: {why}")]
     Invalid {
         /// The field, such as `place.over`.
         field: String,
-        /// What it has to be.
+        /// What the field must be.
         why: String,
     },
     /// There is no such version.
@@ -33,7 +33,7 @@ pub enum ServiceError {
         /// The slot.
         slot: u32,
     },
-    /// A fence that does not grow.
+    /// The fence is not higher than all earlier fences.
     #[error("fencing token {fence} must be greater than {highest}, the highest so far")]
     OldFence {
         /// Fence that was asked for.

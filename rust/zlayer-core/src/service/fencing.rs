@@ -1,13 +1,13 @@
-//! When a worker that has lost its lease ends a replica by itself.
+//! When a worker that has lost its lease stops a replica on its own.
 
 use super::spec::{Disconnect, Spec};
 
 /// The two deadlines of a replica with `disconnect.stop_on_worker_after`, in milliseconds after the end of its worker's lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fencing {
-    /// When it gets its stop signal.
+    /// When the replica gets its stop signal.
     pub stop_ms: u64,
-    /// When it is killed.
+    /// When the replica is killed.
     pub kill_ms: u64,
 }
 

@@ -8,13 +8,15 @@ use super::error::{ServiceError, invalid};
 use crate::names::labels::{NAME_RULE, is_name};
 use crate::record::Value;
 
-/// Most files, and most variables from secrets. Chosen: a worker asks for each secret in a call of its own.
+/// Maximum number of files, and of variables from secrets. A worker fetches each secret with a
+/// separate call.
 const ITEMS_MAX: usize = 64;
 
-/// Most bytes of all files that are not secrets. Derived: the largest declaration still fits into a message to a worker.
+/// Maximum size in bytes of all files that are not secrets. The largest declaration still fits
+/// into a message to a worker.
 const CONTENT_BYTES_MAX: usize = 48 << 10;
 
-/// Longest name of a file or a variable, bytes. Chosen.
+/// Longest name of a file or a variable, bytes.
 const NAME_BYTES_MAX: usize = 128;
 
 /// A file in a replica's folder `REPLICA_FILES`.

@@ -8,10 +8,11 @@ use super::artifact::is_sha256;
 use super::error::{ServiceError, invalid};
 use crate::names::labels::{NAME_RULE, is_name};
 
-/// Most bytes of a reference. Derived: the longest name and tag that registries take, and a digest.
+/// Maximum length of a reference in bytes: the longest name and tag that registries accept, plus a
+/// digest.
 const REFERENCE_BYTES_MAX: usize = 456;
 
-/// Most architectures of an image. Chosen.
+/// Maximum number of architectures of an image.
 const ARCHES_MAX: usize = 16;
 
 /// An image in a registry. A version has the same content on all nodes, whatever becomes of its tag.
@@ -21,7 +22,8 @@ const ARCHES_MAX: usize = 16;
 pub struct Image {
     /// The reference, as it was written.
     pub reference: String,
-    /// What its tag stood for: `sha256:…` by architecture. May be empty if the reference has a digest.
+    /// What the tag resolved to: `sha256:…` by architecture. May be empty if the reference has a
+    /// digest.
     pub digests: BTreeMap<String, String>,
     /// Name of the secret with the registry's login.
     pub secret: Option<String>,

@@ -1,7 +1,8 @@
-//! What people declare, and what became of it: services, their versions, slots and replicas.
+//! Services as users declare them, with their versions, slots and replicas.
 //!
-//! A [`ServiceRecord`] keeps the promises that placement and rollouts rely on: fences grow, a slot has two replicas at most,
-//! every replica's version is known. It decides nothing: [`zlayer_scheduler::placement`] and [`crate::rollout`] do.
+//! A [`ServiceRecord`] maintains the invariants that placement and rollouts rely on: fences grow,
+//! a slot has two replicas at most, every replica's version is known. It decides nothing:
+//! [`zlayer_scheduler::placement`] and [`crate::rollout`] do.
 
 mod artifact;
 pub mod calendar;

@@ -11,7 +11,8 @@ use crate::node::network_support::Ipv4Text;
 use crate::resources::{Demand, PortDemand};
 use crate::workload::needs::Address;
 
-/// Most networks, aliases and published ports of a service. They bound its share of each map and rule set.
+/// Maximum number of networks, aliases and published ports of a service. They bound its share of
+/// each map and rule set.
 const NETWORKS_MAX: usize = 8;
 const ALIASES_MAX: usize = 16;
 const PUBLISHED_MAX: usize = 64;
@@ -32,7 +33,7 @@ pub struct Network {
     /// The named ports in its namespace. They replace `place.ports`, which are ports of the node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<PortDemand>,
-    /// Ports of its nodes that lead to it.
+    /// Node ports that are forwarded to the service.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub publish: Vec<PublishedPort>,
 }
@@ -56,7 +57,7 @@ pub struct PublishedPort {
 }
 
 impl PublishedPort {
-    /// Return what no two services of a node can have in common.
+    /// Return the port and protocol, which no two services on a node may share.
     pub fn claim(&self) -> (u16, bool) {
         (self.port, self.udp)
     }
@@ -84,7 +85,7 @@ impl Network {
         self.names.iter().find(|name| other.names.contains(name))
     }
 
-    /// Turn a node's address and a replica's own ports into what is published of them.
+    /// Map a node's address and a replica's internal ports to the published address and ports.
     pub fn seen_from_outside(&self, Address { host, ports }: Address) -> Address {
         let only_at = self.publish.iter().map(|port| port.address.map(|at| at.0)).min().flatten();
         let open = self.publish.iter().filter(|port| port.address.map(|at| at.0) == only_at);

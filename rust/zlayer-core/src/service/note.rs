@@ -4,17 +4,18 @@ use serde::{Deserialize, Serialize};
 
 use super::error::{ServiceError, invalid};
 
-/// Most characters of a message, and of a commit. Chosen: a long subject line, and a SHA-256 with a suffix.
+/// Maximum length in characters of a message (a long subject line), and of a commit (a SHA-256
+/// with a suffix).
 const CHARS_MAX: (usize, usize) = (200, 80);
 
-/// Why a version was made, and from what. Another note alone makes no new version.
+/// Why a version was made, and from what. Changing only the note does not create a new version.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct VersionNote {
-    /// One line for people; may be empty.
+    /// A one-line description; may be empty.
     pub message: String,
-    /// The git commit of its file, with `-dirty` if there were changes beside it; may be empty.
+    /// The git commit of its file, with `-dirty` if there were uncommitted changes; may be empty.
     pub commit: String,
     /// Only in a request: `FOLDER/FILE`, which stands for the file that declares the service. Of feature level 6.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -25,12 +26,12 @@ pub struct VersionNote {
 }
 
 impl VersionNote {
-    /// Whether it has what only a request has.
+    /// Whether any request-only field is set.
     pub(crate) fn has_request_keys(&self) -> bool {
         !self.source.is_empty() || !self.application.is_empty()
     }
 
-    /// Return it without what only a request has; none if that was all.
+    /// Return the note without its request-only fields; none if it had only those.
     pub fn kept(mut self: Box<Self>) -> Option<Box<Self>> {
         let had_more = self.has_request_keys();
         (self.source, self.application) = (String::new(), String::new());

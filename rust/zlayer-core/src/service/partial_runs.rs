@@ -26,7 +26,7 @@ impl ServiceRecord {
         new: &Spec,
         only: &Only,
     ) -> Result<(u64, Arc<RunRecord>), ServiceError> {
-        // The version that is made of it no longer has the indexes.
+        // Check the indexes now, because the stored version will not contain them.
         let checked = new.job.as_deref().map_or(Ok(()), JobSpec::check);
         checked.or_else(|(field, why)| invalid(&format!("job.{field}"), why))?;
         let count = new.job.as_ref().map_or(0, |job| job.count);

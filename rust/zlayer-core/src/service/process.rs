@@ -13,10 +13,10 @@ const SIGNAL_MAX: u8 = 64;
 /// Least size of a log file, bytes: what a worker accepts.
 const LOG_BYTES_MIN: u64 = 128 << 10;
 
-/// Most files of a replica's log.
+/// Maximum number of files of a replica's log.
 const LOG_FILES_MAX: u32 = 1_000;
 
-/// Most bytes of a probe's headers. Chosen: the request is sent in one write.
+/// Maximum size in bytes of a probe's headers. The request is sent in one write.
 const HEADERS_MAX: usize = 2 << 10;
 
 /// Whether the resources that a replica was granted are also its limits.
@@ -24,19 +24,19 @@ const HEADERS_MAX: usize = 2 << 10;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Limit {
-    /// It may use more while there is some.
+    /// The replica may use more while the node has spare resources.
     #[default]
     None,
-    /// The kernel holds it to them, where the worker has the controllers for that.
+    /// The kernel enforces the limits, if the worker has the necessary cgroup controllers.
     Hard,
 }
 
-/// How the health of a replica is found out.
+/// How a replica's health is checked.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Health {
-    /// What is asked.
+    /// The probe to run.
     pub probe: Probe,
     /// Time between the starts of two probes, milliseconds.
     #[serde(default = "every_ms")]
@@ -71,7 +71,7 @@ fn failures() -> u32 {
     3
 }
 
-/// What a replica is asked. Ports are named as in [`crate::resources::PortDemand`].
+/// A health probe. Ports are named as in [`crate::resources::PortDemand`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
@@ -83,7 +83,7 @@ pub enum Probe {
         /// Path, from the `/` on.
         path: String,
     },
-    /// A connection.
+    /// A TCP connection attempt.
     Tcp {
         /// Name of the port.
         port: String,
@@ -93,18 +93,18 @@ pub enum Probe {
     /// A probe over TLS, or at a given address. It is a variant of its own so that a worker that does not know it refuses
     /// the replica, instead of probing something else.
     Endpoint {
-        /// What is spoken.
+        /// The protocol.
         scheme: Scheme,
         /// Name of the port.
         port: String,
         /// Path, from the `/` on; empty for TCP.
         path: String,
-        /// None: where the port is listened on.
+        /// Address to probe; none for the address on which the port listens.
         address: Option<IpAddr>,
     },
 }
 
-/// What a [`Probe::Endpoint`] speaks.
+/// The protocol of a [`Probe::Endpoint`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -122,7 +122,7 @@ pub enum Scheme {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Restart {
-    /// After which ends.
+    /// Which exits cause a restart.
     pub on: RestartOn,
     /// Time before the first restart, milliseconds.
     pub delay_ms: u64,
@@ -132,23 +132,23 @@ pub struct Restart {
     pub max_delay_ms: u64,
     /// Share by which a delay varies, thousandths.
     pub jitter_thousandths: u32,
-    /// Length of a run that starts the delays over, milliseconds.
+    /// Run time after which the restart delay is reset, in milliseconds.
     pub reset_after_ms: u64,
     /// Restarts in a row without a good run after which the replica has failed; none for never.
     pub give_up_after: Option<u32>,
 }
 
-/// After which ends a replica is started again on its node.
+/// Which exits cause a replica to be restarted on its node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum RestartOn {
-    /// After each: a service is to run.
+    /// Restart after every exit.
     #[default]
     Always,
-    /// After each but exit code 0.
+    /// Restart after every exit except with code 0.
     Failure,
-    /// After none.
+    /// Never restart.
     Never,
 }
 
@@ -283,7 +283,7 @@ fn is_path(text: &str) -> bool {
     text.starts_with('/') && text.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
-/// Whether words name a program, without what no program can be given.
+/// Whether the words form a valid command: a non-empty program name, and no NUL characters.
 pub(super) fn is_command(words: &[String]) -> bool {
     words.first().is_some_and(|program| !program.is_empty())
         && words.iter().all(|word| !word.contains('\0'))

@@ -19,19 +19,20 @@ use super::note::VersionNote;
 use super::shared_volumes::shared_key;
 use super::spec::Spec;
 
-/// Versions that are kept beside those that run. Chosen.
+/// Number of versions retained in addition to those in use.
 pub const VERSIONS_KEPT: usize = 10;
 
-/// Most replicas of one service. Chosen: what placement is measured with.
+/// Maximum number of replicas of one service. Placement is benchmarked at this size.
 pub const REPLICAS_MAX: u32 = 100_000;
 
-/// Former replicas that are remembered. Chosen: the output of as many is read at once.
+/// Number of former replicas that are retained, which is also the number whose logs are read at a
+/// time.
 pub const FORMER_KEPT: usize = 100;
 
 /// Replicas of one slot: the old one and the new one.
 pub(super) const REPLICAS_PER_SLOT: usize = 2;
 
-/// [`ServiceRecord::weight`] of a service without replicas. Chosen.
+/// [`ServiceRecord::weight`] of a service without replicas.
 const WEIGHT_MIN: usize = 10;
 
 /// A service.
@@ -40,7 +41,7 @@ const WEIGHT_MIN: usize = 10;
 pub struct ServiceRecord {
     /// Number of the service, never given again.
     pub id: ServiceId,
-    /// Name, of which there is one at a time.
+    /// Name, unique among the existing services.
     pub name: String,
     /// Index of the log entry that changed it last.
     #[serde(default)]
@@ -54,7 +55,7 @@ pub struct ServiceRecord {
     ///
     /// Behind a pointer: a map's smallest node has room for eleven values, and most jobs have one version.
     pub versions: BTreeMap<u64, Arc<VersionRecord>>,
-    /// The way to the newest version.
+    /// The rollout to the newest version.
     pub rollout: Rollout,
     /// [`ServiceRecord::proven_versions`] as of the last entry. Of feature level 6; empty for a job.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -78,22 +79,22 @@ pub struct ServiceRecord {
     /// The file that it was last applied from, as in [`VersionNote::source`]; empty if that is unknown. Of feature level 6.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub source: String,
-    /// Its lasting address in private networks. Of feature level 7.
+    /// Its stable address in private networks. Of feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_number: Option<HostNumber>,
 }
 
-/// Whether a service is to run.
+/// Whether a service should run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Intent {
-    /// It runs.
+    /// The service should run.
     #[default]
     Run,
-    /// It has no replicas until somebody starts it.
+    /// The service has no replicas until it is started again.
     Stop,
-    /// It is forgotten once its last replica has ended.
+    /// The service is removed once its last replica has ended.
     Remove,
 }
 
@@ -105,7 +106,7 @@ pub struct VersionRecord {
     pub spec: Spec,
     /// Time at which the version was declared.
     pub at_ms: UnixMs,
-    /// Name of the operator who declared it, for people.
+    /// Name of the operator who declared the version, for display.
     pub by: String,
     /// For each secret that it names, the id of the value that its replicas get. Empty while it can't have replicas.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -115,7 +116,7 @@ pub struct VersionRecord {
     pub note: Option<Box<VersionNote>>,
 }
 
-/// A slot: what its replicas have in common from one to the next.
+/// A numbered position in a service, which successive replicas fill.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SlotRecord {
@@ -131,14 +132,14 @@ pub struct ReplicaRecord {
     pub fence: u64,
     /// Version that it runs.
     pub version: u64,
-    /// What it was given.
+    /// The node, ports and devices allocated to the replica.
     pub grant: Allocation,
-    /// It is to be stopped. What it was given is free only after its end.
+    /// The replica is to be stopped. Its resources are freed only after it has ended.
     pub stopping: bool,
     /// Why it is to be stopped. Of feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_cause: Option<StopCause>,
-    /// It is replaced by one on another node, and stopped then.
+    /// The replica is moving: it is stopped once a replica on another node has replaced it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leaving: bool,
     /// Its address in private networks. Of feature level 7.
@@ -296,10 +297,10 @@ impl ServiceRecord {
         }
     }
 
-    /// Check what always holds; return the first thing that does not.
+    /// Check the record's invariants.
     ///
     /// # Errors
-    /// The promise that is broken.
+    /// A description of the first violated invariant.
     pub fn check_invariants(&self) -> Result<(), String> {
         let mut fences: Vec<u64> = Vec::new();
         for (slot, record) in &self.slots {

@@ -7,7 +7,8 @@ use crate::time::UnixMs;
 use super::record::ServiceRecord;
 
 impl ServiceRecord {
-    /// Return until when the results of an ended run keep it; none if it has none, or its version does not ask for that.
+    /// Return until when a finished run is retained for its results; none if it has no results, or
+    /// its version does not ask for that.
     ///
     /// Files on nodes and checkpoints count as long as they are there. Outputs count until `keep_for` after they were fetched.
     pub fn results_kept_until(&self, run: &RunRecord) -> Option<UnixMs> {
@@ -22,7 +23,8 @@ impl ServiceRecord {
         Some(UnixMs(latest.min(after_fetch)))
     }
 
-    /// Return when a run of a temporary job goes; none before its end, and for other jobs.
+    /// Return when a run of a temporary job is deleted; none before the run has ended, and for
+    /// other jobs.
     pub fn kept_until(&self, run: &RunRecord) -> Option<UnixMs> {
         let spec = self.job_spec().filter(|spec| spec.temporary)?;
         let own = self.spec(run.version).ok().filter(|_| project_of(&self.name) != DEFAULT);
@@ -32,7 +34,8 @@ impl ServiceRecord {
         Some(plain).max(self.results_kept_until(run))
     }
 
-    /// Whether it is a temporary job that would be gone by now, but for its results. Its name may then be declared anew.
+    /// Whether this is a temporary job that is retained only for its results. Its name may then be
+    /// reused.
     pub fn is_only_kept(&self, at_ms: UnixMs) -> bool {
         let (Some(job), Some(spec)) = (&self.job, self.job_spec()) else { return false };
         let is_over = |ended: UnixMs| ended.0.saturating_add(spec.keep_for_ms) <= at_ms.0;
@@ -41,7 +44,7 @@ impl ServiceRecord {
             && job.runs.values().any(|run| self.results_kept_until(run).is_some())
     }
 
-    /// Return the number of the run for which a worker's report is news.
+    /// Return the number of the run whose record a worker's report would change.
     pub fn run_with_news(&self, left: &LeftFiles) -> Option<u64> {
         let mut runs = self.job.as_ref()?.runs.iter().rev();
         runs.find(|(_, run)| run.is_news(left)).map(|(number, _)| *number)

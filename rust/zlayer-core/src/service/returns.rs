@@ -50,7 +50,7 @@ impl ServiceRecord {
         if target == spec {
             self.waiting = None;
         } else if self.proven_spec()? == spec {
-            // Its replicas that still run stay.
+            // The replicas of that version that still run are kept.
             self.waiting = None;
             self.rollout.roll_back();
         } else {

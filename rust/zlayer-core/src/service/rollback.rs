@@ -1,4 +1,4 @@
-//! Where a rollback leads if it names no version.
+//! The target of a rollback that names no version.
 //!
 //! It undoes the last change of settings, and only returns to a version that has been rolled out in full. A restart or a new
 //! secret makes a version with the same settings, so such versions count as one. A second rollback changes nothing.
@@ -19,7 +19,7 @@ pub enum Rollback {
     Keeps(u64),
     /// It reverses the last rollout, which began at this version.
     Reverses(u64),
-    /// It returns to this version, which has the last other settings.
+    /// It returns to this version, the latest one with different settings.
     Returns(u64),
     /// Nothing: the last change was a rollback.
     MadeAlready,
@@ -49,7 +49,7 @@ impl ServiceRecord {
             return Rollback::Keeps(target);
         }
         let history = self.history_until(target);
-        // A version that was dropped while it waited has left no trace in the rollout.
+        // A version that was dropped while it waited does not appear in the rollout.
         let is_at_rest = rollout.phase == Phase::Done || rollout.from.is_none();
         if rollout.goes_back || is_at_rest && !history.contains(&self.newest()) {
             return Rollback::MadeAlready;
@@ -61,7 +61,7 @@ impl ServiceRecord {
         if !is_halted && !history.contains(&from) {
             Rollback::MadeAlready
         } else if rollout.phase != Phase::Done || !self.is_same(from, target) {
-            // Until a restart is done, the version before it still has the earlier values of its secrets.
+            // Until a restart is done, the previous version still has the earlier secret values.
             Rollback::Reverses(from)
         } else {
             self.earlier_version().map_or(Rollback::OnlyRestarts, Rollback::Returns)

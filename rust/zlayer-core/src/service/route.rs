@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 use super::error::{ServiceError, invalid};
 use crate::level_range::FeatureLevel;
 
-/// Most hosts of a route. Chosen.
+/// Maximum number of hosts of a route.
 const HOSTS_MAX: usize = 16;
 
-/// Most middlewares of a route.
+/// Maximum number of middlewares of a route.
 const MIDDLEWARES_MAX: usize = 16;
 
 /// Feature level of [`Route::middlewares`].

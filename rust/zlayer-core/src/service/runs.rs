@@ -45,7 +45,8 @@ impl ServiceRecord {
         self.lanes().filter(move |(_, _, lane)| lane.run == run)
     }
 
-    /// Whether a lane belongs to a run that is listed. Until it does not, its node keeps its log and its folder.
+    /// Whether a lane belongs to a retained run. While it does, its node keeps the lane's log and
+    /// directory.
     pub fn lists_lane(&self, fence: u64) -> bool {
         self.job.iter().flat_map(|job| job.runs.values()).any(|run| run.may_have_lane(fence))
             || self.lanes().any(|(_, replica, _)| replica.fence == fence)
@@ -93,20 +94,22 @@ impl ServiceRecord {
         })
     }
 
-    /// Reopen a run that a failed need has cancelled, and have the runs that were cancelled for it follow. Of a run that has just
-    /// been retried, only the latter is left to do.
+    /// Reopen a run that was cancelled by a failed dependency, and mark it so that its own
+    /// cancelled dependents are revived too. A run that has just been retried only needs the mark.
     pub(super) fn revive(&mut self, number: u64, at_ms: UnixMs) -> Result<(), ServiceError> {
         let Some(run) = self.job.as_mut().and_then(|job| job.run_mut(number)) else {
             return invalid("step", format!("there is no run {number}"));
         };
         if run.ended_ms.is_some() && run.failed_need().is_some() {
-            // A retry would take the newest runs of its needs; this one goes on waiting for the same.
+            // A retry would bind to the newest runs of its dependencies; a revived run keeps
+            // waiting for the same runs.
             let mut bound = run.needs.as_ref().map(|needs| needs.bound.clone()).unwrap_or_default();
             for (name, one) in &mut bound {
                 one.is_met &= run.needed_outputs.contains_key(name);
             }
             let spec = self.versions.get(&run.version).map(|version| &version.spec);
-            // Nobody has retried this run, so the tasks that were cancelled singly stay so.
+            // Nobody has retried this run, so the tasks that were cancelled individually stay
+            // cancelled.
             let cancelled = std::mem::take(&mut run.cancelled);
             run.reopen(spec.map_or(0, |spec| spec.retry_policy().retries), at_ms);
             run.cancelled = cancelled;
@@ -224,7 +227,7 @@ impl ServiceRecord {
         Ok(())
     }
 
-    /// Record an outcome of the lane in a slot, as far as that still has the tasks.
+    /// Record an outcome of the lane in a slot, for the tasks that the lane still has.
     pub fn record_outcome(&mut self, slot: u32, outcome: &TaskOutcome, at_ms: UnixMs) {
         let replica = self.slots.get_mut(&slot).and_then(|slot| slot.replicas.last_mut());
         let Some(replica) = replica.filter(|replica| replica.fence == outcome.fence) else {
@@ -250,7 +253,7 @@ impl ServiceRecord {
             if outcome.end.has_run() || outcome.output.is_some() {
                 run.history.iter_mut().for_each(|history| history.add_results(tasks, outcome));
             }
-            // An attempt that has stored none leaves the earlier one in place.
+            // An attempt that stored no checkpoint leaves the earlier checkpoint in place.
             if let (Some(history), Some(checkpoint)) = (&mut run.history, &outcome.checkpoint) {
                 history.checkpoints.insert(tasks.first, Arc::new(checkpoint.clone()));
             }
@@ -268,7 +271,7 @@ impl ServiceRecord {
         {
             timeline.begin(next.first, node, at_ms);
         }
-        // Another start would have no caller.
+        // An interactive task that started again would have no caller attached.
         if outcome.end == TaskEnd::Interrupted
             && version.spec.job.as_ref().is_some_and(|job| job.interactive)
         {
@@ -333,7 +336,8 @@ impl ServiceRecord {
         has_cancelled || !due.is_empty()
     }
 
-    /// Move the schedule on. With `spares_others`, the new run replaces only those of its own owner.
+    /// Advance the schedule. With `spares_others`, the new run replaces only runs of the same
+    /// owner.
     pub fn fire(&mut self, firing: Firing, spares_others: bool, at_ms: UnixMs) {
         let spared: Vec<u64> = self.runs_of_others().filter(|_| spares_others).collect();
         let version = self.rollout.target();
@@ -342,11 +346,11 @@ impl ServiceRecord {
             job.fire(firing, (version, spec), &spared, at_ms);
         }
         self.hold_new_run();
-        // A run that was replaced before it began.
+        // End any run that was replaced before it started.
         self.conclude_runs(at_ms);
     }
 
-    /// Take the part of a step that comes after its replicas were started.
+    /// Apply the part of a step that comes after its replicas were started.
     pub(super) fn hand_out(&mut self, step: &JobStep) -> Result<(), ServiceError> {
         // For a run that the schedule has just added.
         self.begin_histories(step);

@@ -23,7 +23,8 @@ pub(crate) fn may_hold(key: &str, slot: u32, name: &str) -> bool {
     }
 }
 
-/// Return the qualified name by which people know a volume: `SERVICE.SLOT.NAME`, or `NAME` for a shared one.
+/// Return the qualified name that users see for a volume: `SERVICE.SLOT.NAME`, or `NAME` for a
+/// shared one.
 pub fn volume_name(key: &str, slot: u32, name: &str) -> String {
     match shared_name(key) {
         Some(_) => sibling(key, name),

@@ -13,10 +13,11 @@ use super::spec::{Kind, Spec};
 use super::step::{NewReplica, ServiceStep};
 
 impl ServiceRecord {
-    /// Take a step; return the fences of the replicas that it starts.
+    /// Apply a step; return the fences of the replicas that it starts.
     ///
     /// # Arguments
-    /// * `highest_fence` - the highest fence of all services so far; it is counted on.
+    /// * `highest_fence` - the highest fence of all services so far; it is incremented for each new
+    ///   replica.
     ///
     /// # Errors
     /// [`ServiceError`]; the service may be changed in part, so work on a copy.
@@ -75,7 +76,7 @@ impl ServiceRecord {
     /// Record a replica that is started.
     ///
     /// # Errors
-    /// [`ServiceError`]: the slot, the version or the fence can't be.
+    /// [`ServiceError`]: the slot, the version or the fence is invalid.
     pub fn start(
         &mut self,
         slot: u32,
@@ -84,7 +85,7 @@ impl ServiceRecord {
         grant: Allocation,
     ) -> Result<(), ServiceError> {
         let spec = self.spec(version)?;
-        // Slots of a service of one replica on each node are numbered as they come.
+        // Only ordinary services are limited by `wanted`; other kinds number their slots on demand.
         if spec.kind == Kind::Service && slot >= self.wanted {
             return Err(ServiceError::NoSlot { slot, wanted: self.wanted });
         }
@@ -145,7 +146,8 @@ impl ServiceRecord {
         }
     }
 
-    /// Whether the record has the cause of any stop, or what else that feature level has brought.
+    /// Whether the record contains a stop cause, or any other field introduced at the same feature
+    /// level.
     pub fn has_causes(&self) -> bool {
         let runs = self.job.iter().flat_map(|job| job.runs.values());
         self.rollout.forbids_gap
@@ -155,7 +157,7 @@ impl ServiceRecord {
             || runs.flat_map(|run| &run.traces).any(|trace| trace.stop_cause.is_some())
     }
 
-    /// Forget all of that, so that an older release can read the record.
+    /// Clear the fields that `has_causes` checks, so that an older release can read the record.
     pub(crate) fn forget_causes(&mut self) {
         self.rollout.forbids_gap = false;
         for former in &mut self.former {
@@ -190,14 +192,15 @@ impl ServiceRecord {
     pub fn without(&self, fences: &BTreeSet<u64>) -> Self {
         let mut rest = self.clone();
         for (slot, replica) in self.replicas_among(fences) {
-            // It was just listed, so it is there.
+            // The replica was just listed, so this cannot fail.
             let _ = rest.remove(slot, replica.fence);
         }
         rest
     }
 
-    /// Go on from a backup. Replicas get new fences, counted on from `highest_fence`, so their nodes start them once more.
-    /// Those of a singleton, and those on nodes that are not members, are forgotten. So are those of a gang: it starts whole.
+    /// Adjust the service after a restore from backup. Replicas get new fences above
+    /// `highest_fence`, so their nodes restart them. Replicas of a singleton and replicas on
+    /// non-member nodes are dropped, as are those of a gang, which must start together.
     pub fn restore(&mut self, highest_fence: &mut u64, is_member: impl Fn(NodeId) -> bool) {
         let is_singleton = self.current_specs().any(|spec| spec.singleton);
         let gone = self.replicas().filter(|(_, one)| {
@@ -206,7 +209,7 @@ impl ServiceRecord {
         });
         for (slot, fence) in gone.map(|(slot, replica)| (slot, replica.fence)).collect::<Vec<_>>() {
             self.note_cause(slot, fence, StopCause::Restore);
-            // It was just listed, so it is there.
+            // The replica was just listed, so this cannot fail.
             let _ = self.ended(fence);
         }
         for replica in self.slots.values_mut().flat_map(|slot| &mut slot.replicas) {
@@ -228,7 +231,8 @@ impl ServiceRecord {
         replica.ok_or(ServiceError::NoReplica { fence })
     }
 
-    /// Forget a replica of which no process is left; return it, for what it was given.
+    /// Remove a replica that has no process left. Return it, so that the caller can free its
+    /// resources.
     ///
     /// # Errors
     /// [`ServiceError::NoReplica`].

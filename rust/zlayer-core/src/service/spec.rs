@@ -1,4 +1,4 @@
-//! What a person declares.
+//! The specification of a service or job, as a user declares it.
 
 mod checks;
 mod networking;
@@ -22,7 +22,7 @@ use super::requirements::Requirements;
 use super::route::Route;
 use super::volumes::{Volume, VolumeOwner};
 
-/// What a service is: one version of it.
+/// The specification of one version of a service.
 ///
 /// A new key, here or in a nested type, needs a feature level: [`crate::feature_level::spec_levels`] has the steps.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,7 +30,7 @@ use super::volumes::{Volume, VolumeOwner};
 #[serde(deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "independent keys of a stored format")]
 pub struct Spec {
-    /// Which replicas there are.
+    /// Whether this is a replicated service, a per-node service or a job.
     #[serde(default)]
     pub kind: Kind,
     /// Two replicas of it may never run at once.
@@ -62,7 +62,7 @@ pub struct Spec {
     /// Most processes and threads of a replica; none for no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pids: Option<u32>,
-    /// How the health of a replica is found out; none: one that runs is healthy.
+    /// How a replica's health is checked; without a check, a running replica is healthy.
     #[serde(default)]
     pub health: Option<Health>,
     /// When a replica is started again on its node.
@@ -92,7 +92,8 @@ pub struct Spec {
     /// The private networks of a replica; absent for its node's network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<Box<Network>>,
-    /// Process 1 of an image's container is the worker's own. If false, it is the program.
+    /// Whether the worker's own init runs as process 1 in an image's container. If false, the
+    /// program does.
     #[serde(default = "yes", skip_serializing_if = "Clone::clone")]
     pub init: bool,
     /// The file that holds the program; none if the program is installed on the workers.
@@ -158,12 +159,12 @@ fn sigterm() -> u8 {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ServiceKind"))]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
-    /// As many as are wanted, wherever they fit.
+    /// The desired number of replicas, wherever they fit.
     #[default]
     Service,
-    /// One on each node that it fits on.
+    /// One replica on each node where it fits.
     PerNode,
-    /// As many as its tasks need, until these are done.
+    /// As many replicas as the job's tasks need, until those are done.
     Job,
 }
 
@@ -303,17 +304,17 @@ impl Spec {
         self.volumes.iter().filter(|(_, one)| one.shared).map(|(name, _)| name.as_str())
     }
 
-    /// Whether it names any of those.
+    /// Whether the spec uses any shared volume.
     pub fn has_shared_volumes(&self) -> bool {
         self.shared_volumes().next().is_some()
     }
 
-    /// Whether it names this one.
+    /// Whether the spec uses the shared volume with this name.
     pub fn shares(&self, name: &str) -> bool {
         self.volumes.get(name).is_some_and(|one| one.shared)
     }
 
-    /// Return the member whose own account its replicas give their volumes to.
+    /// Return the member whose account owns the replicas' volumes.
     pub(crate) fn volume_owner(&self) -> Option<VolumeOwner> {
         let user = self.user.as_ref().filter(|_| !self.owner.is_empty())?;
         Some(VolumeOwner { token: self.owner.clone(), user: user.clone() })

@@ -17,14 +17,15 @@ use crate::workload::stop_cause::StopCause;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ServiceStep {
-    /// What its needs change, before all else.
+    /// Changes caused by the service's dependencies, applied first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub needs: Vec<NeedsStep>,
     /// Lost nodes whose replicas are forgotten, with [`crate::record::NodeRecord::epoch`]. A worker that is back runs what is
     /// assigned: the step is refused then.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub lost: BTreeMap<NodeId, u64>,
-    /// Fences of replicas to forget: no process is left of them, or they were lost for too long. They go first.
+    /// Fences of replicas to forget: no process is left of them, or they were lost for too long.
+    /// They are removed before any stop or start.
     pub forget: Vec<u64>,
     /// Fences of replicas to stop.
     pub stop: Vec<u64>,
@@ -36,7 +37,7 @@ pub struct ServiceStep {
     pub leave: Vec<u64>,
     /// Replicas to start, each with its place.
     pub start: Vec<NewReplica>,
-    /// Where the rollout stands then; none if that does not change.
+    /// The new rollout state; none if it is unchanged.
     pub rollout: Option<Rollout>,
     /// What happens to the runs and tasks of a job.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -54,12 +55,12 @@ pub struct NewReplica {
     pub slot: u32,
     /// Version that it runs.
     pub version: u64,
-    /// What it was given.
+    /// The node, ports and devices allocated to the replica.
     pub grant: Allocation,
 }
 
 impl ServiceStep {
-    /// Give the replicas that it stops and forgets their causes, by fence.
+    /// Set the causes, given by fence, of the replicas that this step stops or forgets.
     pub fn set_causes(&mut self, causes: &BTreeMap<u64, StopCause>) {
         self.causes.clear();
         for cause in self.stop.iter().chain(&self.forget).map(|fence| causes.get(fence).copied()) {

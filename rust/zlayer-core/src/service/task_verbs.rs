@@ -1,4 +1,5 @@
-//! The verbs on single tasks of a run. They only mark the tasks: the next decision stops their lanes.
+//! Operations on individual tasks of a run. They only mark the tasks; the next scheduling decision
+//! stops their lanes.
 
 use std::collections::BTreeSet;
 
@@ -64,7 +65,7 @@ impl ServiceRecord {
             let which = if ranges.is_some() { "none of these tasks" } else { "no task" };
             return invalid("tasks", format!("{which} of run {number} of {name} is running"));
         }
-        // The lanes of an earlier request were stopped by its entry.
+        // Overwriting is safe: the log entry of an earlier request has already stopped its lanes.
         if let Some(run) = self.job.as_mut().and_then(|job| job.run_mut(number)) {
             run.requeued = fences;
         }

@@ -1,4 +1,4 @@
-//! What a person asks of a service.
+//! Operations that a user can request on a service.
 
 use std::fmt;
 
@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::spec::Spec;
 use crate::job::JobVerb;
 
-/// What a person asks of a service. JSON form: `{"scale": {"replicas": 3}}`, or `"restart"`.
+/// An operation that a user requests on a service. JSON form: `{"scale": {"replicas": 3}}`, or
+/// `"restart"`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Verb"))]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
@@ -36,9 +37,9 @@ pub enum ServiceVerb {
     Stop,
     /// Run the replicas of a stopped service again.
     Start,
-    /// Begin no further slot of the rollout.
+    /// Pause the rollout: update no further slot.
     Pause,
-    /// Go on after a pause or a hold.
+    /// Resume a paused or held rollout.
     Resume,
     /// Return to an earlier version.
     RollBack {

@@ -18,7 +18,8 @@ use super::spec::{Kind, Run, Spec};
 use super::verb::ServiceVerb;
 
 impl VersionRecord {
-    /// Check the declaration, and say in it which service the programs of nodes have to have asked for.
+    /// Validate the spec and, for an attached service, record the name that a node's program must
+    /// have registered.
     fn of(mut self, service: &str) -> Result<Self, ServiceError> {
         self.spec.complete_job();
         self.spec.check()?;
@@ -72,7 +73,8 @@ impl ServiceRecord {
         Ok(service)
     }
 
-    /// Carry out what a person asks, for a service that exists; what follows for its replicas is a [`super::ServiceStep`].
+    /// Apply a user's request to an existing service. The resulting replica changes are a
+    /// [`super::ServiceStep`].
     ///
     /// # Errors
     /// [`ServiceError`]; the service may be changed in part, so work on a copy.
@@ -101,7 +103,8 @@ impl ServiceRecord {
                 let (before, former) = (self.rollout.target(), self.job_spec().cloned());
                 let is_anew = self.is_only_kept(at_ms);
                 if is_anew && self.spec(before) == Ok(&version.clone().of(&self.name)?.spec) {
-                    // Its own version tells a worker that the run shares no folder with the kept one.
+                    // A new version tells workers that this run shares no directory with the
+                    // retained run.
                     let number = self.add_version(version.of(&self.name)?);
                     self.roll_out(number);
                 } else {
@@ -146,7 +149,7 @@ impl ServiceRecord {
                     return invalid("to", "there is no earlier version to roll back to");
                 }
             }
-            // Which replicas move is for the step to say.
+            // The accompanying step says which replicas move.
             ServiceVerb::Rebalance { .. } => {}
             ServiceVerb::Remove => self.intent = Intent::Remove,
             ServiceVerb::Job(verb) => return self.carry_out_on_job(verb, at_ms, by),
@@ -162,7 +165,7 @@ impl ServiceRecord {
         let version = version.of(&self.name)?;
         let (target, declared) = (self.rollout.target(), self.declared());
         if self.waiting.is_some() && self.spec(declared) == Ok(&version.spec) {
-            // It now waits for the newest runs.
+            // The waiting version now waits for the newest runs of its dependencies.
             self.wait_for_needs(declared);
             // Without needs, it has only waited for its route to be taken over.
             if self.waiting.is_none() {
@@ -190,7 +193,7 @@ impl ServiceRecord {
         Ok(number)
     }
 
-    /// Have this version of a service wait if it has needs, in place of any that did.
+    /// Make this version wait if it has dependencies, replacing any version that was waiting.
     fn wait_for_needs(&mut self, version: u64) {
         let waits = self.spec(version).is_ok_and(|spec| !spec.is_job() && !spec.needs.is_empty());
         self.waiting = waits.then(|| Box::new(WaitingVersion { version, needs: Needs::default() }));
@@ -229,7 +232,7 @@ impl ServiceRecord {
         Ok(())
     }
 
-    /// The version that ran everywhere last; none while the first one is on its way.
+    /// Return the last version that was fully rolled out; none during the first rollout.
     pub(super) fn proven(&self) -> Option<u64> {
         match self.rollout.phase {
             Phase::Done => Some(self.rollout.to),
@@ -252,7 +255,7 @@ impl ServiceRecord {
     /// Change the number of replicas that are wanted.
     ///
     /// # Errors
-    /// [`ServiceError::Invalid`]: above the limit, or no number of this service's is free to choose.
+    /// [`ServiceError::Invalid`]: above the limit, or not allowed for this kind of service.
     pub fn scale(&mut self, wanted: u32) -> Result<(), ServiceError> {
         if wanted > REPLICAS_MAX {
             return invalid("replicas", format!("must be at most {REPLICAS_MAX}, got {wanted}"));

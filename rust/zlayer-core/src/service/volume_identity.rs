@@ -14,17 +14,19 @@ use crate::time::UnixMs;
 /// Level from which on volumes have identities, and workers report those on their disks.
 pub const VOLUME_IDENTITY_LEVEL: FeatureLevel = 6;
 
-/// Time after which a hold that is not renewed ends, milliseconds. Chosen: several renewals and an election.
+/// Time after which a hold that is not renewed ends, milliseconds. This covers several renewals
+/// and an election.
 pub const HOLD_MS: u64 = 15_000;
 
-/// Which data is a volume's own.
+/// Identifies the copy of the data that belongs to a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct VolumeIdentity {
     /// Id of the copy. 0: a worker without identities has made it, so it is the folder of this name on its node.
     pub id: u64,
-    /// Whether it was made. Until then its worker may make it, and starts no program on it.
+    /// Whether the copy has been created. Until then its worker may create it, and starts no
+    /// program on it.
     pub made: bool,
 }
 
@@ -58,11 +60,11 @@ pub enum VolumeChange {
     Hold,
     /// Keep the hold. Refused once it has ended, since a replica may have changed the data.
     Renew,
-    /// The same, before the source of a move is marked as superseded.
+    /// Renew the hold, and record that the source of a move is about to be marked as superseded.
     HandOver,
-    /// End the hold, and go on with the data as it was.
+    /// End the hold, and keep using the existing data.
     Release,
-    /// End the hold, and go on with other copies.
+    /// End the hold, and switch to other copies.
     Switch {
         /// The node that has them.
         node_id: NodeId,
@@ -81,7 +83,7 @@ pub struct VolumeNote {
     pub name: String,
     /// The node that has its data.
     pub node: NodeId,
-    /// Which copy of the data is its own.
+    /// Which copy of the data belongs to the volume.
     pub identity: VolumeIdentity,
     /// It is the shared volume of this name, not one of the slot's own.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -12,10 +12,10 @@ use crate::names::labels::is_name;
 use crate::record::NodeId;
 use crate::time::UnixMs;
 
-/// Most volumes of one declaration. Chosen.
+/// Maximum number of volumes of one declaration.
 const DECLARED_MAX: usize = 16;
 
-/// Most bytes of a path. Chosen: an entry of the log stays small.
+/// Maximum length of a path in bytes. This keeps a log entry small.
 pub(super) const PATH_MAX: usize = 512;
 
 /// A folder that a replica is given.
@@ -35,7 +35,7 @@ pub struct Volume {
     /// Where a container sees it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<String>,
-    /// When it is made, it gets the files that the image has at that path.
+    /// Whether a new volume is filled with the files that the image has at that path.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub seed: bool,
 }
@@ -54,11 +54,13 @@ pub struct SlotVolumes {
     /// What keeps the slot without a replica.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold: Option<Hold>,
-    /// Moves that were given up after their source may have been marked as superseded. A mark has the number at its time, and
-    /// is void once this is higher. A backup from before the move has no higher number, so it can't bring stale data back.
+    /// Number of moves that were aborted after their source may have been marked as superseded. A
+    /// mark stores this count, and is void once the count is higher. A backup from before the move
+    /// has no higher count, so it can't bring stale data back.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub failed_moves: u32,
-    /// The members whose own accounts had them last, by name. That outlasts the declaration and the service.
+    /// The member whose account last owned each volume, by volume name. This outlives the spec and
+    /// the service.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub owners: BTreeMap<String, VolumeOwner>,
 }
@@ -112,7 +114,7 @@ impl SlotVolumes {
         };
     }
 
-    /// Go on with the data as it was.
+    /// End the hold, and keep using the existing data.
     pub(crate) fn end_hold(&mut self) {
         if self.hold.take().is_some_and(|hold| hold.is_handed_over) {
             self.failed_moves = self.failed_moves.saturating_add(1);
@@ -150,7 +152,7 @@ impl Volumes {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// Return those of one slot.
+    /// Return the volumes of one slot.
     pub fn of_slot(&self, service: &str, slot: u32) -> Option<&SlotVolumes> {
         self.0.get(service)?.get(&slot)
     }
@@ -164,12 +166,12 @@ impl Volumes {
         names.filter_map(move |name| Some((name, self.of_slot(&shared_key(service, name), 0)?)))
     }
 
-    /// Return a copy of those of one service.
+    /// Return a copy of the volumes of one service.
     pub fn of_service(&self, service: &str) -> ServiceVolumes {
         self.0.get(service).map(|own| ServiceVolumes::clone(own)).unwrap_or_default()
     }
 
-    /// Return the slots of one service that have any.
+    /// Return the slots of one service that have volumes.
     pub fn slots_of(&self, service: &str) -> impl Iterator<Item = (u32, &SlotVolumes)> + use<'_> {
         self.0.get(service).into_iter().flat_map(|all| all.iter().map(|(slot, own)| (*slot, own)))
     }
@@ -185,7 +187,8 @@ impl Volumes {
             && copy.superseded_at.is_none_or(|at| at < own.failed_moves || is_moving)
     }
 
-    /// Go on from a backup. Any volume may have been made since, and any move may have been completed.
+    /// Adjust the records after a restore from backup. Any volume may have been created since, and
+    /// any move may have been completed.
     pub(crate) fn restore(&mut self) {
         for own in
             Arc::make_mut(&mut self.0).values_mut().flat_map(|all| Arc::make_mut(all).values_mut())
@@ -195,13 +198,13 @@ impl Volumes {
         }
     }
 
-    /// Return the slots that have any, in order of service and slot.
+    /// Return the slots that have volumes, in order of service and slot.
     pub fn slots(&self) -> impl Iterator<Item = (&str, u32, &SlotVolumes)> {
         let services = self.0.iter();
         services.flat_map(|(name, all)| all.iter().map(move |(slot, own)| (&**name, *slot, own)))
     }
 
-    /// Replace those of one service.
+    /// Replace the volumes of one service.
     pub(crate) fn set(&mut self, service: &str, volumes: ServiceVolumes) {
         if !volumes.is_empty() {
             Arc::make_mut(&mut self.0).insert(service.to_owned(), Arc::new(volumes));

@@ -1,4 +1,4 @@
-//! The changes that its needs make to a service or job.
+//! Changes to a service or job that are caused by its dependencies (`needs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -133,7 +133,7 @@ impl ServiceRecord {
             NeedsStep::Restart(name) => {
                 let paused = self.rollout.paused;
                 self.carry_out(&ServiceVerb::Restart, at_ms, &self.target_owner())?;
-                // The version that an operator has stopped must not spread.
+                // A rollout that an operator paused must stay paused.
                 self.rollout.paused = paused;
                 if let Some(version) = self.versions.values_mut().next_back() {
                     let note: &mut VersionNote =

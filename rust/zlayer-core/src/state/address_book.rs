@@ -10,11 +10,12 @@ use crate::record::NodeId;
 use crate::resources::ServiceId;
 use crate::service::ServiceRecord;
 
-/// The addresses of nodes, and where the search for a free one goes on. Of feature level 7.
+/// The private addresses of nodes, and the allocation cursor. Requires feature level 7.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct AddressBook {
-    /// The number that was given last. They are given in a cycle, so that one is used again as late as possible.
+    /// The number allocated last. Allocation is cyclic, so that a number is reused as late as
+    /// possible.
     pub(super) last: u16,
     /// Of each node that has been in a network: the two ends of the link between the host and its hub.
     pub(super) nodes: BTreeMap<NodeId, [HostNumber; 2]>,
@@ -26,14 +27,16 @@ impl AddressBook {
         self.last == 0
     }
 
-    /// Go on half a cycle later, after a restore: the next numbers may have been given since the backup.
+    /// Advance the cursor by half a cycle after a restore, because the next numbers may have been
+    /// allocated since the backup.
     pub(super) fn skip(&mut self) {
         if !self.is_empty() {
             self.last = self.last.wrapping_add(1 << 15).max(1);
         }
     }
 
-    /// Give the next number that is not `used`. Some programs take addresses that end in 0 or 255 for broadcasts.
+    /// Allocate the next number that is not `used`. Skip addresses that end in 0 or 255, which some
+    /// programs treat as broadcasts.
     pub(super) fn take(&mut self, used: &mut BTreeSet<HostNumber>) -> Option<HostNumber> {
         let cycle = (1..=u16::MAX).map(|step| self.last.wrapping_add(step));
         let ordinary = cycle.filter(|number| !matches!(number & 0xff, 0 | 0xff));

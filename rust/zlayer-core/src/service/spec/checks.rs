@@ -14,23 +14,23 @@ use crate::service::process::{Limit, Logs, check_signal, is_command};
 use crate::service::volumes;
 use crate::workload::needs::{JOB_NEEDS_MAX, NEEDS_MAX, variable_name};
 
-/// Most words of a command.
+/// Maximum number of words of a command.
 const WORDS_MAX: usize = 256;
 
-/// Most bytes of a command, and of an environment. It keeps an entry of the log small.
+/// Maximum size in bytes of a command, and of an environment. It keeps an entry of the log small.
 const BYTES_MAX: usize = 32 << 10;
 
-/// Most bytes of the command of a build. A longer script belongs in the artifact.
+/// Maximum size in bytes of the command of a build. A longer script belongs in the artifact.
 const BUILD_MAX: usize = 4 << 10;
 
-/// Highest limit of processes. Derived: the kernel accepts none above it.
+/// Highest limit of processes. The kernel accepts none above it.
 const PIDS_MAX: u32 = 4_194_304;
 
 impl Spec {
     /// Check what can be checked without a fleet.
     ///
     /// # Errors
-    /// [`ServiceError::Invalid`] that names the first field that can't be as it is.
+    /// [`ServiceError::Invalid`] that names the first invalid field.
     pub fn check(&self) -> Result<(), ServiceError> {
         match &self.run {
             Run::Exec(words) if !is_command(words) && !self.takes_as_arguments(words) => {
@@ -125,7 +125,7 @@ impl Spec {
         Ok(())
     }
 
-    /// Refuse what has no meaning for work that finishes.
+    /// Reject settings that do not apply to jobs.
     fn check_job(&self) -> Result<(), ServiceError> {
         let of_services = [
             ("kind", self.kind == Kind::PerNode, "per_node"),
@@ -150,7 +150,7 @@ impl Spec {
         checked.or_else(|(field, why)| invalid(&format!("job.{field}"), why))
     }
 
-    /// Refuse what a worker does to processes alone.
+    /// Reject settings that apply only to processes, which an attached service does not have.
     fn check_attached(&self) -> Result<(), ServiceError> {
         let of_processes = [
             ("sandbox", self.sandbox),
@@ -226,7 +226,7 @@ impl Spec {
     }
 }
 
-/// Whether the text is `module:function`, both of Python's names with dots.
+/// Whether the text is `module:function`, where both parts are dotted Python names.
 fn is_function(text: &str) -> bool {
     let is_path = |path: &str| {
         path.split('.').all(|name| {

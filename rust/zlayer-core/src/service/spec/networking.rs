@@ -1,4 +1,4 @@
-//! What follows from a declaration's `network`, or from its having none.
+//! Ports and networking derived from a spec, with or without `network`.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,8 @@ use crate::resources::PortDemand;
 use crate::service::error::{ServiceError, invalid};
 use crate::service::network::PublishedPort;
 
-/// The variable by which Traefik polls for routes, and the path of those. Ingresses of all releases have both.
+/// The variable that holds Traefik's polling URL, and the path in that URL. The ingress specs of
+/// all releases contain both.
 const INGRESS_POLL: (&str, &str) = ("TRAEFIK_PROVIDERS_HTTP_ENDPOINT", "/api/v1/discovery/traefik");
 
 impl Spec {
