@@ -36,6 +36,8 @@ _EVENTS_MAX = 1024
 _FEED_SECS = 1.0
 
 _sessions: weakref.WeakSet[Session] = weakref.WeakSet()
+#: Whether `feed_watchdogs` is running.
+_is_feeding = False
 
 
 async def feed_watchdogs() -> None:
@@ -44,10 +46,15 @@ async def feed_watchdogs() -> None:
     After 30 s without that, a session reports its node as stalled. Only daemons call this: a
     program that embeds a worker may block its loop, or hold the GIL, for any time.
     """
-    while True:
-        for session in [*_sessions]:
-            session.feed_watchdog()
-        await asyncio.sleep(_FEED_SECS)
+    global _is_feeding
+    _is_feeding = True
+    try:
+        while True:
+            for session in [*_sessions]:
+                session.feed_watchdog()
+            await asyncio.sleep(_FEED_SECS)
+    finally:
+        _is_feeding = False
 
 
 class Session:
@@ -70,6 +77,8 @@ class Session:
         #: A stopped client, with which `thread_answers` pings the session's thread.
         self._echo: Client | None = None
         _sessions.add(self)
+        if _is_feeding:  # The loop may stall before the next regular feeding.
+            self.feed_watchdog()
 
     @classmethod
     def start(cls, options: SessionOptions) -> Session:

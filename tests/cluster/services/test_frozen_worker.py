@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.harness import ZLAYERD, Server, cluster, event_kinds, eventually
+from tests.harness import ZLAYERD, Process, Server, cluster, event_kinds, eventually
 from tests.patience import PATIENCE
 from zlayer_native.replicas.guard import GuardClient, end_guard
 
@@ -27,6 +27,17 @@ from zlayer_native.cli.run import run
 thaw = sys.argv.pop(1)
 signal.signal(signal.SIGUSR1, lambda *_: open(thaw).close())
 run()
+"""
+#: A program that embeds a worker, and then holds the GIL.
+EMBEDDER = """
+import ctypes, sys, zlayer_native as zl
+server, token, folder = sys.argv[1:]
+worker = zl.Worker(servers=[server], token_file=token, data_dir=folder, name="embedder")
+worker.service("embedded")(print)
+with worker:
+    worker.wait_ready(600)
+    print("holding the GIL", flush=True)
+    ctypes.PyDLL(None).sleep(600)
 """
 
 
@@ -77,9 +88,13 @@ async def test_a_guard_whose_log_is_blocked_answers(tmp_path: Path) -> None:
             await end_guard(tmp_path, timeout_ms=0)
 
 
-def test_a_frozen_daemon_is_stalled_without_a_new_assignment(tmp_path: Path) -> None:
+def test_a_frozen_daemon_is_stalled_and_a_program_that_holds_the_gil_is_not(tmp_path: Path) -> None:
     os.mkfifo(thaw := tmp_path / "thaw")
-    with cluster(tmp_path) as server:
+    with cluster(tmp_path) as server, contextlib.ExitStack() as exits:
+        arguments = [server.workers, str(server.token()), str(tmp_path / "embedder")]
+        embedder = Process(arguments, tmp_path / "embedder.log", [sys.executable, "-c", EMBEDDER])
+        exits.callback(embedder.close)
+        eventually(lambda: "holding" in embedder.text(), within=PATIENCE, what=embedder.text)
         program = [sys.executable, "-c", FREEZABLE, str(thaw)]
         worker = server.start_worker("a", server.token(), program=program)
         run_service(server)
@@ -98,3 +113,5 @@ def test_a_frozen_daemon_is_stalled_without_a_new_assignment(tmp_path: Path) -> 
         assert "1 node stalled" in status.stdout
         thaw.write_text("")
         wait_for_event("stall_ended")
+        assert server.states()["embedder"] == "Ready"
+        assert "stalled" not in event_kinds(server.events(), "embedder")
