@@ -7,7 +7,8 @@ use crate::assignment::{Assignment, NodeAssignments};
 use crate::record::NodeId;
 use crate::service::ServiceRecord;
 
-/// Changes that are remembered, to find the nodes that changed since an entry. Chosen: a server looks after each entry.
+/// Number of changes retained for finding the nodes that changed since an entry. A server checks
+/// after every entry.
 const CHANGES_MAX: usize = 65_536;
 
 /// Assignments by node.
@@ -92,7 +93,8 @@ impl AssignmentIndex {
         self.changes.back().map_or(self.forgotten, |(index, _)| *index)
     }
 
-    /// Nodes whose assignments changed after an entry; `None`: too many, look at all.
+    /// Return the nodes whose assignments changed after an entry; `None` if the history is too
+    /// short, so the caller must check all nodes.
     pub(super) fn changed_after(&self, index: u64) -> Option<BTreeSet<NodeId>> {
         if index < self.forgotten {
             return None;

@@ -11,8 +11,9 @@ const TOKEN_LIFE_MS_MAX: u64 = 25 * 3_600_000;
 impl State {
     /// Return whether the first release wrote a token's record.
     ///
-    /// Records look the same in all releases, but their events do not: later releases name who made a token, and the first one
-    /// did not. All of its tokens are older than any other. Where the events that would decide it were dropped, the answer is no.
+    /// Records look the same in all releases, but their events do not: later releases name who made
+    /// a token, and the first one did not. All of its tokens are older than any other. Where the
+    /// events that would decide it were dropped, this returns false.
     pub fn is_token_of_first_release(&self, jti: &str) -> bool {
         self.tokens.get(jti).is_some_and(|token| self.precedes_later_tokens(token))
     }
@@ -41,7 +42,8 @@ impl State {
 
 /// Return what a snapshot of the first release has dropped, by class. It kept the newest events of all classes together.
 ///
-/// The classes of the others are not known, so they count as changes of liveness, which most events are.
+/// The classes of the dropped events are unknown, so they count as changes of liveness, which most
+/// events are.
 pub(super) fn dropped_events(kept: &[EventRecord]) -> Vec<Dropped> {
     let revision = kept.first().map_or(0, |first| first.revision.saturating_sub(1));
     let count = |class| if class == EventClass::Liveness { revision } else { 0 };

@@ -27,10 +27,11 @@ use crate::project::is_qualified;
 use crate::record::{CERTIFICATES_KEPT, CertificateRecord, NodeRecord, TokenRecord};
 use crate::service::{ServiceRecord, is_volume_name, may_hold};
 
-/// Largest index, revision or node id: what no cluster reaches, and leaves room to count on.
+/// Largest accepted index, revision or node id. No cluster reaches it, and it leaves room to keep
+/// counting.
 const COUNTER_MAX: u64 = 1 << 62;
 
-/// Most characters of a record's name that an error repeats.
+/// Maximum number of characters of a record's name that an error repeats.
 const ECHO_MAX: usize = 64;
 
 /// A record that no command would have made.
@@ -44,7 +45,7 @@ pub struct ContentsError {
 
 type Checked = Result<(), ContentsError>;
 
-/// Name the record that an error is about.
+/// Return a function that attaches the record's name to a refusal.
 fn of(record: impl FnOnce() -> String) -> impl FnOnce(Refusal) -> ContentsError {
     move |refusal| ContentsError { record: record(), why: printable(&refusal.to_string()) }
 }

@@ -31,8 +31,8 @@ use crate::usage::Ledger;
 /// Result of applying a command: its outcome, or a refusal, which has changed nothing.
 pub(super) type Applied = Result<Outcome, Refusal>;
 
-/// The control state. A clone shares the records, and of nodes and values also the maps: it takes about as long for many of
-/// them as for few.
+/// The control state. A clone shares the records, and also the maps of nodes and values, so its
+/// cost hardly depends on their number.
 ///
 /// Serialises to a snapshot, in any format that names fields.
 #[derive(Debug, Clone)]
@@ -42,12 +42,13 @@ pub struct State {
     pub(super) applied_index: u64,
     /// By how much `applied_index` is ahead of the log: a batch is one entry, and takes an index for each write.
     pub(super) extra_indexes: u64,
-    /// Newest stamp, clamped to be non-decreasing; only `CorrectClock` sets it back.
+    /// Newest timestamp, clamped to be non-decreasing; only `CorrectClock` sets it back.
     pub(super) now: UnixMs,
     pub(super) digest: Digest,
     pub(super) next_node_id: NodeId,
     pub(super) nodes: SharedMap<NodeId, Arc<NodeRecord>>,
-    /// Clients: identities without a lease, with the fields that they share with nodes. Ids are of one sequence.
+    /// Clients: identities without a lease, with the fields that they share with nodes. Clients and
+    /// nodes share one sequence of ids.
     pub(super) clients: SharedMap<NodeId, Arc<NodeRecord>>,
     pub(super) tokens: BTreeMap<String, Arc<TokenRecord>>,
     /// Projects by name, without `default`.
@@ -65,7 +66,7 @@ pub struct State {
     pub(super) ca_certificate: String,
     /// The active feature level.
     pub(super) feature_level: FeatureLevel,
-    /// Whether an operator holds it.
+    /// Whether an operator holds the feature level.
     pub(super) feature_level_held: bool,
     pub(super) servers: BTreeMap<NodeId, Arc<ServerRecord>>,
     /// Ids of servers that were nodes themselves and were removed. They are below the counted ids of workers.
@@ -91,9 +92,10 @@ pub struct State {
     /// The services and jobs that keep a version which uses private networks. Derived from the services.
     pub(super) network_users: BTreeSet<ServiceId>,
     pub(super) ledger: Ledger,
-    /// Changes of desired state, in a cluster without a vote.
+    /// Changes of desired state, in mode `static`.
     pub(super) lineages: BTreeMap<ItemKey, Lineage>,
-    /// What did not count of two declarations, by the service's name, until somebody changes the service.
+    /// The declaration that lost a conflict, by service name, kept until the service is changed
+    /// again.
     pub(super) superseded: BTreeMap<String, Superseded>,
     pub(super) events: EventLog,
 }
@@ -210,8 +212,8 @@ impl State {
         self.events.read(query)
     }
 
-    /// Move the events together in memory; nothing else changes. Where much else was freed, each of them would keep a page of
-    /// the heap resident.
+    /// Compact the events in memory; nothing else changes. After much other memory was freed, each
+    /// scattered event would keep a heap page resident.
     pub fn repack_events(&mut self) {
         self.events.repack();
     }
@@ -237,7 +239,8 @@ impl State {
         self.applied_index
     }
 
-    /// Return the newest stamp of an entry, clamped to be non-decreasing between two corrections of the clock.
+    /// Return the newest timestamp of an entry, clamped to be non-decreasing between two
+    /// corrections of the clock.
     pub fn stamp(&self) -> UnixMs {
         self.now
     }

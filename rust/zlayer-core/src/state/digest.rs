@@ -72,7 +72,8 @@ impl Digest {
     }
 }
 
-/// A value whose serialisation failed by itself. None of the records does.
+/// A value whose serialisation failed in its own `Serialize` impl. That happens for none of the
+/// records.
 #[derive(Debug)]
 pub(super) struct Unhashable;
 
@@ -239,7 +240,7 @@ impl Serializer for &mut Digest {
     }
 }
 
-/// Compounds: a mark, the members, a mark.
+/// Compound values are hashed as an opening tag, the members, and a closing tag.
 macro_rules! compounds {
     ($($trait:ident::$member:ident;)*) => {
         $(impl $trait for &mut Digest {

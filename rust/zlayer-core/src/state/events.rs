@@ -9,14 +9,14 @@ use super::limits::NODES_MAX;
 use crate::events::record::{EventClass, EventRecord};
 use crate::time::UnixMs;
 
-/// Events of each class that are kept in any fleet. Chosen: some 2 MiB, and weeks of a quiet fleet.
+/// Minimum number of events retained per class: about 2 MiB, or weeks of a quiet fleet.
 pub const EVENTS_KEPT_MIN: usize = 10_000;
 
-/// Events of each class that are kept in the largest fleet. Derived: one for each node.
+/// Events of each class that are kept in the largest fleet. One for each node.
 pub const EVENTS_KEPT_MAX: usize = NODES_MAX;
 
-/// Events of each class that are kept for each node. Chosen: a fleet that enrols, and one that is drained and removed
-/// node by node, is remembered whole, and before it another one of the same size.
+/// Number of events retained per class and node. This covers the enrolment, or the node-by-node
+/// drain and removal, of two whole fleets of the current size.
 const EVENTS_KEPT_PER_NODE: usize = 2;
 
 /// Return the number of events of each class that are kept in a fleet of `nodes` nodes.
@@ -29,8 +29,8 @@ pub fn events_kept(nodes: usize) -> usize {
 pub struct EventsPage {
     /// Oldest first.
     pub events: Vec<EventRecord>,
-    /// Revision from which on every event of the asked classes is kept; one above the newest when there is none. Of
-    /// older ones some are kept.
+    /// Revision from which every event of the requested classes is retained; one above the newest
+    /// when there is none. Some older events may be retained too.
     pub first_kept: u64,
     /// Newest revision of all classes; 0 before the first event.
     pub last_revision: u64,
@@ -47,7 +47,7 @@ pub struct EventsQuery {
     /// Only revisions below this, and of those the newest; `None`: the oldest of all.
     #[serde(default)]
     pub before: Option<u64>,
-    /// Events at most.
+    /// Maximum number of events.
     pub limit: usize,
     /// Only these classes; empty: all.
     #[serde(default)]
@@ -217,8 +217,8 @@ impl EventLog {
         &ring.events[ring.events.len() - 1]
     }
 
-    /// Move all revisions on by `count`, as if so many events had been dropped before the first one: whoever has read
-    /// some of them is told to begin anew.
+    /// Advance all revisions by `count`, as if that many events had been dropped before the first
+    /// one. Existing readers are then told to start over.
     pub(super) fn skip(&mut self, count: u64) {
         if self.last_revision == 0 {
             return;
@@ -243,7 +243,7 @@ impl EventLog {
         }
     }
 
-    /// Cuts the times of events after `to` to it, so that they stay in order.
+    /// Clamp the timestamps of events to `to`, so that they stay in order.
     pub(super) fn cut_times(&mut self, to: UnixMs) {
         for ring in &mut self.rings {
             for event in ring.events.iter_mut().rev().take_while(|event| event.at_ms > to) {

@@ -5,10 +5,11 @@ use crate::record::{CERTIFICATES_KEPT, NodeId};
 use crate::state::shared_map::SharedMap;
 use crate::time::UnixMs;
 
-/// Most keys, held and remembered. Derived: all certificates of a full fleet, and one more for each node.
+/// Maximum number of keys, held and remembered. All certificates of a full fleet, and one more for
+/// each node.
 pub const KEYS_MAX: usize = NODES_MAX * (CERTIFICATES_KEPT + 1);
 
-/// Remembered keys that one entry forgets at most, so that no entry takes long. Chosen.
+/// Maximum number of remembered keys that one entry forgets, so that no entry takes long to apply.
 const FORGET_MAX: usize = 64;
 
 /// SHA-256 of a `SubjectPublicKeyInfo`.
@@ -47,7 +48,7 @@ pub(super) fn format(key: &KeyHash) -> String {
 /// A key that no record holds any more, while a certificate of it may still be valid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct RememberedKey {
-    /// When the last certificate of it ends.
+    /// When the last certificate for the key expires.
     pub(super) until: UnixMs,
     pub(super) key: KeyHash,
     /// Id of the node that held it.

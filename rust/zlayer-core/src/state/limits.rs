@@ -1,47 +1,51 @@
-//! Limits that several parts of the state share, and those that every way into the cluster goes by.
+//! Limits that several parts of the state share, and limits that all of the cluster's interfaces
+//! enforce.
 //!
-//! What one of Python, the command line, HTTP and gRPC accepts, each of the others can write, list and watch. Python reads the
-//! numbers that it needs from [`limits_by_name`].
+//! Anything that Python, the command line, HTTP or gRPC accepts can be written, listed and watched
+//! through each of the others. Python reads the numbers that it needs from [`limits_by_name`].
 
-/// Most nodes. Chosen: ten times the fleet that the design is measured with.
+/// Maximum number of nodes, ten times the fleet size that is benchmarked.
 pub const NODES_MAX: usize = 100_000;
 
-/// Most bytes of a key, or of a lock's name. Chosen.
+/// Maximum size in bytes of a key, or of a lock's name.
 pub const KEY_BYTES_MAX: usize = 256;
 
-/// Most bytes of a value. Chosen: a configuration, not a file.
+/// Maximum size of a value in bytes. Values are meant for configuration, not for files.
 pub const VALUE_BYTES_MAX: usize = 64 * 1024;
 
-/// Most keys. Chosen.
+/// Maximum number of keys.
 pub const VALUES_MAX: usize = 100_000;
 
-/// Most bytes of all keys and values. Chosen: every snapshot holds all of them.
+/// Maximum size in bytes of all keys and values. Every snapshot holds all of them.
 pub const VALUES_BYTES_MAX: usize = 64 << 20;
 
-/// Most bytes of the declarations of all services, as JSON, with every version that is kept. The leader checks it before it
-/// proposes. Chosen: ten versions of 10,000 ordinary services.
+/// Maximum size of the declarations of all services, as JSON, with every version that is kept. The
+/// leader checks it before it proposes. This allows ten versions of 10,000 ordinary services.
 pub const SERVICES_BYTES_MAX: usize = 100 << 20;
 
-/// Most bytes of a request that writes values, by gRPC or HTTP. Derived: the largest value fits in base64 with every character
-/// escaped.
+/// Maximum size in bytes of a request that writes values, by gRPC or HTTP. The largest value fits
+/// in base64 with every character escaped.
 pub const REQUEST_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX;
 
-/// Most bytes of a request that carries a transaction, by gRPC. Derived: a record of the log has no more, so the log's limit is the
-/// one that callers meet, on servers, workers and clients alike.
+/// Maximum size of a gRPC request that carries a transaction. It equals the limit of a log record,
+/// so callers on servers, workers and clients all meet the log's limit.
 pub const TRANSACTION_BYTES_MAX: usize = 1 << 20;
 
-/// Most bytes of a document that the leader sends to another server, or a server to the command line. Derived: a service with
-/// 100,000 failing replicas of 16 ports each, their predecessors and the reasons of 100,000 nodes fits. A page of the largest nodes,
-/// and all locks with their waiters, are smaller.
+/// Maximum size of a document that the leader sends to another server, or a server to the command
+/// line. A service with 100,000 failing replicas of 16 ports each, their predecessors and the
+/// reasons of 100,000 nodes fits. A page of the largest nodes, and all locks with their waiters,
+/// are smaller.
 pub const ANSWER_BYTES_MAX: usize = 256 << 20;
 
-/// Bytes of the records in one part of a stream, or on one page over gRPC. Derived: well below the largest message.
+/// Bytes of the records in one part of a stream, or on one page over gRPC. Well below the largest
+/// message.
 pub const STREAM_PART_BYTES: usize = REQUEST_BYTES_MAX / 2;
 
-/// Bytes of the keys and values on one page over HTTP, or in a server's own process. Chosen: some milliseconds to convert.
+/// Bytes of the keys and values on one page over HTTP, or in a server's own process. A page takes
+/// a few milliseconds to convert.
 pub const PAGE_BYTES: usize = 1 << 20;
 
-/// Return the limits that code outside of Rust goes by.
+/// Return the limits that code outside of Rust uses.
 pub fn limits_by_name() -> [(&'static str, usize); 5] {
     [
         ("answer_bytes_max", ANSWER_BYTES_MAX),

@@ -1,4 +1,4 @@
-//! Restoring a backup as the first state of another cluster, or as the next one of its own.
+//! Restoring a backup, either into a new cluster or into the cluster that it came from.
 
 use std::sync::Arc;
 
@@ -14,17 +14,18 @@ use crate::resources::ServiceId;
 use crate::service::calendar::missed_until;
 use crate::time::UnixMs;
 
-/// Entries, events and fences that a cluster may have made after a backup without any of their numbers coming a second
-/// time once it is resumed. Chosen: 10,000 a second for three years, and a number that people can read.
+/// Gap added to indexes, event revisions and fences on a resume, so that no number used after the
+/// backup is reused. It covers 10,000 a second for three years, and is easy to read.
 pub const RESUME_MARGIN: u64 = 1_000_000_000_000;
 
-/// The same for ids of nodes and clients, which people type. Chosen: one a second for three years.
+/// The gap for ids of nodes and clients, which users type. It covers one a second for three years.
 pub const RESUME_MARGIN_NODES: u64 = 100_000_000;
 
-/// The same for ids of servers, of which there are 999. Chosen: a server a day for seven weeks, and 19 such restores.
+/// The gap for server ids, of which there are 999. It covers a server a day for seven weeks, and
+/// allows 19 restores.
 pub const RESUME_MARGIN_SERVERS: u64 = 50;
 
-/// The same for the numbers of runs and releases, which people type: one a minute for two years.
+/// The gap for run and release numbers, which users type. It covers one a minute for two years.
 const RESUME_MARGIN_RUNS: u64 = 1_000_000;
 
 // A `per_node` service takes a node's id as its slot, which has 32 bits: they must last as long as the ids of servers.
@@ -32,16 +33,18 @@ const _: () =
     assert!((LAST_SERVER_ID / RESUME_MARGIN_SERVERS + 1) * RESUME_MARGIN_NODES < u32::MAX as u64);
 
 impl State {
-    /// Convert this state to one with which the same cluster goes on, with one of its servers. What happened after it is
-    /// lost: indexes, revisions, fences and ids go on from far above, so that none is given out a second time. Other
-    /// servers are removed. Locks stay with their holders, for whom a new leader waits a whole TTL; their queues are empty.
-    /// Replicas stay on their nodes, and start once more under new fences; singletons wait ([`State::first_service_since_restore`]).
+    /// Convert this backup into a state from which the same cluster resumes with one of its
+    /// servers. Everything after the backup is lost, so indexes, revisions, fences and ids jump far
+    /// ahead, and none is reused. Other servers are removed. Locks stay with their holders, for
+    /// whom a new leader waits a whole TTL; their queues are empty. Replicas stay on their nodes,
+    /// and start once more under new fences; singletons wait
+    /// ([`State::first_service_since_restore`]).
     ///
     /// # Errors
     /// [`Refusal::ServerNotFound`] or [`Refusal::ServerRemoved`]: the server is no member.
     pub fn resumed(mut self, server_id: NodeId, now: UnixMs) -> Result<Self, Refusal> {
         match self.server(server_id) {
-            // One without others keeps no record of itself.
+            // A single server keeps no record of itself.
             None if self.servers().all(|server| server.removed) => {}
             None => return Err(Refusal::ServerNotFound { id: server_id }),
             Some(server) if server.removed => return Err(Refusal::ServerRemoved { id: server_id }),
@@ -51,7 +54,8 @@ impl State {
         self.applied_index += RESUME_MARGIN;
         self.next_node_id += RESUME_MARGIN_NODES;
         self.events.skip(RESUME_MARGIN);
-        // Who waited may have been served and replaced since, so its fence may be lower than one that was granted.
+        // A waiter may have acquired and lost the lock since the backup, so its fence may be lower
+        // than one that was granted.
         for lock in self.locks.values_mut() {
             Arc::make_mut(lock).waiters.clear();
         }
@@ -78,7 +82,7 @@ impl State {
 
     /// Skip the ids and fences that may have been given since the backup, and assign the replicas again.
     fn restore_services(&mut self, now: UnixMs) {
-        // Earlier releases refuse the field, and a level is held so that they can come back.
+        // Earlier releases reject this field, and an operator holds the level to allow a downgrade.
         let may_skip_runs = self.feature_level() >= 5 || !self.is_feature_level_held();
         let holds_causes = self.all_hold(crate::service::STOP_CAUSES_LEVEL);
         self.next_service_id += RESUME_MARGIN;
@@ -109,14 +113,15 @@ impl State {
         self.network_users = super::address_book::network_users(self.services.values());
         self.count_secrets();
         self.ledger = self.ledger.resumed(self.services.values(), self.now, now);
-        // Of every node: one may have been assigned its first replica since.
+        // Raise the revision of every node, because any may have been assigned its first replica
+        // since the backup.
         let revisions = self.nodes.keys().map(|id| (*id, self.applied_index)).collect();
         self.assignments = AssignmentIndex::restored(self.applied_index, revisions, &self.services);
     }
 
     /// Skip the numbers of the releases that may have been made since the backup.
     fn skip_release_numbers(&mut self) {
-        // Earlier releases refuse the field, and a level is held so that they can come back.
+        // Earlier releases reject this field, and an operator holds the level to allow a downgrade.
         if self.feature_level() >= 7 || !self.is_feature_level_held() {
             for app in self.applications.values_mut().map(Arc::make_mut) {
                 let newest = app.newest().map_or(0, |release| release.number);
@@ -146,10 +151,11 @@ impl State {
         }
     }
 
-    /// Convert this state to the first state of another cluster. Nodes are kept as Unreachable: their certificates are of
-    /// the old cluster, so they must enrol again. Tokens, locks and servers are dropped. Replicas stay on the
-    /// old workers, which are lost like any others. API tokens stay good, for the programs that have them. Times after `now`, from a clock
-    /// that was ahead, are cut to it.
+    /// Convert this state to the first state of another cluster. Nodes are kept as Unreachable:
+    /// their certificates are of the old cluster, so they must enrol again. Tokens, locks and
+    /// servers are dropped. Replicas stay on the old workers, which are lost like any others. API
+    /// tokens stay valid, for the programs that have them. Times after `now`, from a clock that was
+    /// ahead, are clamped to `now`.
     #[must_use]
     pub fn restored(mut self, cluster_id: String, now: UnixMs) -> Self {
         self.digest.fold(&cluster_id);
@@ -168,7 +174,7 @@ impl State {
             }
         }
         self.nodes.retain(|id, _| *id >= FIRST_WORKER_ID);
-        // Nothing that a value was bound to goes on in the new cluster.
+        // No lease or lock carries over to the new cluster.
         for binding in self.values.bindings().cloned().collect::<Vec<_>>() {
             self.delete_bound(&binding);
         }

@@ -1,7 +1,7 @@
 //! Which workers are removed because they have been gone for long: `cluster.node_retention`.
 //!
-//! Only the leader removes, and it takes its time: a machine that starts together with its servers must have its chance, and a
-//! clock that is wrong for a while must not cost a node.
+//! Only the leader removes nodes, and it waits first: a machine that starts together with its
+//! servers needs time to connect, and a temporarily wrong clock must not remove a node.
 
 use crate::record::{FIRST_WORKER_ID, Liveness, NodeId};
 use crate::state::State;
@@ -33,9 +33,10 @@ pub struct Moment {
 /// What becomes of a worker that is past the retention.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Overdue {
-    /// It is removed.
+    /// The worker is removed.
     Remove,
-    /// It stays: it was lost with replicas, whose disconnect policy a removal would overrule.
+    /// The worker stays, because it was lost with replicas, whose disconnect policy a removal would
+    /// overrule.
     MayRunReplicas,
 }
 
@@ -47,7 +48,8 @@ impl Retention {
         if moment.is_in_doubt || led_ms < SETTLE_MS.min(self.keep_ms) || id < FIRST_WORKER_ID {
             return None;
         }
-        // A clock that has jumped ahead makes nobody older.
+        // Use the monotonic clock as a bound, so that a forward jump of the wall clock does not age
+        // nodes.
         let time = moment.time.0.min(self.began.1.0.saturating_add(led_ms));
         let node = state.node(id)?;
         if node.since_ms.0.saturating_add(self.keep_ms) > time {
@@ -57,7 +59,7 @@ impl Retention {
         match node.liveness {
             Liveness::Ready | Liveness::Suspect => None,
             Liveness::Unreachable if has_replicas() => Some(Overdue::MayRunReplicas),
-            // It could not come back to the slots that need its data.
+            // A removed node could not return to the slots that need its data.
             _ if state.may_have_data(id) => None,
             Liveness::Unreachable | Liveness::Left => Some(Overdue::Remove),
         }

@@ -1,4 +1,4 @@
-//! Validation of names, labels, hashes and other input of people and workers.
+//! Validation of names, labels, hashes and other input from users and workers.
 
 use crate::access::grant::{GRANTS_MAX, Grant};
 use crate::command::Refusal;
@@ -11,22 +11,22 @@ use crate::record::{CertificateRecord, LAST_SERVER_ID, Labels, NodeId, Profile};
 use super::key_index::{self, KeyHash};
 use super::limits::NODES_MAX;
 
-/// Most uses of one token. Derived: as many as there may be nodes.
+/// Maximum number of uses of one token. As many as there may be nodes.
 pub const USES_MAX_LIMIT: u32 = NODES_MAX as u32;
 
-/// Most bytes of one text of a profile. Chosen.
+/// Maximum size in bytes of one text of a profile.
 pub const PROFILE_TEXT_MAX: usize = 128;
 
 /// Hex digits of a serial number: 20 octets, by RFC 5280 section 4.1.2.2.
 const SERIAL_DIGITS_MAX: usize = 40;
 
-/// Most bytes of the name of an actor. Chosen.
+/// Maximum size in bytes of the name of an actor.
 const ACTOR_BYTES_MAX: usize = 128;
 
-/// Most bytes of a reason that a person gives. Derived: an event's detail has room for it.
+/// Maximum size in bytes of a reason that a person gives. An event's detail has room for it.
 const REASON_BYTES_MAX: usize = 240;
 
-/// Most bytes of a refused key that the error repeats.
+/// Maximum size in bytes of a refused key that the error repeats.
 const ECHO_MAX: usize = 64;
 
 pub(super) fn invalid(field: impl Into<String>, why: impl Into<String>) -> Refusal {
@@ -51,7 +51,7 @@ pub(super) fn check_cluster_id(id: &str) -> Result<(), Refusal> {
     if is_dns_label(id) { Ok(()) } else { Err(invalid("cluster_id", "1 to 63 of a-z, 0-9, '-'")) }
 }
 
-/// Check a name for people. Empty is allowed.
+/// Check a display name. Empty is allowed.
 pub(super) fn check_name(name: &str) -> Result<(), Refusal> {
     if name.is_empty() || is_name(name) { Ok(()) } else { Err(invalid("name", NAME_RULE)) }
 }
@@ -99,7 +99,7 @@ pub(super) fn check_certificate(certificate: &CertificateRecord) -> Result<KeyHa
         .ok_or_else(|| invalid("certificate.key_hash", "64 lower-case hex digits"))
 }
 
-/// Check a text that a machine says of itself.
+/// Check a string that a machine reports about itself.
 pub(super) fn check_text(field: &str, text: &str) -> Result<(), Refusal> {
     if text.len() > PROFILE_TEXT_MAX || text.chars().any(char::is_control) {
         let why = format!("at most {PROFILE_TEXT_MAX} bytes, no control characters");

@@ -1,4 +1,4 @@
-//! How often each secret is named, so that finding an unused one does not take a look at every service.
+//! Reference counts of secrets, so that finding an unused secret does not scan every service.
 
 use std::sync::Arc;
 

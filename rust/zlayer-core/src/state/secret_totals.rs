@@ -1,4 +1,4 @@
-//! What a new secret has to know of all others, so that storing it does not read each of them.
+//! Running totals over all secrets, so that storing a secret does not scan the others.
 
 use std::collections::BTreeSet;
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// Most entries of a chunk; a longer one is halved. Chosen: a chunk is copied when it is changed for the first time after the
-/// map was cloned, and a clone costs a pointer for each.
+/// Maximum number of entries per chunk; a larger chunk is split. The size balances two costs: the
+/// first change after a clone copies a chunk, and a clone copies one pointer per chunk.
 const CHUNK_MAX: usize = 256;
 
 /// Entries up to which a chunk is joined to its neighbour.
@@ -64,7 +64,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     {
         let upto = (Bound::Unbounded, Bound::Included(key));
         let (_, chunk) = self.chunks.range_mut::<Q, _>(upto).next_back()?;
-        // What is not there copies nothing.
+        // Check first, so that a miss does not copy a shared chunk.
         if !chunk.contains_key(key) {
             return None;
         }
@@ -169,7 +169,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         self.chunks.values_mut().flat_map(|chunk| Arc::make_mut(chunk).values_mut())
     }
 
-    /// Keep only the entries that `keep` names.
+    /// Keep only the entries for which `keep` returns true.
     pub(super) fn retain(&mut self, mut keep: impl FnMut(&K, &V) -> bool) {
         let kept: Vec<_> = self.iter().filter(|(key, value)| keep(key, value)).collect();
         *self = kept.into_iter().map(|(key, value)| (key.clone(), value.clone())).collect();

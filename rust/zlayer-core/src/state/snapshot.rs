@@ -33,7 +33,7 @@ use crate::time::UnixMs;
 use crate::usage::{Account, AccountRecord, LEDGER_LEVEL, Ledger};
 
 /// Fields of a snapshot as they are read. Fields are only ever added, with a default, and written
-/// only from the feature level on that knows them.
+/// only from the feature level that introduced them.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct StateSnapshot {
@@ -178,7 +178,8 @@ struct StateSnapshotRef<'a> {
     applications: Vec<&'a Arc<ApplicationRecord>>,
 }
 
-/// Classes of events of the first version. What was dropped of others is written once something was.
+/// Number of event classes in the first version. Drop counts of later classes are written only
+/// once they are non-zero.
 const FIRST_CLASSES: usize = 3;
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "as serde calls it")]
@@ -202,7 +203,7 @@ fn written_classes(dropped: &[Dropped]) -> Vec<Dropped> {
 /// Why a snapshot is refused.
 #[derive(Debug, thiserror::Error)]
 enum StateSnapshotError {
-    /// Batches took more indexes than there are.
+    /// The indexes used by batches exceed the applied index.
     #[error("extra_indexes is {0}, which is more than applied_index")]
     ExtraIndexes(u64),
     #[error("node {0} is listed twice, or its id was never issued")]

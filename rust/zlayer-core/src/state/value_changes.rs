@@ -9,10 +9,11 @@ use std::sync::Arc;
 use super::digest::Digest;
 use crate::record::ValueRecord;
 
-/// Changes that are kept. Chosen: a watch that was cut off for a minute goes on at some 150 changes a second.
+/// Number of changes retained. At about 150 changes a second, a watch can resume after a minute's
+/// interruption.
 const CHANGES_MAX: usize = 10_000;
 
-/// Bytes of the kept changes' keys and values. Chosen.
+/// Bytes of the kept changes' keys and values.
 const BYTES_MAX: usize = 16 << 20;
 
 /// One change of one key.
@@ -24,7 +25,7 @@ pub struct ValueChange {
     pub key: Arc<str>,
     /// What was put; none if the key was deleted.
     pub record: Option<Arc<ValueRecord>>,
-    /// What it adds to the mark of a watch of its key.
+    /// The amount that this change adds to the mark (checksum) of any watch that covers its key.
     pub(super) mark_step: u64,
 }
 

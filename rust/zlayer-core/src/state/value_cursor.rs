@@ -18,21 +18,22 @@ use crate::state::shared_map::SharedMap;
 /// Mark of no values at all. Not 0, which stands for a reader without a mark.
 const EMPTY_MARK: u64 = 1;
 
-/// Bytes that are counted for a change beside its texts. Derived: more than its numbers and tags take in a message.
+/// Bytes that are counted for a change in addition to its strings. This is more than its numbers
+/// and tags take in a message.
 const CHANGE_BYTES: usize = 96;
 
-/// One part of a watch of values.
+/// One batch of updates for a watch.
 #[derive(Debug, Clone, Default)]
 pub struct ValuesNews {
     /// In order.
     pub changes: Vec<ValueChange>,
-    /// Revision up to which all changes are known with the last part.
+    /// Revision up to which the reader has all changes once the last part has arrived.
     pub revision: u64,
     /// Mark of the watched values at that revision; 0 before the last part.
     pub mark: u64,
-    /// What was known before is of no use: from here on all values follow.
+    /// The reader must discard what it has: a full listing starts here.
     pub reset: bool,
-    /// The next part goes on with this one.
+    /// The next part continues this one.
     pub more: bool,
 }
 
@@ -88,7 +89,7 @@ impl ValueCursor {
         (self.revision, self.mark, self.reset) = (state.applied_index(), EMPTY_MARK, true);
     }
 
-    /// Return how the watched keys begin.
+    /// Return the prefix of the watched keys.
     pub fn prefix(&self) -> &str {
         &self.prefix
     }
@@ -103,7 +104,7 @@ impl ValueCursor {
         self.listing.is_some() || !self.changes.is_empty()
     }
 
-    /// Take over what has changed in the state, unless earlier news is still to be sent.
+    /// Collect the state's new changes, unless earlier ones are still waiting to be sent.
     pub fn follow(&mut self, state: &State) {
         if self.has_news() {
             return;
@@ -116,7 +117,8 @@ impl ValueCursor {
         self.revision = self.revision.max(state.values_revision());
     }
 
-    /// Take the next part, of at most [`STREAM_PART_BYTES`]. Without news it has the position alone.
+    /// Take the next part, of at most [`STREAM_PART_BYTES`]. If nothing has changed, it carries
+    /// only the position.
     pub fn take_part(&mut self) -> ValuesNews {
         let (mut changes, mut bytes) = (Vec::new(), 0);
         let mut fits = |change: &ValueChange| {

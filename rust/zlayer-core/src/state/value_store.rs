@@ -76,7 +76,7 @@ impl ValueStore {
         bindings.filter(move |binding| last.replace(*binding) != Some(*binding))
     }
 
-    /// Cuts the times of values that were put after `to` to it.
+    /// Clamp the modification times of values to `to`.
     pub(super) fn cut_times(&mut self, to: UnixMs) {
         for record in self.records.values_mut().filter(|record| record.changed_ms > to) {
             Arc::make_mut(record).changed_ms = to;

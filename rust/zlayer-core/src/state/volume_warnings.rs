@@ -9,13 +9,14 @@ use crate::application::ApplicationRecord;
 use crate::names::qualified::{local_name, project_of};
 use crate::service::{Intent, Kind, ServiceRecord, Spec, Volume, shared_key, volume_name};
 
-/// Most warnings about one change. One more line counts the rest.
+/// Maximum number of warnings about one change. One more line counts the rest.
 const WARNINGS_MAX: usize = 20;
 
-/// Most volumes that one warning names.
+/// Maximum number of volumes that one warning names.
 const NAMED_MAX: usize = 3;
 
-/// Most old volumes, and most new volumes, that are compared with each other to find renames.
+/// Maximum number of old volumes, and of new volumes, that are compared with each other to find
+/// renames.
 const COMPARED_MAX: usize = 200;
 
 /// A warning about the volumes of one service or job.
@@ -23,7 +24,7 @@ const COMPARED_MAX: usize = 200;
 pub struct VolumeWarning {
     /// Name of the service or job, within its project.
     pub service: String,
-    /// The warning, for people.
+    /// The human-readable warning.
     pub text: String,
 }
 

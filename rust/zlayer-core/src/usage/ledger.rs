@@ -13,13 +13,15 @@ use crate::resources::Amounts;
 use crate::service::ServiceRecord;
 use crate::time::UnixMs;
 
-/// Level from which on snapshots have the ledger. It starts anew when the cluster gets there.
+/// Level from which snapshots contain the ledger. The ledger is reset when the cluster reaches
+/// this level.
 pub const LEDGER_LEVEL: FeatureLevel = 5;
 
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
 
-/// Mean life of recent usage: a half-life of an hour. Whoever had the cluster alone yields it to a newcomer for that long at most.
+/// Mean life of recent usage: a half-life of an hour. An account that had the cluster to itself
+/// yields it to a newcomer for that long at most.
 const MEAN_LIFE_MS: f64 = HOUR_MS as f64 * std::f64::consts::LOG2_E;
 
 /// Age up to which usage is kept by the hour; older usage is kept by the day.
@@ -28,7 +30,7 @@ const HOURLY_MS: u64 = 2 * DAY_MS;
 /// Periods of an account. An hour or a day takes two at most, so they cover 100 days or more.
 const PERIODS_MAX: usize = 300;
 
-/// Accounts beyond which the one that has been idle longest is forgotten. Chosen.
+/// Accounts beyond which the one that has been idle longest is forgotten.
 const ACCOUNTS_MAX: usize = 2_000;
 
 /// What each account has reserved, and for how long.
@@ -42,15 +44,17 @@ pub struct Ledger {
 #[serde(deny_unknown_fields)]
 pub(crate) struct AccountRecord {
     at_ms: UnixMs,
-    /// What its replicas and lanes have held since then. It follows from the services.
+    /// Resources that the account's replicas and lanes have held since `at_ms`. Derived from the
+    /// services.
     #[serde(skip)]
     held: Amounts,
-    /// The part of that which its lanes hold.
+    /// The part of `held` that lanes hold.
     #[serde(skip)]
     held_by_jobs: Amounts,
     /// Usage by its jobs, decayed. Services don't count: they never yield, so their owner's jobs would never get a turn.
     recent: ResourceTime,
-    /// Oldest first. One that crosses the end of an hour or a day had the same amounts throughout.
+    /// Oldest first. A period that crosses the end of an hour or a day had the same amounts
+    /// throughout.
     periods: Vec<Period>,
 }
 
@@ -75,7 +79,7 @@ pub fn period_start(at: UnixMs, now: UnixMs) -> UnixMs {
 impl AccountRecord {
     fn recent(&self, now: UnixMs) -> ResourceTime {
         let lives = now.0.saturating_sub(self.at_ms.0) as f64 / MEAN_LIFE_MS;
-        // `exp` differs between platforms.
+        // Approximate `exp` by repeated squaring, because its results differ between platforms.
         let kept = (0..10).fold(1.0 / (1.0 + lives / 1_024.0), |root, _| root * root);
         let mut recent = ResourceTime::of(&self.held_by_jobs, (1.0 - kept) * MEAN_LIFE_MS);
         recent.0.add(&self.recent.0.times(kept));

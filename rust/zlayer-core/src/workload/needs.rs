@@ -1,7 +1,8 @@
 //! What a run, or a new version of a service, waits for.
 //!
-//! The leader binds each name in `needs` to a run or a version, and records how these stand (`scheduling/needs`). So the order
-//! holds without the caller and across elections, and applying an entry decides nothing.
+//! The leader binds each name in `needs` to a run or a version, and records their state
+//! (`scheduling/needs`). So the order holds without the caller and across elections, and applying
+//! an entry decides nothing.
 
 use std::collections::BTreeMap;
 
@@ -16,10 +17,10 @@ pub const NEEDS_LEVEL: FeatureLevel = 5;
 /// Level that brought [`NeedsStep::Revive`].
 pub const REVIVAL_LEVEL: FeatureLevel = 6;
 
-/// Most needs of a service, and below feature level 7 of a job. Chosen.
+/// Maximum number of needs of a service, and below feature level 7 of a job.
 pub const NEEDS_MAX: usize = 64;
 
-/// Most needs of a job. Chosen: each of its runs records them all, whenever one is met.
+/// Maximum number of needs of a job. Each of its runs records them all, whenever one is met.
 pub const JOB_NEEDS_MAX: usize = 1_000;
 
 /// The needs of one run or version.
@@ -28,7 +29,7 @@ pub const JOB_NEEDS_MAX: usize = 1_000;
 pub struct Needs {
     /// What each name stands for. A job that has yet to get its run is missing.
     pub bound: BTreeMap<String, Bound>,
-    /// How they stand together.
+    /// The combined state of all needs.
     pub state: NeedsState,
 }
 
@@ -44,16 +45,17 @@ pub struct Bound {
     pub is_met: bool,
 }
 
-/// How needs stand.
+/// State of the dependencies of a run or version.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum NeedsState {
-    /// The leader has yet to look.
+    /// The leader has not evaluated the needs yet.
     #[default]
     New,
-    /// One is still to come, as the text says.
+    /// A need is not met yet; the text says which.
     Waiting(String),
-    /// One has failed, as the text says. A run is cancelled; a version goes on if a retry succeeds.
+    /// A need has failed; the text says which. A run is cancelled, while a version continues if a
+    /// retry succeeds.
     Failed(String),
     /// All are met.
     Met,
@@ -75,7 +77,7 @@ impl Needs {
         open.map(|(name, bound)| (name.clone(), bound.number)).collect()
     }
 
-    /// Say which one has failed, if any has.
+    /// Describe the failed need, if any.
     pub fn failure(&self) -> Option<&str> {
         self.reason().filter(|_| matches!(self.state, NeedsState::Failed(_)))
     }
@@ -128,9 +130,9 @@ pub fn variable_name(name: &str) -> String {
 pub enum NeedsStep {
     /// An unchanged job gets a run, since a job that it needs has run again.
     RunAgain,
-    /// The needs of the run with this number stand like this now.
+    /// The new state of the needs of the run with this number.
     Run(u64, Needs),
-    /// Those of the waiting version do.
+    /// The new state of the needs of the waiting version.
     Version(Needs),
     /// The needed service with this name has this address now.
     Address(String, Address),

@@ -51,13 +51,13 @@ pub enum StopCause {
     NodeLost,
     /// Its run or its task is cancelled.
     Cancelled,
-    /// A run with a higher priority needs its room.
+    /// A run with a higher priority needs the replica's resources.
     Preempted,
     /// Another member of its gang has failed, or was stopped or lost.
     GangBroken,
     /// It is a job's replica that has finished its tasks, and gets no more.
     Idle,
-    /// Somebody has asked for its task to start again.
+    /// A user requested that the replica's task start again.
     Requeued,
 }
 

@@ -16,7 +16,7 @@ pub struct NetworkMap {
     pub replicas: Vec<LocalReplica>,
     /// Their networks, by qualified name.
     pub networks: BTreeMap<String, NetworkMembers>,
-    /// The services in those.
+    /// The services in those networks.
     pub services: Vec<ServiceAddress>,
     /// Replicas on lost nodes whose services have other targets. Connections to them are ended.
     pub lost: Vec<Ipv4Addr>,
@@ -36,7 +36,7 @@ pub struct NetworkMap {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct NodeAddresses {
-    /// The source of what the node's own processes send.
+    /// Source address of packets from the node's own processes.
     pub host: Ipv4Addr,
     /// The gateway of its replicas.
     pub hub: Ipv4Addr,
@@ -52,7 +52,7 @@ pub struct LocalReplica {
     pub address: Ipv4Addr,
 }
 
-/// Who is in one network.
+/// The members of one network.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct NetworkMembers {
@@ -62,7 +62,7 @@ pub struct NetworkMembers {
     pub names: BTreeMap<String, Ipv4Addr>,
 }
 
-/// The lasting address of a service.
+/// The stable address of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ServiceAddress {
@@ -86,13 +86,14 @@ pub struct ReplicaPort {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct OpenPort {
-    /// As its oldest replica there declares it.
+    /// The port as the service's oldest replica on this node declares it.
     pub declared: PublishedPort,
     /// Where new connections go. Without any, it is not open yet, or no longer.
     pub targets: Vec<ReplicaPort>,
     /// Fences of the replicas that need it.
     pub fences: Vec<u64>,
-    /// A replica of the same service from before its `network` still listens on it.
+    /// A replica of the same service, started before the service had a `network`, still listens on
+    /// this port.
     pub is_inherited: bool,
 }
 
@@ -100,7 +101,7 @@ pub struct OpenPort {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct TunnelPeer {
-    /// Its name, for people.
+    /// The peer's display name.
     pub name: String,
     /// Its public key.
     pub key: String,

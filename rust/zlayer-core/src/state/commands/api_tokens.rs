@@ -12,16 +12,17 @@ use crate::state::control_state::{Applied, State};
 use crate::state::{key_index, rules};
 use crate::time::UnixMs;
 
-/// Most API tokens. Chosen: each request is compared with all of them.
+/// Maximum number of API tokens. Each request is compared with all of them.
 pub const API_TOKENS_MAX: usize = 256;
 
-/// Secrets before the present one that are kept at most. Chosen: a rotation whose answer was lost is repeated.
+/// Maximum number of previous secrets that are kept. A rotation may be retried after a lost
+/// response.
 const PREVIOUS_MAX: usize = 3;
 
 /// The holder of a secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SecretHolder<'a> {
-    /// Whoever was given an API token, and the end of the secret.
+    /// The holder of an API token, with the secret's expiry time.
     Token(&'a ApiTokenRecord, Option<UnixMs>),
     /// The operators of a server's machine.
     Server(&'a ServerRecord),
@@ -70,7 +71,7 @@ impl State {
         self.api_tokens.values().map(AsRef::as_ref)
     }
 
-    /// Return who holds the secret with this hash; also one that has expired.
+    /// Return the holder of the secret with this hash, even if the secret has expired.
     pub fn secret_holder(&self, hash: &str) -> Option<SecretHolder<'_>> {
         let of_token = self.api_tokens().find_map(|token| {
             let secret = token.secret_with(hash)?;
@@ -96,7 +97,7 @@ impl State {
         self.existing_project(token.project.as_deref().unwrap_or(DEFAULT))?;
         self.check_expiry(token.secret.expires_ms)?;
         if let Some(known) = self.api_tokens.get(&token.name) {
-            // A repeat after a lost answer.
+            // A retry after a lost response.
             let is_same = known.secret == token.secret;
             let exists = Refusal::TokenExists { jti: token.name };
             return if is_same { Ok(Outcome::Done) } else { Err(exists) };
@@ -110,7 +111,8 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Give a token another secret; those before it are of use until `keep_until_ms`, and never longer than they were.
+    /// Give a token a new secret. Earlier secrets stay valid until `keep_until_ms`, but never
+    /// beyond their own expiry.
     pub(in crate::state) fn rotate_api_token(
         &mut self,
         name: &str,
@@ -146,7 +148,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Replace a token by another node's copy, in a cluster without a vote.
+    /// Replace a token by another node's copy, in mode `static`.
     pub(super) fn adopt_api_token(&mut self, name: &str, copy: Option<&ApiTokenRecord>) {
         let Some(token) = copy else {
             // It may have been made and revoked while this node was away.

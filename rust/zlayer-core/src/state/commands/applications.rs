@@ -164,7 +164,8 @@ impl State {
                 }
                 None if spec.runs_once() => continue,
                 _ => {
-                    // What an operator has scaled stays so, unless the releases declare different numbers.
+                    // Keep an operator's scaling, unless the two releases declare different replica
+                    // counts.
                     let now = app.in_force().and_then(|release| release.part(local_name(&name)));
                     let is_same =
                         known.is_some() && now.is_some_and(|now| now.replicas == *replicas);
@@ -218,7 +219,8 @@ impl State {
                 if proven.is_none() || **known != service {
                     note_before(app, known, &service)?;
                 }
-                // Its failure is that of an earlier release, and this one tries again.
+                // The rollout was held because an earlier release failed, so this release retries
+                // it.
                 if proven.is_none() && service.rollout.is_held() {
                     service.rollout.resume();
                 }
@@ -269,7 +271,8 @@ impl State {
         Ok(format!("release {number} succeeded"))
     }
 
-    /// Undo as much of a release as can be undone: a member that can't return keeps no other one from it.
+    /// Undo as much of a release as possible. A member that cannot be rolled back does not block
+    /// the others.
     fn fail(
         &mut self,
         app: &mut ApplicationRecord,
@@ -280,7 +283,7 @@ impl State {
         let release = release.cloned().ok_or_else(has_ended)?;
         let (number, returned_to) = (release.number, app.current().map(|one| one.number));
         let mut changed: Vec<_> = std::mem::take(&mut app.before).into_iter().collect();
-        // What was created goes first, and gives its route up.
+        // Remove created members first, so that they release their routes.
         changed.sort_by_key(|(_, before)| before.is_some());
         let mut stayed = BTreeMap::new();
         for (name, before) in changed.into_iter().filter(|_| returned_to.is_some()) {
@@ -294,7 +297,7 @@ impl State {
         Ok(format!("release {number} failed at {service}{back}"))
     }
 
-    /// Make a member what it was before a release.
+    /// Restore a member to its state before the release.
     fn undo(
         &mut self,
         app: &ApplicationRecord,
@@ -309,7 +312,7 @@ impl State {
         let spec = known.spec(known.rollout.target()).map_err(|e| refusal(&known.name, e))?;
         let is_held = known.rollout.phase == Phase::Held(HoldReason::Policy);
         let service = match before {
-            // It keeps its declaration, its logs, and the tasks that have started.
+            // A job without a schedule keeps its spec, its logs, and the tasks that have started.
             _ if spec.runs_once() && before.is_none_or(|before| before.spec.runs_once()) => {
                 let run = release.part(name).and_then(|part| part.run).unwrap_or(u64::MAX);
                 let mut job = ServiceRecord::clone(known);
@@ -326,7 +329,7 @@ impl State {
             Some(Before { spec, replicas, was_stopped }) => {
                 let mut service = self.returned(&known.name, spec, *replicas, &release.owner)?;
                 if known.spec(known.rollout.target()) != Ok(&**spec) {
-                    // Members that have taken its route over return as well.
+                    // Ignore other members that took over this route: they are rolled back too.
                     let verb =
                         ServiceVerb::Apply { replicas: None, spec: Box::new(Spec::clone(spec)) };
                     self.check_routes_among(&service, &verb, |other| {
@@ -363,7 +366,7 @@ pub fn check_names<'a>(app: &str, parts: impl Iterator<Item = &'a str>) -> Resul
     })
 }
 
-/// Remember what a release is about to replace, unless one that it supersedes has done so.
+/// Remember what a release is about to replace, unless a release that it supersedes has done so.
 fn note_before(
     app: &mut ApplicationRecord,
     known: &ServiceRecord,

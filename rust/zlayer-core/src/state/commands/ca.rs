@@ -1,4 +1,5 @@
-//! Rules of a rotation of the CA: how it begins, who has to follow before it goes on, and how it ends.
+//! Rules of a CA rotation: how it starts, which members must follow before it advances, and how it
+//! ends.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,16 +13,18 @@ use crate::state::control_state::{Applied, State};
 use crate::state::rules;
 use crate::time::UnixMs;
 
-/// Time for which a certificate can be renewed after its end, milliseconds. As the Enrollment service has it.
+/// Time after its expiry for which a certificate can still be renewed, in milliseconds. This
+/// matches the Enrollment service.
 const RENEWABLE_MS: u64 = 7 * 24 * 3_600_000;
 
-/// Most bytes of a certificate or a sealed key. Ours have some 700.
+/// Maximum size in bytes of a certificate or a sealed key. Ours have some 700.
 const TEXT_MAX: usize = 4_096;
 
-/// Time after a stage was taken in which a token may have been signed before, milliseconds. Chosen: longer than a proposal lasts.
+/// A token recorded within this many milliseconds after a stage was applied may have been signed
+/// before it. This is longer than a proposal takes.
 const TOKEN_MARGIN_MS: u64 = 10_000;
 
-/// Longest spread of renewals, milliseconds. Chosen: half of the life of a worker's certificate.
+/// Longest spread of renewals, milliseconds. This is half the lifetime of a worker's certificate.
 const SPREAD_MS_MAX: u64 = 12 * 3_600_000;
 
 /// The fields of [`crate::command::Command::StartCaRotation`].
@@ -64,7 +67,7 @@ impl State {
         &self.ca_certificate
     }
 
-    /// Return who keeps the rotation from its next stage. O(nodes).
+    /// Return what blocks the rotation from advancing to its next stage. O(nodes).
     pub fn ca_waiting(&self) -> CaWaiting {
         let Some(rotation) = self.ca_rotation() else { return CaWaiting::default() };
         let nodes = self.identities().filter(|node| {
@@ -87,15 +90,17 @@ impl State {
         }
     }
 
-    /// Return within which time a node or client has to renew its certificate, which ends at `not_after`, milliseconds, if a
-    /// rotation waits for that.
+    /// If a rotation is waiting for this node or client to renew its certificate, return the time
+    /// within which it must do so, in milliseconds. `not_after` is the expiry of its current
+    /// certificate.
     pub fn renewal_due(&self, id: NodeId, not_after: UnixMs) -> Option<u64> {
         let rotation = self.ca_rotation()?;
         let has_followed = rotation.confirmed.contains(&id) || self.is_unconfirmed(id, not_after);
         (self.is_stage_taken() && !has_followed).then_some(rotation.spread_ms)
     }
 
-    /// Return whether every server has taken the rotation's stage: certificates from now on are of it.
+    /// Return whether every server has applied the rotation's current stage, so that all new
+    /// certificates belong to that stage.
     pub fn is_stage_taken(&self) -> bool {
         self.ca_rotation()
             .is_some_and(|rotation| self.servers_before_stage(rotation).next().is_none())
@@ -109,7 +114,7 @@ impl State {
         servers.map(|server| server.id).filter(|id| !rotation.servers.contains(id))
     }
 
-    /// Whether a machine may still come with its certificate, or renew it.
+    /// Whether a machine may still connect with its certificate, or renew it.
     fn can_use_certificate(&self, node: &NodeRecord) -> bool {
         node.certificates
             .iter()
@@ -118,7 +123,7 @@ impl State {
 
     pub(in crate::state) fn start_ca_rotation(&mut self, new: &NewRotation<'_>) -> Applied {
         if let Some(rotation) = self.ca_rotation() {
-            // A repeat after a lost answer.
+            // A retry after a lost response.
             let is_same = rotation.next == new.next;
             let status = Advice::new(AdviceVerb::CaStatus, "");
             let why = format!("a rotation is under way: {status} shows what it is waiting for");
@@ -145,7 +150,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Go on from a stage to the next one. Whoever it still waited for is left behind.
+    /// Advance to the next stage. Nodes and clients that have not followed yet are left behind.
     pub(in crate::state) fn advance_ca_rotation(&mut self, from: CaStage) -> Applied {
         let Some(rotation) = self.ca_rotation().filter(|rotation| rotation.stage == from) else {
             return Err(none_under_way());
@@ -172,7 +177,8 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Stay with the CA that was there, as long as the next one has not signed.
+    /// Cancel the rotation and keep the previous CA. This is possible only before the next CA has
+    /// signed.
     pub(in crate::state) fn cancel_ca_rotation(&mut self) -> Applied {
         match self.ca_rotation() {
             Some(rotation) if rotation.stage == CaStage::Trust => {
@@ -187,7 +193,7 @@ impl State {
         }
     }
 
-    /// Record that a server has taken a stage. One of an earlier stage is passed over.
+    /// Record that a server has applied a stage. A report for another stage is ignored.
     pub(in crate::state) fn note_server_ca(&mut self, id: NodeId, stage: CaStage) -> Outcome {
         if let Some(rotation) = &mut self.ca_rotation
             && rotation.stage == stage
@@ -216,7 +222,8 @@ impl State {
         }
     }
 
-    /// Return whether somebody who came with a certificate of this end has followed the rotation, and is not known to have.
+    /// Return whether a node or client whose certificate expires at `not_after` has followed the
+    /// rotation, but is not yet recorded as confirmed.
     pub fn is_unconfirmed(&self, id: NodeId, not_after: UnixMs) -> bool {
         let newest = self.identity(id).and_then(|node| node.certificates.last());
         let follows = |it: &CaRotation| it.renewed.contains(&id) && !it.confirmed.contains(&id);
@@ -224,7 +231,7 @@ impl State {
             && newest.is_some_and(|held| held.not_after_ms == not_after)
     }
 
-    /// Record that nodes and clients have come with the certificates that they were given last.
+    /// Record that nodes and clients have connected with their newest certificates.
     pub(in crate::state) fn confirm_certificates(&mut self, ids: &[NodeId]) -> Outcome {
         if let Some(rotation) = &mut self.ca_rotation {
             let rotation = Arc::make_mut(rotation);

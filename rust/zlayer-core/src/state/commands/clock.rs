@@ -7,8 +7,8 @@ use crate::state::control_state::State;
 use crate::time::UnixMs;
 
 impl State {
-    /// Sets the time back to `to` if it is ahead of that, and cuts what was recorded later than `to`. A token that was
-    /// made later keeps its life, from `to` on.
+    /// Set the time back to `to` if it is ahead, and clamp all later timestamps to `to`. A token
+    /// created after `to` keeps its lifetime, counted from `to`.
     pub(in crate::state) fn correct_clock(&mut self, to: UnixMs) -> Outcome {
         if self.now <= to {
             return Outcome::Done;

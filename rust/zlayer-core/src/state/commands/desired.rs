@@ -1,4 +1,4 @@
-//! Rules of desired state that comes from another node of a cluster without a vote.
+//! Rules of desired state that comes from another node in mode `static`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,10 +15,11 @@ use crate::state::control_state::{Applied, State};
 use crate::state::digest::Digest;
 use crate::state::rules;
 
-/// Fences that one leader gives in one go: more than a service has replicas. Two leaders never give the same.
+/// Size of the block of fences that a leader can assign in one command, more than a service has
+/// replicas. The blocks of different leaders never overlap.
 const FENCES_OF_LEADER: u64 = 1 << 17;
 
-/// Fences between two rounds: as many for each possible leader.
+/// Number of fences in one round: a block for each possible leader.
 const FENCES_OF_ROUND: u64 = FENCES_OF_LEADER << 10;
 
 impl State {
@@ -62,7 +63,7 @@ impl State {
             let lineage = self.lineages.entry(key).or_default();
             lineage.advance(leader, is_backed);
             if is_revoked {
-                // A rotation in another part of a cut network must not bring the token back.
+                // A rotation in another network partition must not bring the token back.
                 lineage.make_decisive(leader);
             }
             self.digest.fold(&leader);
@@ -70,7 +71,7 @@ impl State {
         Ok(outcome)
     }
 
-    /// Take over what other nodes have decided, as far as it is newer than what is known here.
+    /// Merge the state that other nodes have decided, where it is newer than the local state.
     pub(in crate::state) fn adopt(&mut self, items: &[DesiredState]) -> Outcome {
         for DesiredState { item, lineage, superseded } in items {
             let key = item.key();
@@ -168,7 +169,7 @@ impl State {
         }
     }
 
-    /// Record that parts of a cut network have leaders of their own.
+    /// Record that network partitions each have their own leader.
     pub(in crate::state) fn note_leaders(&mut self, leaders: &[NodeId]) -> Outcome {
         let ids = leaders.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and ");
         let detail = format!("the network is cut: nodes {ids} lead apart");
@@ -198,7 +199,8 @@ impl State {
         }
     }
 
-    /// Keep what does not count of two declarations of a service: its own, if that of the other node does.
+    /// Retain the declaration that lost a conflict: this node's if `other_counts`, else the other
+    /// node's.
     fn keep_superseded(&mut self, other: &DesiredItem, leader: NodeId, other_counts: bool) {
         let DesiredItem::Service { name, record: other, .. } = other else { return };
         let own = self.service(name).map(AsRef::as_ref);
@@ -212,7 +214,8 @@ impl State {
         }
     }
 
-    /// Take over what another node has found not to count, or that somebody has changed the service since.
+    /// Adopt another node's record of the declaration that lost a conflict. `None` means that the
+    /// service has been changed since.
     fn adopt_superseded(&mut self, name: &str, lost: Option<&Superseded>) {
         let Some(lost) = lost else {
             self.superseded.remove(name);
@@ -228,7 +231,7 @@ impl State {
         }
     }
 
-    /// Return what a part of a cut network had declared of a service, if another declaration counts.
+    /// Return the service's declaration that lost a conflict after a network partition, if any.
     pub fn superseded(&self, service: &str) -> Option<&Superseded> {
         self.superseded.get(service)
     }
@@ -245,7 +248,7 @@ impl State {
         &self.lineages
     }
 
-    /// Return the desired state that another node lacks, which knows these lineages.
+    /// Return the desired state that is missing from a node with these lineages.
     pub fn desired_beyond<'a>(
         &'a self,
         known: &'a BTreeMap<ItemKey, Lineage>,
@@ -256,7 +259,8 @@ impl State {
         self.lineages.iter().filter(is_new).filter_map(|(key, _)| self.desired_item(key))
     }
 
-    /// Return a hash of what a node has to run, which is the same on all nodes that know the same.
+    /// Return a hash of what a node has to run, which is the same on all nodes with the same
+    /// desired state.
     pub fn assignments_hash(&self, node: NodeId) -> u64 {
         let mut digest = Digest::default();
         for item in self.assignments(node).iter().flat_map(|assigned| assigned.items()) {
@@ -265,8 +269,8 @@ impl State {
         digest.value()
     }
 
-    /// Return what stands for a revision of a node's assignments on other nodes: a revision is a position in a log, and each node
-    /// has its own. 0 if it is not the newest.
+    /// Translate a revision of a node's assignments into a value that other nodes understand;
+    /// revisions are positions in each node's own log. Returns 0 if the revision is not the newest.
     pub fn shared_revision(&self, node: NodeId, revision: u64) -> u64 {
         let newest = self.assignments(node).map(|assigned| assigned.revision());
         if newest == Some(revision) { self.assignments_hash(node) } else { 0 }

@@ -14,7 +14,8 @@ impl State {
         &self.disks
     }
 
-    /// Return the found copies that keep a node from being removed. What a move has left does so only if the volume has no node.
+    /// Return the found copies that block the removal of a node. Leftovers of a move block it only
+    /// if their volume has no node.
     pub(super) fn found_guarding(&self, node: NodeId) -> impl Iterator<Item = &DiskVolume> {
         self.disks.on(node).iter().filter(move |copy| {
             let own = self.volumes.of_slot(&copy.service, copy.slot);
@@ -31,7 +32,7 @@ impl State {
         self.disks.unreported.iter().copied()
     }
 
-    /// Whether a node has volumes or found data, or has not said so since a restore.
+    /// Whether a node has volumes or found data, or has not reported its disk since a restore.
     pub fn may_have_data(&self, node: NodeId) -> bool {
         self.disks.unreported.contains(&node)
             || self.found_guarding(node).next().is_some()
@@ -59,9 +60,10 @@ impl State {
         }
     }
 
-    /// Go on from a backup: any node that runs replicas may have made volumes since.
+    /// Adjust the disk records after a restore from backup: any node that runs replicas may have
+    /// created volumes since.
     pub(in crate::state) fn restore_disks(&mut self) {
-        // Earlier releases refuse the field, and a level is held so that they can come back.
+        // Earlier releases reject this field, and an operator holds the level to allow a downgrade.
         if self.feature_level() < DISK_RECORDS_LEVEL && self.is_feature_level_held() {
             return;
         }

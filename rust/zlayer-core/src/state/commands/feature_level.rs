@@ -14,7 +14,8 @@ impl State {
         self.feature_level
     }
 
-    /// Whether all that hold the records of services read the fields of this level. In mode `static`, each node has its own level.
+    /// Whether every node that stores service records can read the fields of this level. In mode
+    /// `static`, each node has its own level.
     pub fn all_hold(&self, level: FeatureLevel) -> bool {
         let mut inventories = self.nodes().filter_map(|node| node.inventory.as_ref());
         self.feature_level >= level
@@ -43,7 +44,7 @@ impl State {
         Err(Refusal::FeatureLevelTooLow { command, needed, level })
     }
 
-    /// Check that a server speaks the active level.
+    /// Check that a server supports the active level.
     pub(in crate::state) fn check_spoken(
         &self,
         id: NodeId,
@@ -60,7 +61,7 @@ impl State {
         }
     }
 
-    /// Return the servers that do not speak a level, by id, with what they speak.
+    /// Return the servers that do not support a level, by id, with the levels that they do support.
     pub fn servers_below(
         &self,
         level: FeatureLevel,
@@ -70,8 +71,8 @@ impl State {
             .map(|server| (server.id, server.levels))
     }
 
-    /// Return the level that a command raises the active one to, if applying it would. A server that does not speak that
-    /// level must stop instead.
+    /// Return the level that a command raises the active one to, if applying it would. A server
+    /// that does not support that level must stop instead.
     pub fn level_raised_by(&self, command: &Command) -> Option<FeatureLevel> {
         let to = command.raises_to()?;
         let raises = to > self.feature_level && self.check_raise(to).is_ok();
@@ -97,7 +98,8 @@ impl State {
             return Err(rules::invalid("to", format!("this version supports {}", LevelRange::OWN)));
         }
         if self.feature_level < LEDGER_LEVEL {
-            // Each server has counted from its own last snapshot on.
+            // Each server has counted only since its own last snapshot, so restart the ledger to
+            // make them agree.
             self.ledger = Ledger::restored(Vec::new(), self.services.values(), self.now);
         }
         self.feature_level = to;

@@ -15,8 +15,8 @@ use crate::state::limits::NODES_MAX;
 use crate::state::rules;
 use crate::state::shared_map::SharedMap;
 
-/// Shortest time between two events about copies of one node's identity, milliseconds. Chosen: a worker that is refused asks
-/// again for as long as its certificate is valid.
+/// Shortest time between two events about copies of one node's identity, milliseconds. A rejected
+/// worker retries for as long as its certificate is valid.
 const COPIED_EVENT_MS: u64 = 3_600_000;
 
 /// The fields of [`crate::command::Command::Redeem`].
@@ -38,7 +38,8 @@ fn find<'a>(
 }
 
 impl State {
-    /// Count a use and add a node or a client, as the token says; for a key that this token admitted already, answer the same node.
+    /// Count a use and add a node or a client, as the token says; for a key that this token
+    /// admitted already, return the same node.
     ///
     /// Details of a refusal are given only for a valid token: for all others it is `TokenInvalid`.
     pub(in crate::state) fn redeem(&mut self, request: &RedeemRequest<'_>) -> Applied {
@@ -117,8 +118,9 @@ impl State {
         Outcome::Redeemed { node_id: id, name, labels, first: true }
     }
 
-    /// Handle a retry after a lost answer. The certificate is a new one, since signing is not repeatable. A key whose
-    /// certificate was renewed is not the node's present one any more: whoever asks with it has an old copy.
+    /// Handle a retry after a lost response. The certificate is new, because signing is not
+    /// repeatable. A key whose certificate has been renewed is no longer the node's current key, so
+    /// a caller that uses it has an old copy.
     fn redeem_again(
         &mut self,
         node_id: NodeId,
@@ -136,8 +138,8 @@ impl State {
         Ok(Outcome::Redeemed { node_id, name, labels, first: false })
     }
 
-    /// Record the successor of a certificate: the first key that asks for one is its successor, and gets it again after a
-    /// lost answer. A second key proves that the identity was copied.
+    /// Record the successor of a certificate: the first key that asks for one is its successor, and
+    /// gets it again after a lost response. A second key proves that the identity was copied.
     pub(in crate::state) fn renew_certificate(
         &mut self,
         node_id: NodeId,
@@ -206,9 +208,9 @@ impl State {
         Ok(outcome)
     }
 
-    /// Record a certificate of the cluster's own that is missing here, after a restore. Every certificate is recorded before
-    /// it is signed, and its key remembered for as long as it is valid: one that is unknown and ends later than all others is of
-    /// the time that was lost.
+    /// Record a certificate that this cluster issued but that is missing after a restore. Every
+    /// certificate is recorded before it is signed, and its key is remembered while it is valid. So
+    /// an unknown certificate that expires later than all others was issued after the backup.
     pub(in crate::state) fn note_certificate(
         &mut self,
         node_id: NodeId,
@@ -245,7 +247,8 @@ impl State {
         Outcome::IdentityCopied
     }
 
-    /// Change the name of a worker or a client. That of a server's node comes from its configuration.
+    /// Change the name of a worker or a client. The name of a server's node comes from its
+    /// configuration.
     pub(in crate::state) fn set_name(&mut self, node_id: NodeId, name: &str) -> Applied {
         if !is_name(name) {
             return Err(rules::invalid("name", NAME_RULE));
@@ -261,7 +264,8 @@ impl State {
             let before = std::mem::replace(&mut Arc::make_mut(node).name, name.to_owned());
             self.digest.fold(&(node_id, name));
             let detail = format!("{before} is {name} now");
-            // Who may list the nodes sees their events, and learns no client's name.
+            // Anyone who may list the nodes sees `Renamed` events, and must not learn the names of
+            // clients.
             let is_client = self.is_client(node_id);
             let kind = if is_client { EventKind::ClientRenamed } else { EventKind::Renamed };
             self.record_event(kind, Some(node_id), None, &detail);

@@ -1,4 +1,4 @@
-//! The end of secrets that belong to a job: see [`crate::record::secret::SealedSecret::for_job`].
+//! Removal of secrets that belong to a job: see [`crate::record::secret::SealedSecret::for_job`].
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,8 @@ use crate::service::ServiceRecord;
 use crate::state::control_state::State;
 use crate::state::secret_references::named_by;
 
-/// Time after which such a secret is removed if no job names it, milliseconds. Its client has died between its two requests.
+/// Time after which such a secret is removed if no job names it, milliseconds. This happens when a
+/// client dies between storing the secret and submitting the job.
 const ABANDONED_MS: u64 = 3_600_000;
 
 impl State {
@@ -19,7 +20,7 @@ impl State {
         }
     }
 
-    /// Remove the secrets whose job never came.
+    /// Remove the secrets whose job was never submitted.
     pub(super) fn drop_abandoned_secrets(&mut self) {
         let unclaimed = self.secret_totals.unclaimed.iter().filter_map(|name| self.secret(name));
         let abandoned = unclaimed

@@ -12,16 +12,16 @@ use crate::state::rules;
 use crate::state::shared_store::SharedStore;
 use crate::state::value_store::check_key;
 
-/// Most locks. Chosen.
+/// Maximum number of locks.
 pub const LOCKS_MAX: usize = 10_000;
 
-/// Most waiters for one lock. Chosen.
+/// Maximum number of waiters for one lock.
 pub const LOCK_WAITERS_MAX: usize = 10_000;
 
-/// Shortest lease of a lock, milliseconds. Chosen: an election, and then some.
+/// Shortest lease of a lock, milliseconds. This is somewhat longer than an election.
 pub const LOCK_TTL_MS_MIN: u64 = 1_000;
 
-/// Longest lease of a lock, milliseconds: an hour. Chosen.
+/// Longest lease of a lock, milliseconds: an hour.
 pub const LOCK_TTL_MS_MAX: u64 = 3_600_000;
 
 /// Bytes of an owner's description.
@@ -47,7 +47,7 @@ pub(in crate::state) fn check_lock(
     Ok(())
 }
 
-/// Check a lock's record by the rules of the commands that make such.
+/// Check a lock's record by the rules of the commands that create locks.
 pub(in crate::state) fn check_record(lock: &LockRecord) -> Result<(), Refusal> {
     check_lock(&lock.name, &lock.holder, &lock.owner, lock.ttl_ms)?;
     check_waiters(lock.waiters.len())?;
@@ -106,7 +106,7 @@ impl State {
         store.admit(self.feature_level, 1, held)
     }
 
-    /// Let `next` hold a lock that nobody holds; the others wait for it.
+    /// Grant a free lock to `next`, with `waiters` as its queue.
     fn grant_lock(&mut self, name: &str, next: LockWaiter, waiters: VecDeque<LockWaiter>) {
         let LockWaiter { holder, owner, ttl_ms, fence } = next;
         let (name, since_ms) = (name.to_owned(), self.now);
@@ -119,7 +119,7 @@ impl State {
             since_ms,
             waiters: VecDeque::new(),
         };
-        // Without the others, who are in the digest since they asked.
+        // Hash the record without its waiters, which were hashed when they joined the queue.
         self.digest.fold(&record);
         record.waiters = waiters;
         self.locks.insert(name, Arc::new(record));
@@ -135,11 +135,12 @@ impl State {
         Ok(Outcome::Released { count: count as u64 })
     }
 
-    /// Take a holder's lock or a waiter's place away; false where there is neither.
+    /// Release a holder's lock, or remove a waiter from the queue. Returns false if the fence
+    /// matches neither.
     fn release_lock(&mut self, HeldLock { name, fence }: &HeldLock) -> bool {
         let Some(held) = self.locks.get_mut(name) else { return false };
         if held.fence != *fence {
-            // In the order of their fences, since who asks last waits last.
+            // Waiters are sorted by fence, because they queue in order of request.
             let Ok(at) = held.waiters.binary_search_by_key(fence, |waiter| waiter.fence) else {
                 return false;
             };

@@ -43,7 +43,8 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Record that a second machine has claimed a node. Further ones cause no event until somebody has chosen.
+    /// Record that a second machine has claimed a node. Further claims cause no event until an
+    /// administrator has chosen.
     pub(in crate::state) fn refuse_machine(
         &mut self,
         node_id: NodeId,

@@ -47,7 +47,8 @@ impl State {
         })
     }
 
-    /// Describe the shortest chain of needs that leads from a service back to it, going by one version of each.
+    /// Describe the shortest chain of needs that leads from a service back to it, using one version
+    /// of each.
     pub fn cycle(
         &self,
         start: &ServiceRecord,
@@ -71,7 +72,8 @@ impl State {
         Some(chain.join(" needs "))
     }
 
-    /// Give a run the outputs of the needed runs that have just succeeded. They then stay, whatever becomes of those runs.
+    /// Give a run the outputs of the needed runs that have just succeeded. The outputs are then
+    /// retained even if those runs are deleted.
     pub(super) fn take_over_outputs(
         &self,
         service: &mut ServiceRecord,
@@ -90,7 +92,7 @@ impl State {
                 let job = self.service_by_id(bound.id).and_then(|one| one.job.as_ref());
                 let needed = job.and_then(|job| job.runs.get(&bound.number));
                 if needed.is_none() && !ends.contains_key(name) {
-                    // It went between the decision and its entry.
+                    // The needed run was deleted between the leader's decision and this entry.
                     return Err(Refusal::ServiceBusy { name: service.name.clone() });
                 }
                 let history = needed.and_then(|needed| needed.history.as_ref());

@@ -13,7 +13,8 @@ use crate::state::control_state::State;
 use crate::state::rules;
 use crate::state::shared_store::SharedStore;
 
-/// Addresses that services may ask for. Derived: with the reserve, a /16 keeps 15,000 for nodes, tasks and `per_node` services.
+/// Addresses that services may ask for. With the reserve, a /16 keeps 15,000 for nodes, tasks and
+/// `per_node` services.
 const ADDRESSES_MAX: usize = 40_000;
 
 impl ServiceRecord {

@@ -14,10 +14,11 @@ use crate::record::{
 use crate::state::control_state::{Applied, State};
 use crate::state::rules;
 
-/// Liveness changes in one command. Chosen: some 10 ms of applying.
+/// Maximum number of liveness changes in one command, which take about 10 ms to apply.
 pub const TRANSITIONS_MAX: usize = 10_000;
 
-/// Most bytes of a reason's detail in a node's record. Chosen: what the engine says has some 60.
+/// Maximum length in bytes of the reason's detail in a node's record. The engine's texts have
+/// about 60.
 const REASON_DETAIL_MAX: usize = 128;
 
 /// Feature level of [`NodeRecord::fence_at_start`].
@@ -47,7 +48,7 @@ impl State {
         node.liveness = item.to;
         node.reason = item.reason;
         node.closed_by_peer = item.closed_by_peer;
-        // Servers of the levels before could not read it.
+        // Servers at earlier feature levels cannot read this field.
         if self.feature_level >= 3 {
             rules::cut(&item.detail, REASON_DETAIL_MAX).clone_into(&mut node.detail);
         }
@@ -72,7 +73,8 @@ impl State {
 
     /// Begin a drain, or change how a node drains. A repeat without a reason changes nothing.
     ///
-    /// A forced drain stays forced. `keep_serving` is that of the latest order, so a plain drain always ends.
+    /// A forced drain stays forced. `keep_serving` follows the latest request, so a plain drain
+    /// always ends.
     pub(in crate::state) fn drain(
         &mut self,
         node_id: NodeId,
@@ -114,7 +116,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Let a node drain in just this way.
+    /// Set a node's drain record to exactly `drain`.
     pub(in crate::state) fn set_drain(&mut self, node_id: NodeId, drain: DrainRecord) {
         let Some(node) = self.nodes.get_mut(&node_id) else { return };
         if node.drain.as_ref() == Some(&drain) {
@@ -133,7 +135,7 @@ impl State {
         self.digest.fold(&(node_id, true));
         let node = Arc::make_mut(node);
         node.draining = true;
-        // Servers of the first level could not read it.
+        // Servers at feature level 1 cannot read this field.
         if self.feature_level >= 2 {
             self.digest.fold(&drain);
             node.drain = Some(drain);
@@ -206,7 +208,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Remove a node or a client for good.
+    /// Remove a node or a client permanently.
     pub(in crate::state) fn remove_node(&mut self, node_id: NodeId, force: bool) -> Applied {
         if self.clients.contains_key(&node_id) {
             return Ok(self.remove_client(node_id));
@@ -263,7 +265,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Make the nodes those that a configuration lists.
+    /// Add and remove nodes to match a configuration's list.
     pub(in crate::state) fn declare_nodes(&mut self, nodes: &[DeclaredNode]) -> Applied {
         let mut declared = BTreeMap::new();
         for DeclaredNode { id, labels } in nodes {
@@ -331,8 +333,8 @@ impl State {
         self.record_event(EventKind::Enrolled, Some(id), Some(Reason::Enrolled), "");
     }
 
-    /// Return the lowest id of `own` and the nodes that are alive: the leader of a cluster without a vote. Whoever sees the
-    /// same nodes alive gets the same answer.
+    /// Return the lowest id of `own` and the nodes that are alive: the leader of a cluster in mode
+    /// `static`. Nodes that see the same nodes alive choose the same leader.
     pub fn lowest_alive(&self, own: NodeId) -> NodeId {
         self.nodes().find(|node| is_alive(node, own)).map_or(own, |node| node.id)
     }
@@ -349,7 +351,7 @@ impl State {
     }
 }
 
-/// Whether a node is alive for the one with the id `own`.
+/// Whether a node is alive from the point of view of the node `own`.
 fn is_alive(node: &NodeRecord, own: NodeId) -> bool {
     node.id == own || matches!(node.liveness, Liveness::Ready | Liveness::Suspect)
 }
@@ -368,7 +370,7 @@ fn event_of(before: &NodeRecord, item: &Transition) -> Option<EventKind> {
         }
         // Enrolling has an event of its own.
         Liveness::Suspect if item.reason == Reason::Enrolled => None,
-        // It came back and left again, too fast for a record of its return.
+        // The node came back and left again, too fast for its return to be recorded.
         Liveness::Left if item.folded > 0 => Some(EventKind::Left),
         same if same == before.liveness => None,
         Liveness::Suspect => Some(EventKind::Suspect),

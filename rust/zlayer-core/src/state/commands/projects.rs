@@ -12,13 +12,14 @@ use crate::service::{ServiceRecord, is_sha256};
 use crate::state::control_state::{Applied, State};
 use crate::state::rules;
 
-/// Most projects. Chosen.
+/// Maximum number of projects.
 pub(in crate::state) const PROJECTS_MAX: usize = 1_000;
 
-/// Uploads that a project remembers. Chosen: one is needed only until a version names it.
+/// Number of uploads that a project remembers. An upload's record is needed only until a version
+/// refers to it.
 const UPLOADS_MAX: usize = 512;
 
-/// Things of one kind that a refusal names.
+/// Maximum number of items of one kind that a refusal lists.
 const NAMED_MAX: usize = 3;
 
 static DEFAULT_PROJECT: LazyLock<ProjectRecord> = LazyLock::new(|| ProjectRecord::new(DEFAULT));

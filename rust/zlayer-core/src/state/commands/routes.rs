@@ -59,7 +59,7 @@ impl State {
         self.check_routes_among(service, verb, |_| true)
     }
 
-    /// The same, where only some services of its project keep their paths.
+    /// Like `check_routes_of`, but only services that satisfy `keeps_path` keep their paths.
     pub(super) fn check_routes_among(
         &self,
         service: &ServiceRecord,
@@ -113,7 +113,8 @@ impl State {
                 let Some((heir, route)) = heir else { continue };
                 let lost = old.middlewares.iter().filter(|middleware| !route.passes(middleware));
                 let lost = lost.cloned().collect::<Vec<_>>().join(", ");
-                // Whoever edits the middlewares of a route means that.
+                // A user who edits the middlewares of the same route does so on purpose, and gets
+                // no warning.
                 if !lost.is_empty() && (heir, &route.path) != (name, &old.path) {
                     let (name, heir, path) = (local_name(name), local_name(heir), &old.path);
                     warnings.push(format!(

@@ -22,32 +22,35 @@ use crate::state::rules;
 use crate::state::secret_totals::{SecretTotals, sealed_bytes};
 use crate::state::shared_store::{RESERVE_LEVEL, SharedStore};
 
-/// Most secrets. Chosen.
+/// Maximum number of secrets.
 pub(in crate::state) const SECRETS_MAX: usize = 10_000;
 
-/// Most bytes of all kept values. Chosen: every snapshot holds them.
+/// Maximum size in bytes of all kept values. Every snapshot holds them.
 const SECRETS_BYTES_MAX: usize = 32 << 20;
 
-/// Most secrets of jobs, from [`RESERVE_LEVEL`] on. Derived: one for each job that there can be.
+/// Maximum number of job secrets, from [`RESERVE_LEVEL`] on: one for each possible job.
 pub(in crate::state) const JOB_SECRETS_MAX: usize = 100_000;
 
-/// Most bytes of those. Chosen: 20,000 scripts of a workflow engine, each of 5,000 bytes when compressed.
+/// Maximum total size of job secrets in bytes: 20,000 scripts of a workflow engine, each 5,000
+/// bytes when compressed.
 const JOB_SECRETS_BYTES_MAX: usize = 96 << 20;
 
-/// Most bytes of an encrypted value: the largest value, with its nonce and tag.
+/// Maximum size in bytes of an encrypted value: the largest value, with its nonce and tag.
 const SEALED_BYTES_MAX: usize = VALUE_BYTES_MAX + 12 + 16;
 
-/// Most earlier values of one secret. Derived: in mode `static` the whole record is copied in one entry.
+/// Maximum number of earlier values of one secret. In mode `static` the whole record is copied in
+/// one entry.
 const EARLIER_MAX: usize = 8;
 
-/// Most secrets that one command sets, and most bytes of their values. Chosen: an entry of the log stays below a megabyte.
+/// Maximum number of secrets that one command sets, and maximum size in bytes of their values. An
+/// entry of the log stays below a megabyte.
 const AT_ONCE_MAX: usize = 64;
 const AT_ONCE_BYTES_MAX: usize = 256 << 10;
 
 /// Values by the qualified names of their secrets.
 type Values = BTreeMap<String, SealedSecret>;
 
-/// Services that a refusal names.
+/// Maximum number of services that a refusal lists.
 const NAMED_MAX: usize = 5;
 
 /// Check the record of a secret.
@@ -172,7 +175,8 @@ impl State {
             let why = match self.secret(&sibling(&service.name, name)) {
                 None => {
                     let put = Advice::new(AdviceVerb::SecretPut, sibling(&service.name, name));
-                    // The digest has the words of a refusal, so all members must use the same.
+                    // The refusal's text is hashed into the digest, so all servers must word it the
+                    // same.
                     let is_mixed = self.feature_level() < 6;
                     let put = if is_mixed { put.without_project() } else { put.to_string() };
                     let uses = declared.into_iter().flat_map(|version| version.spec.secret_uses());
@@ -272,7 +276,8 @@ impl State {
             self.drop_abandoned_secrets();
         }
         let version = self.secret(name).map_or(0, |secret| secret.version);
-        // Thousands of jobs may share a secret of theirs, which never changes.
+        // Thousands of jobs may share one job secret, which never changes, so skip the search for
+        // its users.
         let is_reused = value.for_job && !changed && self.feature_level >= RESERVE_LEVEL;
         let (restarted, outdated) = if is_reused || !self.secret_references.contains(name) {
             (Vec::new(), Vec::new())
@@ -332,7 +337,7 @@ impl State {
             }
         }
         self.check_room_for(&changed)?;
-        // Of several, the refusal has to say which one is meant.
+        // With several values, the refusal must name the secret.
         let field = |secret: &SecretRecord| match values.len() {
             1 => "value".to_owned(),
             _ => format!("values.{}", local_name(&secret.name)),
@@ -347,7 +352,7 @@ impl State {
     }
 
     fn check_room_for(&self, new: &[SecretRecord]) -> Result<(), Refusal> {
-        // Those of jobs are counted apart, so that they never crowd out the others.
+        // Job secrets are counted separately, so that they never crowd out other secrets.
         let Some(first) = new.first() else { return Ok(()) };
         let (for_job, project, level) =
             (first.value.for_job, project_of(&first.name), self.feature_level);
@@ -400,8 +405,9 @@ impl State {
         Ok(())
     }
 
-    /// Make a new version of each service whose target has another value of any of the secrets; return their names, and the names
-    /// of those that get none: they have an account, a path or another setting that their project has withdrawn.
+    /// Make a new version of each service whose target has another value of any of the secrets;
+    /// return their names, and the names of the services that get no new version because they use
+    /// an account, a path or another setting that their project has withdrawn.
     fn restart_users(
         &mut self,
         project: &str,
@@ -432,11 +438,11 @@ impl State {
             let is_personal = target(&service).is_some_and(|one| !one.spec.owner.is_empty());
             let keeps_owner = has_rules && (service.job.is_some() || is_personal);
             let owner = if keeps_owner { service.target_owner() } else { actor.to_owned() };
-            // Only one that is being removed refuses.
+            // Only a service that is being removed rejects a restart.
             if service.carry_out(&ServiceVerb::Restart, self.now, &owner).is_err() {
                 continue;
             }
-            // The version that an operator has stopped must not spread.
+            // A rollout that an operator paused must stay paused.
             if before.rollout.paused {
                 service.rollout.pause();
             }
@@ -471,7 +477,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Replace a secret by another node's copy, in a cluster without a vote; none removes it.
+    /// Replace a secret by another node's copy, in mode `static`; none removes it.
     pub(super) fn adopt_secret(&mut self, name: &str, copy: Option<&SecretRecord>) {
         if let Some(secret) = copy {
             if self.secret(name).is_none_or(|known| known.value.id != secret.value.id) {

@@ -10,7 +10,7 @@ use crate::state::control_state::{Applied, State};
 use crate::state::key_index::{self, KeyHash};
 use crate::state::rules;
 
-/// Most bytes of an address: a host name, a colon and a port.
+/// Maximum size in bytes of an address: a host name, a colon and a port.
 const ADDRESS_MAX: usize = 260;
 
 /// The fields of [`crate::command::Command::RedeemServer`].
@@ -48,7 +48,8 @@ pub(in crate::state) fn check_server(server: &ServerRecord) -> Result<(), Refusa
 }
 
 impl State {
-    /// Count a use and record a server; for a key that this token admitted already, answer the same id.
+    /// Count a use and record a server; for a key that this token admitted already, return the same
+    /// id.
     pub(in crate::state) fn redeem_server(&mut self, request: &RedeemServerRequest<'_>) -> Applied {
         let token = self.open_token(request.jti, &[TokenRole::Server])?;
         let (uses, uses_max) = (token.uses.len() as u64, token.uses_max);
@@ -110,7 +111,7 @@ impl State {
         Outcome::Redeemed { node_id: id, name, labels: Labels::new(), first: true }
     }
 
-    /// Handle a retry after a lost answer. The server's addresses may have changed.
+    /// Handle a retry after a lost response. The server's addresses may have changed.
     fn redeem_server_again(&mut self, id: NodeId, request: &RedeemServerRequest<'_>) -> Applied {
         let Some(server) = self.servers.get(&id) else {
             return Err(Refusal::ServerNotFound { id });
@@ -194,7 +195,7 @@ impl State {
         self.change_server(id, |server| name.clone_into(&mut server.name))
     }
 
-    /// Change the record of a server that is there.
+    /// Change the record of a server that exists and is not removed.
     pub(in crate::state) fn change_server(
         &mut self,
         id: NodeId,

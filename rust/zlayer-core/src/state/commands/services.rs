@@ -24,13 +24,14 @@ use crate::state::secret_references::named_by;
 use crate::state::shared_store::SharedStore;
 use crate::workload::needs::NeedsStep;
 
-/// Most services. Chosen: ten times what placement is measured with, but for single replicas.
+/// Maximum number of services: ten times the size at which placement is benchmarked, except with
+/// single replicas.
 pub const SERVICES_MAX: usize = 100_000;
 
-/// Most devices of a node. Chosen: several times what one machine has.
+/// Maximum number of devices of a node, several times what one machine has.
 const DEVICES_MAX: usize = 256;
 
-/// Most services that one program runs itself. Chosen.
+/// Maximum number of services that one program runs itself.
 const ATTACHED_MAX: usize = 256;
 
 /// A change of a service, as the log has it.
@@ -74,8 +75,8 @@ impl State {
         self.assignments.of(node)
     }
 
-    /// Return the nodes whose assignments changed after the entry at `index`; `None`: too many, look at all of
-    /// [`State::assigned_nodes`].
+    /// Return the nodes whose assignments changed after the entry at `index`; `None` if the history
+    /// is too short, so the caller must check all of [`State::assigned_nodes`].
     pub fn assigned_after(&self, index: u64) -> Option<BTreeSet<NodeId>> {
         self.assignments.changed_after(index)
     }
@@ -271,13 +272,15 @@ impl State {
         services.next().map(|service| service.name.as_str())
     }
 
-    /// Forget the replicas of a node that is removed: whoever removes it answers for its end.
+    /// Forget the replicas of a removed node. The operator who removes it is responsible for
+    /// stopping them.
     pub(in crate::state) fn forget_replicas_of(&mut self, node: NodeId) {
         let Some(assigned) = self.assignments.of(node).cloned() else { return };
         let holds_causes = self.all_hold(STOP_CAUSES_LEVEL);
         for item in assigned.items() {
             let Some(service) = self.services.get_mut(&item.service) else { continue };
-            // Its last replica may take a version along, and with that a shared volume, a secret or a network.
+            // Removing a version's last replica may drop that version, and with it a reference to a
+            // shared volume, a secret or a network.
             let has_references = !service.shared_keys().is_empty()
                 || named_by(service).next().is_some()
                 || service.uses_networks();
@@ -287,7 +290,7 @@ impl State {
             if holds_causes {
                 service.note_cause(item.slot, item.fence, StopCause::NodeRemoved);
             }
-            // It was assigned, so it is there.
+            // The replica was assigned, so this cannot fail.
             let _ = service.ended(item.fence);
             self.ledger.replace(None, Some(service), self.now);
             service.revision = self.applied_index;
@@ -346,14 +349,14 @@ pub(in crate::state) fn check_inventory(inventory: &Inventory) -> Result<(), Ref
     Ok(())
 }
 
-/// Return the refusal of a change that a service does not take.
+/// Convert a service's error into a refusal.
 pub fn refusal(name: &str, error: ServiceError) -> Refusal {
     match error {
         ServiceError::Invalid { field, why } => Refusal::Invalid { field, why },
         ServiceError::NoVersion { version, known } => {
             Refusal::VersionNotFound { name: name.to_owned(), version, known }
         }
-        // Of the step alone, which the leader decided.
+        // The other errors can only come from the step, which the leader decided.
         error => Refusal::Invalid { field: "step".into(), why: error.to_string() },
     }
 }

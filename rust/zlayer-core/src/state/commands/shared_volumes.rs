@@ -20,7 +20,7 @@ impl State {
         self.service(key).into_iter().chain(sharers.filter_map(|name| self.service(name)))
     }
 
-    /// Keep the indexes of the shared volumes, secrets and networks that services name in step with a change of one.
+    /// Update the indexes of shared volumes, secrets and networks after a service has changed.
     pub(super) fn note_references(
         &mut self,
         before: Option<&ServiceRecord>,

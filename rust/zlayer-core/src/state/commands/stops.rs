@@ -1,4 +1,5 @@
-//! The causes of stops in events. Their wording is part of the control state, so another one needs a feature level.
+//! The causes of stops in events. Their wording is part of the control state, so a change of
+//! wording needs a feature level.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,8 @@ use crate::record::NodeId;
 use crate::service::{STOP_CAUSES_LEVEL, ServiceRecord, ServiceStep, StopCause};
 use crate::state::control_state::State;
 
-/// Replicas that an event names for each cause. Chosen: its detail has 256 bytes.
+/// Maximum number of replicas that an event lists per cause. An event's detail is limited to 256
+/// bytes.
 const NAMED_MAX: usize = 3;
 
 /// The stops of one service in one entry, by cause: their number, and the fences of the first ones.
@@ -16,14 +18,15 @@ const NAMED_MAX: usize = 3;
 pub(super) struct Stops(BTreeMap<StopCause, (usize, Vec<u64>)>);
 
 impl Stops {
-    /// Return those of a step.
+    /// Return the stops of a step.
     pub(super) fn of_step(step: &ServiceStep) -> Self {
         let mut stops = Self::default();
         step.caused().for_each(|(fence, cause)| stops.add(fence, cause));
         stops
     }
 
-    /// Return those that another node's copy of a service has, and the known record lacks.
+    /// Return the stops that appear in another node's copy of a service, but not in the local
+    /// record.
     pub(super) fn between(known: &ServiceRecord, copy: &ServiceRecord) -> Self {
         let stopping =
             copy.replicas().map(|(slot, replica)| (slot, replica.fence, replica.stop_cause));
@@ -48,7 +51,8 @@ impl Stops {
 }
 
 impl State {
-    /// Record that replicas have changed: the summary, and for each cause what it stopped of the record `before`.
+    /// Record that replicas have changed: the summary, and for each cause the replicas of `before`
+    /// that it stopped.
     ///
     /// A job gets an event only for stops that the events of its runs do not explain.
     pub(super) fn record_replica_changes(

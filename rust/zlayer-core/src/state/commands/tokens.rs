@@ -8,18 +8,18 @@ use crate::record::{TokenRecord, TokenRole};
 use crate::state::control_state::{Applied, State};
 use crate::state::rules;
 
-/// Most tokens. Chosen.
+/// Maximum number of tokens.
 pub const TOKENS_MAX: usize = 10_000;
 
 /// Longest life of a token, milliseconds: 365 days, and an hour for clocks that disagree. A server's configuration allows
 /// less.
 pub const TOKEN_LIFE_MS_MAX: u64 = (365 * 24 + 1) * 3_600_000;
 
-/// Least time for which an expired token is kept for people to see, milliseconds. It is dropped later, when the limit is
-/// near.
+/// Minimum time for which an expired token stays listed, in milliseconds. It is dropped later,
+/// when the limit is near.
 pub const TOKEN_KEPT_AFTER_MS: u64 = 24 * 3_600_000;
 
-/// Number of tokens from which on old ones are dropped.
+/// Number of tokens at which old tokens start being dropped.
 const TOKENS_NEARLY: usize = TOKENS_MAX / 10 * 9;
 
 /// Check the fields of a token that people choose.
@@ -71,7 +71,7 @@ impl State {
         roles: &[TokenRole],
     ) -> Result<&TokenRecord, Refusal> {
         let token = self.tokens.get(jti).filter(|token| {
-            // The stamp decides, which is the same on every server.
+            // Use the entry's timestamp, which is the same on every server.
             !token.revoked && self.now < token.expires_ms && roles.contains(&token.role)
         });
         token.map(AsRef::as_ref).ok_or(Refusal::TokenInvalid)

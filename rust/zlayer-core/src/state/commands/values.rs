@@ -13,7 +13,7 @@ use crate::state::shared_store::SharedStore;
 use crate::state::value_changes::ValueChange;
 use crate::state::value_store::{check_key, check_value, size};
 
-/// Most conditions, and most writes, of one transaction. Chosen.
+/// Maximum number of conditions, and of writes, of one transaction.
 pub const TRANSACTION_MAX: usize = 128;
 
 /// One change of a transaction, borrowed.
@@ -164,7 +164,7 @@ impl State {
         self.values.insert(record);
     }
 
-    /// Whether a value can be bound to this.
+    /// Whether the lease or lock still exists, so that a value can be bound to it.
     pub(in crate::state) fn is_lasting(&self, binding: &Binding) -> bool {
         match binding {
             Binding::Node(id) => self
@@ -176,7 +176,7 @@ impl State {
         }
     }
 
-    /// Delete the values that are bound to what has just ended.
+    /// Delete the values that are bound to a lease or lock that has just ended.
     pub(in crate::state) fn delete_bound(&mut self, ended: &Binding) {
         for key in self.values.bound_to(ended) {
             self.write_one(&WriteRef { key: &key, value: None, binding: None });

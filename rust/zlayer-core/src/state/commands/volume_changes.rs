@@ -89,7 +89,8 @@ impl State {
         self.digest.fold(&(service, slot, token, change));
         self.set_volumes(service, all);
         if let Some(detail) = detail {
-            // What the leader has decided for the slot meanwhile must not enter the log.
+            // Raise the revisions, so that decisions the leader has made for the slot meanwhile are
+            // rejected.
             for id in self.users_of(service).map(|user| user.id).collect::<Vec<_>>() {
                 if let Some(record) = self.services.get_mut(&id) {
                     Arc::make_mut(record).revision = self.applied_index;

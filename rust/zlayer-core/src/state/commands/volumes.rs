@@ -18,10 +18,10 @@ use crate::state::control_state::{Applied, State};
 use crate::state::rules;
 use crate::state::shared_store::SharedStore;
 
-/// Most named volumes that operators may ask for. Chosen: they are listed in one answer.
+/// Maximum number of named volumes that operators may request. All must fit into one response.
 const VOLUMES_MAX: usize = 10_000;
 
-/// Volumes that a refusal names; it counts the others.
+/// Maximum number of volumes that a refusal lists; the rest are only counted.
 const NAMED_MAX: usize = 10;
 
 /// Whether a named volume is needed.
@@ -150,10 +150,11 @@ impl State {
         store.admit(self.feature_level, new, held.map(|(_, count)| count))
     }
 
-    /// Refuse to remove a node that has volumes or found data, of any project. `flag` is the option that insists.
+    /// Refuse to remove a node that has volumes or found data, of any project. `flag` is the option
+    /// that forces the removal.
     ///
     /// # Errors
-    /// [`Refusal::Invalid`], with the volumes and the ways out.
+    /// [`Refusal::Invalid`], with the volumes and the possible remedies.
     pub fn check_no_volumes_on(&self, node: NodeId, flag: &str) -> Result<(), Refusal> {
         let Some(record) = self.node(node) else { return Ok(()) };
         let slots = self.volumes.slots().filter(|(.., own)| own.node == node);
@@ -180,7 +181,8 @@ impl State {
         Err(rules::invalid("node_id", why))
     }
 
-    /// Whether the log refuses to remove a node for its volumes. The node of a removed server goes with that.
+    /// Whether removing this node is rejected while it has volumes. The node of a removed server is
+    /// exempt.
     pub(super) fn guards_volumes_on(&self, node: NodeId) -> bool {
         self.feature_level() >= VOLUME_IDENTITY_LEVEL
             && self.server(node).is_none_or(|server| !server.removed)

@@ -1,4 +1,4 @@
-//! The members of applications: which service is whose, and what a release does to one of them.
+//! Application members: which application owns a service, and how a release changes a member.
 
 use std::sync::Arc;
 
@@ -15,11 +15,12 @@ use crate::state::commands::services::refusal;
 use crate::state::control_state::State;
 use crate::state::rules;
 
-/// Level from which on a version of a release is rolled out again when it gets its first replicas.
+/// Level from which a version of a release is rolled out again when it gets its first replicas.
 const FIRST_REPLICAS_LEVEL: FeatureLevel = 7;
 
 impl State {
-    /// Return a service or job of an application, by its name within the project. It may be on its way out.
+    /// Return a service or job of an application, by its name within the project. The member may be
+    /// in the process of being removed.
     pub fn member(&self, app: &ApplicationRecord, name: &str) -> Option<&Arc<ServiceRecord>> {
         self.service_by_id(*app.members.get(name)?)
     }
@@ -57,7 +58,8 @@ impl State {
         })
     }
 
-    /// Refuse a verb for a single service that the return of a failing release would undo, or be confused by.
+    /// Reject a change to a single service if the rollback of a failing release would undo it or
+    /// conflict with it.
     ///
     /// # Errors
     /// The refusal, which names the release.
@@ -65,7 +67,8 @@ impl State {
         if let Some(app) = verb.application() {
             return self.check_not_foreign(service, &sibling(&service.name, app));
         }
-        // Without a common log no release ever ends, though a backup may have brought one.
+        // In mode `static` no release ever ends, although a restored backup may contain an open
+        // one.
         let is_undone = matches!(verb, ServiceVerb::Apply { .. } | ServiceVerb::Remove)
             && service.job.is_none()
             && self.lineages.is_empty();
@@ -133,7 +136,8 @@ impl State {
             service
         } else {
             let mut service = self.new_service(name, Some(&verb), actor)?;
-            // It waits for services, and not for the run of a job that belongs to a later release.
+            // A recreated service waits for other services, but not for a job run that belongs to a
+            // later release.
             let is_job = |need: &String| {
                 self.service(&sibling(name, need)).is_some_and(|needed| needed.job.is_some())
             };
@@ -150,7 +154,8 @@ impl State {
             self.check_network_of(&service, &verb)?;
             self.check_routes_of_part(&service, &verb)?;
         }
-        // A version that has kept replicas through the release also has the values that they started with.
+        // A version whose replicas survived the release is still pinned to the secret values that
+        // they started with.
         let mut pinned = service.versions.get(&target).into_iter().flat_map(|one| &one.secrets);
         let is_behind =
             pinned.any(|(secret, id)| self.secret(secret).is_some_and(|now| now.value.id != *id));
@@ -161,8 +166,8 @@ impl State {
         Ok(service)
     }
 
-    /// Roll a version out again when it gets replicas: a rollout without any has shown nothing. It has no version to return to,
-    /// because its failure undoes the release.
+    /// Roll a version out again when it gets its first replicas, because a rollout without replicas
+    /// proves nothing. The rollout has no fallback version: its failure undoes the whole release.
     pub(super) fn prove_first_replicas(&self, known: &ServiceRecord, service: &mut ServiceRecord) {
         if self.feature_level >= FIRST_REPLICAS_LEVEL
             && !known.wants_replicas()
@@ -174,7 +179,8 @@ impl State {
         }
     }
 
-    /// Do the same after a verb for a single service, if a release waits for that service.
+    /// Apply `prove_first_replicas` after a request for a single service, if a release is waiting
+    /// for that service.
     pub fn resume_release(&self, known: &ServiceRecord, service: &mut ServiceRecord) {
         let is_started = !known.wants_replicas() && service.wants_replicas();
         let app = is_started.then(|| self.application_of(known)).flatten();
@@ -184,7 +190,7 @@ impl State {
         }
     }
 
-    /// Have a member stop, and be forgotten then.
+    /// Mark a member to be stopped and then removed.
     pub(super) fn remove_member(&mut self, app: &ApplicationRecord, name: &str, detail: &str) {
         let Some(known) = self.member(app, name) else { return };
         let mut service = ServiceRecord::clone(known);
@@ -193,7 +199,7 @@ impl State {
         }
     }
 
-    /// Store a service or job that an application has changed, if it has. Its replicas are as they were.
+    /// Store a service or job if the application has changed it. Its replicas are not touched.
     pub fn put_member(&mut self, mut service: ServiceRecord, detail: &str) {
         let before = self.service(&service.name).cloned();
         if before.as_deref() == Some(&service) {
@@ -205,7 +211,7 @@ impl State {
         self.next_service_id = self.next_service_id.max(service.id + 1);
         self.note_assignments(before.as_deref(), &service, &ServiceStep::default(), &[]);
         self.ledger.replace(before.as_deref(), Some(&service), self.now);
-        // The event also makes the planner look at it.
+        // The event also wakes the planner for this service.
         let detail = format!("{detail}, version {}", service.declared());
         self.record_service_event(EventKind::ServiceChanged, &service.name, &detail);
         if let Some(job) = &service.job {

@@ -1,7 +1,7 @@
 //! Routes that a release moves from one service to another.
 //!
-//! Both services have the route for a while, like two versions of one service. The one that gives it up keeps its version until
-//! the other one has rolled out, as if it needed it.
+//! Both services have the route for a while, like two versions of one service. The old owner keeps
+//! its version until the new owner has rolled out, as if it depended on the new owner.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,11 +14,12 @@ use crate::state::commands::routes::check_path;
 use crate::state::control_state::State;
 use crate::workload::needs::{Bound, Needs, WaitingVersion};
 
-/// Level from which on a release may move a route.
+/// Level from which a release may move a route.
 const ROUTE_MOVES_LEVEL: FeatureLevel = 7;
 
 impl State {
-    /// Check the route of one service of a release. Who has its path is decided for the release as a whole.
+    /// Check the route of one service of a release. Conflicts over paths are checked for the
+    /// release as a whole.
     ///
     /// # Errors
     /// The refusal, which names the route.
@@ -107,7 +108,7 @@ fn hold_back(service: &mut ServiceRecord, known: &ServiceRecord, takers: Vec<(St
         let version = service.declared();
         service.waiting = Some(Box::new(WaitingVersion { version, needs: Needs::default() }));
         service.rollout = known.rollout.clone();
-        // The rollout that was begun may have pushed them out.
+        // Starting the new rollout may have evicted these versions.
         for number in known.rollout.from.into_iter().chain([known.rollout.to]) {
             service
                 .versions
