@@ -1,7 +1,7 @@
 //! The guard of a worker: the one parent of its replicas, which outlive the daemon and end with the guard.
 //!
-//! A worker's daemon starts it, and talks to it over a socket: README.md. It has one thread and one loop. What it
-//! decides is in `policy`, which knows no clock and no kernel.
+//! A worker's daemon starts it, and talks to it over a socket: README.md. It has one thread and one loop. Its decisions
+//! are in `policy`, which reads no clock and makes no system call.
 
 mod container;
 mod guard;
@@ -51,7 +51,7 @@ fn main() -> ExitCode {
     match outcome {
         Ok(code) => ExitCode::from(code),
         Err(text) => {
-            // Where nobody reads it, nobody misses it.
+            // A write error is ignored: there is nowhere else to report it.
             let _ = writeln!(std::io::stderr(), "zlayer-guard: {text}");
             ExitCode::from(1)
         }
@@ -87,12 +87,12 @@ fn run(arguments: &[String]) -> Result<u8, String> {
     }
 }
 
-/// The guard itself, below the watching process.
+/// Runs the guard itself, as a child of the watching process.
 fn work(settings: Settings) -> Result<u8, String> {
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
     match Guard::open(settings) {
         Ok(guard) => {
-            // Whoever started it may be gone already.
+            // The `start` process may have exited already.
             let _ =
                 std::io::stdout().write_all(start::READY).and_then(|()| std::io::stdout().flush());
             start::close_stdout();

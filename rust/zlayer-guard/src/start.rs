@@ -23,16 +23,16 @@ use crate::sys::process::SELF;
 use crate::sys::process_table;
 use crate::sys::signals::Signals;
 
-/// What `run` says when it listens.
+/// The line that `run` prints once it listens.
 pub(crate) const READY: &[u8] = b"ready\n";
 
-/// What lists of processes show.
+/// The name shown in process lists.
 const NAME: &str = "zlayer-guard";
 
-/// The way out of the errors that an emulator causes.
+/// The advice for errors that an emulator causes.
 const RUN_NATIVELY: &str = "an emulator such as qemu-user does not support this; use a package or an image for this machine's processor, or a virtual machine";
 
-/// How long the watching process tries to end what is left.
+/// How long the watching process tries to kill the remaining processes.
 const CLEAN_MS: u64 = 30_000;
 
 /// Starts the guard in the background; returns when it listens, or why it does not.
@@ -46,7 +46,7 @@ pub(crate) fn start(dir: &Path, arguments: &[String]) -> Result<(), String> {
     let output = options.open(&path).map_err(failed)?;
     keep_to_self().map_err(failed)?;
     crate::sys::soft_limits::restore()?;
-    // Here too, since only this process can tell the caller.
+    // Check here too, since only this process can report the error to the caller.
     adopt_orphans()?;
     let mut watch = Command::new(SELF)
         .arg0(NAME)
@@ -73,7 +73,7 @@ pub(crate) fn start(dir: &Path, arguments: &[String]) -> Result<(), String> {
     })
 }
 
-/// Runs the guard, and when it has ended ends all that is left below it.
+/// Runs the guard, and kills all remaining descendants after it exits.
 pub(crate) fn watch(dir: &Path, arguments: &[String]) -> Result<u8, String> {
     // Not a part of the daemon's session: a terminal's signals end the daemon alone.
     let _ = setsid();
@@ -86,7 +86,7 @@ pub(crate) fn watch(dir: &Path, arguments: &[String]) -> Result<u8, String> {
         .spawn()
         .map_err(|error| not_started("the guard", &error))?
         .id() as i32;
-    // The pipe to `start` stays with the guard alone.
+    // Only the guard keeps the pipe to `start` open.
     close_stdout();
     let code = loop {
         // Woken by any signal; those that should end the guard are passed on to it.
@@ -160,18 +160,18 @@ fn clean(dir: &Path) {
             return eprintln_line(&format!("these processes do not end: {}", pids.join(" ")));
         }
         left.into_iter().for_each(process_table::kill);
-        // What has not ended at once waits in the kernel.
+        // Back off: a process that has not exited immediately is blocked in the kernel.
         std::thread::sleep(Duration::from_millis(((now().boot - began) / 10).clamp(5, 200)));
     }
 }
 
 fn wait_for(signals: &Signals) {
     use rustix::event::{PollFd, PollFlags, poll};
-    // Interrupted is as good as woken.
+    // An interrupted poll is just an early wake-up.
     let _ = poll(&mut [PollFd::new(signals, PollFlags::IN)], None);
 }
 
-/// Points standard output to nowhere, so that whoever reads it sees its end.
+/// Redirects standard output to `/dev/null`, so that its reader sees end of file.
 pub(crate) fn close_stdout() {
     if let Ok(null) = OpenOptions::new().write(true).open("/dev/null") {
         let _ = rustix::stdio::dup2_stdout(&null);

@@ -1,4 +1,5 @@
-//! Keeps a container's user out of the closed folders in its volumes, although the launcher and crun run as root.
+//! Keeps a container's user out of volume folders that it has no permission for, although the launcher and crun run as
+//! root.
 
 use std::os::fd::OwnedFd;
 use std::path::Path;
@@ -13,7 +14,8 @@ use crate::sys::paths::by_descriptor;
 
 const FOLDER: OFlags = OFlags::PATH.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
 
-/// Return the user of a configuration that has mounts with anchors; none if the launcher has no more rights than that user.
+/// Return the user whose rights apply to anchored mounts. `None` without such mounts, or if the launcher has no more
+/// rights than that user.
 pub(super) fn confined_user(config: &Value, is_rootless: bool) -> io::Result<Option<User>> {
     let mut mounts = config["mounts"].as_array().into_iter().flatten();
     let user = &config["process"]["user"];
@@ -42,7 +44,7 @@ pub(super) fn open_workdir(path: &str, user: &User) -> io::Result<OwnedFd> {
 
 /// Check that the user may enter a folder and those above it, up to the container's own files.
 ///
-/// Going upwards gives the same answer whichever links have led there.
+/// Walking up through `..` gives the same result whichever symlinks led to the folder.
 fn check(folder: &OwnedFd, user: &User) -> io::Result<()> {
     let (own_files, mut folder) = (stat("root")?.st_dev, folder.try_clone()?);
     kernel::with_rights_of(user, || {

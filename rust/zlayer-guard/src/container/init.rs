@@ -1,7 +1,7 @@
 //! Process 1 of a container.
 //!
-//! The program is not that process, which ignores the signals that it does not handle, and whose end kills all others. This one
-//! is a fork of the launcher, so it needs no file in the image.
+//! The program does not run as PID 1, because PID 1 ignores the signals that it does not handle, and its exit kills all
+//! other processes. This init is a fork of the launcher, so it needs no file in the image.
 //!
 //! With `init: false` the program gets a PID namespace of its own, and this process only holds the user namespace.
 
@@ -16,17 +16,17 @@ use crate::policy::container::INIT_NAME;
 use crate::sys::process::signal;
 use crate::sys::start_report::Reporter;
 
-/// Time between two looks at the processes that outlive the program.
+/// Interval for polling the processes that outlive the program.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
-/// The launcher's handle of the process.
+/// The launcher's handle to the init process.
 pub(super) struct Init {
     pub(super) pid: i32,
     channel: UnixStream,
 }
 
 impl Init {
-    /// Start it in a new PID namespace and, without root, in a new user namespace.
+    /// Start init in a new PID namespace and, without root, in a new user namespace.
     pub(super) fn start(is_rootless: bool, reporter: &mut Option<Reporter>) -> io::Result<Self> {
         std::fs::create_dir("empty")?;
         let (channel, theirs) = UnixStream::pair()?;
@@ -38,7 +38,7 @@ impl Init {
         Ok(Self { pid, channel })
     }
 
-    /// Let it end with the container's last process; wait for that if there is none.
+    /// Let init exit after the container's last process. If none is left, wait for init to exit.
     pub(super) fn release(mut self) {
         let _ = self.channel.write_all(b".");
         if self.channel.read_exact(&mut [0]).is_err() {
@@ -46,7 +46,7 @@ impl Init {
         }
     }
 
-    /// End it, and so all processes of the container.
+    /// Kill init, and with it all processes of the container.
     pub(super) fn kill(self) {
         signal(self.pid, libc::SIGKILL, false);
         wait_for_children();
@@ -63,7 +63,7 @@ fn serve(mut channel: UnixStream) -> io::Result<()> {
     // The container sees this process, and must find nothing of the host through it.
     std::env::set_current_dir("empty")?;
     std::os::unix::fs::chroot(".")?;
-    // Until the program or the launcher has ended.
+    // Block until the program or the launcher has exited.
     let _ = channel.read_exact(&mut [0]);
     if kernel::has_company() {
         let _ = channel.write_all(b".");

@@ -1,4 +1,4 @@
-//! The launcher's system calls: namespaces, mounts and its own end.
+//! The launcher's system calls: namespaces, mounts, and exiting by a signal.
 
 // They have no safe wrappers among the features of rustix that are built.
 #![allow(unsafe_code)]
@@ -46,7 +46,7 @@ pub(super) fn map_ids(process: &str, inner: (u32, u32), outer: (u32, u32)) -> io
     write("gid_map", format!("{} {} 1", inner.1, outer.1))
 }
 
-/// Do some work with only a user's rights to files. This process must be root.
+/// Run `work` with a user's file system permissions. This process must be root.
 pub(super) fn with_rights_of<T>(user: &User, work: impl FnOnce() -> T) -> io::Result<T> {
     let groups = getgroups()?.iter().map(|group| group.as_raw()).collect();
     let own = User { uid: 0, gid: getegid().as_raw(), groups };
@@ -65,7 +65,7 @@ fn set_file_rights(User { uid, gid, groups }: &User) -> io::Result<()> {
         checked("setgroups", libc::setgroups(groups.len(), groups.as_ptr()))?;
         libc::setfsgid(*gid);
         libc::setfsuid(*uid);
-        // They report no error, only the value before the call.
+        // These calls report no error, only the previous value, so call them again to check.
         (libc::setfsuid(*uid) as u32, libc::setfsgid(*gid) as u32)
     };
     if now == (*uid, *gid) {
@@ -128,7 +128,7 @@ pub(super) fn unmount(at: &Path) {
 pub(super) fn fork_into_namespaces(with_users: bool) -> io::Result<i32> {
     let users = if with_users { libc::CLONE_NEWUSER } else { 0 };
     let (flags, none) = ((libc::CLONE_NEWPID | users | libc::SIGCHLD) as usize, 0_usize);
-    // SAFETY: without a stack of its own the child goes on here, as after `fork`; the launcher has one thread so far.
+    // SAFETY: without a stack of its own the child continues here, as after `fork`; the launcher has one thread so far.
     let pid = unsafe { libc::syscall(libc::SYS_clone, flags, none, none, none, none) };
     checked("a new PID namespace", pid as i32)
 }
@@ -138,7 +138,7 @@ pub(super) fn set_name(name: &str) {
     let _ = fs::write("/proc/self/comm", name);
 }
 
-/// Let go of the standard descriptors, and have the kernel reap all children.
+/// Close the standard descriptors, and have the kernel reap all children.
 pub(super) fn detach() {
     // SAFETY: plain system calls; nothing is read from or written to these descriptors afterwards.
     unsafe {
@@ -155,7 +155,7 @@ pub(super) fn has_company() -> bool {
     unsafe { libc::kill(-1, 0) == 0 }
 }
 
-/// End by a signal, without a core dump.
+/// Terminate this process with a signal, without a core dump.
 pub(super) fn die_of(signal: i32) -> ! {
     let _ = set_dumpable_behavior(DumpableBehavior::NotDumpable);
     // SAFETY: plain system calls; `set` is a plain value that sigemptyset initialises.

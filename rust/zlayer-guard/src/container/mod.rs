@@ -5,8 +5,9 @@
 //!                    └─ program    started by crun, which has exited
 //! ```
 //!
-//! The launcher passes signals on, and ends as the program did. So the guard treats it like any other main process. All mounts
-//! and crun's state are in the launcher's own mount namespace, and go with its processes, however those end.
+//! The launcher forwards signals, and exits with the program's status. So the guard treats it like any other main
+//! process. All mounts and crun's state are in the launcher's own mount namespace, and vanish when its processes exit,
+//! for whatever reason.
 
 mod account;
 mod init;
@@ -36,7 +37,7 @@ use crate::sys::start_report::{NotStarted, Reporter};
 /// How long a command waits for a container that is being made.
 const START_WITHIN: Duration = Duration::from_secs(30);
 
-/// The exit code for a program that can't be started, as a shell has it.
+/// The shell's exit code for a program that can't be started.
 const NOT_STARTED: u8 = 127;
 
 /// Carry out the [`Launch`] in the file with this descriptor.
@@ -68,11 +69,11 @@ pub(crate) fn launch(descriptor: &str) -> Result<u8, String> {
         _ if launch.role == Role::Main => {
             serde_json::to_string(&Reason::from(why)).unwrap_or_default()
         }
-        // Its standard error says why.
+        // The reason is already on standard error.
         Failure::Program(_) => return Ok(NOT_STARTED),
         Failure::Machine(text) => return Err(text),
     };
-    // On a full disk, the replica's log may still get it.
+    // If the disk is full, return the text as an error, so that it may still reach the replica's log.
     fs::write(container.failure_file(), &text).map(|()| NOT_STARTED).map_err(|_| text)
 }
 
@@ -81,7 +82,7 @@ pub(crate) fn discard(guard_dir: &Path, folders: &[String]) -> u8 {
     // Each level of a tree takes a descriptor.
     OpenFiles::raise();
     if !geteuid().is_root() {
-        // For folders without permissions. Without it, most can be deleted all the same.
+        // Root can delete folders that lack permissions. If this fails, most folders can still be deleted.
         let _ = kernel::become_root();
     }
     for folder in folders.iter().map(Path::new) {
@@ -145,7 +146,7 @@ fn main_launcher(container: &Container) -> io::Result<i32> {
     }
 }
 
-/// Kill a process with its group, which `crun exec` does not make it the leader of.
+/// Kill a process's group. The group is looked up, because `crun exec` does not make the process its leader.
 fn kill_group(pid: i32) {
     if let Ok(group) = getpgid(Pid::from_raw(pid)) {
         signal(group.as_raw_nonzero().get(), libc::SIGKILL, true);
@@ -161,10 +162,10 @@ fn attend(Program { pid, mut terminal }: Program, signals: &Signals, role: Role)
         }
         let mut sources = vec![PollFd::new(signals, PollFlags::IN)];
         sources.extend(terminal.iter().map(|one| PollFd::new(one, PollFlags::IN)));
-        // Interrupted is as good as woken.
+        // An interrupted poll is just an early wake-up.
         let _ = poll(&mut sources, None);
         let has_output = sources.get(1).is_some_and(|one| !one.revents().is_empty());
-        // Closing it would hang up on a program that is about to exit.
+        // Leak the terminal: closing it would send SIGHUP to a program that is about to exit.
         std::mem::forget(terminal.take_if(|one| has_output && !one.copy_output()));
         for number in signals.take() {
             match (number, &terminal) {

@@ -13,15 +13,15 @@ use super::kernel;
 use crate::policy::spec::User;
 use crate::sys::paths::{Anchored, NotOpened, by_descriptor};
 
-/// Most links in one path, as in the kernel.
+/// Maximum number of symlinks in one path, as in the kernel.
 const LINKS_MAX: u32 = 40;
 
 struct Mount {
-    /// Its place in the container, without links.
+    /// The mount point in the container, with symlinks resolved.
     at: PathBuf,
     /// None for a new file system.
     source: Option<PathBuf>,
-    /// It can be written, and only the user's rights count in it.
+    /// The mount is writable, and is accessed with the user's permissions only.
     is_confined: bool,
 }
 
@@ -89,7 +89,8 @@ impl<'a> MountPoints<'a> {
         let (Some(folder), Some(name)) = (on_host.parent(), below.file_name()) else {
             return Ok(None);
         };
-        // The worker's own mounts may lie in a closed folder. Without a link, the daemon has checked those of the user.
+        // The worker's own mounts may be in a folder that the user can't enter. The daemon has already checked the
+        // user's mounts, unless a symlink leads to them.
         if !is_confined || (!is_behind_link && on_host.symlink_metadata().is_ok()) {
             return Ok(fs::read_link(&on_host).ok());
         }

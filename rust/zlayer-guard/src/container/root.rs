@@ -10,7 +10,7 @@ use super::kernel;
 use crate::policy::container::Container;
 use crate::sys::paths::{self, by_descriptor};
 
-/// Where a machine with both versions of cgroups has the second.
+/// The mount point of cgroup v2 on a machine that also has v1.
 const HYBRID: &str = "/sys/fs/cgroup/unified";
 
 /// Return the folder of crun's input and state. It is in memory, since both have the program's variables.
@@ -61,7 +61,7 @@ pub(super) fn unmount(container: &Container) {
 }
 
 fn mount_layers(container: &Container, is_rootless: bool) -> io::Result<()> {
-    // By short links: the options have one page, and no way to quote every path.
+    // Name the layers by short symlinks: mount options are limited to one page, and can't quote every path.
     let names: Vec<String> = (0..container.layers.len()).map(|index| index.to_string()).collect();
     for (layer, name) in container.layers.iter().zip(&names) {
         symlink(layer, name)?;

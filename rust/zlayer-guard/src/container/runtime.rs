@@ -19,7 +19,7 @@ use crate::sys::paths::{Anchored, NotOpened};
 use crate::sys::process::signal;
 use crate::sys::start_report::NotStarted;
 
-/// Words of crun's errors that would be the same on any machine.
+/// Fragments of crun's errors that are the program's fault, and would occur on any machine.
 const OF_THE_PROGRAM: [&str; 5] =
     ["executable", "not a regular file", "chdir", "Not a directory", "Read-only file system"];
 
@@ -82,7 +82,8 @@ fn mounts(config: &Value) -> impl Iterator<Item = &Value> {
     config["mounts"].as_array().into_iter().flatten()
 }
 
-/// Leave crun nothing to make in the host's volumes. `anchored` says of each mount whether it is one.
+/// Create missing paths in the host's volumes before crun does. `anchored` tells for each mount whether it is such a
+/// volume.
 fn make_mount_points(config: &Value, anchored: &[bool], user: &User) -> Result<(), Failure> {
     let failure = |what: String, error: io::Error| match NotStarted::of(&what, &error) {
         NotStarted { detail, is_passing: true } => Failure::Machine(detail),
@@ -116,7 +117,8 @@ fn refusal(why: String) -> Failure {
     Failure::Program(why)
 }
 
-/// Put a mount of its own in place of each source that a replica can change, since crun would follow links to it.
+/// Replace each mount source that a replica can change with a private bind mount, since crun would follow symlinks to
+/// it.
 fn pin_mounts(config: &mut Value, confined: Option<&User>) -> Result<(), Failure> {
     let mounts = config["mounts"].as_array_mut().into_iter().flatten();
     for (index, mount) in mounts.filter_map(Value::as_object_mut).enumerate() {
@@ -147,7 +149,7 @@ pub(super) fn exec(launch: &Launch, is_rootless: bool) -> Result<Program, Failur
     let mut config = config(launch)?;
     let mut command = crun(launch, &folder, &["exec", "--detach", "--process", &file])?;
     if let Some(user) = account::confined_user(&config, is_rootless)? {
-        // By its descriptor, since a link may take its place before crun enters it.
+        // Pass the directory by descriptor, since a symlink may replace it before crun enters it.
         let opened = account::open_workdir(workdir(&config), &user);
         kernel::pass_as_third(
             &mut command,
@@ -176,7 +178,7 @@ fn config(launch: &Launch) -> io::Result<Value> {
     Ok(config)
 }
 
-/// Return the command for a verb of crun, whose files go into `folder`.
+/// Build the command line for a crun subcommand, whose files go into `folder`.
 fn crun(launch: &Launch, folder: &str, verb: &[&str]) -> io::Result<process::Command> {
     let mut command = process::Command::new(&launch.container.runtime);
     command.arg("--root").arg(std::env::current_dir()?.join("state"));

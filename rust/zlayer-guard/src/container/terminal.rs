@@ -1,4 +1,5 @@
-//! Joins the launcher's terminal to the one that crun makes in the container, which alone can be the program's controlling one.
+//! Connects the launcher's terminal to the one that crun creates in the container. Only the latter can be the program's
+//! controlling terminal.
 
 // The settings of a terminal have no safe wrappers among the features of rustix that are built.
 #![allow(unsafe_code)]
@@ -12,10 +13,10 @@ use std::os::unix::net::UnixListener;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
 
-/// Most reads after the program's end: a process that outlives it may write for ever.
+/// Maximum number of reads after the program exits: a process that outlives it may write for ever.
 const LAST_READS: usize = 256;
 
-/// The outer end of the container's terminal.
+/// The master side of the container's terminal.
 pub(super) struct Terminal(File);
 
 impl Terminal {
@@ -50,7 +51,7 @@ impl Terminal {
         }
     }
 
-    /// Give it the size of the launcher's terminal.
+    /// Resize this terminal to match the launcher's.
     pub(super) fn resize(&self) {
         let size = size();
         // SAFETY: a plain system call that reads a plain value.

@@ -1,4 +1,4 @@
-//! Starts that hang, were killed, and have not ended: the kernel may hold a process until its file system answers.
+//! Hung starts that were killed but have not exited: the kernel may block a process until its file system responds.
 //!
 //! They run no further code. Each still takes a pid and some memory, so their number is limited.
 
@@ -10,7 +10,7 @@ use crate::sys::tree::Tree;
 /// Number of abandoned starts of one kind at which a service or job gets no further start of that kind.
 const PER_JOB_MAX: usize = 8;
 
-/// Time between two looks at them, in milliseconds.
+/// Interval for polling abandoned starts, in milliseconds.
 const LOOK_MS: u64 = 1_000;
 
 /// What was to be started. Probes and commands that hang must not keep a replica from starting.
@@ -19,9 +19,9 @@ pub(super) enum StartKind {
     Main,
     Probe,
     Command,
-    /// A probe that has run its program. It has a result, so it holds up no other probe.
+    /// A cancelled probe whose program did start. It has a result, so it blocks no other probe.
     CancelledProbe,
-    /// A service's run of which only such processes are left. It counts as `Main`, but the next run has another cgroup.
+    /// A service's run with only abandoned processes left. It counts as `Main`, but the next run gets another cgroup.
     Run,
 }
 
@@ -29,10 +29,10 @@ pub(super) enum StartKind {
 pub(super) struct AbandonedStart {
     pub(super) replica: String,
     pub(super) kind: StartKind,
-    /// What it waits for.
+    /// What the start is blocked on.
     pub(super) detail: String,
     pub(super) processes: Vec<Process>,
-    /// Is removed once they have ended.
+    /// Removed once the processes have exited.
     pub(super) tree: Option<Tree>,
 }
 
@@ -40,7 +40,7 @@ pub(super) struct AbandonedStart {
 #[derive(Default)]
 pub(super) struct Abandoned {
     starts: Vec<AbandonedStart>,
-    /// When they are looked at next.
+    /// When the starts are polled next.
     pub(super) due: Option<u64>,
 }
 
@@ -51,7 +51,7 @@ impl Abandoned {
         self.follow(now, start);
     }
 
-    /// Count a start until its processes have ended, which the caller sees to.
+    /// Track a start until its processes have exited. The caller kills them.
     pub(super) fn follow(&mut self, now: Now, start: AbandonedStart) {
         self.starts.push(start);
         self.due.get_or_insert(now.boot + LOOK_MS);
@@ -80,14 +80,14 @@ impl Abandoned {
         })
     }
 
-    /// Forget those that have ended, if it is time to look.
+    /// Forget the starts whose processes have exited, if a poll is due.
     pub(super) fn tick(&mut self, now: Now) {
         if self.due.is_none_or(|due| now.boot < due) {
             return;
         }
         let is_alive = |process: &Process| process_table::is_alive(process.pid, process.started);
         for ended in self.starts.extract_if(.., |start| !start.processes.iter().any(is_alive)) {
-            // A cgroup that stays goes with the guard's own.
+            // If this fails, the cgroup is removed later with the guard's subtree.
             let _ = ended.tree.as_ref().map(Tree::remove);
         }
         self.due = (!self.starts.is_empty()).then_some(now.boot + LOOK_MS);

@@ -1,4 +1,5 @@
-//! Callers inside replicas: their commands, and the interactive tasks that they are attached to. Both end with their caller.
+//! Commands that callers run inside replicas, and interactive tasks that callers attach to. Both stop when their caller
+//! disconnects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
@@ -24,10 +25,10 @@ use crate::sys::process_table;
 use crate::sys::tree::{Session, Tree};
 use crate::wire::message::Refusal;
 
-/// Time between two looks at a command that is ending, in milliseconds.
+/// Interval for polling a command that is stopping, in milliseconds.
 const LOOK_MS: u64 = 50;
 
-/// The answer at the end of a command.
+/// The response that is sent when a command has exited.
 #[derive(Serialize)]
 struct Ended {
     #[serde(flatten)]
@@ -41,7 +42,7 @@ struct Ended {
 const STOP_MS: u64 = 10_000;
 
 impl Guard {
-    /// Starts a command as a replica's program is started, beside it.
+    /// Starts a command inside a running replica, with the same setup as the replica's program.
     pub(super) fn exec(
         &mut self,
         now: Now,
@@ -114,7 +115,8 @@ impl Guard {
             return Err(Refusal::new("not_waiting", "its task does not wait for a caller"));
         }
         entry.attached = Some(Box::new(Attached { caller, stdio, env }));
-        // Before the last answer: the daemon hands the task over on this one.
+        // Respond now, and again when the task ends: the daemon waits for this first response before it assigns the
+        // task.
         self.answer(caller.0, caller.1, ());
         Ok(())
     }
@@ -128,7 +130,7 @@ impl Guard {
         })
     }
 
-    /// Stops what a connection that has ended was the caller of.
+    /// Stops the commands and the interactive task of a connection that has closed.
     pub(super) fn lose_caller(&mut self, now: Now, token: Token) {
         self.stop_commands(now, |command| command.caller.0 == token);
         let attached = self.replicas.iter_mut().find_map(|(name, entry)| {
@@ -141,7 +143,7 @@ impl Guard {
         }
     }
 
-    /// Begins to stop some commands.
+    /// Begins to stop the commands that match `which`.
     pub(super) fn stop_commands(&mut self, now: Now, which: impl Fn(&Command) -> bool) {
         for command in self.commands.values_mut().filter(|command| which(command)) {
             command.ending.get_or_insert((now.boot + STOP_MS, now.boot));
@@ -149,12 +151,12 @@ impl Guard {
         }
     }
 
-    /// Notes the end of a child, if it is the main process of a command. What outlives it is stopped.
+    /// Records a child's exit, if it is the main process of a command. The command's remaining processes are stopped.
     pub(super) fn command_ended(&mut self, now: Now, pid: i32, status: WaitStatus) {
         let Some(command) = self.commands.get_mut(&pid) else { return };
         (command.status, command.start_deadline) = (Some(status), None);
         command.ending = Some((command.ending.map_or(now.boot + STOP_MS, |(at, _)| at), now.boot));
-        // A launcher has told the caller itself.
+        // In a container, the launcher has already reported the failure to the caller.
         let is_plain = self
             .replicas
             .get(&command.replica)
@@ -173,7 +175,7 @@ impl Guard {
         }
     }
 
-    /// Gives up the commands that have had their time without getting to their program.
+    /// Abandons the commands whose program has not started by their deadline.
     fn abandon_commands(&mut self, now: Now) {
         let mut refused = Vec::new();
         for (&pid, command) in &mut self.commands {
@@ -229,7 +231,8 @@ impl Guard {
         }
     }
 
-    /// Kills all commands, before the guard goes on as another program. Their callers went with the daemon before.
+    /// Kills all commands before the guard re-executes for an upgrade. Their callers disconnected when the daemon
+    /// exited.
     pub(super) fn kill_commands(&mut self) {
         self.commands.values_mut().for_each(|command| command.tree.kill(None));
     }

@@ -1,9 +1,9 @@
-//! A program that is to follow on this one.
+//! The compatibility check of a new guard executable, before an upgrade.
 
 use crate::sys::poller::Token;
 use crate::sys::start_report::StartReport;
 
-/// The new program was asked whether it reads this state.
+/// A running check of whether the new executable can read this guard's state.
 pub(super) struct Check {
     pub(super) pid: i32,
     pub(super) report: StartReport,

@@ -15,20 +15,20 @@ pub(super) struct Command {
     pub(super) tree: Tree,
     pub(super) program: String,
     pub(super) report: StartReport,
-    /// When it is given up unless its program has started.
+    /// When the command is abandoned unless its program has started.
     pub(super) start_deadline: Option<u64>,
-    /// The signal that asks it to stop.
+    /// The command's stop signal.
     pub(super) signal: i32,
     /// Processes that got the signal, each with the time of its start.
     pub(super) signalled: BTreeSet<(i32, u64)>,
     /// How its main process has ended.
     pub(super) status: Option<WaitStatus>,
-    /// Once it is ending: when all of it is killed, and when it is looked at again.
+    /// Set while the command is stopping: when all its processes are killed, and when it is polled next.
     pub(super) ending: Option<(u64, u64)>,
 }
 
 impl Command {
-    /// When it is looked at next.
+    /// When the command next needs attention.
     pub(super) fn deadline(&self) -> Option<u64> {
         self.ending.map(|(_, look_at)| look_at).into_iter().chain(self.start_deadline).min()
     }

@@ -12,13 +12,13 @@ use serde::Serialize;
 use crate::wire::frame;
 use crate::wire::message::{Answer, LogRequest, Refusal, Refused};
 
-/// Above so many bytes that wait to be sent, nothing more is read, so that a daemon that does not listen costs no memory.
+/// Unsent bytes above which no more requests are read, so that a daemon that does not read can't use up memory.
 const FULL: usize = 256 << 10;
 
-/// The most requests of one connection that wait for output of a replica.
+/// Maximum number of requests per connection that wait for a replica's output.
 const MAX_FOLLOWS: usize = 4_096;
 
-/// A request for logs that waits for more.
+/// A log request that waits for new output.
 #[derive(Debug)]
 pub(super) struct Follow {
     pub(super) id: u64,
@@ -34,14 +34,14 @@ pub(crate) struct Connection {
     pub(super) watching: bool,
     pub(super) input: Vec<u8>,
     pub(super) output: Vec<u8>,
-    /// Those that came last with a request.
+    /// The descriptors most recently received with a request.
     pub(super) descriptors: Vec<OwnedFd>,
-    /// Replicas whose change was not told yet: however long that takes, each is told once, as it is then.
+    /// Replicas with an unsent change. Changes are coalesced: each replica is sent once, in its state at that time.
     pub(super) changed: BTreeSet<String>,
     pub(super) follows: Vec<Follow>,
-    /// Requests wait until there is room for their answers.
+    /// Requests are paused until the output buffer has space for their responses.
     pub(super) stalled: bool,
-    /// Whether the poller tells when there is room to write.
+    /// Whether the poller reports when the socket is writable.
     pub(super) wants_room: bool,
 }
 
@@ -88,7 +88,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Reads what is there; false when the other side is gone.
+    /// Reads the available bytes; false if the peer has disconnected.
     pub(super) fn receive(&mut self) -> bool {
         let mut buffer = [0; 16 << 10];
         loop {
@@ -96,7 +96,7 @@ impl Connection {
                 Ok(0) => return false,
                 Ok(length) => {
                     self.input.extend(&buffer[..length]);
-                    // The rest stays in the socket: a frame more than fits is refused before it is whole.
+                    // Leave the rest in the socket: an oversized frame is rejected before it is complete.
                     if self.input.len() > frame::MAX + 8 {
                         return true;
                     }
@@ -121,7 +121,7 @@ impl Connection {
         Ok(received.bytes)
     }
 
-    /// Sends what the socket takes; false when the other side is gone.
+    /// Sends as much as the socket accepts; false if the peer has disconnected.
     pub(super) fn send(&mut self) -> bool {
         let mut sent = 0;
         while sent < self.output.len() {

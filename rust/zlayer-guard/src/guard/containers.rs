@@ -1,4 +1,4 @@
-//! What the guard does for replicas in containers alone. Their main process is a launcher: see `crate::container`.
+//! The guard's handling of replicas in containers. Their main process is a launcher: see `crate::container`.
 
 use std::fs;
 use std::os::fd::AsFd;
@@ -20,7 +20,7 @@ impl Guard {
 }
 
 impl Entry {
-    /// Take the launcher's reason for the end of a run in which the program has not started.
+    /// If the program never started, record the launcher's failure as the cause of the run's end.
     pub(super) fn note_failed_launch(&mut self) {
         let container = self.replica.spec.container.as_ref();
         let Some(container) = container.filter(|one| !one.started_link().is_symlink()) else {
@@ -40,7 +40,7 @@ impl Entry {
     }
 }
 
-/// Free the folders' names at once, and leave the rest to a process, since the guard must not wait.
+/// Rename the folders now to free their names, and delete them in a helper process, since the guard must not block.
 fn discard(guard_dir: &Path, folders: &[PathBuf], files: OpenFiles) -> Option<i32> {
     let mut argv = vec![SELF.to_owned(), "discard".to_owned(), guard_dir.display().to_string()];
     argv.extend(folders.iter().filter(|one| one.exists()).map(|one| set_aside(one)));

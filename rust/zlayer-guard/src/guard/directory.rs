@@ -20,14 +20,14 @@ use crate::wire::message::Isolation;
 
 const SOCKET: &str = "guard.sock";
 
-/// Has the id of the process that watches the directory's guard. It is written before `cgroup`.
+/// The file with the pid of the process that watches this directory's guard. It is written before `cgroup`.
 const WATCHER: &str = "watcher";
 
 /// The longest path that a socket's address holds.
 const MAX_SOCKET_PATH: usize = 107;
 
 impl Guard {
-    /// Takes the directory, ends what an earlier guard left, and listens.
+    /// Locks the directory, kills the processes that an earlier guard left, and listens.
     pub(crate) fn open(settings: Settings) -> Result<Self, String> {
         let dir = settings.dir.clone();
         let failed = |what: &Path| {
@@ -80,8 +80,8 @@ impl Guard {
     }
 }
 
-/// Returns the cgroup of the guard that this process has watched. It is empty if there is none, or if the directory is another
-/// guard's: that one may have refused ours, or have followed it.
+/// Returns the cgroup of the guard that this process watched. Empty if it had none, or if the directory belongs to
+/// another guard, which either held the lock first or started after ours.
 pub(crate) fn watched_cgroup(dir: &Path) -> String {
     let cgroup = read(&dir.join("cgroup"));
     let is_own = read(&dir.join(WATCHER)) == std::process::id().to_string();
@@ -98,7 +98,7 @@ fn listen(dir: &Path) -> io::Result<UnixListener> {
     UnixListener::bind(format!("/proc/self/fd/{}/{SOCKET}", dir.as_raw_fd()))
 }
 
-/// The parent of this process, to hear of its end.
+/// Opens a pidfd of this process's parent, to detect its exit.
 pub(super) fn watch_parent() -> io::Result<OwnedFd> {
     let gone = || io::Error::other("the watching process is gone");
     let parent = getppid().ok_or_else(gone)?;

@@ -1,4 +1,4 @@
-//! A replica with what the kernel holds for it.
+//! A replica together with its kernel resources: pipes, processes and log files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -16,7 +16,7 @@ use crate::sys::start_report::StartReport;
 use crate::sys::tree::Tree;
 use crate::wire::message::Status;
 
-/// Time after a lane's start, or after the last request of its reader, from which on its tasks wait no longer, in milliseconds.
+/// How long tasks wait for a log reader after the lane's start or the reader's last request, in milliseconds.
 pub(super) const HOLD_MS: u64 = 30_000;
 
 /// The reading end of a replica's output.
@@ -25,7 +25,7 @@ pub(super) struct Output {
     pub(super) token: Token,
 }
 
-/// A probe under way.
+/// A probe in flight.
 pub(super) enum ProbeRun {
     /// A connection; `sent` tells whether the HTTP request is out.
     Socket {
@@ -44,7 +44,7 @@ pub(super) enum ProbeRun {
 pub(super) struct Entry {
     pub(super) replica: Replica,
     pub(super) log: LogWriter,
-    /// Of a lane.
+    /// Only a lane has a journal.
     pub(super) journal: Option<Box<Journal>>,
     /// Where the log of the present run begins.
     pub(super) log_run: u64,
@@ -57,19 +57,19 @@ pub(super) struct Entry {
     pub(super) probed_at: Option<IpAddr>,
     /// Processes that outlived the main one and got the stop signal, each with the time of its start.
     pub(super) signalled: BTreeSet<(i32, u64)>,
-    /// Limits that its cgroup did not take.
+    /// Limits that could not be set on the replica's cgroup.
     pub(super) limits_missing: Vec<String>,
-    /// Its place in the guard's list of deadlines.
+    /// The replica's current entry in the guard's set of deadlines.
     pub(super) due: Option<u64>,
-    /// The position of the reader that its tasks wait for, and until when they do.
+    /// The log position of the reader that tasks wait for, and the time at which they stop waiting.
     pub(super) hold: (u64, u64),
     /// The caller of its interactive task.
     pub(super) attached: Option<Box<Attached>>,
     /// The temporary folder of its task.
     pub(super) tmp: Option<String>,
-    /// That of the task before, while the next one waits.
+    /// The previous task's temporary folder, kept for reuse while another task waits.
     pub(super) spare_tmp: Option<SpareFolder>,
-    /// Until its main process has started the program: the report of that, and its place in the poller.
+    /// The start report and its poller token, until the main process has started the program.
     pub(super) start: Option<(StartReport, Option<Token>)>,
 }
 
@@ -112,7 +112,8 @@ impl Entry {
         }
     }
 
-    /// What watchers are told of when it changes: the phase, the verdict, what the start or the last probe found, and the ports on loopback.
+    /// The state whose changes are sent to watchers: the phase, the verdict, the start's or last probe's error, and the
+    /// ports on loopback.
     pub(super) fn outline(&self) -> (Phase, Option<Verdict>, Option<String>, Vec<u16>) {
         let found = self.replica.health.as_ref().and_then(|health| health.detail.clone());
         let found = self.replica.start_fault().cloned().or(found);

@@ -10,10 +10,10 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use crate::policy::spec::Spec;
 use crate::policy::task::{INPUT_MARK, Task};
 
-/// Most bytes of an input: what Linux takes for one variable.
+/// Maximum size of an input in bytes: Linux's limit for one environment variable.
 const BYTES_MAX: u32 = 128 << 10;
 
-/// Most bytes of all copies of an input in a task: Linux starts no program with more.
+/// Maximum total size of an input's copies in one task, in bytes: Linux starts no program with more.
 const FILLED_BYTES_MAX: usize = 6 << 20;
 
 /// Return what a replica runs now: for a lane, the spec of its task.

@@ -44,7 +44,7 @@ impl Journal {
         lines.filter_map(|line| serde_json::from_slice(line).ok()).collect()
     }
 
-    /// Save the lane's newest outcome. Tasks go on if the disk does not take it.
+    /// Save the lane's newest outcome. Tasks continue even if the write fails.
     pub(super) fn append(&mut self, outcome: &Outcome, lane: &Lane) {
         let written = match self.file.take() {
             Some(file) if self.lines < LINES_MAX => write(file, [outcome]),
@@ -71,9 +71,9 @@ impl Journal {
         Ok(file)
     }
 
-    /// Delete it: the lane is not assigned any more.
+    /// Delete the journal: the lane is not assigned any more.
     pub(super) fn remove(self) {
-        // A lane that has finished no task has none.
+        // A lane that has run no task has no file.
         let _ = fs::remove_file(self.path);
     }
 }

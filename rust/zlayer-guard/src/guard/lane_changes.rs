@@ -1,4 +1,4 @@
-//! Changes of lanes that watchers have yet to hear of.
+//! Changes of lanes that have not been sent to watchers yet.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! What the guard does for lanes alone. A short task costs a process, three pipes, a folder and two lines of the journal, and nothing else.
+//! The guard's handling of lanes. A short task costs a process, three pipes, a folder and two lines of the journal, and
+//! nothing else.
 
 use std::collections::BTreeMap;
 use std::fs::DirBuilder;
@@ -19,11 +20,11 @@ use crate::sys::start_report::NotStarted;
 use crate::sys::tree::Tree;
 use crate::wire::message::Refusal;
 
-/// Time for which the changes of busy lanes are gathered, milliseconds. Chosen: each event wakes the daemon's Python.
+/// Time for which the changes of busy lanes are batched, in milliseconds. Each event wakes the daemon's Python.
 const GATHER_MS: u64 = 25;
 
 impl Guard {
-    /// Give a lane what is assigned to it now.
+    /// Update a lane with its currently assigned tasks.
     pub(super) fn hand_tasks(
         &mut self,
         (name, fence): (&str, u64),
@@ -39,7 +40,7 @@ impl Guard {
         Ok(())
     }
 
-    /// Take the end of a task that has exited unnoticed, before anything can stop it: it has finished by itself.
+    /// Reap a task that has already exited, before a stop could mark it as interrupted.
     pub(super) fn notice_exit(&mut self, now: Now, name: &str) {
         if let Some(Entry { replica, .. }) = self.replicas.get(name).map(Box::as_ref)
             && let (Some(_), &Phase::Running { pid }) = (&replica.lane, &replica.phase)
@@ -50,7 +51,8 @@ impl Guard {
         }
     }
 
-    /// Note a change of a lane. Watchers are told at once if it has nothing left to do, and otherwise soon.
+    /// Record a change of a lane. Watchers are notified immediately if the lane has no work left, and otherwise with
+    /// the next batch.
     pub(super) fn lane_changed(&mut self, now: Now, name: &str) {
         let Some(Entry { replica, spare_tmp, .. }) = self.replicas.get_mut(name).map(Box::as_mut)
         else {
@@ -65,7 +67,7 @@ impl Guard {
         self.lane_changes.due.get_or_insert(now.boot + GATHER_MS);
     }
 
-    /// Pass on the changes that were gathered, if it is time.
+    /// Send the batched changes to watchers, if they are due.
     pub(super) fn tell_lane_changes(&mut self, now: Now) {
         if self.lane_changes.due.take_if(|due| *due <= now.boot).is_some() {
             for name in std::mem::take(&mut self.lane_changes.names) {
@@ -85,7 +87,7 @@ impl Entry {
         if let Some(path) = self.tmp.take() {
             let failed =
                 |error| NotStarted { detail: format!("TMPDIR {path}: {error}"), is_passing: true };
-            // The user has the spare one already, and may have put something else in its place.
+            // Don't chown a reused folder: the user already owns it, and may have replaced it with something else.
             let is_new = !self.spare_tmp.take().is_some_and(|spare| spare.move_to(&path));
             if is_new {
                 // Fails if anything has the name, so nobody else's folder is ever used or removed.
@@ -109,7 +111,8 @@ impl Entry {
         stdio.map(Some).ok_or(NotStarted { detail, is_passing: false })
     }
 
-    /// Remove the temporary folder of the task that has ended. One with files is left to a process, since the guard must not wait.
+    /// Remove the temporary folder of the task that has ended. A helper process deletes a non-empty folder, since the
+    /// guard must not block.
     pub(super) fn remove_tmp(&mut self, guard_dir: &Path, files: OpenFiles) {
         let Some(path) = self.tmp.take() else { return };
         if self.replica.has_waiting() && self.replica.phase == Phase::Idle {
@@ -145,7 +148,8 @@ impl Entry {
         outcome.end == TaskEnd::Succeeded
     }
 
-    /// Whether a task has exited by itself and certainly left no process, which is much quicker to find out than what it left.
+    /// Whether a task exited on its own and certainly left no process. This check is much cheaper than listing
+    /// processes.
     pub(super) fn has_left_nothing(&self) -> bool {
         self.replica.has_task_exited() && self.tree.as_ref().is_some_and(Tree::has_no_orphans)
     }

@@ -1,4 +1,4 @@
-//! From decisions to processes and back.
+//! Carries out a replica's decisions on its processes, and feeds the results back as events.
 
 use std::net::TcpListener;
 use std::os::fd::OwnedFd;
@@ -66,7 +66,7 @@ impl Guard {
         if let Some(Entry { replica, .. }) = self.replicas.get(name).map(Box::as_ref)
             && replica.is_survivor
         {
-            // Refused until it has ended. The daemon then misses it, and starts it again.
+            // This fails until the survivor has ended. The daemon then finds the replica missing, and starts it again.
             let fence = replica.spec.fence;
             let _ = self.forget(name, fence);
         }
@@ -154,7 +154,7 @@ impl Guard {
             }
             start.cgroup = Some(group.directory().map_err(|error| passing("cgroup", error))?);
         } else if let Some(entry) = self.replicas.get_mut(name).filter(|_| !is_kept) {
-            // It is still said between the tasks of a lane, which may end before any report.
+            // Keep reporting the missing limits between a lane's tasks, which may end before any report is sent.
             entry.limits_missing = spec.limits.names();
         }
         let user = spec.user.as_ref();
@@ -193,7 +193,7 @@ impl Guard {
         Ok(pid)
     }
 
-    /// Reads the replica's output from now on.
+    /// Registers one of the replica's output pipes with the poller.
     pub(super) fn watch_output(
         &mut self,
         name: &str,
@@ -212,12 +212,12 @@ impl Guard {
         }
     }
 
-    /// Hears from now on when the replica's tree becomes empty.
+    /// Stores the replica's process tree, and has the poller report when its cgroup becomes empty.
     pub(super) fn watch_tree(&mut self, name: &str, mut tree: Tree) {
         let token = match &mut tree {
             Tree::Cgroup(group) => {
                 let token = self.poller.add(group.events(), CHANGE).ok();
-                // The first look arms the notice.
+                // The first read arms the notification.
                 group.is_empty();
                 token
             }
@@ -270,7 +270,7 @@ impl Guard {
         }
     }
 
-    /// Nothing of the run is left: its output is read to the end, and what the kernel held for it is given back.
+    /// Cleans up after a run's last process: drains its output, and releases its kernel resources.
     fn finish_run(&mut self, now: Now, name: &str) {
         self.cancel_probe(name);
         self.drain_output(now, name);
@@ -292,7 +292,7 @@ impl Guard {
         }
     }
 
-    /// Takes its tree away from a replica.
+    /// Removes a replica's process tree from the replica and the poller, and returns it.
     pub(super) fn take_tree(&mut self, name: &str) -> Option<Tree> {
         let entry = self.replicas.get_mut(name)?;
         if let (Some(tree), Some(token)) = (&entry.tree, entry.tree_token.take()) {
@@ -304,7 +304,7 @@ impl Guard {
         entry.tree.take()
     }
 
-    /// Gives back what held the processes of a run together.
+    /// Removes the process tree of a run, including its cgroup.
     fn release_tree(&mut self, name: &str) {
         if let Some(tree) = self.take_tree(name)
             && let Err(error) = tree.remove()
@@ -313,7 +313,7 @@ impl Guard {
         }
     }
 
-    /// The replica has ended for good, maybe between two runs: its log is kept for as long as its policy says.
+    /// Starts the log's retention time for a replica that has ended permanently, possibly between two runs.
     fn retire(&mut self, now: Now, name: &str) {
         self.release_tree(name);
         let Some(entry) = self.replicas.get_mut(name) else { return };
@@ -323,7 +323,7 @@ impl Guard {
         self.answer_followers(name);
     }
 
-    /// Ends everything in good order.
+    /// Stops all replicas gracefully; the guard then exits.
     pub(super) fn shut_down(&mut self, now: Now, timeout_ms: Option<u64>) {
         self.ending = true;
         let all: Vec<(String, u64)> = self
@@ -338,7 +338,7 @@ impl Guard {
         }
     }
 
-    /// A line of the guard's own in the replica's log.
+    /// Writes a message from the guard to the replica's log.
     pub(super) fn note(&mut self, now: Now, name: &str, text: &str) {
         let Some(Entry { log, replica, .. }) = self.replicas.get_mut(name).map(Box::as_mut) else {
             return;
@@ -350,7 +350,7 @@ impl Guard {
     }
 }
 
-/// The first port of the replica's that another process listens on.
+/// Returns the first of the replica's ports that another process listens on.
 fn taken_port(spec: &Spec) -> Option<Reason> {
     spec.ports.iter().filter(|_| spec.network().is_none()).find_map(|(name, &port)| {
         // The standard library sets SO_REUSEADDR: connections that are closing are not in the way.

@@ -1,4 +1,4 @@
-//! Parts of logs, at once or as soon as there is more; and what the daemon adds to them.
+//! Requests to read a log, to wait for more output, or to append the daemon's text.
 
 use super::Guard;
 use super::connection::Follow;
@@ -11,10 +11,10 @@ use crate::policy::spec::check_name;
 use crate::sys::poller::Token;
 use crate::wire::message::{LogRequest, Logs, Refusal};
 
-/// The most data in one answer.
+/// Maximum bytes of log data in one response.
 const MAX_DATA: usize = 512 << 10;
 
-/// The longest wait for more.
+/// Maximum time that a request waits for new output.
 const MAX_WAIT_MS: u64 = 60_000;
 
 impl Guard {
@@ -118,7 +118,8 @@ impl Guard {
         let ended = ended && chunk.records.is_empty() && !paused;
         let head = Logs { fence, next, skipped, records, tasks, paused, ended };
         if chunk.data.len() > MAX_DATA / 2 {
-            // After this, glibc uses blocks of such a size again, instead of asking the kernel for new pages each time.
+            // Freeing one large block makes glibc reuse memory for blocks of this size, instead of mapping new pages
+            // each time.
             drop(std::hint::black_box(Vec::<u8>::with_capacity(2 * MAX_DATA)));
         }
         if let Some(connection) = self.connections.get_mut(&token) {
@@ -126,17 +127,18 @@ impl Guard {
         }
     }
 
-    /// Answers who waits for output of this replica. Who has much unsent has to wait for the next.
+    /// Responds to the requests that follow this replica's log. A connection with a full buffer is skipped until the
+    /// next output.
     pub(super) fn answer_followers(&mut self, name: &str) {
         self.answer_follows(|follow, full| !full && follow.request.replica == name);
     }
 
-    /// Answers who has waited long enough.
+    /// Responds to the log requests whose wait has timed out.
     pub(super) fn answer_waiting(&mut self, now: Now) {
         self.answer_follows(|follow, _| follow.until <= now.boot);
     }
 
-    /// Ends every wait, before the guard goes on as another program.
+    /// Responds to all waiting log requests, before the guard re-executes for an upgrade.
     pub(super) fn answer_all_waiting(&mut self) {
         self.answer_follows(|_, _| true);
     }

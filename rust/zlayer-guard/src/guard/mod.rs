@@ -1,4 +1,4 @@
-//! The guard at work: one loop over everything that can happen.
+//! The guard's state and its event loop.
 
 mod abandoned;
 mod address;
@@ -56,33 +56,33 @@ use crate::wire::message::Isolation;
 /// What the guard was started with.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Settings {
-    /// Where its socket, its lock and the logs are.
+    /// The directory of the guard's socket, its lock and the logs.
     pub(crate) dir: PathBuf,
-    /// The most bytes of all logs together.
+    /// Maximum total size of all logs, in bytes.
     pub(crate) logs_cap: u64,
     pub(crate) cgroup: CgroupChoice,
-    /// Time without a replica and a connection after which the guard ends by itself, milliseconds.
+    /// Time without replicas or connections after which the guard exits, in milliseconds.
     #[serde(default = "idle_default")]
     pub(crate) idle_ms: u64,
 }
 
-/// Chosen: a daemon that restarts is back sooner, and starts another guard if not.
+/// The default idle time. A restarting daemon normally reconnects sooner, and otherwise starts a new guard.
 pub(crate) const fn idle_default() -> u64 {
     60_000
 }
 
-/// Where the guard looks for a cgroup.
+/// Where the guard creates its cgroup subtree.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum CgroupChoice {
-    /// Below the one that it is in.
+    /// Below the guard's own cgroup.
     Auto,
-    /// Nowhere.
+    /// Use no cgroups.
     None,
-    /// Below this one.
+    /// Below the cgroup at this path.
     Below(PathBuf),
 }
 
-/// What a descriptor stands for.
+/// The event source behind a polled descriptor.
 #[derive(Debug, Clone)]
 enum Source {
     Listener,
@@ -96,7 +96,7 @@ enum Source {
     Probe { replica: String },
 }
 
-/// What a child of the guard is.
+/// The role of a child process of the guard.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Child {
     Main { replica: String },
@@ -115,7 +115,7 @@ pub(crate) struct Guard {
     listener: UnixListener,
     signals: Signals,
     timer: Timer,
-    /// The poller hears of the end of the watching process through it.
+    /// A pidfd through which the poller reports the exit of the watching process.
     watcher: OwnedFd,
     listeners: Listeners,
     poller: Poller,
@@ -128,25 +128,25 @@ pub(crate) struct Guard {
     commands: BTreeMap<i32, Command>,
     /// Lanes whose output is not read, because their tasks wait for a reader.
     held: BTreeSet<String>,
-    /// When which replica has something to do.
+    /// The next deadline of each replica, in order of time.
     due: BTreeSet<(u64, String)>,
     abandoned: Abandoned,
     kept: Kept,
     lane_changes: LaneChanges,
-    /// When the cap of the logs is looked at next.
+    /// When the total size of the logs is checked next.
     cap_due: Option<u64>,
     lease: Lease,
     chance: Chance,
     check: Option<Check>,
-    /// For reading output, one piece at a time.
+    /// Reused buffer for reading replicas' output.
     buffer: Vec<u8>,
     upgrades: u32,
-    /// When it ends because nobody needs it.
+    /// When the idle guard exits.
     idle_until: Option<u64>,
     ending: bool,
 }
 
-/// The parts of a guard that only the kernel can give.
+/// The settings and kernel resources from which a guard is built.
 pub(crate) struct Parts {
     pub(crate) settings: Settings,
     pub(crate) instance: String,
@@ -204,13 +204,13 @@ impl Guard {
         })
     }
 
-    /// Works until it was told to end and no replica is left.
+    /// Runs the event loop until shutdown was requested and all replicas have ended.
     pub(crate) fn run(mut self) -> std::io::Result<()> {
         let mut events = Vec::new();
         if self.upgrades == 0 {
             self.discard_containers();
         }
-        // Children may have ended before the signals were read from here.
+        // Children may have exited before the signal descriptor was set up.
         self.reap(now());
         loop {
             self.tick_commands(now());
@@ -254,7 +254,7 @@ impl Guard {
         Ok(())
     }
 
-    /// Whether the guard has had nothing to guard, and nobody to serve, for long enough.
+    /// Whether the guard has had no replicas and no connections for its idle time.
     fn has_been_idle(&mut self, now: Now) -> bool {
         if !self.replicas.is_empty() || !self.connections.is_empty() {
             self.idle_until = None;
@@ -277,7 +277,7 @@ impl Guard {
     }
 
     fn tick(&mut self, now: Now) {
-        // Each once: what is due again at once has its turn after the events that wait.
+        // Handle each deadline once per round: one that is due again immediately waits until after the pending events.
         let later = self.due.split_off(&(now.boot + 1, String::new()));
         // Taken off the list here, so that the deadline of a replica that is gone can't stay due.
         for (at, name) in std::mem::replace(&mut self.due, later) {
@@ -300,7 +300,7 @@ impl Guard {
             match signal {
                 libc::SIGCHLD => self.reap(now),
                 libc::SIGTERM => self.shut_down(now, None),
-                // Those of a terminal are not meant for the guard.
+                // Ignore the terminal's signals, SIGINT and SIGHUP.
                 _ => {}
             }
         }
@@ -314,20 +314,20 @@ impl Guard {
                 Some(Child::Main { replica }) => self.main_ended(now, &replica, *status, *used),
                 Some(Child::Probe { replica }) => self.exec_probe_ended(now, &replica, *status),
                 Some(Child::Check) => checked = Some(*status),
-                // Or an orphan of a replica.
+                // A caller's command, or an orphan of a replica.
                 None => self.command_ended(now, *pid, *status),
             }
         }
         if !ended.is_empty() {
             self.look_whether_sessions_are_empty(now);
         }
-        // Last: the program that follows can not wait again for the children that were waited for here.
+        // Upgrade last: the new executable could not reap the children that were already reaped here.
         if let Some(status) = checked {
             self.check_ended(status);
         }
     }
 
-    /// The watcher is gone: nobody would end the replicas if this guard died too, so they are stopped now.
+    /// Stops all replicas after the watching process has exited: nothing would kill them if this guard died too.
     fn watcher_ended(&mut self, now: Now) {
         eprintln_line("the watching process is gone: every replica is stopped");
         self.poller.remove(&self.watcher);

@@ -1,4 +1,4 @@
-//! From the replicas' pipes into their logs.
+//! Copies output from the replicas' pipes into their logs.
 
 use std::collections::BTreeSet;
 
@@ -11,11 +11,11 @@ use crate::policy::Now;
 use crate::policy::phase::Phase;
 use crate::sys::poller::READ;
 
-/// How much of one stream is read before the others have their turn.
+/// Maximum number of reads from one stream before other streams get a turn.
 const TURN: usize = 4;
 
-/// Bytes that a log may be ahead of the reader that holds it. Far less than is kept: a reader that loses its server reads
-/// again what was on its way.
+/// Maximum bytes that a log may run ahead of the reader that tasks wait for. Far less than a log retains, because a
+/// reader that loses its server rereads the data that was in flight.
 const AHEAD_MAX: u64 = 8 << 20;
 
 impl Entry {
@@ -31,14 +31,14 @@ impl Entry {
 }
 
 impl Guard {
-    /// Notes that a lane's reader is there, and has all before `position`.
+    /// Records that a lane's reader is active, and has read everything before `position`.
     pub(super) fn hold_output(&mut self, now: Now, name: &str, position: u64) {
         if let Some(entry) = self.replicas.get_mut(name) {
             entry.hold = (position.min(entry.log.end()).max(entry.hold.0), now.boot + HOLD_MS);
         }
     }
 
-    /// Goes on reading from the tasks that wait no longer.
+    /// Resumes reading the output of tasks that no longer wait for their reader.
     pub(super) fn release_output(&mut self, now: Now) {
         let is_held = |name: &String| self.replicas.get(name).is_some_and(|one| one.is_held(now));
         let (held, released): (_, BTreeSet<_>) =
@@ -46,19 +46,19 @@ impl Guard {
         self.held = held;
         for entry in released.iter().filter_map(|name| self.replicas.get(name)) {
             for output in [&entry.stdout, &entry.stderr].into_iter().flatten() {
-                // A failure leaves the rest to the end of the task.
+                // On failure, the remaining output is read when the task ends.
                 let _ = self.poller.change(&output.fd, output.token, READ);
             }
         }
     }
 
-    /// Reads what is there, up to a share that lets all others have their turn.
+    /// Reads the available output, up to a limit that keeps other streams from starving.
     pub(super) fn read_output(&mut self, now: Now, name: &str, stream: Stream) {
         let Some(entry) = self.replicas.get(name).filter(|entry| entry.is_held(now)) else {
             return self.read_up_to(now, name, stream, TURN);
         };
         for output in [&entry.stdout, &entry.stderr].into_iter().flatten() {
-            // One-shot: a pipe without a writer is reported whatever is waited for.
+            // One-shot, because epoll reports a pipe without a writer whatever the event mask.
             let _ = self.poller.change(&output.fd, output.token, EventFlags::ONESHOT);
         }
         self.held.insert(name.to_owned());
@@ -67,7 +67,8 @@ impl Guard {
     /// Reads both streams to their end and closes them.
     pub(super) fn drain_output(&mut self, now: Now, name: &str) {
         for stream in [Stream::Stdout, Stream::Stderr] {
-            // Nobody writes any more, and a pipe holds a megabyte at most; the limit is for whoever handed it away.
+            // No writer is left, and a pipe holds a megabyte at most. The limit matters only if the pipe was passed to
+            // an outside process.
             self.read_up_to(now, name, stream, 64);
             self.close_output(name, stream);
         }
@@ -107,14 +108,14 @@ impl Guard {
         }
     }
 
-    /// After a new file was begun the cap of all logs is looked at, at most once a second.
+    /// Schedules a check of the logs' total size if a new file was begun, at most once a second.
     pub(super) fn look_at_cap(&mut self, now: Now, begun: bool) {
         if begun && self.cap_due.is_none() {
             self.cap_due = Some(now.boot + 1_000);
         }
     }
 
-    /// Deletes logs that have expired, and what exceeds the cap if that is due.
+    /// Deletes expired logs, and enforces the cap on their total size if that check is due.
     pub(super) fn tidy_logs(&mut self, now: Now) {
         self.kept.expire(now.boot);
         if self.cap_due.is_some_and(|at| at <= now.boot) {

@@ -1,4 +1,4 @@
-//! Health probes without waiting: over TCP, HTTP and HTTPS, and by a program.
+//! Non-blocking health probes: TCP, HTTP, HTTPS, or running a program.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -28,7 +28,7 @@ use crate::sys::process_table::{self, Process};
 use crate::sys::tree::Tree;
 
 impl Guard {
-    /// Starts a probe; an event when it has failed already.
+    /// Starts a probe; returns an event if it failed immediately.
     pub(super) fn start_probe(&mut self, now: Now, name: &str) -> Option<ReplicaEvent> {
         let entry = self.replicas.get(name)?;
         let HealthSpec { probe, headers, .. } = entry.replica.spec.health.clone()?;
@@ -59,7 +59,7 @@ impl Guard {
         }
     }
 
-    /// Finds out where the replica's ports are listened on, by a reading from `since` or later.
+    /// Finds the addresses on which the replica's ports listen, using socket tables read at `since` or later.
     pub(super) fn find_listeners(
         &mut self,
         now: Now,
@@ -75,7 +75,8 @@ impl Guard {
         Some(ReplicaEvent::Listening(scopes.collect()))
     }
 
-    /// Where a port is probed: at the declared address, else where it has answered, else at each of its listeners in turn.
+    /// Returns the address to probe: the declared one, else the one that last responded, else each of the port's
+    /// listeners in turn.
     fn target(
         &mut self,
         now: Now,
@@ -152,7 +153,7 @@ impl Guard {
         Ok(ProbeRun::Exec { pid, report, output: Some(output) })
     }
 
-    /// Gives up a probe that has had its time without getting to its program.
+    /// Abandons a probe that timed out before its program started.
     pub(super) fn abandon_probe(&mut self, now: Now, name: &str) {
         let Some(entry) = self.replicas.get(name) else { return };
         let Some(ProbeRun::Exec { pid, report, .. }) = &entry.probe else { return };
@@ -176,7 +177,7 @@ impl Guard {
         self.drive(now, name, ReplicaEvent::NotProbed(detail));
     }
 
-    /// Gives up the probe under way.
+    /// Cancels the probe in flight.
     pub(super) fn cancel_probe(&mut self, name: &str) {
         let Some(run) = self.replicas.get_mut(name).and_then(|entry| entry.probe.take()) else {
             return;
@@ -222,7 +223,7 @@ impl Guard {
         self.drive(now, name, ReplicaEvent::Probed(result));
     }
 
-    /// The socket of a probe is ready.
+    /// Continues a probe whose socket is ready.
     pub(super) fn go_on_with_probe(&mut self, now: Now, name: &str) {
         let Some(entry) = self.replicas.get_mut(name) else { return };
         let Some(ProbeRun::Socket { fd, token, target, request, sent, answer }) = &mut entry.probe
@@ -235,7 +236,7 @@ impl Guard {
             match rustix::net::sockopt::socket_error(&*fd) {
                 Ok(Ok(())) => request.as_ref().map_or(Some(Ok(())), |request| {
                     *sent = true;
-                    // It is shorter than any socket's buffer.
+                    // The request fits into any socket's buffer, so one send is enough.
                     match rustix::net::send(
                         &*fd,
                         request.as_bytes(),
@@ -285,7 +286,7 @@ fn read_text(pipe: &OwnedFd) -> Option<String> {
     Some(String::from_utf8_lossy(&buffer[..length]).trim().to_owned())
 }
 
-/// Reads the status line; none while it is not whole.
+/// Reads the status line; `None` while it is incomplete.
 fn read_status(fd: &OwnedFd, answer: &mut Vec<u8>) -> Option<Result<(), String>> {
     let mut buffer = [0; 512];
     match rustix::io::read(fd, &mut buffer) {

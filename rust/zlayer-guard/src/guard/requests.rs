@@ -1,4 +1,4 @@
-//! Daemons come, ask and go.
+//! Accepts daemons' connections, and handles their requests.
 
 use super::connection::Connection;
 use super::entry::Entry;
@@ -16,10 +16,10 @@ use crate::sys::poller::{READ, Token};
 use crate::wire::frame::{self, Frame};
 use crate::wire::message::{Event, Hello, Refusal, Request, Status, VERSION};
 
-/// The most connections at a time. Each command of a caller has one.
+/// Maximum number of connections. Each caller's command uses one.
 const MAX_CONNECTIONS: usize = 320;
 
-/// The most replicas, ended ones included.
+/// Maximum number of replicas, including ended ones.
 const MAX_REPLICAS: usize = 20_000;
 
 impl Guard {
@@ -55,7 +55,7 @@ impl Guard {
         }
     }
 
-    /// Takes what a connection sent, and sends what it has room for.
+    /// Reads from a ready connection, and handles its requests.
     pub(super) fn serve(&mut self, now: Now, token: Token) {
         let Some(connection) = self.connections.get_mut(&token) else { return };
         let there = connection.is_full() || connection.receive();
@@ -184,7 +184,8 @@ impl Guard {
             Request::Upgrade { path } => self.check_upgrade(now, token, id, path)?,
             Request::Shutdown { timeout_ms } => {
                 self.answer(token, id, ());
-                // Not so on SIGTERM, which may have gone to the tasks as well, as when the machine shuts down.
+                // Count tasks that have already exited as finished. SIGTERM skips this, because the tasks may have got
+                // the signal too, as when the machine shuts down.
                 for name in self.replicas.keys().cloned().collect::<Vec<_>>() {
                     self.notice_exit(now, &name);
                 }
@@ -256,7 +257,7 @@ impl Guard {
         }
         self.replicas.insert(name.clone(), Box::new(Entry::new(replica, log, journal)));
         let event = if is_lane {
-            // So that it has a log even if its tasks print nothing.
+            // Gives the lane a log even if its tasks print nothing.
             self.note(now, &name, "ready for tasks");
             ReplicaEvent::Tick
         } else {
@@ -267,7 +268,7 @@ impl Guard {
         Ok(self.find_by_name(&name)?.status())
     }
 
-    /// The same assignment again: new policies are taken, the program stays.
+    /// Handles a repeated start of the same assignment: applies new policies, and keeps the program running.
     fn start_again(&mut self, now: Now, name: &str, spec: Spec) -> Result<Status, Refusal> {
         let entry = self.find_by_name(name)?;
         if entry.replica.spec == spec {
@@ -345,7 +346,7 @@ impl Guard {
         self.replicas.values_mut().map(|entry| entry.status()).collect()
     }
 
-    /// Notes that watchers are to be told of a replica.
+    /// Queues a replica's status to be sent to all watchers.
     pub(super) fn changed(&mut self, name: &str) {
         for connection in self.connections.values_mut().filter(|connection| connection.watching) {
             connection.changed.insert(name.to_owned());
@@ -364,7 +365,7 @@ impl Guard {
         }
     }
 
-    /// Tells watchers what changed, and sends what each socket takes.
+    /// Sends queued changes to watchers, and flushes each connection as far as its socket allows.
     pub(super) fn send_changes(&mut self) {
         let tokens: Vec<Token> = self.connections.keys().copied().collect();
         for token in tokens {
@@ -378,13 +379,13 @@ impl Guard {
                 let mut flags = rustix::event::epoll::EventFlags::empty();
                 flags.set(READ, !full);
                 flags.set(rustix::event::epoll::EventFlags::OUT, wants_room);
-                // A failure leaves it as it was, and the next round tries again.
+                // On failure the old flags stay, and the next round tries again.
                 let _ = self.poller.change(&connection.stream, token, flags);
             }
         }
     }
 
-    /// Sends what one socket takes; true when requests that waited for that can be taken now.
+    /// Flushes one connection; true if its stalled requests can now be handled.
     fn send_to(&mut self, token: Token) -> bool {
         let Some(connection) = self.connections.get_mut(&token) else { return false };
         while !connection.is_full()

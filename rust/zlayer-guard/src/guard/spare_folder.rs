@@ -22,7 +22,7 @@ impl SpareFolder {
         (is_private && fs::read_dir(path).ok()?.next().is_none()).then(|| Self(path.to_owned()))
     }
 
-    /// Give it a name that nothing has; return whether that was done.
+    /// Rename the folder to a path that does not exist yet; return whether that succeeded.
     pub(super) fn move_to(self, path: &str) -> bool {
         renameat_with(CWD, &self.0, CWD, path, RenameFlags::NOREPLACE).is_ok()
     }
@@ -30,7 +30,7 @@ impl SpareFolder {
 
 impl Drop for SpareFolder {
     fn drop(&mut self) {
-        // It is not there if it was moved.
+        // Fails harmlessly if the folder was moved.
         let _ = fs::remove_dir(&self.0);
     }
 }

@@ -11,7 +11,7 @@ use crate::sys::start_report::StartReport;
 use crate::sys::tree::Tree;
 
 impl Guard {
-    /// Hear when a replica's start is over. If the poller refuses, its deadline has the guard look.
+    /// Have the poller report when a replica's start is over. If that fails, the start is checked at its deadline.
     pub(super) fn watch_start(&mut self, name: &str) {
         let start = self.replicas.get_mut(name).and_then(|entry| entry.start.as_mut());
         let Some((report, token)) = start.filter(|(_, token)| token.is_none()) else { return };
@@ -29,7 +29,7 @@ impl Guard {
         Some(report)
     }
 
-    /// Tell a replica if its program has started. A failure is taken with the end of the process.
+    /// Notify a replica if its program has started. A failed start is handled when the process exits.
     pub(super) fn notice_start(&mut self, now: Now, name: &str) {
         if let Some(entry) = self.replicas.get(name)
             && let (Some((report, _)), Some(pid)) = (&entry.start, entry.replica.pid())
@@ -56,7 +56,7 @@ impl Guard {
         Some(ReplicaEvent::Slow { detail })
     }
 
-    /// Take a start that no kill ends away from its replica, which can then end.
+    /// Detach a start that survives SIGKILL from its replica, so that the replica can end.
     pub(super) fn abandon_start(&mut self, now: Now, name: &str) -> Option<ReplicaEvent> {
         self.take_start(name);
         self.stop_commands(now, |command| command.replica == name);
@@ -77,7 +77,7 @@ impl Guard {
     }
 }
 
-/// Say why a start does not get on.
+/// Describe why a start is stuck.
 pub(super) fn obstacle(spec: &Spec, argv: &[String], report: &StartReport) -> String {
     format!("no answer from {}", awaited(spec, argv, report))
 }

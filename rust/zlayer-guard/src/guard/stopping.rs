@@ -15,14 +15,14 @@ impl Guard {
     pub(super) fn signal(&mut self, name: &str) {
         let Some(entry) = self.replicas.get_mut(name) else { return };
         let Some(pid) = entry.replica.pid() else { return };
-        // While they still descend from it, its processes are easy to find.
+        // Record the tree's members now, while they still descend from the main process and are easy to find.
         entry.processes();
         signal(pid, entry.replica.spec.stop.signal, false);
-        // A suspended process could not act on it.
+        // A suspended process could not handle the stop signal.
         signal(pid, libc::SIGCONT, false);
     }
 
-    /// Begins to stop the processes that have outlived the main one; an event if there is none.
+    /// Begins to stop the processes that have outlived the main one; returns an event if there are none.
     pub(super) fn signal_rest(&mut self, now: Now, name: &str) -> Option<ReplicaEvent> {
         let entry = self.replicas.get_mut(name)?;
         if entry.has_left_nothing() && self.commands.values().all(|one| one.replica != name) {
@@ -67,7 +67,7 @@ impl Guard {
         entry.emptied()
     }
 
-    /// Ends a run of which only abandoned probes and commands are left, which the kernel holds.
+    /// Ends a run whose only remaining processes are abandoned probes and commands that are blocked in the kernel.
     pub(super) fn abandon_rest(&mut self, now: Now, name: &str) -> Option<ReplicaEvent> {
         let entry =
             self.replicas.get_mut(name).filter(|entry| entry.replica.awaits_empty_tree())?;
@@ -102,7 +102,7 @@ impl Entry {
         self.tree.as_mut()?.is_empty().then_some(ReplicaEvent::Empty)
     }
 
-    /// Many programs take a second signal as an order to end at once.
+    /// Sends the stop signal at most once: many programs treat a second signal as an order to exit immediately.
     fn signal_once(&mut self, process: Process) {
         if self.signalled.insert((process.pid, process.started)) {
             process_table::signal(process, self.replica.spec.stop.signal);

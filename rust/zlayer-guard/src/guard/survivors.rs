@@ -1,4 +1,4 @@
-//! Kills what earlier guards have left, and takes over the replicas that no kill ends.
+//! Kills the processes that earlier guards left, and adopts the replicas whose processes survive SIGKILL.
 //!
 //! The kernel may hold a killed process until its file system answers, and it keeps its ports, devices and files. Its replica is
 //! listed as `killing` for that long, so it does not run twice, and all others can start.
@@ -23,20 +23,20 @@ use crate::sys::process_table::{self, Process};
 use crate::sys::tree::{Session, Tree};
 use crate::sys::{marks, process};
 
-/// How long a new guard waits for killed processes before it starts beside them, in milliseconds.
+/// How long a new guard waits for killed processes to exit before it starts anyway, in milliseconds.
 const SWEEP_MS: u64 = 3_000;
 
-/// Lists the earlier guards of which something was left at the last sweep.
+/// The file that lists the earlier guards that still had processes at the last sweep.
 const FILE: &str = "earlier.json";
 
 /// The processes that are left, by the name and the fence of their replica.
 pub(super) type Survivors = BTreeMap<(String, u64), Tree>;
 
-/// A guard that has had the directory.
+/// A guard that previously owned the directory.
 #[derive(Serialize, Deserialize)]
 pub(super) struct EarlierGuard {
     pub(super) instance: String,
-    /// Empty if it had none.
+    /// Empty if that guard had no cgroup.
     pub(super) cgroup: PathBuf,
 }
 
@@ -72,7 +72,7 @@ impl EarlierGuard {
             );
         }
         for mut group in Subtree::groups(&self.cgroup) {
-            // A start that was killed before its program holds nothing.
+            // A child that was killed before it started its program holds no ports or devices.
             let pids = group.pids();
             let has_only_starts =
                 !pids.is_empty() && pids.into_iter().all(process_table::runs_guard);
@@ -132,7 +132,7 @@ impl Guard {
             self.kept.remove(&name, fence);
             let log = LogWriter::open(directory(&self.logs_dir(), &name, fence));
             let logs = json!({"keep_stopped_ms": log.label().keep_ms});
-            // From text like any other spec: a second parser of it would enlarge the program.
+            // Parse from text like any other spec: a second deserializer would enlarge the executable.
             let spec =
                 json!({"replica": name, "fence": fence, "argv": [], "logs": logs}).to_string();
             let replica = Replica::survivor(now(), serde_json::from_slice(spec.as_bytes())?);

@@ -1,4 +1,4 @@
-//! Going on as another program: the pid, the children and all open descriptors stay.
+//! Upgrading the guard by re-executing it: the pid, the children and all open descriptors are preserved.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Seek, Write};
@@ -31,13 +31,13 @@ use crate::sys::start_report::StartReport;
 use crate::sys::tree::{Session, Tree};
 use crate::wire::message::{Isolation, Refusal};
 
-/// The version of the state that one program leaves to the next. This one reads all earlier versions too.
+/// The version of the state that is passed to the new executable in an upgrade. All earlier versions can be read too.
 pub(crate) const STATE_VERSION: u32 = 5;
 
-/// How long the new program may take to say that it reads this state.
+/// Timeout for the new executable to confirm that it can read this state.
 const CHECK_MS: u64 = 10_000;
 
-/// What one program leaves to the next.
+/// The state that is passed to the new executable in an upgrade.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct State {
@@ -163,7 +163,7 @@ impl Guard {
         }
     }
 
-    /// Becomes the new program; returns only when that failed.
+    /// Re-executes as the new executable; returns only on failure.
     fn upgrade(&mut self, check: &Check) -> std::io::Error {
         let names: Vec<String> = self.replicas.keys().cloned().collect();
         let now = now();
@@ -271,7 +271,7 @@ impl Guard {
         Ok(())
     }
 
-    /// Goes on with what the program before this one left.
+    /// Restores the guard from the state that the previous executable left.
     pub(crate) fn resume(memfd: RawFd) -> std::io::Result<Self> {
         let signals = Signals::block()?;
         let mut text = Vec::new();

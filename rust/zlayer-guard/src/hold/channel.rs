@@ -15,7 +15,7 @@ pub(super) struct Lease {
     pub(super) kill_at: u64,
 }
 
-/// What the supervisor is told.
+/// A message to the supervisor.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Request {
@@ -24,17 +24,18 @@ pub(super) enum Request {
     Signal(i32),
     /// The holder's whole process group got this signal.
     GroupSignal(i32),
-    /// The supervisor's question to the relay, and its answer: every signal that the group has got so far was passed on.
+    /// Sent by the supervisor, and echoed by the relay once it has forwarded every signal that the group has received
+    /// so far.
     Flush,
 }
 
-/// What the holder is told.
+/// A message to the holder.
 #[derive(Debug, Serialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub(super) enum Report {
     /// The lease ran out.
     Lost,
-    /// The main process has ended, and processes that it started go on.
+    /// The main process has ended, and processes that it started are still running.
     Outlived,
     /// The stop took too long: the tree is being killed.
     Killing,

@@ -60,7 +60,7 @@ impl Signals {
             .collect();
         let limit =
             Timespec { tv_sec: (ms / 1_000) as i64, tv_nsec: (ms % 1_000) as i64 * 1_000_000 };
-        // After an error, as after a timeout, the caller looks at everything again.
+        // After an error, as after a timeout, the caller checks everything again.
         let _ = poll(&mut fds, Some(&limit));
         self.read();
     }
@@ -96,7 +96,8 @@ impl Signals {
             Ok(())
         };
         let mut command = Command::new(program);
-        // SAFETY: this process has one thread, so the child's memory is whole; the closure makes system calls alone.
+        // SAFETY: this process has one thread, so the child's memory is consistent; the closure makes system calls
+        // alone.
         unsafe { command.args(arguments).pre_exec(prepare) };
         command.spawn().map(|child| child.id() as i32)
     }

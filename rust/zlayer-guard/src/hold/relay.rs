@@ -13,7 +13,7 @@ use super::tree;
 
 /// Time for the group's signal to follow the holder's: timeout(1) sends one and then the other.
 const GROUP_DELAY: Duration = Duration::from_millis(20);
-/// Milliseconds between two looks while nothing happens.
+/// Polling interval while idle, in milliseconds.
 const IDLE_MS: u64 = 200;
 /// Milliseconds between two rounds of SIGKILL.
 pub(super) const KILL_INTERVAL_MS: u64 = 20;
@@ -21,7 +21,7 @@ pub(super) const KILL_INTERVAL_MS: u64 = 20;
 /// Runs until the supervisor and all below it have ended.
 pub(super) fn run(mut signals: Signals, holder: &Channel, lower: Channel, supervisor: i32) {
     let mut lower = Some(lower);
-    // Signals that were passed on before the holder told of them.
+    // Signals that were forwarded before the holder reported them.
     let mut early = BTreeSet::new();
     let code = loop {
         signals.wait(&[lower.as_ref().map(|_| holder), lower.as_ref()], IDLE_MS);

@@ -1,4 +1,4 @@
-//! When the command is stopped and killed, and with which signal. It knows no clock and no kernel.
+//! When the command is stopped and killed, and with which signal. This module reads no clock and makes no system call.
 
 use super::channel::Lease;
 
@@ -9,7 +9,7 @@ pub(super) const ENDING: [i32; 4] = [libc::SIGTERM, libc::SIGINT, libc::SIGQUIT,
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Cause {
     pub(super) signal: i32,
-    /// Every process in the holder's group has it already.
+    /// Every process in the holder's group has already received the signal.
     pub(super) reached_group: bool,
 }
 
@@ -45,8 +45,8 @@ impl Stop {
         is_new
     }
 
-    /// Notes a signal of the holder; returns whether it asks for a stop. SIGINT does not if the main process got it from
-    /// the terminal: a shell, a debugger or psql takes Ctrl-C and goes on.
+    /// Records a signal that the holder received; returns whether it requests a stop. SIGINT does not if the main
+    /// process got it from the terminal: a shell, a debugger or psql handles Ctrl-C and continues.
     pub(super) fn signalled(&mut self, cause: Cause, is_typed: bool, now: u64) -> bool {
         let is_stop = cause.signal == libc::SIGTERM || (cause.signal == libc::SIGINT && !is_typed);
         if is_stop {
@@ -56,7 +56,8 @@ impl Stop {
         is_stop
     }
 
-    /// Notes the end of the main process. Only after a success of its own may its children go on, as a daemon does.
+    /// Records the exit of the main process. Its children may keep running, as a daemon does, only if it succeeded
+    /// without being signalled.
     pub(super) fn main_ended(&mut self, code: i32, now: u64) {
         match self.last.filter(|(_, at)| now <= at.saturating_add(self.timeout)) {
             Some((cause, _)) if ENDING.contains(&cause.signal) => self.begin(cause, now),

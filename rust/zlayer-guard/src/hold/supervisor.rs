@@ -11,7 +11,7 @@ use super::tree;
 use crate::sys::clock;
 use crate::sys::process_table::Process;
 
-/// Milliseconds between two looks at the clock, at most: the timeout of `poll` stands still during a suspend.
+/// Maximum interval between clock checks, in milliseconds: the timeout of `poll` does not advance during a suspend.
 const LOOK_MS: u64 = 100;
 
 struct Supervisor<'a> {
@@ -24,7 +24,7 @@ struct Supervisor<'a> {
     code: Option<i32>,
     /// The processes that outlived the main one and got the stop's signal, by pid and start.
     asked: BTreeSet<(i32, u64)>,
-    /// The main process has just ended, perhaps of a signal to the group that the relay has yet to tell of.
+    /// The main process has just ended, perhaps of a signal to the group that the relay has not reported yet.
     awaits_flush: bool,
     is_lost: bool,
     is_killing: bool,
@@ -69,7 +69,8 @@ pub(super) fn run(
             match request {
                 Request::Lease(lease) => this.stop.lease = lease,
                 Request::Signal(signal) => this.pass_on(signal, false, now),
-                // One that this process got too was sent by name, as `pkill zlayer` does, and not to the group.
+                // If this process got the signal too, it was sent by name, as `pkill zlayer` does, and not to the
+                // group.
                 Request::GroupSignal(signal) => this.pass_on(signal, !signals.take(signal), now),
                 Request::Flush => this.judge_end(now),
             }
@@ -87,7 +88,7 @@ pub(super) fn run(
 }
 
 impl Supervisor<'_> {
-    /// Collects what has ended; returns the exit code once the tree is empty.
+    /// Reaps exited children; returns the exit code once the tree is empty.
     fn reap(&mut self, relay: Option<&Channel>) -> Option<i32> {
         let (ended, any_left) = kernel::reap(self.main);
         if let (Some(code), None) = (ended, self.code) {
@@ -100,7 +101,7 @@ impl Supervisor<'_> {
         self.code.filter(|_| !any_left)
     }
 
-    /// Decides whether those that outlived the main process may go on.
+    /// Decides whether the processes that outlived the main one may keep running.
     fn judge_end(&mut self, now: u64) {
         let Some(code) = self.code else { return };
         self.awaits_flush = false;
@@ -110,7 +111,7 @@ impl Supervisor<'_> {
         }
     }
 
-    /// Does what is due; returns the milliseconds until the next look.
+    /// Enforces the lease and the stop timeout; returns the milliseconds until the next check.
     fn enforce(&mut self, now: u64) -> u64 {
         if now >= self.stop.lease.stop_at && !self.is_lost {
             self.is_lost = true;
@@ -147,7 +148,7 @@ impl Supervisor<'_> {
         let main_runs = self.code.is_none();
         let mut cause = Cause { signal, reached_group };
         let was_stopping = self.stop.cause().is_some();
-        // The keyboard's signals go to the group, as from a terminal: a shell acts on them only when its program has.
+        // Send keyboard signals to the whole group, as a terminal does: a shell acts on them only after its child has.
         if !reached_group && [libc::SIGINT, libc::SIGQUIT].contains(&signal) {
             let members = tree::members();
             cause.reached_group = !members.is_empty();
@@ -172,8 +173,8 @@ impl Supervisor<'_> {
         }
     }
 
-    /// Sends the stop's signal to each process whose parent has ended. One that has a parent is left to it: a Celery worker
-    /// finishes its tasks only if its pool is not signalled.
+    /// Sends the stop's signal to each process whose parent has ended. Other processes are left to their parent: a
+    /// Celery worker finishes its tasks only if its pool is not signalled.
     fn ask_survivors(&mut self, cause: Cause) {
         for process in tree::members().into_iter().filter(is_child) {
             if self.asked.insert((process.pid, process.started)) {
@@ -190,7 +191,7 @@ impl Supervisor<'_> {
         } else if !self.has(pid, cause) {
             kernel::signal(pid, cause.signal);
         }
-        // A suspended process could not act on it.
+        // A suspended process could not handle the signal.
         kernel::signal(pid, libc::SIGCONT);
     }
 

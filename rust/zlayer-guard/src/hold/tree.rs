@@ -12,7 +12,7 @@ pub(super) fn members() -> Vec<Process> {
         return Vec::new();
     }
     let table = process_table::all();
-    // Not by state: a process whose first thread has ended looks like a zombie while its other threads run.
+    // Zombies are included: a process whose first thread has ended looks like a zombie while its other threads run.
     process_table::descendants(&table, own as i32).iter().map(|pid| table[pid]).collect()
 }
 

@@ -17,10 +17,10 @@ use crate::sys::deletion::delete_or_defer;
 /// The unit in which file systems hand out space.
 const BLOCK: u64 = 4_096;
 
-/// Most logs that are deleted before replicas get their turn again.
+/// Maximum number of logs deleted before the event loop serves replicas again.
 const DELETED_MAX: usize = 100;
 
-/// A time to keep a log that stands for "until it is released": a century.
+/// The retention time that means "until the log is released": a century.
 pub(crate) const UNTIL_RELEASED_MS: u64 = 36_500 * 86_400_000;
 
 /// One part in this many of the cap is reserved, in equal shares, for the ended logs of each project.
@@ -53,7 +53,7 @@ pub(crate) struct Kept {
 }
 
 impl Kept {
-    /// Take over what is in the folder of logs. A replica whose end no guard has seen ends now.
+    /// Scan the folder of logs. A replica without a recorded end time counts as having ended now.
     pub(crate) fn found(dir: PathBuf, now: Now) -> Self {
         let (by_deadline, projects) = (BTreeSet::new(), BTreeMap::new());
         let mut kept = Self { dir, logs: BTreeMap::new(), by_deadline, projects, bytes: 0 };
@@ -83,7 +83,7 @@ impl Kept {
         self.take(&(fence, replica.into()));
     }
 
-    /// Delete a log that nobody can ask for any more, unless its replica had a time of its own for it.
+    /// Delete a log that can no longer be requested, unless its replica set an explicit retention time.
     pub(crate) fn release(&mut self, replica: &str, fence: u64) {
         let key = (fence, replica.into());
         let open_ended = [UNTIL_RELEASED_MS, Label::default().keep_ms];
@@ -92,7 +92,7 @@ impl Kept {
         }
     }
 
-    /// Return what is missing at the end of a log.
+    /// Return the output that was dropped at the end of a log, if any.
     pub(crate) fn loss(&self, replica: &str, fence: u64) -> Option<Loss> {
         self.logs.get(&(fence, replica.into()))?.label.loss
     }
@@ -103,7 +103,7 @@ impl Kept {
         all.map(|(until, (fence, replica))| (*until, replica.to_string(), *fence)).collect()
     }
 
-    /// Go by the deadlines of the program before an upgrade.
+    /// Restore the deadlines that were saved before an upgrade.
     pub(crate) fn set_deadlines(&mut self, deadlines: Vec<(u64, String, u64)>) {
         for (until, replica, fence) in deadlines {
             let key = (fence, replica.into());
@@ -125,8 +125,8 @@ impl Kept {
         }
     }
 
-    /// Delete what exceeds `cap` bytes: first of the logs that ended longest ago, then of those that grow in `live`.
-    /// Returns false if it has to be called again.
+    /// Delete files until all logs fit into `cap` bytes: first from the logs that ended longest ago, then from the
+    /// active logs in `live`. Returns false if it has to be called again.
     pub(crate) fn fit(&mut self, cap: u64, live: impl Iterator<Item = PathBuf>) -> bool {
         let live: Vec<PathBuf> = live.collect();
         let reserved = self.reserved_for_each(cap, &live);

@@ -1,6 +1,6 @@
-//! What the next guard has to know of a log: how long it is kept, and whether output is missing at its end.
+//! A log's metadata for the next guard: its retention time, and whether output is missing at its end.
 //!
-//! It is the name of an empty file beside the log's files, because a full disk still allows a rename.
+//! The label is stored as the name of an empty file beside the log's files, because a full disk still allows a rename.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -10,10 +10,10 @@ use crate::policy::rotation::LogPolicy;
 
 const PREFIX: &str = "label-";
 
-/// Stands before the range of tasks in the note on a loss.
+/// Precedes the range of tasks in the log line that reports a loss.
 const TASKS: &str = "; tasks ";
 
-/// Output that the disk did not take.
+/// Output that could not be written to disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Loss {
     pub(crate) bytes: u64,
@@ -25,7 +25,7 @@ pub(crate) struct Loss {
 }
 
 impl Loss {
-    /// Return the loss of this and a later one together.
+    /// Merge this loss with a later one.
     pub(crate) fn and(self, later: Self) -> Self {
         let both = self.tasks.zip(later.tasks).map(|(a, b)| (a.0.min(b.0), a.1.max(b.1)));
         let tasks = both.or(self.tasks).or(later.tasks);
@@ -36,7 +36,7 @@ impl Loss {
         io::Error::from_raw_os_error(self.errno)
     }
 
-    /// Whether a reader of one task, or of all, may lack some of it.
+    /// Whether the loss may affect a reader of `task`, or of all tasks for `None`.
     pub(crate) fn concerns(self, task: Option<u32>) -> bool {
         task.is_none_or(|task| self.tasks.is_some_and(|(low, high)| (low..=high).contains(&task)))
     }

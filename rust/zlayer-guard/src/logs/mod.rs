@@ -1,4 +1,4 @@
-//! The output of replicas on disk: records in numbered files, with positions that last.
+//! The output of replicas on disk: records in numbered files, with stable positions.
 //!
 //! `logs/<replica>/<fence>/<position>.log`: a file is named by the position of its first byte in the whole log of the
 //! replica, so a cursor stays right across rotations. Each file starts with [`MAGIC`], then come records: length of the
@@ -18,13 +18,13 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-/// The first bytes of each file: what it is, and the version of its form.
+/// The first bytes of each file: its type, and the version of its format.
 pub(crate) const MAGIC: [u8; 8] = *b"zlog\0\0\0\x01";
 
-/// The length of what stands before the data of a record.
+/// The length of a record's header.
 pub(crate) const HEAD: usize = 16;
 
-/// The most data in one record.
+/// Maximum bytes of data in one record.
 pub(crate) const MAX_RECORD: usize = 64 << 10;
 
 /// Where a record comes from.
@@ -35,7 +35,7 @@ pub(crate) enum Stream {
     Stdout,
     /// Standard error.
     Stderr,
-    /// The guard's own words, such as why a run ended.
+    /// The guard's own messages, such as why a run ended.
     Guard,
 }
 

@@ -7,16 +7,17 @@ use std::path::Path;
 use super::label::Loss;
 use super::{HEAD, LogFile, MAGIC, MAX_RECORD, Stream, files};
 
-/// A chunk has at most one record for so many bytes of [`Query::max`], so that output in tiny pieces fits into an answer too.
+/// A chunk has at most one record per this many bytes of [`Query::max`], so that many tiny records also fit into a
+/// response.
 const BYTES_PER_RECORD: usize = 96;
 
-/// Records that a chunk may have however small it is.
+/// The lowest limit on a chunk's records, however small the query's size limit is.
 const RECORDS_MIN: usize = 1_024;
 
-/// Records of other tasks that one read passes over: the guard does nothing else meanwhile.
+/// Maximum number of other tasks' records that one read skips: the guard does nothing else meanwhile.
 const PASSED_MAX: usize = 20_000;
 
-/// The same in bytes.
+/// Maximum bytes of other tasks' records that one read skips.
 const PASSED_BYTES_MAX: usize = 16 << 20;
 
 /// One record's place in a [`Chunk`].
@@ -33,7 +34,7 @@ pub(crate) struct Record {
 pub(crate) struct Chunk {
     /// Where the next part begins.
     pub(crate) next: u64,
-    /// Bytes between the asked cursor and the first record that is still there.
+    /// Bytes lost to rotation between the requested cursor and the oldest remaining record.
     pub(crate) skipped: u64,
     pub(crate) records: Vec<Record>,
     /// The records' data, one after the other.
@@ -43,13 +44,13 @@ pub(crate) struct Chunk {
 }
 
 impl Chunk {
-    /// Whether the search for a task's records has stopped early, and goes on at `next`.
+    /// Whether the search for a task's records has stopped early, and continues at `next`.
     pub(crate) const fn is_paused(&self) -> bool {
         self.passed.0 >= PASSED_MAX || self.passed.1 >= PASSED_BYTES_MAX
     }
 }
 
-/// What is asked for.
+/// The parameters of a read.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Query {
     /// The position to begin at.
@@ -58,7 +59,7 @@ pub(crate) struct Query {
     pub(crate) since_unix_ms: u64,
     /// Leave out the records of other tasks than this one.
     pub(crate) task: Option<u32>,
-    /// The most data.
+    /// Maximum bytes of data to return.
     pub(crate) max: usize,
 }
 
@@ -74,7 +75,7 @@ pub(crate) fn read(dir: &Path, query: Query) -> io::Result<Chunk> {
     };
     for file in &files {
         if chunk.next < file.end() && chunk.data.len() < query.max {
-            // What was rotated away meanwhile is skipped, and seen to be at the next call.
+            // Skip a file that was rotated away meanwhile. The next call reports the gap.
             match read_file(file, query, &mut chunk) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 other => {
@@ -91,7 +92,7 @@ pub(crate) fn read(dir: &Path, query: Query) -> io::Result<Chunk> {
 
 /// Reads one file; false when the chunk is full before its end.
 fn read_file(file: &LogFile, query: Query, chunk: &mut Chunk) -> io::Result<bool> {
-    // A small buffer, so that long records are read past it.
+    // The buffer is small, so that long records bypass it.
     let mut input = io::BufReader::new(File::open(&file.path)?);
     let mut magic = [0; MAGIC.len()];
     input.read_exact(&mut magic)?;
@@ -141,7 +142,7 @@ fn read_file(file: &LogFile, query: Query, chunk: &mut Chunk) -> io::Result<bool
                 return Ok(false);
             }
             if chunk.records.is_empty() && chunk.passed.0 > 0 {
-                // The task began after what was rotated away.
+                // The task's first record comes after the rotated files, so none of its output is lost.
                 chunk.skipped = 0;
             }
             if chunk.data.is_empty() {

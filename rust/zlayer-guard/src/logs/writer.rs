@@ -24,7 +24,7 @@ pub(crate) struct LogWriter {
 }
 
 impl LogWriter {
-    /// Goes on after what is there.
+    /// Opens a log for appending; the next record begins a new file.
     pub(crate) fn open(dir: PathBuf) -> Self {
         let base = files(&dir).last().map_or(0, super::LogFile::end);
         let saved = Label::read(&dir);
@@ -39,8 +39,8 @@ impl LogWriter {
         }
     }
 
-    /// Goes on in the last file, which ends with a whole record: after an upgrade. With a new file each time, many upgrades
-    /// would push out what was written before.
+    /// Reopens the last file after an upgrade, when it ends with a complete record. With a new file each time, many
+    /// upgrades would rotate out earlier output.
     pub(crate) fn resume(dir: PathBuf) -> Self {
         let last = files(&dir).pop();
         let opened = last.and_then(|last| {
@@ -60,10 +60,10 @@ impl LogWriter {
         self.label
     }
 
-    /// Note how long the log is kept after its end, and when that was.
+    /// Record the log's retention time, and when its replica ended.
     pub(crate) fn keep(&mut self, keep_ms: u64, ended_unix_ms: Option<u64>) {
         self.label = Label { keep_ms, ended_unix_ms, ..self.label };
-        // It is tried again before a file is begun.
+        // On failure, saving is retried before the next file is begun.
         let _ = self.save_label();
     }
 
@@ -102,8 +102,8 @@ impl LogWriter {
         self.base + self.length
     }
 
-    /// Appends output; what the disk does not take is dropped, and counted in the label until the log has room for a note.
-    /// Returns whether a new file was begun.
+    /// Appends output; returns whether a new file was begun. Output that can't be written is dropped, and counted in
+    /// the label until a line about the loss can be written.
     pub(crate) fn write(
         &mut self,
         unix_ms: u64,
@@ -123,7 +123,7 @@ impl LogWriter {
                         (part.len() as u64, error.raw_os_error().unwrap_or(libc::EIO));
                     let new = Loss { bytes, errno, unix_ms, tasks: self.task.zip(self.task) };
                     self.label.loss = Some(self.label.loss.map_or(new, |old| old.and(new)));
-                    // If not, this guard still knows.
+                    // On failure, the loss is still recorded in memory.
                     let _ = self.save_label();
                 }
             }
@@ -143,14 +143,14 @@ impl LogWriter {
             begun |= self.make_room(text.len() + HEAD + part.len(), policy)?;
             self.append(unix_ms, Stream::Guard, task, text.as_bytes())?;
             self.label.loss = None;
-            // If not, the next guard reports the loss twice.
+            // On failure, the next guard reports the loss twice.
             let _ = self.save_label();
         }
         self.append(unix_ms, stream, self.task, part)?;
         Ok(begun)
     }
 
-    /// Begins a file where there is none with room for `more`.
+    /// Begins a new file unless the current one has space for `more` bytes; returns whether it did.
     fn make_room(&mut self, more: usize, policy: &LogPolicy) -> io::Result<bool> {
         if self.file.is_some() && !policy.is_full(self.length, (more + HEAD) as u64) {
             return Ok(false);
@@ -161,7 +161,7 @@ impl LogWriter {
         let path = self.dir.join(format!("{base:020}.log"));
         let mut file = self.create(&path)?;
         if let Err(error) = file.write_all(&MAGIC) {
-            // Not even its head fits: the file before stays in use.
+            // Not even the header could be written: keep using the previous file.
             let _ = fs::remove_file(&path);
             return Err(error);
         }
@@ -192,7 +192,7 @@ impl LogWriter {
                 self.length += whole;
                 Ok(())
             }
-            // Part of a record would hide all that comes after it.
+            // Truncate a partial record, which would make all later records unreadable.
             other => {
                 file.set_len(self.length)?;
                 file.seek(SeekFrom::Start(self.length))?;

@@ -3,13 +3,13 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// The address that a spec has, and where.
+/// The node's address in a spec, and the strings that contain it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NodeAddress {
     pub(crate) ip: String,
-    /// For each text that has it: its JSON pointer in the spec, and its parts around the address. The same digits elsewhere,
-    /// such as in the address of another service, are not the replica's own.
+    /// For each string that contains the address: its JSON pointer in the spec, and its parts around the address. The
+    /// same digits elsewhere, such as in the address of another service, are not the replica's own.
     pub(crate) uses: Vec<(String, Vec<String>)>,
 }
 

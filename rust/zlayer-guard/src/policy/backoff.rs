@@ -5,16 +5,16 @@ use serde::{Deserialize, Serialize};
 use super::Chance;
 use super::exit::Reason;
 
-/// After which ends a replica is started again.
+/// Which exits cause a replica to be restarted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum RestartOn {
-    /// After every end that nobody asked for.
+    /// Every exit that was not requested.
     Always,
-    /// After every such end but exit code 0.
+    /// Every unrequested exit, except with code 0.
     #[default]
     Failure,
-    /// Not at all.
+    /// Never restart.
     Never,
 }
 
@@ -40,9 +40,9 @@ pub(crate) struct RestartPolicy {
     pub(crate) factor: f64,
     /// The longest delay in milliseconds, before jitter.
     pub(crate) max_delay_ms: u64,
-    /// The share by which a delay varies up and down, so that replicas that fell together do not come back together.
+    /// The fraction by which a delay varies up or down, so that replicas that failed together do not restart together.
     pub(crate) jitter: f64,
-    /// A run of at least so many milliseconds starts the delays over.
+    /// A run of at least this many milliseconds resets the backoff.
     pub(crate) reset_after_ms: u64,
     /// After so many restarts in a row without a good run the replica stays ended; null never gives up.
     pub(crate) give_up_after: Option<u32>,

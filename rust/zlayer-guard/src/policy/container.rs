@@ -29,7 +29,7 @@ pub(crate) struct Container {
     /// Process 1 is a fork of the launcher. If false, it is the program.
     #[serde(default = "yes")]
     pub(crate) init: bool,
-    /// IP addresses by name. With any, the bundle gets the file `hosts`, which has these and the machine's own.
+    /// IP addresses by name. If not empty, the bundle gets a `hosts` file with these entries and the machine's.
     #[serde(default)]
     pub(crate) hosts: BTreeMap<String, String>,
     /// The path of its network namespace; none for the machine's network.
@@ -42,7 +42,7 @@ const fn yes() -> bool {
 }
 
 impl Container {
-    /// Give its processes another user. Only root has all capabilities that the configuration allows.
+    /// Run the container's processes as another user. Only root gets all capabilities that the configuration allows.
     pub(crate) fn run_as(&mut self, uid: u32, gid: u32, groups: &[u32]) -> serde_json::Result<()> {
         let mut config: Value = serde_json::from_str(&self.config)?;
         let held = if uid == 0 { "bounding" } else { "ambient" };
@@ -84,7 +84,7 @@ impl Container {
     }
 }
 
-/// The part of a process in its container.
+/// The role of a process in its container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Role {
@@ -104,10 +104,10 @@ pub(crate) struct Launch {
     pub(crate) role: Role,
     pub(crate) argv: Vec<String>,
     pub(crate) env: BTreeMap<String, String>,
-    /// What errors call the program, if not by its name.
+    /// The name to show for the program in errors, if not its real name.
     #[serde(default)]
     pub(crate) written: Option<String>,
-    /// The descriptor on which the guard is told how the start goes.
+    /// The descriptor on which the launcher reports the start's progress to the guard.
     #[serde(default)]
     pub(crate) report: Option<i32>,
 }

@@ -1,8 +1,8 @@
-//! Why a replica's process ended: a closed list.
+//! The reasons why a replica's process can end.
 
 use serde::{Deserialize, Serialize};
 
-/// What the kernel says about an ended process.
+/// The wait status of an exited process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum WaitStatus {
     /// It exited with this code.
@@ -16,9 +16,9 @@ pub(crate) enum WaitStatus {
 pub(crate) struct OutOfMemory {
     /// Processes of the replica that the kernel killed in this run.
     pub(crate) kills: u64,
-    /// The limit in bytes; none when the limit of an outer group struck.
+    /// The limit in bytes; `None` if the limit of an outer cgroup was hit.
     pub(crate) limit: Option<u64>,
-    /// The most that the replica used, in bytes, where the kernel tells.
+    /// The replica's peak memory use in bytes, if the kernel reports it.
     pub(crate) peak: Option<u64>,
 }
 
@@ -26,30 +26,30 @@ pub(crate) struct OutOfMemory {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "reason", rename_all = "snake_case")]
 pub(crate) enum Reason {
-    /// It exited by itself.
+    /// The process exited on its own.
     Code { code: i32 },
-    /// A signal that the guard did not send ended it.
+    /// The process was killed by a signal that the guard did not send.
     Signal { signal: i32 },
-    /// The kernel killed it for memory.
+    /// The kernel's OOM killer killed the process.
     Oom(OutOfMemory),
     /// Its health probe failed too often, or it did not become healthy in time.
     Probe { detail: String },
-    /// Its task ran for longer than it may.
+    /// The task exceeded its timeout.
     Timeout { after_ms: u64 },
     /// The worker's lease ended, and the replica must not run without it.
     Fence { late_ms: u64 },
-    /// It was asked to stop; `killed` tells that it did not do so by itself.
+    /// A stop was requested; `killed` is true if SIGKILL was needed.
     Stopped { killed: bool },
-    /// It could not be started.
+    /// The program could not be started.
     Spawn { detail: String },
-    /// It could not be started for a passing reason of the machine, such as a lack of memory. The start is tried again.
+    /// A transient fault of the machine, such as a lack of memory, prevented the start. The start is retried.
     Machine { detail: String },
-    /// Another process holds a port of its.
+    /// Another process listens on one of the replica's ports.
     PortTaken { port: u16, name: String },
 }
 
 impl Reason {
-    /// Whether a policy of restarts on failure sees a failure.
+    /// Whether the restart policy `failure` counts this as a failure.
     pub(crate) const fn is_failure(&self) -> bool {
         !matches!(self, Self::Code { code: 0 } | Self::Stopped { .. })
     }

@@ -5,16 +5,17 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-/// What is asked. Without an `address` a port is probed where it is listened on.
+/// The kind and target of a probe. Without an `address`, a port is probed at the addresses that it listens on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub(crate) enum Probe {
     /// `GET path`; a status of 200 to 399 is healthy.
     Http { port: u16, path: String, address: Option<IpAddr> },
-    /// The same over TLS, which the guard does not speak. It runs `client` with the address, the port, the path and, if there are
-    /// headers, the whole request as further arguments: exit code 0 is healthy, and otherwise the output says why.
+    /// `GET path` over TLS, which the guard does not implement. The guard runs `client` with the address, the port, the
+    /// path and, if there are headers, the whole request as further arguments: exit code 0 is healthy, and otherwise
+    /// the output says why.
     Https { port: u16, path: String, address: Option<IpAddr>, client: Vec<String> },
-    /// A connection.
+    /// A successful TCP connection is healthy.
     Tcp { port: u16, address: Option<IpAddr> },
     /// A program in the replica's environment; exit code 0 is healthy.
     Exec { argv: Vec<String> },
@@ -59,22 +60,22 @@ const fn three() -> u32 {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Verdict {
-    /// It has not answered yet.
+    /// No probe has succeeded yet.
     Starting,
-    /// It answers.
+    /// Probes succeed.
     Healthy,
-    /// It failed too often in a row, or never answered in time.
+    /// Too many probes failed in a row, or none succeeded in time.
     Unhealthy,
 }
 
-/// What is due.
+/// The health check step that is due.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Due {
     /// Send a probe.
     Probe,
-    /// The probe under way has taken too long: give it up.
+    /// The probe in flight has timed out: cancel it.
     TimedOut,
-    /// It never became healthy.
+    /// The replica did not become healthy in time.
     StartExpired,
 }
 
@@ -95,7 +96,7 @@ pub(crate) struct Health {
 }
 
 impl Health {
-    /// Starts with a probe at once: a replica that is quick is seen to be.
+    /// Schedules the first probe immediately, so that a fast replica is healthy without delay.
     pub(crate) const fn new(now: u64, spec: &HealthSpec) -> Self {
         Self {
             verdict: Verdict::Starting,
@@ -108,18 +109,18 @@ impl Health {
         }
     }
 
-    /// When `due` has something to say.
+    /// When `due` next returns a step.
     pub(crate) fn deadline(&self) -> u64 {
         let probe = self.in_flight_until.unwrap_or(self.next_at);
         if self.verdict == Verdict::Starting { probe.min(self.start_until) } else { probe }
     }
 
-    /// Whether the probe under way has had its time.
+    /// Whether the probe in flight has timed out.
     pub(crate) fn is_overdue(&self, now: u64) -> bool {
         self.in_flight_until.is_some_and(|until| now >= until)
     }
 
-    /// What is due at `now`. A probe that was under way is `forget`-ed by whoever could not finish it.
+    /// Returns the step that is due at `now`. A caller that can't finish a probe in flight must call `forget`.
     pub(crate) fn due(&mut self, now: u64, spec: &HealthSpec) -> Option<Due> {
         if self.is_overdue(now) {
             return Some(Due::TimedOut);
@@ -129,7 +130,7 @@ impl Health {
         }
         if self.in_flight_until.is_none() && now >= self.next_at {
             self.in_flight_until = Some(now.saturating_add(spec.timeout_ms));
-            // While it starts it is asked up to ten times as often, so that "ready" is known soon.
+            // Probe a starting replica up to ten times as often, to detect readiness early.
             let every = if self.verdict == Verdict::Starting {
                 (spec.every_ms / 10).clamp(100.min(spec.every_ms), spec.every_ms)
             } else {
@@ -141,7 +142,7 @@ impl Health {
         None
     }
 
-    /// Takes a probe's result; true when it turned the replica unhealthy.
+    /// Records a probe's result; true when it turned the replica unhealthy.
     pub(crate) fn result(
         &mut self,
         now: u64,
@@ -171,7 +172,7 @@ impl Health {
         }
     }
 
-    /// Takes a probe that could not be started. That says nothing about the replica, so it is no failure.
+    /// Records a probe that could not be started. That says nothing about the replica, so it is no failure.
     pub(crate) fn not_probed(&mut self, why: &str) {
         self.in_flight_until = None;
         self.detail = Some(format!("its health check can't start: {why}"));
@@ -183,7 +184,7 @@ impl Health {
         self.verdict = Verdict::Unhealthy;
     }
 
-    /// Drops the probe under way without a result, as after an upgrade of the guard.
+    /// Drops the probe in flight without a result, as after an upgrade of the guard.
     pub(crate) fn forget(&mut self, now: u64) {
         if self.in_flight_until.take().is_some() {
             self.next_at = now;

@@ -6,18 +6,18 @@ use serde::{Deserialize, Serialize};
 
 use super::task::{Outcome, Task, TaskEnd, TaskRange, Usage};
 
-/// Most tasks that a lane is handed at a time.
+/// Maximum number of tasks assigned to a lane at a time.
 const TASKS_MAX: u64 = 1_024;
 
 /// Highest index of a task: what fits into the head of a log record.
 const INDEX_MAX: u64 = 0xff_fffe;
 
-/// What the cluster has assigned to a lane, and not recorded the end of.
+/// The tasks that the cluster has assigned to a lane, and has recorded no outcome for yet.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Handed {
     pub(crate) ranges: Vec<TaskRange>,
-    /// Tasks below this position that are not listed are recorded.
+    /// The cluster has recorded the outcome of every unlisted task below this position.
     pub(crate) next_seq: u64,
     /// Tasks below this position that have not started are to be returned.
     #[serde(default)]
@@ -25,7 +25,7 @@ pub(crate) struct Handed {
 }
 
 impl Handed {
-    /// Name the first thing that is wrong.
+    /// Validate the limits, and return the first error.
     pub(crate) fn check(&self) -> Result<(), String> {
         let count: u64 = self.ranges.iter().map(|range| u64::from(range.count)).sum();
         if count > TASKS_MAX {
@@ -41,14 +41,14 @@ impl Handed {
     }
 }
 
-/// Runs each position at most once, in order.
+/// A lane's task queue. Runs each position at most once, in order.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Lane {
     waiting: VecDeque<Task>,
     running: Option<Task>,
     /// No task below this position is started.
     cursor: u64,
-    /// Of one task each, by position.
+    /// One outcome per task, by position.
     outcomes: BTreeMap<u64, Outcome>,
     /// The outcome that the journal does not have yet.
     #[serde(skip)]
@@ -59,7 +59,7 @@ pub(crate) struct Lane {
 }
 
 impl Lane {
-    /// Go on after outcomes that an earlier guard has left, the oldest first.
+    /// Restore the outcomes from an earlier guard's journal, oldest first.
     pub(crate) fn recover(&mut self, outcomes: Vec<Outcome>) {
         for outcome in outcomes {
             self.cursor = self.cursor.max(outcome.seq.saturating_add(1));
@@ -67,7 +67,7 @@ impl Lane {
         }
     }
 
-    /// Take what is assigned now. An older list, as from a server that lags, starts nothing again and loses no outcome.
+    /// Apply the current assignment. A stale list, as from a lagging server, restarts no task and loses no outcome.
     pub(crate) fn hand(&mut self, handed: &Handed) {
         let tasks = handed.ranges.iter().flat_map(|range| range.tasks());
         let listed: BTreeMap<u64, Task> = tasks.map(|task| (task.seq, task)).collect();
@@ -136,7 +136,7 @@ impl Lane {
         self.outcomes.values()
     }
 
-    /// Return the same with neighbours joined.
+    /// Return the unrecorded outcomes, with consecutive equal ones merged.
     pub(crate) fn outcomes(&self) -> Vec<Outcome> {
         let mut joined: Vec<Outcome> = Vec::new();
         for outcome in self.unrecorded() {

@@ -12,7 +12,7 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
-    /// Takes a renewal; returns whether it moved the end.
+    /// Applies a renewal; returns whether it extended the lease.
     pub(crate) fn renew(&mut self, until: u64) -> bool {
         let moved = until > self.until;
         self.until = self.until.max(until);

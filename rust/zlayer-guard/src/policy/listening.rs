@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 /// Shortest and longest time between two checks, in milliseconds.
 const CHECK_MS: (u64, u64) = (200, 60_000);
 
-/// Has the guard report the ports that are listened on at loopback addresses alone.
+/// Makes the guard report the ports that listen only on loopback addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ListeningPolicy {
-    /// Name of the port that makes the replica unhealthy while it is one of those.
+    /// Name of the port that makes the replica unhealthy while it listens only on loopback.
     #[serde(default)]
     pub(crate) required: Option<String>,
 }
@@ -39,7 +39,7 @@ impl Listening {
         Self { on_loopback: BTreeMap::new(), check_at: Some(now + CHECK_MS.0) }
     }
 
-    /// Take what a check has found. The longer the run has lasted, the later is the next one.
+    /// Build the state from a check's result. The longer the run has lasted, the later the next check is.
     pub(crate) fn found(
         now: u64,
         started: u64,

@@ -1,4 +1,4 @@
-//! Decisions of the guard without I/O: time, chance and what happened come in as arguments.
+//! Decisions of the guard without I/O: time, randomness and events are passed in as arguments.
 
 pub(crate) mod address;
 pub(crate) mod backoff;
@@ -21,16 +21,16 @@ mod tests;
 
 use serde::{Deserialize, Serialize};
 
-/// A moment on two clocks: one that decides, one for people.
+/// A timestamp on two clocks: one for deadlines, and one for display.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Now {
     /// Milliseconds of `CLOCK_BOOTTIME`, which also runs while the machine is suspended. Every deadline is on it.
     pub(crate) boot: u64,
-    /// Milliseconds of the wall clock since 1970. Shown to people, decides nothing.
+    /// Milliseconds of the wall clock since 1970. For display; no deadline uses it.
     pub(crate) unix: u64,
 }
 
-/// Chance with a seed, for jitter alone (`xorshift64*`).
+/// A seeded random number generator (`xorshift64*`), used only for jitter.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Chance(u64);
 
@@ -39,7 +39,7 @@ impl Chance {
         Self(seed | 1)
     }
 
-    /// A number from 0 up to and without 1.
+    /// A random number from 0 (inclusive) to 1 (exclusive).
     pub(crate) fn unit(&mut self) -> f64 {
         self.0 ^= self.0 >> 12;
         self.0 ^= self.0 << 25;

@@ -11,7 +11,7 @@ use super::listening::Scope;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "phase", rename_all = "snake_case")]
 pub(crate) enum Phase {
-    /// It is to be started now.
+    /// The replica is about to be started.
     Starting,
     /// Its main process runs.
     Running { pid: i32 },
@@ -21,20 +21,20 @@ pub(crate) enum Phase {
     Finishing { kill_at: u64, again_at: u64, since: u64 },
     /// Its processes are killed; it ends when none is left. `pid` is the main process until that was waited for.
     Killing { pid: Option<i32>, again_at: u64, since: u64 },
-    /// It ended, and is started again at `until`.
+    /// The run has ended, and the replica is restarted at `until`.
     Backoff { until: u64 },
-    /// It is a lane between two tasks.
+    /// A lane between two tasks.
     Idle,
-    /// It ended for good: its ports and devices are free.
+    /// The replica has ended permanently: its ports and devices are free.
     Ended,
 }
 
-/// What happened.
+/// An input to a replica's state machine.
 #[derive(Debug, Clone)]
 pub(crate) enum ReplicaEvent {
     /// The main process exists, and has yet to start the program.
     Forked { pid: i32 },
-    /// It still has not done so, for this reason.
+    /// The program is slow to start, for this reason.
     Slow { detail: String },
     /// The processes of a start that hangs are no longer the replica's.
     Abandoned,
@@ -46,21 +46,21 @@ pub(crate) enum ReplicaEvent {
     Exited { status: WaitStatus, oom: Option<OutOfMemory> },
     /// No process of the replica is left.
     Empty,
-    /// A person or the cluster wants it stopped, within so many milliseconds.
+    /// A user or the cluster requests a stop within this many milliseconds.
     Stop { timeout_ms: u64 },
-    /// It listens on an address that the machine no longer has.
+    /// The replica listens on an address that the machine no longer has.
     AddressLost { detail: String },
-    /// A probe found this.
+    /// The result of a probe.
     Probed(Result<(), String>),
     /// A probe could not be started, for this reason.
     NotProbed(String),
-    /// Its ports are listened on like this.
+    /// Where each of the replica's ports listens.
     Listening(BTreeMap<u16, Scope>),
     /// Time went by.
     Tick,
 }
 
-/// What must be done.
+/// An action that the guard must carry out for a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Action {
     /// Start the program.
@@ -79,8 +79,8 @@ pub(crate) enum Action {
     Kill,
     /// Start a probe.
     Probe,
-    /// Give up the probe under way.
+    /// Cancel the probe in flight.
     CancelProbe,
-    /// Find out where its ports are listened on. What was known at the time `since` is too old.
+    /// Find out where the replica's ports listen. Socket tables read at `since` or earlier are too old.
     FindListeners { since: u64 },
 }

@@ -1,4 +1,4 @@
-//! The life of one replica: from start over restarts to its end.
+//! The state machine of one replica: its start, its restarts and its end.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +14,7 @@ use super::start::{ABANDON_MS, PendingStart, SLOW_MS};
 use super::task::TaskEnd;
 use super::{Chance, Now};
 
-/// How often a tree that is not empty yet is killed again, in milliseconds.
+/// Interval for killing a tree again that is not empty yet, in milliseconds.
 const KILL_AGAIN: u64 = 100;
 
 /// Shortest time between two checks of the processes that outlive the main one, in milliseconds.
@@ -28,13 +28,13 @@ const RETRY: u64 = 1_000;
 pub(crate) struct Replica {
     pub(crate) spec: Spec,
     pub(crate) phase: Phase,
-    /// Until the main process has started the program.
+    /// Set until the main process has started the program.
     #[serde(default)]
     start: Option<PendingStart>,
     pub(crate) health: Option<Health>,
     #[serde(default)]
     pub(crate) listening: Listening,
-    /// How often it was started again.
+    /// Number of restarts.
     pub(crate) restarts: u64,
     /// When the present run, or the last one, was started.
     pub(crate) started: Now,
@@ -43,11 +43,11 @@ pub(crate) struct Replica {
     backoff: Backoff,
     /// Why the present run is being ended, when the guard ends it.
     pub(crate) cause: Option<Reason>,
-    /// What the kernel said of the main process of the run that is ending.
+    /// The wait status and OOM kills of the ending run's main process.
     status: Option<(WaitStatus, Option<OutOfMemory>)>,
     /// No restart follows.
     last_run: bool,
-    /// An earlier guard has started it, so of its spec only the name and the fence are known.
+    /// An earlier guard started the replica, so only the name and the fence of its spec are known.
     #[serde(default)]
     pub(crate) is_survivor: bool,
     /// Its tasks, if it is a lane.
@@ -107,7 +107,7 @@ impl Replica {
         matches!(self.phase, Phase::Finishing { .. } | Phase::Killing { pid: None, .. })
     }
 
-    /// Whether it is a lane that goes on, and the main process of its task has exited by itself.
+    /// Whether this is a lane that is not stopping, and its task's main process has exited on its own.
     pub(crate) const fn has_task_exited(&self) -> bool {
         self.lane.is_some()
             && !self.last_run
@@ -115,7 +115,7 @@ impl Replica {
             && matches!(self.status, Some((WaitStatus::Code(_), None)))
     }
 
-    /// Whether it ended for good.
+    /// Whether the replica has ended permanently.
     pub(crate) const fn is_ended(&self) -> bool {
         matches!(self.phase, Phase::Ended)
     }
@@ -129,7 +129,7 @@ impl Replica {
                 let own = self.health.as_ref().map(Health::deadline).or(self.timeout_at());
                 own.into_iter().chain(self.listening.check_at).min()
             }
-            // At once, but by way of the loop: tasks that can't start must not keep it from all else.
+            // Due immediately, but through the event loop, so that tasks that fail to start can't starve other work.
             Phase::Idle => self.has_waiting().then_some(0),
             Phase::Stopping { kill_at, .. } => Some(kill_at),
             Phase::Finishing { kill_at, again_at, .. } => Some(kill_at.min(again_at)),
@@ -157,7 +157,8 @@ impl Replica {
         matches!(self.start, Some(PendingStart::Slow(_)))
     }
 
-    /// Which fault of the machine holds up the pending start. That of the last try counts until this one gets further.
+    /// The machine fault that delays the pending start. The previous attempt's fault applies until this attempt gets
+    /// further.
     pub(crate) fn start_fault(&self) -> Option<&String> {
         match (self.start.as_ref()?, self.exit.as_ref().map(|exit| &exit.reason)) {
             (PendingStart::Slow(detail), _) | (_, Some(Reason::Machine { detail })) => Some(detail),
@@ -176,7 +177,7 @@ impl Replica {
         self.has_waiting().then(|| lease.fence_at(after_ms))
     }
 
-    /// When the running task has had its time.
+    /// When the running task times out.
     fn timeout_at(&self) -> Option<u64> {
         Some(self.started.boot.saturating_add(self.spec.tasks.as_ref()?.timeout_ms?))
     }
@@ -193,7 +194,7 @@ impl Replica {
         }
     }
 
-    /// Takes an event; what must be done is added to `out`.
+    /// Handles an event, and appends the resulting actions to `out`.
     pub(crate) fn handle(
         &mut self,
         now: Now,
@@ -214,7 +215,7 @@ impl Replica {
                 }
             }
             ReplicaEvent::Abandoned => self.end(now, chance),
-            // It is being ended already.
+            // The run is already being stopped.
             ReplicaEvent::Spawned { .. } if self.cause.is_some() => self.start = None,
             ReplicaEvent::Spawned { pid } => {
                 if self.start.take() != Some(PendingStart::Fresh) {
@@ -229,7 +230,7 @@ impl Replica {
             }
             ReplicaEvent::NotSpawned { reason } => {
                 self.started = now;
-                // A taken port is the placement's matter: the same place would fail again.
+                // A port conflict needs a new placement: a restart here would fail again.
                 self.last_run |= matches!(reason, Reason::PortTaken { .. });
                 self.cause = Some(reason);
                 self.status = None;
@@ -242,7 +243,7 @@ impl Replica {
                 }
             }
             ReplicaEvent::Stop { timeout_ms } => self.stop(now, timeout_ms, out),
-            // A task runs on: its next attempt would begin from the start.
+            // A task keeps running: a new attempt would lose its progress.
             ReplicaEvent::AddressLost { detail } => {
                 if self.lane.is_none() && matches!(self.phase, Phase::Running { .. }) {
                     let timeout_ms = self.spec.stop.timeout_ms;
@@ -266,7 +267,7 @@ impl Replica {
         self.last_run = true;
     }
 
-    /// Takes new policies; the program stays as it is.
+    /// Applies new policies without restarting the program.
     pub(crate) fn amend(&mut self, now: Now, spec: Spec) {
         let health = spec.health != self.spec.health;
         self.spec = spec;
@@ -281,7 +282,7 @@ impl Replica {
             Phase::Running { .. } => {
                 self.begin_stop(now, Reason::Stopped { killed: false }, timeout_ms, out);
             }
-            // A second stop can hurry the first, never stretch it.
+            // A second stop can shorten the first one's timeout, but never extend it.
             Phase::Stopping { kill_at, .. } | Phase::Finishing { kill_at, .. } => {
                 *kill_at = (*kill_at).min(now.boot.saturating_add(timeout_ms));
                 if timeout_ms == 0 {
@@ -342,7 +343,7 @@ impl Replica {
         else {
             return;
         };
-        // Before anybody hears that it is healthy: the probe may have reached it over loopback.
+        // Check the listeners before the replica is reported healthy: the probe may have reached it over loopback.
         if result.is_ok()
             && health.verdict == Verdict::Starting
             && self.listening.check_at.is_some()
@@ -402,7 +403,7 @@ impl Replica {
                 out.push(Action::SignalOrphans);
             }
             Phase::Killing { pid, again_at, since } if now.boot >= again_at => {
-                // A process that no kill ends at once waits in the kernel: asking ever more often would not help.
+                // A process that survives SIGKILL is blocked in the kernel, so back off: more signals would not help.
                 let wait = (now.boot - since).clamp(KILL_AGAIN, 10 * KILL_AGAIN);
                 self.phase = Phase::Killing { pid, again_at: now.boot + wait, since };
                 out.push(Action::Kill);
@@ -417,7 +418,7 @@ impl Replica {
         }
     }
 
-    /// The deadline of [`Self::fence_at`] passed `late_ms` ago.
+    /// Stops or kills the replica, because the deadline of [`Self::fence_at`] passed `late_ms` ago.
     fn fence(&mut self, now: Now, lease: Lease, late_ms: u64, out: &mut Vec<Action>) {
         let cause = Reason::Fence { late_ms };
         self.last_run = true;
@@ -470,7 +471,7 @@ impl Replica {
         }
     }
 
-    /// The run is over and nothing of it is left.
+    /// Ends a run that has no process left, and decides whether to restart.
     fn end(&mut self, now: Now, chance: &mut Chance) {
         let ran_ms = now.boot.saturating_sub(self.started.boot);
         let (status, oom) =
@@ -491,7 +492,7 @@ impl Replica {
         };
         let delay = match &reason {
             _ if self.last_run => None,
-            // It is no fault of the program, so its restart policy has no say.
+            // The program is not at fault, so its restart policy does not apply.
             Reason::Machine { .. } => Some(RETRY),
             _ if self.lane.is_none() && self.spec.restart.on.wants(&reason) => {
                 self.backoff.next(&self.spec.restart, ran_ms, chance)
@@ -516,8 +517,9 @@ impl Replica {
         }
     }
 
-    /// Whether it is known to answer its probe; a replica without one is healthy while it runs. Neither is enough while
-    /// its required port is on loopback. It is not stopped for that: an entrypoint may listen there while it sets itself up.
+    /// The health of a running replica; one without a probe counts as healthy. A replica is unhealthy while its
+    /// required port listens only on loopback, but is not stopped for that: an entrypoint may listen there during its
+    /// setup.
     pub(crate) fn verdict(&self) -> Option<Verdict> {
         let Phase::Running { .. } = self.phase else { return None };
         let required = self.spec.listening.as_ref().and_then(|policy| policy.required.as_ref());

@@ -1,4 +1,4 @@
-//! When a log file is full, and which files go.
+//! Log rotation: when a file is full, and which files are deleted.
 
 use serde::{Deserialize, Serialize};
 
@@ -32,7 +32,8 @@ impl LogPolicy {
     }
 }
 
-/// How many of the oldest files of each live log go so that all fit into `cap`; `logs` has the bytes of each file.
+/// Returns how many of each live log's oldest files to delete so that all fit into `cap`; `logs` has the size of each
+/// file.
 ///
 /// The largest log loses a file first. The file that a log is written to stays.
 pub(crate) fn over_cap(logs: &[Vec<u64>], cap: u64) -> Vec<usize> {

@@ -1,4 +1,4 @@
-//! What a replica is: what is run, as whom, and by which rules.
+//! The spec of a replica: its program, its user and its policies.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ pub(crate) struct User {
     pub(crate) groups: Vec<u32>,
 }
 
-/// Limits that the kernel enforces where the controllers are.
+/// Limits that the kernel enforces if the cgroup controllers are available.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Limits {
@@ -37,7 +37,7 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    /// The names of those that are set.
+    /// The names of the limits that are set.
     pub(crate) fn names(&self) -> Vec<String> {
         let all = [
             ("memory_bytes", self.memory_bytes),
@@ -73,7 +73,7 @@ pub(crate) struct Spec {
     pub(crate) fence: u64,
     /// The program and its arguments; no shell reads them.
     pub(crate) argv: Vec<String>,
-    /// What errors call a program of `argv` or of the probe, where its real name may hold a secret.
+    /// Names to show in errors for the program of `argv` or of the probe, whose real name may contain a secret.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) written: BTreeMap<String, String>,
     /// The whole environment; only a `PATH` is added where there is none.
@@ -82,7 +82,7 @@ pub(crate) struct Spec {
     /// Further variables, whose values are not UTF-8. A container does not get them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) env_bytes: Vec<(String, Vec<u8>)>,
-    /// The node's address in its texts; without this, they never change.
+    /// Where the node's address occurs in the spec's strings. Without this, an address change leaves them as they are.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) address: Option<Box<NodeAddress>>,
     /// Ports by name: each is checked to be free before the start and handed in as `PORT_<NAME>`.
@@ -90,7 +90,8 @@ pub(crate) struct Spec {
     pub(crate) ports: BTreeMap<String, u16>,
     #[serde(default)]
     pub(crate) workdir: Option<String>,
-    /// For paths that a project has named, the folder from which on they are opened with the user's rights alone.
+    /// For each path that a project has named, the ancestor folder below which it is opened with only the user's
+    /// permissions.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) anchors: BTreeMap<String, String>,
     #[serde(default)]
@@ -99,7 +100,7 @@ pub(crate) struct Spec {
     pub(crate) user: Option<User>,
     #[serde(default)]
     pub(crate) limits: Limits,
-    /// Milliseconds after which a process that has not got to its program is killed; null for the default.
+    /// Milliseconds after which a process that has not started its program is killed; null for the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) start_timeout_ms: Option<u64>,
     #[serde(default)]
@@ -121,7 +122,7 @@ pub(crate) struct Spec {
     /// Makes it a lane of a job; `restart` is not used then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) tasks: Option<TaskPolicy>,
-    /// Its processes run in this, whose configuration takes the place of `workdir`, `umask` and `user`.
+    /// The container that the replica runs in. Its configuration replaces `workdir`, `umask` and `user`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) container: Option<Box<Container>>,
 }
@@ -142,7 +143,7 @@ impl Spec {
         self.container.as_ref()?.network.as_deref()
     }
 
-    /// Names the first thing that is wrong.
+    /// Validates the spec, and returns the first error.
     pub(crate) fn check(&self) -> Result<(), String> {
         check_name(&self.replica)?;
         if self.argv.is_empty() || self.argv[0].is_empty() {

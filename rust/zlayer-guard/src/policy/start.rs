@@ -1,14 +1,14 @@
-//! The time between making a process and the start of its program, which lasts for ever on a file system that hangs.
+//! Timeouts for the step between fork and exec, which can block for ever on a hung file system.
 
 use serde::{Deserialize, Serialize};
 
-/// Time after which a start counts as slow, in milliseconds. Chosen: far more than a container takes on a busy machine.
+/// Time after which a start counts as slow, in milliseconds. This is far more than a container takes on a busy machine.
 pub(crate) const SLOW_MS: u64 = 3_000;
 
-/// Time after which a start is killed, in milliseconds. Chosen: an automatic mount may take half of it.
+/// Time after which a start is killed, in milliseconds. An automount may take half of it.
 pub(crate) const TIMEOUT_MS: u64 = 60_000;
 
-/// Time after that kill from which on the replica no longer waits for the process, in milliseconds.
+/// Time after that kill until the replica stops waiting for the process, in milliseconds.
 pub(crate) const ABANDON_MS: u64 = 1_000;
 
 /// The start of a main process whose program does not run yet.
@@ -16,6 +16,6 @@ pub(crate) const ABANDON_MS: u64 = 1_000;
 #[serde(rename_all = "snake_case")]
 pub(crate) enum PendingStart {
     Fresh,
-    /// With what it waits for.
+    /// A slow start, with what it is blocked on.
     Slow(String),
 }

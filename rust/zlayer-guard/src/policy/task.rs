@@ -4,19 +4,19 @@ use serde::{Deserialize, Serialize};
 
 use super::exit::{Exit, Reason};
 
-/// Stands for the task's index in `argv` and `env`. No other text can have a NUL byte, so it needs no escape.
+/// Placeholder for the task's index in `argv` and `env`. No other text can have a NUL byte, so it needs no escape.
 const INDEX_MARK: &str = "\0index\0";
 
-/// Stands for the number of the attempt.
+/// Placeholder for the number of the attempt.
 const ATTEMPT_MARK: &str = "\0attempt\0";
 
-/// Stands for the number of its restarts.
+/// Placeholder for the task's number of restarts.
 const RESTARTS_MARK: &str = "\0restarts\0";
 
-/// Stands for the task's input.
+/// Placeholder for the task's input.
 pub(crate) const INPUT_MARK: &str = "\0input\0";
 
-/// Most characters of the reason why a task did not start.
+/// Maximum length, in characters, of the reason why a task did not start.
 const DETAIL_MAX: usize = 200;
 
 /// Makes a replica a lane: it runs its program once for each task that it is handed.
@@ -35,7 +35,7 @@ pub(crate) struct TaskPolicy {
     /// Its task is a member of a gang. Only earlier guards need to know: they started other tasks again after a guard's death.
     #[serde(default)]
     pub(crate) gang: bool,
-    /// A task's output is not read further while it is far ahead of the reader that holds it.
+    /// Pause reading a task's output while the log is far ahead of its reader.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) wait_for_reader: bool,
     /// A task starts only with the descriptors of a request `attach`.
@@ -49,7 +49,7 @@ pub(crate) struct TaskPolicy {
     pub(crate) tmp_prefix: Option<String>,
 }
 
-/// What attempts have used.
+/// The resource usage of one or more attempts.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Usage {
     pub(crate) cpu_ms: u64,
@@ -116,14 +116,14 @@ pub(crate) enum TaskEnd {
     TimedOut,
     OutOfMemory,
     NotStarted(String),
-    /// It was sent its stop signal, or went with its guard.
+    /// The task was sent its stop signal, or died with its guard.
     Interrupted,
-    /// It was not started, and will not be.
+    /// The task was returned to the cluster without being started.
     Returned,
 }
 
 impl TaskEnd {
-    /// Return what the end of a run means for its task; none if the task has not had its chance.
+    /// Return the task's result for a run's exit; `None` if a machine fault or a port conflict ended the run.
     pub(crate) fn of(exit: &Exit) -> Option<Self> {
         Some(match &exit.reason {
             Reason::Code { code: 0 } => Self::Succeeded,
@@ -141,7 +141,7 @@ impl TaskEnd {
     }
 }
 
-/// The end of consecutive tasks that ended alike.
+/// The outcome of consecutive tasks that ended in the same way.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Outcome {
     pub(crate) seq: u64,
@@ -159,7 +159,7 @@ impl Outcome {
         Self { seq: task.seq, first: task.index, count: 1, end, busy_ms, usage: None }
     }
 
-    /// Take in the outcome that follows, if it goes on with this one; return whether so.
+    /// Merge `next` into this outcome if it follows directly and ended in the same way; return whether it was merged.
     pub(crate) fn join(&mut self, next: &Self) -> bool {
         let follows = next.seq.checked_sub(self.seq) == Some(self.count.into())
             && next.first.checked_sub(self.first) == Some(self.count)

@@ -25,7 +25,7 @@ pub(crate) struct Subtree {
 impl Subtree {
     /// Makes the subtree below `parent`, or below the cgroup that this process is in.
     ///
-    /// A guard that systemd started in a subgroup of its unit has it beside that subgroup.
+    /// A guard that systemd started in a subgroup of its unit creates the subtree next to that subgroup.
     pub(crate) fn create(parent: Option<&Path>, instance: &str) -> Result<Self, String> {
         let parent = match parent {
             Some(path) => path.to_owned(),
@@ -33,7 +33,7 @@ impl Subtree {
         };
         let path = parent.join(format!("zlayer-{instance}"));
         let failed = |error: io::Error| format!("{}: {error}", path.display());
-        // Also whoever may make a directory may not be allowed to move a process into it.
+        // Permission to create a cgroup does not imply permission to move a process into it.
         OpenOptions::new()
             .write(true)
             .open(parent.join("cgroup.procs"))
@@ -50,16 +50,16 @@ impl Subtree {
     /// Makes the group of one run, or takes over the one that is there.
     pub(crate) fn group(&self, name: &str) -> io::Result<Cgroup> {
         let path = self.path.join(name);
-        // With the subtree: systemd removes an empty one when the daemon that shares the guard's unit restarts.
+        // Recreate the subtree too: systemd removes an empty one when the daemon that shares the guard's unit restarts.
         fs::create_dir_all(&path)?;
-        // Against the guard's umask: runtimes such as Java's read their limits here, whatever their user.
+        // Override the guard's umask: runtimes such as Java's read their limits here, whatever their user.
         for folder in [&self.path, &path] {
             let _ = fs::set_permissions(folder, fs::Permissions::from_mode(0o755));
         }
         Cgroup::open(path)
     }
 
-    /// Ends every process of the subtree, and the subtree; false when some process is still there.
+    /// Kills every process of the subtree, and removes it; false if a process remains.
     pub(crate) fn destroy(path: &Path) -> bool {
         if !path.exists() {
             return true;
@@ -125,7 +125,7 @@ impl Cgroup {
         remove(&self.path)
     }
 
-    /// Sets what is asked for; returns the names of limits that could not be set.
+    /// Applies the limits; returns the names of limits that could not be set.
     pub(crate) fn limit(&self, limits: &Limits) -> Vec<String> {
         let mut wanted: Vec<(&str, &str, String)> = Vec::new();
         if let Some(bytes) = limits.memory_bytes {
@@ -160,7 +160,7 @@ impl Cgroup {
         missing
     }
 
-    /// The figures of kills for memory in this group; none when there was no such kill, or nobody counts.
+    /// The OOM kills in this group; `None` if there were none, or if the memory controller is not enabled.
     pub(crate) fn out_of_memory(&self) -> Option<OutOfMemory> {
         let events = fs::read_to_string(self.path.join("memory.events")).ok()?;
         let kills = events.lines().find_map(|line| line.strip_prefix("oom_kill "))?.parse().ok()?;
@@ -185,7 +185,7 @@ fn has_swap() -> bool {
 fn parent_of_subtree(own: PathBuf) -> PathBuf {
     match own.parent() {
         Some(unit) if own.ends_with(OWN_SUBGROUP) && is_delegated(unit) => {
-            // Without controllers there are no limits, as anywhere else.
+            // On failure there are no controllers, and limits are reported as missing.
             let _ = hand_on_controllers(unit);
             unit.to_owned()
         }
@@ -193,13 +193,14 @@ fn parent_of_subtree(own: PathBuf) -> PathBuf {
     }
 }
 
-/// Whether systemd has left this cgroup to the unit's processes: root may write to any other one, too.
+/// Whether systemd has delegated this cgroup to the unit. Write access proves nothing, since root may write to any
+/// cgroup.
 fn is_delegated(path: &Path) -> bool {
     let mut value = [0_u8; 1];
     rustix::fs::getxattr(path, "user.delegate", &mut value).is_ok() && value == *b"1"
 }
 
-/// Lets the cgroups below this one have limits; returns by which controllers.
+/// Enables the available controllers for this cgroup's children; returns their names.
 fn hand_on_controllers(path: &Path) -> io::Result<Vec<String>> {
     let offered = fs::read_to_string(path.join("cgroup.controllers"))?;
     let known = offered.split_ascii_whitespace().filter(|name| CONTROLLERS.contains(name));
@@ -241,7 +242,7 @@ fn kill(path: &Path) {
     if write(&path.join("cgroup.kill"), "1").is_ok() {
         return;
     }
-    // A kernel before 5.14: what is frozen can not fork away from the signals.
+    // Linux before 5.14 has no `cgroup.kill`. Freeze the group, so that no process escapes the signals by forking.
     let _ = write(&path.join("cgroup.freeze"), "1");
     visit(path, &mut |path| {
         for pid in pids(path) {

@@ -38,7 +38,7 @@ impl Timer {
             return Ok(());
         }
         let zero = Timespec { tv_sec: 0, tv_nsec: 0 };
-        // All zero disarms; a deadline of 0 is as good as one of 1.
+        // An all-zero value disarms the timer, so a deadline of 0 becomes 1.
         let value = at.map_or(zero, |at| {
             let at = at.max(1);
             Timespec { tv_sec: (at / 1_000) as i64, tv_nsec: (at % 1_000) as i64 * 1_000_000 }

@@ -65,7 +65,7 @@ pub(crate) fn delete_or_defer(guard_dir: &Path, path: &Path) -> Result<(), NotDe
         let (records, mut hasher) = (guard_dir.join(DEFERRED), DefaultHasher::new());
         path.hash(&mut hasher);
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&records)?;
-        // A link is written whole or not at all. A truncated path would name another folder.
+        // A link is written atomically. A truncated path would name another folder.
         match symlink(path, records.join(format!("{:016x}", hasher.finish()))) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             recorded => recorded?,

@@ -1,13 +1,13 @@
 //! File descriptors that outlive an `execve`, and those that must not.
 
-// Taking over a descriptor by its number needs it.
+// Taking ownership of a descriptor by its number is unsafe.
 #![allow(unsafe_code)]
 
 use std::os::fd::{AsFd, FromRawFd, OwnedFd, RawFd};
 
 use rustix::io::{FdFlags, fcntl_getfd, fcntl_setfd};
 
-/// Lets the next program of this process have the descriptor, or not.
+/// Sets whether the descriptor stays open across `exec`.
 pub(crate) fn keep_on_exec(fd: impl AsFd, keep: bool) -> std::io::Result<()> {
     let mut flags = fcntl_getfd(&fd)?;
     flags.set(FdFlags::CLOEXEC, !keep);
@@ -32,8 +32,8 @@ pub(crate) fn inherit(number: RawFd) -> std::io::Result<OwnedFd> {
     Ok(fd)
 }
 
-/// Keeps every descriptor but the standard ones from the programs that this one starts: a daemon may have left some open,
-/// and would wait for ever for the end of a pipe that a replica holds.
+/// Marks every descriptor but the standard ones close-on-exec: a daemon may have left some open, and would wait for
+/// ever for the end of a pipe that a replica holds.
 pub(crate) fn keep_to_self() -> std::io::Result<()> {
     for number in above_standard()? {
         // SAFETY: a plain system call; the directory's own descriptor is gone already, which is no error.

@@ -1,7 +1,7 @@
 //! Making a child, maybe in a cgroup, without waiting for anything that it does.
 //!
-//! A process that moves to another cgroup makes the kernel wait for all processors, 10 ms and more if that was not done a moment ago.
-//! One that is born there does not.
+//! A process that moves to another cgroup makes the kernel wait for all processors, 10 ms and more if that was not done
+//! a moment ago. Creating the process in the cgroup avoids that wait.
 
 // The system call has no safe wrapper.
 #![allow(unsafe_code)]
@@ -16,7 +16,7 @@ const INTO_CGROUP: u64 = 0x2_0000_0000;
 
 /// Run `child` in a new process, which exits with 127 if that returns; return its pid.
 ///
-/// `child` is told whether it has got into the cgroup with this directory.
+/// `child` receives the result of joining the cgroup whose directory is `group`.
 pub(super) fn fork(group: Option<&File>, child: impl FnOnce(io::Result<()>)) -> io::Result<i32> {
     let (pid, move_into) = match clone(group) {
         // A kernel before 5.7, or a sandbox that does not know the call.
@@ -34,7 +34,7 @@ pub(super) fn fork(group: Option<&File>, child: impl FnOnce(io::Result<()>)) -> 
 /// Make a child like `fork` does, in a cgroup or in that of the guard. Returns 0 in the child.
 fn clone(group: Option<&File>) -> io::Result<i32> {
     let Some(group) = group else {
-        // SAFETY: the guard has one thread, so the child's memory is whole.
+        // SAFETY: the guard has one thread, so the child's memory is consistent.
         let pid = unsafe { libc::fork() };
         return if pid < 0 { Err(io::Error::last_os_error()) } else { Ok(pid) };
     };
@@ -44,7 +44,7 @@ fn clone(group: Option<&File>) -> io::Result<i32> {
     arguments.exit_signal = libc::SIGCHLD as u64;
     arguments.cgroup = group.as_raw_fd() as u64;
     let size = size_of::<libc::clone_args>();
-    // SAFETY: without a stack of its own the child goes on here, as after `fork`; the guard has one thread.
+    // SAFETY: without a stack of its own the child continues here, as after `fork`; the guard has one thread.
     let pid = unsafe { libc::syscall(libc::SYS_clone3, &raw mut arguments, size) };
     if pid < 0 { Err(io::Error::last_os_error()) } else { Ok(pid as i32) }
 }

@@ -23,7 +23,8 @@ pub(crate) struct Listeners {
 }
 
 impl Listeners {
-    /// Look at these, or at those of a replica's own namespace. If that is gone, nothing is found out.
+    /// Run `look` on the machine's listeners, or on those of a replica's network namespace. `None` if that namespace is
+    /// gone.
     pub(crate) fn within<T>(
         &mut self,
         namespace: Option<&Path>,
@@ -55,7 +56,7 @@ impl Listeners {
         addresses
     }
 
-    /// Where the port is listened on, by a reading that was made after `since`, or else by a new one.
+    /// Where the port listens. The socket tables are reread unless they were read after `since`.
     pub(crate) fn scope(&mut self, now: u64, since: u64, port: u16) -> Scope {
         self.refresh(now, since);
         let own = || self.found.iter().filter(|socket| socket.port() == port);

@@ -1,9 +1,10 @@
 //! Reads the variables that mark a process as a replica's.
 //!
-//! They are in its memory, which one of its threads may keep locked while it waits for a file system. A reader waits just as long.
-//! So unless the process has a single thread that is not waiting like that, a child reads them, once.
+//! The variables are in the process's memory, which one of its threads may keep locked while it waits for a file
+//! system. A reader would block just as long. So a child process reads them, once, unless the process has a single
+//! thread that is not blocked.
 
-// Closing the guard's descriptors in that child needs it.
+// Closing the guard's descriptors in that child is unsafe.
 #![allow(unsafe_code)]
 
 use std::cell::RefCell;
@@ -21,14 +22,14 @@ use super::{fds, fork};
 const PREFIXES: [&str; 4] =
     ["ZLAYER_GUARD=", "ZLAYER_REPLICA=", "ZLAYER_FENCE=", "ZLAYER_COMMAND="];
 
-/// How long a child is waited for. A later answer is used from then on.
+/// How long to wait for the reading child. A late result is used by later calls.
 const PATIENCE: Timespec = Timespec { tv_sec: 0, tv_nsec: 500_000_000 };
 
 /// Whenever the number of readings is a multiple of this, those of processes that have ended are dropped.
 const PRUNE_EVERY: usize = 64;
 
 thread_local! {
-    /// By the pid and the start of their process.
+    /// The readings, by the pid and start time of their process.
     static READINGS: RefCell<BTreeMap<(i32, u64), Reading>> = const { RefCell::new(BTreeMap::new()) };
 }
 
@@ -71,7 +72,7 @@ fn read(mut environ: impl Read) -> Vec<String> {
 
 /// A child's reading of one process.
 struct Reading {
-    /// Until the child has ended.
+    /// Open until the child has exited.
     pipe: Option<PipeReader>,
     marks: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! The kernel, as far as the guard needs it.
+//! Wrappers for the kernel interfaces that the guard uses.
 
 pub(crate) mod cgroup;
 pub(crate) mod clock;

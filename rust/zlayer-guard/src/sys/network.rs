@@ -19,11 +19,11 @@ pub(crate) fn enter(namespace: &Path) -> io::Result<()> {
 pub(crate) fn within<T>(namespace: Option<&Path>, work: impl FnOnce() -> T) -> io::Result<T> {
     let Some(namespace) = namespace else { return Ok(work()) };
     let own = File::open("/proc/self/ns/net")?;
-    // Whoever may not come back must not leave.
+    // Check that this process can return to its own namespace before it leaves.
     set(&own)?;
     enter(namespace)?;
     let result = work();
-    // Only a lack of memory is left to fail by. Going on would start other replicas in this one's network.
+    // This can now fail only for lack of memory. Retry, or other replicas would start in this replica's network.
     while set(&own).is_err() {
         std::thread::yield_now();
     }

@@ -1,11 +1,12 @@
-//! Has the kernel's OOM killer take a replica before the guard or its daemon.
+//! Makes the kernel's OOM killer choose a replica before the guard or its daemon.
 
 use std::fs;
 use std::sync::LazyLock;
 
 const FILE: &str = "/proc/self/oom_score_adj";
 
-/// How much larger than the guard a replica counts, in thousandths of the machine's memory. Raising needs no privilege.
+/// How much a replica's OOM score is raised above the guard's, in thousandths of the machine's memory. Raising needs no
+/// privilege.
 const MARGIN: i32 = 500;
 
 /// Return the adjustment for replicas. They never inherit the protection of a unit.

@@ -39,7 +39,7 @@ pub(crate) struct Anchored<'a> {
 }
 
 impl<'a> Anchored<'a> {
-    /// Open the anchor of a path. One that an administrator's link has led out of its anchor is walked from `/`.
+    /// Open the anchor of a path. If an administrator's symlink has led the path out of its anchor, `/` is the anchor.
     pub(crate) fn new<P: AsRef<Path> + ?Sized>(
         path: &'a P,
         anchor: &'a P,
@@ -71,7 +71,7 @@ pub(crate) fn by_descriptor(file: &OwnedFd) -> String {
     format!("/proc/self/fd/{}", file.as_raw_fd())
 }
 
-/// Ask for a folder first: only then is an automatic mount made.
+/// Try to open a directory first: only that triggers an automount.
 fn folder_or_file(open: impl Fn(OFlags) -> Result<OwnedFd, Errno>) -> Result<OwnedFd, Errno> {
     match open(PLACE | OFlags::DIRECTORY) {
         Err(Errno::NOTDIR) => open(PLACE),

@@ -4,9 +4,9 @@ use std::os::fd::{AsFd, OwnedFd};
 
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
 
-/// What is waited for.
+/// The descriptor is readable.
 pub(crate) const READ: EventFlags = EventFlags::IN;
-/// A change of a file of the kernel's such as `cgroup.events`.
+/// A kernel file such as `cgroup.events` has changed.
 pub(crate) const CHANGE: EventFlags = EventFlags::PRI;
 
 /// Names a watched descriptor. A token is never used again, so a late event can not reach a wrong one.
@@ -47,7 +47,7 @@ impl Poller {
 
     /// Must be called before the descriptor is closed wherever a child may have a copy of it.
     pub(crate) fn remove(&self, fd: impl AsFd) {
-        // Gone already is as good.
+        // A descriptor that is already removed is no error.
         let _ = epoll::delete(&self.fd, fd);
     }
 

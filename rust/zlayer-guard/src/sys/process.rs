@@ -29,15 +29,15 @@ use crate::sys::{fds, fork, oom};
 /// This program, also when its file was replaced meanwhile.
 pub(crate) const SELF: &str = "/proc/self/exe";
 
-/// What a child starts with beside its program.
+/// The program of a child, and the settings that it starts with.
 pub(crate) struct Start<'a> {
     pub(crate) argv: &'a [String],
-    /// What errors call the program, if not by its name.
+    /// The name to show for the program in errors, if not its real name.
     pub(crate) written: Option<&'a str>,
     pub(crate) env: BTreeMap<String, String>,
     /// Variables that are not UTF-8, unless `env` has them.
     env_bytes: &'a [(String, Vec<u8>)],
-    /// It is the guard's own, and inherits the guard's variables and its standing with the OOM killer.
+    /// The child is a helper of the guard, and inherits the guard's environment and OOM score.
     is_helper: bool,
     pub(crate) workdir: Option<&'a str>,
     /// The part of `workdir` that is opened with the guard's rights; without one, all of it is.
@@ -45,7 +45,7 @@ pub(crate) struct Start<'a> {
     pub(crate) umask: Option<u32>,
     pub(crate) user: Option<&'a User>,
     pub(crate) container: Option<&'a Container>,
-    /// Its part in that container.
+    /// The child's role in that container.
     pub(crate) role: Role,
     /// The directory of the cgroup that the child starts in.
     pub(crate) cgroup: Option<File>,
@@ -116,7 +116,8 @@ impl<'a> Start<'a> {
         }
     }
 
-    /// Give it a caller's standard input, output and error, which then belong to its user, so that it can open them by name.
+    /// Give the child a caller's standard input, output and error, which then belong to its user, so that it can open
+    /// them by name.
     pub(crate) fn attach(&mut self, stdio: [OwnedFd; 3]) {
         for (fd, user) in stdio.iter().zip(self.user.into_iter().cycle()) {
             // A sandbox may refuse this. The descriptors themselves work all the same.
@@ -125,7 +126,7 @@ impl<'a> Start<'a> {
         [self.stdin, self.stdout, self.stderr] = stdio.map(Some);
     }
 
-    /// Starts a launcher in its place. Of the variables, that gets only the marks of its tree.
+    /// Starts a launcher instead of the program. The launcher's environment has only the marks of its process tree.
     fn spawn_launcher(self, container: &Container, reporter: &Reporter) -> Result<i32, NotStarted> {
         let mut env = self.env.clone();
         env.retain(|name, _| name.starts_with("ZLAYER_"));
@@ -138,7 +139,7 @@ impl<'a> Start<'a> {
             report: Some(reporter.0.as_raw_fd()),
         };
         let write = || -> io::Result<File> {
-            // Open across `exec`; no other child is started before they are closed.
+            // Keep both descriptors open across `exec`. No other child is started before they are closed.
             fds::keep_on_exec(&reporter.0, true)?;
             let flags = rustix::fs::MemfdFlags::empty();
             let file = File::from(rustix::fs::memfd_create("zlayer-launch", flags)?);
@@ -186,7 +187,7 @@ impl<'a> Start<'a> {
                 .map_err(|error| NotStarted::of("cgroup", &error))
                 .and_then(|()| self.detach(&kept, oom_score).map_err(failed))
                 .and_then(|()| self.enter(name, reporter))
-                // After the change of user, which clears it.
+                // Do this last: changing the user clears the parent-death signal.
                 .and_then(|()| die_with(guard).map_err(failed));
             let stream = |fd: &mut Option<OwnedFd>| fd.take().map_or_else(Stdio::null, Stdio::from);
             command.stdin(stream(&mut self.stdin));
@@ -196,7 +197,7 @@ impl<'a> Start<'a> {
         fork::fork(cgroup.as_ref(), child).map_err(failed)
     }
 
-    /// In the child: give up all that is the guard's.
+    /// In the child: drop the descriptors, session, signal settings and limits inherited from the guard.
     fn detach(&self, kept: &[RawFd], oom_score: &str) -> io::Result<()> {
         // A child that hangs must not hold the guard's lock, its connections, or the terminals of others.
         // SAFETY: the child never returns to the code that owns them.
@@ -209,7 +210,7 @@ impl<'a> Start<'a> {
         if !self.is_helper {
             oom::adjust(oom_score);
         }
-        // The guard's own is narrower than what programs expect.
+        // The guard's umask is stricter than programs expect.
         rustix::process::umask(rustix::fs::Mode::from_raw_mode(self.umask.unwrap_or(0o022)));
         Ok(setrlimit(Resource::Nofile, self.files.0)?)
     }
@@ -249,7 +250,7 @@ fn die_with(guard: i32) -> io::Result<()> {
     if is_there { Ok(()) } else { Err(io::Error::other("the guard has ended")) }
 }
 
-/// How a process of a replica can be told from all others: variables in its environment.
+/// The environment variables that identify a replica's processes.
 pub(crate) fn marks(instance: &str, replica: &str, fence: u64) -> Vec<String> {
     vec![
         format!("ZLAYER_GUARD={instance}"),
@@ -278,7 +279,7 @@ fn reset_signals() -> io::Result<()> {
 fn become_user(user: &User) -> io::Result<()> {
     // SAFETY: plain system calls; the list lives until they are done.
     let done = unsafe {
-        // Who is that user already needs no right to change anything.
+        // A process that already is this user changes nothing, and so needs no privilege.
         (libc::geteuid() == user.uid
             && libc::getegid() == user.gid
             && user.groups.is_empty()
@@ -299,7 +300,7 @@ impl OpenFiles {
     pub(crate) fn raise() -> Self {
         let before = getrlimit(Resource::Nofile);
         let most = Rlimit { current: before.maximum, maximum: before.maximum };
-        // As it was is the fallback.
+        // On failure, keep the old limit.
         let _ = setrlimit(Resource::Nofile, most);
         Self(before)
     }
@@ -315,15 +316,15 @@ impl OpenFiles {
     }
 }
 
-/// A child that has ended: its pid, how, and what it and the children that it waited for have used.
+/// A reaped child: its pid, its wait status, and its resource usage, including that of the children it reaped.
 pub(crate) type Ended = (i32, WaitStatus, Usage);
 
-/// Children that ended, among them orphans of replicas, which the kernel gave to the guard.
+/// Reaps all exited children, including replicas' orphans that were reparented to the guard.
 pub(crate) fn reap() -> Vec<Ended> {
     std::iter::from_fn(|| reap_one(-1)).collect()
 }
 
-/// The end of one child, or of any for -1, if it has ended.
+/// Reaps the child `pid`, or any child for -1, if it has exited.
 pub(crate) fn reap_one(pid: i32) -> Option<Ended> {
     // SAFETY: a plain system call that fills two plain values.
     let (pid, status, used) = unsafe {
@@ -354,8 +355,8 @@ pub(crate) fn signal(pid: i32, signal: i32, group: bool) {
     }
 }
 
-/// Becomes another program; returns only when that failed. Unlike `Command::exec` it leaves the signal mask, so that no
-/// signal is lost or deadly before the new program reads them.
+/// Replaces this process's program; returns only on failure. Unlike `Command::exec` it keeps the signal mask, so that
+/// no signal is lost or fatal before the new program reads signals.
 pub(crate) fn exec(argv: &[String]) -> io::Error {
     let strings: Result<Vec<std::ffi::CString>, _> =
         argv.iter().map(|text| std::ffi::CString::new(text.as_str())).collect();

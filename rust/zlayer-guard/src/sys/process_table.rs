@@ -13,16 +13,16 @@ pub(crate) struct Process {
     pub(crate) pid: i32,
     pub(crate) parent: i32,
     pub(crate) session: i32,
-    /// The state's letter: `Z` is ended and not waited for, `D` waits in the kernel.
+    /// The state letter: `Z` is a zombie, and `D` is blocked in the kernel.
     pub(crate) state: char,
     pub(crate) threads: u32,
-    /// Ticks since boot; with the pid it names a process for good.
+    /// Start time in ticks since boot. Together with the pid, it identifies a process uniquely.
     pub(crate) started: u64,
-    /// It is a launcher or the init of a container, which end with the programs that they serve.
+    /// The process is a launcher or a container's init. Both exit with the program that they serve.
     pub(crate) is_auxiliary: bool,
 }
 
-/// Reads one process; none when there is none.
+/// Reads one process; `None` if it does not exist.
 pub(crate) fn read(pid: i32) -> Option<Process> {
     let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;
     parse(pid, &String::from_utf8_lossy(&stat))
@@ -41,7 +41,7 @@ fn parse(pid: i32, stat: &str) -> Option<Process> {
     Some(Process { pid, parent, session, state, threads, started, is_auxiliary })
 }
 
-/// Reads all.
+/// Reads all processes, by pid.
 pub(crate) fn all() -> BTreeMap<i32, Process> {
     let Ok(entries) = fs::read_dir("/proc") else { return BTreeMap::new() };
     entries
@@ -57,8 +57,7 @@ pub(crate) fn children(pid: i32) -> Vec<i32> {
     text.split_ascii_whitespace().filter_map(|pid| pid.parse().ok()).collect()
 }
 
-/// How many processes were ever started on this machine. When it is the same before and after a look, the look missed
-/// nobody.
+/// Number of forks since boot. If it is the same before and after a scan, the scan missed no process.
 pub(crate) fn forks() -> Option<u64> {
     let text = fs::read_to_string("/proc/stat").ok()?;
     text.lines().find_map(|line| line.strip_prefix("processes "))?.trim().parse().ok()
@@ -95,7 +94,7 @@ pub(crate) fn signal(process: Process, signal: i32) {
         return;
     }
     match Signal::from_named_raw(signal) {
-        // Gone already is what was wanted.
+        // A process that has already exited is no error.
         Some(signal) => _ = pidfd_send_signal(&fd, signal),
         // A real-time signal has no name.
         None => super::process::signal(process.pid, signal, false),

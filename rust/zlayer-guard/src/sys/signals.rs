@@ -44,7 +44,7 @@ impl Signals {
         Ok(Self { fd: unsafe { OwnedFd::from_raw_fd(fd) } })
     }
 
-    /// The signals that came, each once for as often as the kernel kept it.
+    /// Returns the pending signals. The kernel may merge repeats of a signal.
     pub(crate) fn take(&self) -> Vec<i32> {
         let mut found = Vec::new();
         let mut info = [0_u8; size_of::<libc::signalfd_siginfo>()];

@@ -1,4 +1,4 @@
-//! The pipe on which a child says how its start goes. The guard never waits on it.
+//! The pipe on which a child reports the progress of its start. The guard never blocks on it.
 //!
 //! The child writes one byte once it is in its working directory, and then the reason if it fails. The start of the program
 //! closes the pipe.
@@ -13,7 +13,7 @@ use crate::policy::exit::Reason;
 
 const ENTERED: &[u8] = b".";
 
-/// Errors of a start that say nothing about the program. `ETXTBSY`: its file is being written.
+/// Transient start errors, which are not the program's fault. `ETXTBSY`: its file is being written.
 const PASSING: [i32; 9] = [
     libc::EAGAIN,
     libc::EDQUOT,
@@ -53,7 +53,7 @@ impl From<NotStarted> for Reason {
     }
 }
 
-/// The child's end.
+/// The child's end of the pipe.
 pub(crate) struct Reporter(pub(crate) OwnedFd);
 
 impl Reporter {
@@ -67,7 +67,7 @@ impl Reporter {
     }
 }
 
-/// The guard's end.
+/// The guard's end of the pipe.
 pub(crate) struct StartReport(pub(crate) OwnedFd);
 
 impl StartReport {

@@ -8,29 +8,29 @@ use super::marks;
 use super::process_table::{self, Process};
 use crate::policy::exit::OutOfMemory;
 
-/// What holds the processes of a run together.
+/// How the processes of a run are tracked.
 #[derive(Debug)]
 pub(crate) enum Tree {
     /// A cgroup: nothing can leave it.
     Cgroup(Cgroup),
-    /// Their session, their descent, and the mark in their environment.
+    /// Without a cgroup: by session, ancestry, and the marks in their environment.
     Session(Session),
 }
 
 impl Tree {
-    /// Kills all.
+    /// Kills all processes of the tree.
     pub(crate) fn kill(&mut self, leader: Option<i32>) {
         match self {
             Self::Cgroup(group) => {
                 group.kill();
-                // One that could not move itself in yet is outside.
+                // A leader that has not yet moved itself into the cgroup is still outside it.
                 leader.and_then(process_table::read).into_iter().for_each(process_table::kill);
             }
             Self::Session(session) => session.kill(),
         }
     }
 
-    /// Whether none is left; one that ended and was not waited for does not count.
+    /// Whether no process is left. Zombies do not count.
     pub(crate) fn is_empty(&mut self) -> bool {
         match self {
             Self::Cgroup(group) => group.is_empty(),
@@ -38,7 +38,7 @@ impl Tree {
         }
     }
 
-    /// Whether nothing can be left of a run whose main process was waited for. False if that takes a closer look.
+    /// Whether a run whose main process was reaped certainly left no process. False if only a full scan could tell.
     ///
     /// Whatever is left descends from an orphan, and each orphan is a child of the watching process.
     pub(crate) fn has_no_orphans(&self) -> bool {
@@ -72,7 +72,7 @@ impl Tree {
         self.processes().into_iter().take(8).map(|process| (process.pid, process.state)).collect()
     }
 
-    /// The figures of kills for memory.
+    /// The OOM kills in this run, if any.
     pub(crate) fn out_of_memory(&self) -> Option<OutOfMemory> {
         match self {
             Self::Cgroup(group) => group.out_of_memory(),
@@ -80,7 +80,7 @@ impl Tree {
         }
     }
 
-    /// Takes away what the run leaves in the kernel.
+    /// Removes the run's cgroup, if it has one.
     pub(crate) fn remove(&self) -> std::io::Result<()> {
         match self {
             Self::Cgroup(group) => group.remove(),
@@ -89,17 +89,17 @@ impl Tree {
     }
 }
 
-/// Looks at all processes for one kill, at most; the next one comes soon.
+/// Maximum number of process table scans for one kill. The kill is repeated soon anyway.
 const LOOKS: usize = 8;
 
-/// Looks in a row without an orphan after which there are none. Chosen: one look may miss one, and a busy machine gives the
-/// guard little time, so that looks count and not milliseconds.
+/// Consecutive scans without an orphan that show that none is left. One scan may miss an orphan. Scans are counted, not
+/// milliseconds, because a busy machine gives the guard little CPU time.
 const QUIET_LOOKS: u32 = 40;
 
-/// Looks at orphans in one go, at most: the guard does nothing else meanwhile.
+/// Maximum number of orphan scans in one call: the guard does nothing else meanwhile.
 const ORPHAN_LOOKS_MAX: u32 = 300;
 
-/// Time between two looks at orphans.
+/// Interval between orphan scans.
 const ORPHAN_INTERVAL: Duration = Duration::from_micros(200);
 
 /// A tree without a cgroup. All of it descends from the watching process, which is the reaper of orphans.
@@ -140,7 +140,7 @@ impl Session {
         self.leader
     }
 
-    /// Those that are seen now. One look can miss a process whose parent ends while the table is read.
+    /// Returns the current members. One scan can miss a process whose parent exits while the table is read.
     fn members(&mut self) -> Vec<Process> {
         let table = process_table::all();
         let below = process_table::descendants(&table, self.reaper);
@@ -154,7 +154,8 @@ impl Session {
                 self.seen.contains_key(&process.pid)
                     || (process.session == self.leader && below.contains(&process.pid))
                     || (process.started >= self.since
-                        // Such a process is slow to read, and one with a parent is found through that.
+                        // The marks of a blocked process are slow to read. Unless it is an orphan, it is found through
+                        // its parent.
                         && (process.state != 'D' || process.parent == self.reaper)
                         && marks::has_all(*process, &self.marks))
             })
@@ -168,8 +169,8 @@ impl Session {
         self.seen.keys().map(|pid| table[pid]).filter(|process| process.state != 'Z').collect()
     }
 
-    /// Members among the orphans. A process that is always followed by its child ends between two looks at the whole table, and
-    /// not between two looks at these.
+    /// Returns the members among the orphans. This scan is fast enough to catch a process that keeps forking and
+    /// exiting, which a scan of the whole table misses.
     fn orphans(&self) -> Vec<Process> {
         let children =
             process_table::children(self.reaper).into_iter().filter_map(process_table::read);
@@ -184,7 +185,8 @@ impl Session {
         children.filter(is_member).collect()
     }
 
-    /// Looks at the orphans until there were none for a while, with `each` for every one; returns whether there were any.
+    /// Scans the orphans until none has appeared for a while, calling `each` for every one; returns whether there were
+    /// any.
     fn watch_orphans(&self, mut each: impl FnMut(Process)) -> bool {
         let (mut quiet, mut any) = (0, false);
         for _ in 0..ORPHAN_LOOKS_MAX {
@@ -201,7 +203,8 @@ impl Session {
         any
     }
 
-    /// Whether there are none: no process was started on this machine during a look, or no orphan appears after it.
+    /// Whether no member is left: a scan finds none, and either nothing forked during the scan, or no orphan appears
+    /// after it.
     fn is_empty(&mut self) -> bool {
         let before = process_table::forks();
         if !self.members().is_empty() {
@@ -211,7 +214,7 @@ impl Session {
     }
 
     fn kill(&mut self) {
-        // Again while there are new ones: one may have forked between the look and the signal.
+        // Repeat while new members appear: a process may fork between the scan and the signal.
         for _ in 0..LOOKS {
             let before = process_table::forks();
             let members = self.members();

@@ -3,7 +3,7 @@
 
 use serde::Serialize;
 
-/// The most that follows the first length.
+/// Maximum size of a frame after its first length field, in bytes.
 pub(crate) const MAX: usize = 1 << 20;
 
 /// One frame.
@@ -13,7 +13,7 @@ pub(crate) struct Frame {
     pub(crate) bytes: Vec<u8>,
 }
 
-/// Why bytes are no frame.
+/// Why the received bytes are not a valid frame.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum BadFrame {
     #[error("a frame of {0} bytes exceeds the limit of {MAX}")]
@@ -22,7 +22,7 @@ pub(crate) enum BadFrame {
     Lengths { whole: usize, json: usize },
 }
 
-/// Takes the first frame out of `input`; none when it is not whole yet.
+/// Removes the first frame from `input`; `None` if it is still incomplete.
 pub(crate) fn take(input: &mut Vec<u8>) -> Result<Option<Frame>, BadFrame> {
     let Some(whole) = length(input, 0) else { return Ok(None) };
     if whole > MAX {
@@ -48,7 +48,7 @@ pub(crate) fn take(input: &mut Vec<u8>) -> Result<Option<Frame>, BadFrame> {
 pub(crate) fn put(output: &mut Vec<u8>, message: &impl Serialize, bytes: &[u8]) {
     let start = output.len();
     output.extend([0; 8]);
-    // Into memory, and of types whose keys are strings: it can not fail.
+    // Writing to memory can't fail, and all map keys are strings.
     let _ = serde_json::to_writer(&mut *output, message);
     let json = output.len() - start - 8;
     output.extend(bytes);

@@ -1,4 +1,4 @@
-//! Requests, answers and events.
+//! Requests, responses and events.
 
 use std::collections::BTreeMap;
 
@@ -15,37 +15,37 @@ use crate::policy::task::Outcome;
 /// The version of this protocol.
 pub(crate) const VERSION: u32 = 1;
 
-/// What a daemon asks for.
+/// A request from a daemon.
 #[derive(Debug, Deserialize)]
 #[serde(tag = "do", rename_all = "snake_case", deny_unknown_fields)]
 pub(crate) enum Request {
-    /// The first request: the versions that the daemon speaks.
+    /// The first request: the versions that the daemon supports.
     Hello { min_version: u32, max_version: u32 },
-    /// Start a replica; the same again changes nothing.
+    /// Start a replica. Repeating the request changes nothing.
     Start { spec: Box<Spec> },
-    /// Stop a replica, within the time of its policy or this one.
+    /// Stop a replica, within `timeout_ms` or else its policy's timeout.
     Stop { replica: String, fence: u64, timeout_ms: Option<u64> },
     /// Replace the tasks of a lane.
     Tasks { replica: String, fence: u64, handed: Handed },
     /// Drop an ended replica; its logs stay for as long as its policy says.
     Forget { replica: String, fence: u64 },
-    /// All replicas.
+    /// List all replicas.
     List {},
-    /// All replicas now, and from now on each change.
+    /// Send the status of all replicas now, and then each change.
     Watch {},
     /// The worker holds its lease until this `CLOCK_BOOTTIME`.
     Lease { until_boot_ms: u64 },
     /// The node has this IP address from now on.
     Address { ip: String },
-    /// A part of a replica's log.
+    /// Read a part of a replica's log.
     Logs(LogRequest),
     /// Append to a replica's log, also before its start.
     Write { replica: String, fence: u64, stream: Stream, text: String, keep_ms: Option<u64> },
-    /// Delete the log of an ended replica, unless that has set a time to keep it.
+    /// Delete the log of an ended replica, unless the replica set a retention time.
     Release { replica: String, fence: u64 },
-    /// Run a command as a running replica does, with the three descriptors that come with the request. Answered by its exit
-    /// status when all its processes have ended; they are stopped if the connection ends first. `user` takes the place of the
-    /// replica's own.
+    /// Run a command in a running replica, with the three descriptors sent with the request. The response is its exit
+    /// status, once all its processes have exited; they are stopped if the connection closes first. `user` overrides
+    /// the replica's user.
     Exec {
         replica: String,
         fence: u64,
@@ -53,12 +53,12 @@ pub(crate) enum Request {
         env: BTreeMap<String, String>,
         user: Option<User>,
     },
-    /// Give the three descriptors that come with the request to a lane's next task. Answered when that has ended; the lane is
-    /// stopped if the connection ends first.
+    /// Give the three descriptors that come with the request to a lane's next task. Responds immediately, and again
+    /// when the task has ended; the lane is stopped if the connection ends first.
     Attach { replica: String, fence: u64, env: BTreeMap<String, String> },
-    /// Go on as the program at `path`, with all replicas.
+    /// Re-execute as the executable at `path`, keeping all replicas.
     Upgrade { path: String },
-    /// Stop all replicas, each by its policy or within this time, and end.
+    /// Stop all replicas, within `timeout_ms` or else each policy's timeout, and exit.
     Shutdown { timeout_ms: Option<u64> },
 }
 
@@ -67,7 +67,7 @@ pub(crate) enum Request {
 #[serde(deny_unknown_fields)]
 pub(crate) struct LogRequest {
     pub(crate) replica: String,
-    /// The assignment; null for the newest that there is.
+    /// The fence of the assignment; null for the newest one.
     #[serde(default)]
     pub(crate) fence: Option<u64>,
     /// The position to begin at: 0, or `next` of the answer before.
@@ -78,13 +78,13 @@ pub(crate) struct LogRequest {
     /// Only the records of the task with this index.
     #[serde(default)]
     pub(crate) task: Option<u32>,
-    /// The most data in the answer.
+    /// Maximum bytes of data in the response.
     #[serde(default = "default_max")]
     pub(crate) max_bytes: usize,
-    /// How long to wait for more where there is none yet.
+    /// How long to wait for new output if there is none yet.
     #[serde(default)]
     pub(crate) wait_ms: u64,
-    /// This is the reader that tasks wait for, and it has all before `cursor`.
+    /// The sender is the reader that tasks wait for, and has read everything before `cursor`.
     #[serde(default)]
     pub(crate) hold: bool,
 }
@@ -120,7 +120,7 @@ pub(crate) struct Refused {
     pub(crate) error: Refusal,
 }
 
-/// What a watcher is told unasked.
+/// A notification that is pushed to watchers.
 #[derive(Debug, Serialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub(crate) enum Event<T> {
@@ -130,7 +130,7 @@ pub(crate) enum Event<T> {
     Forgotten { name: String },
 }
 
-/// The guard itself.
+/// The response to `hello`, which describes the guard.
 #[derive(Debug, Serialize)]
 pub(crate) struct Hello {
     pub(crate) version: u32,
@@ -141,25 +141,25 @@ pub(crate) struct Hello {
     /// The `logs.keep_stopped_ms` that keeps a log until `release`. A guard without this field has no such request.
     pub(crate) until_released_ms: u64,
     pub(crate) pid: u32,
-    /// Names this guard until it ends; an upgrade keeps it.
+    /// A random id of this guard process, which an upgrade preserves.
     pub(crate) instance: String,
     pub(crate) isolation: Isolation,
-    /// How often it went on as another program.
+    /// Number of re-execs for upgrades.
     pub(crate) upgrades: u32,
     pub(crate) lease_until_boot_ms: u64,
 }
 
-/// How replicas are kept together.
+/// How the processes of each replica are tracked.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub(crate) enum Isolation {
     /// Each run in a cgroup of its own, with limits by these controllers.
     Cgroup { path: String, controllers: Vec<String> },
-    /// Each run in a session of its own; `why` tells what was in the way of a cgroup.
+    /// Each run in a session of its own; `why` tells why cgroups are unavailable.
     Session { why: String },
 }
 
-/// One replica as it is.
+/// The current status of one replica.
 #[derive(Debug, Serialize)]
 pub(crate) struct Status {
     pub(crate) replica: String,
@@ -173,7 +173,7 @@ pub(crate) struct Status {
     /// The last probe could not be started; `health_detail` says why.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_unprobed: bool,
-    /// Its processes are an earlier guard's. It is forgotten when they have ended.
+    /// The replica's processes belong to an earlier guard. It is forgotten once they have exited.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_survivor: bool,
     /// The fault of the machine that keeps the main process from starting its program.
@@ -188,7 +188,7 @@ pub(crate) struct Status {
     pub(crate) cause: Option<Reason>,
     /// The end of the last run.
     pub(crate) exit: Option<Exit>,
-    /// As its specification has it: a daemon that finds the replica knows by it that it has to renew the lease.
+    /// Copied from the spec. It tells a daemon that adopts the replica that the lease must be renewed.
     pub(crate) fence_after_ms: Option<u64>,
     /// Limits that were asked for and are not in force.
     pub(crate) limits_missing: Vec<String>,
@@ -200,7 +200,7 @@ pub(crate) struct Status {
     pub(crate) log_run: u64,
     /// Where the log ends.
     pub(crate) log_end: u64,
-    /// Of a lane: the ends of its tasks that are not recorded yet.
+    /// For a lane: the task outcomes that the cluster has not recorded yet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) outcomes: Option<Vec<Outcome>>,
 }
@@ -219,6 +219,6 @@ pub(crate) struct Logs {
     /// The search for a task's records has paused at `next`, before the end of the log.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) paused: bool,
-    /// Whether nothing will follow.
+    /// Whether the log is complete: no more output will follow.
     pub(crate) ended: bool,
 }

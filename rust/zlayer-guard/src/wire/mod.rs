@@ -1,4 +1,4 @@
-//! What the guard and a daemon say to each other over the socket: README.md.
+//! The protocol between the guard and a daemon, which README.md describes.
 
 pub(crate) mod frame;
 pub(crate) mod message;
