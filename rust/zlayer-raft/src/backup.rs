@@ -6,10 +6,10 @@
 //!
 //! Every version keeps this frame, so that an older command line can check and store what a newer server saved.
 //!
-//! A backup holds no key and no token's secret. What is restored is another cluster, which trusts nobody of the old one; with
-//! the old one's keys it goes on as the same.
-//! Nothing in it is signed: the checksum finds damage, not changes. So the contents are held to the rules of commands, and
-//! what the header says is computed again.
+//! A backup holds no key and no token's secret. A restore creates another cluster, which trusts no
+//! node of the old one; with the old cluster's keys, it resumes that cluster instead. A backup is
+//! not signed: the checksum detects damage, not tampering. So the contents are validated by the
+//! same rules as commands, and the header's values are recomputed.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Write};
@@ -34,13 +34,14 @@ use crate::single_voter::SingleVoter;
 /// First bytes of a backup.
 const MAGIC: [u8; 7] = *b"ZLBACK\r";
 
-/// Version of the format. Readers take the one before, too.
+/// Version of the format. Readers also accept the previous version.
 const VERSION: u8 = 2;
 
-/// The version whose header has the hash of the history, which nobody can compute from the contents.
+/// The version whose header has a hash of the state's history, which can't be recomputed from the
+/// contents.
 const VERSION_OF_HISTORY_HASH: u8 = 1;
 
-/// Longest header that is read, bytes. A header of this version has some 200.
+/// Maximum length of a header, in bytes. A header of this version has about 200.
 const HEADER_BYTES_MAX: u32 = 64 << 10;
 
 const CRC_LEN: usize = 4;
@@ -128,7 +129,7 @@ impl BackupError {
     }
 }
 
-/// Saves a state to a new file, mode 0600, durably: the file appears whole or not at all.
+/// Saves a state to a new file, mode 0600, durably: the file appears atomically.
 ///
 /// # Errors
 /// [`BackupError::Io`], also if the file exists already.
@@ -145,10 +146,10 @@ pub fn save(path: &Path, state: &State, now: UnixMs) -> Result<BackupHeader, Bac
     bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
     let part = beside(path);
     let written = write_new(&part, &bytes).and_then(|()| {
-        // Unlike a rename this replaces nothing.
+        // Unlike a rename, a hard link never replaces an existing file.
         fs::hard_link(&part, path).map_err(|error| BackupError::io("make", path, error))
     });
-    // No longer needed, or half written.
+    // The temporary file is no longer needed, or is incomplete.
     let _ = fs::remove_file(&part);
     written?;
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
@@ -194,7 +195,7 @@ fn read_bytes(path: &Path) -> Result<Vec<u8>, BackupError> {
     let mut bytes = Vec::new();
     File::open(path)
         .and_then(|mut file| {
-            // Another kind of file may be huge or endless: its first bytes are enough to refuse it.
+            // Check the magic bytes first: another kind of file may be huge or endless.
             Read::take(&mut file, MAGIC.len() as u64).read_to_end(&mut bytes)?;
             if bytes == MAGIC { file.read_to_end(&mut bytes) } else { Ok(0) }
         })
@@ -249,8 +250,8 @@ fn decode(bytes: &[u8]) -> Result<(BackupHeader, State), String> {
 /// Makes the control directory of a new cluster's first server from a backup.
 ///
 /// # Errors
-/// [`BackupError`]; nothing that was made is left then. The backup's own cluster id is refused: the certificates of
-/// the old cluster must not be valid in the new one.
+/// [`BackupError`]; no files are left behind then. The backup's own cluster id is refused: the
+/// certificates of the old cluster must not be valid in the new one.
 pub fn restore(
     path: &Path,
     dir: &Path,
@@ -288,26 +289,27 @@ pub fn restore_with(
     Ok(header)
 }
 
-/// Makes the control directory with which the backup's own cluster goes on, on one of its servers.
+/// Makes the control directory with which one of the backup's own servers resumes its cluster.
 ///
 /// # Errors
-/// [`BackupError`], also if the server was no member; nothing that was made is left then.
+/// [`BackupError`], also if the server was not a member; no files are left behind then.
 pub fn resume(path: &Path, dir: &Path, node_id: u64) -> Result<BackupHeader, BackupError> {
     let (header, state) = read(path)?;
     let resumed = state.resumed(node_id, (Environment::default().clock)());
     let state = resumed.map_err(|why| BackupError::unreadable(path, why.to_string()))?;
-    // Above all terms of the lost servers, so that none of them that is started after all can depose the new leader: a term
-    // has an entry at least, or was lost in an election, of which there are fewer than the margin of the index.
+    // Use a term above all terms of the lost servers, so that none of them can depose the new leader
+    // if it is started again. Each term has at least one entry or was a failed election, and there
+    // are fewer of those than the margin added to the index.
     let term = state.applied_index();
     make_whole(dir, &state, node_id, term)?;
     Ok(header)
 }
 
-/// Makes a control directory under its name only once it is whole.
+/// Builds a control directory under a temporary name, and renames it once it is complete.
 fn make_whole(dir: &Path, state: &State, node_id: u64, term: u64) -> Result<(), BackupError> {
     let part = beside(dir);
     let made = make(&part, state, (state.cluster_id(), node_id), term).and_then(|()| {
-        // Succeeds only if there is nothing, or an empty directory.
+        // Succeeds only if the target is missing or an empty directory.
         fs::rename(&part, dir).map_err(|error| match error.kind() {
             ErrorKind::DirectoryNotEmpty | ErrorKind::AlreadyExists | ErrorKind::NotADirectory => {
                 BackupError::NotEmpty { path: dir.to_owned() }
@@ -329,7 +331,7 @@ pub(crate) fn remove_unfinished(dir: &Path) {
     let _ = fs::remove_dir(dir);
 }
 
-/// Makes the control directory of a server that is alone, whose log begins with this state.
+/// Makes the control directory of a single server, whose log begins with this state.
 pub(crate) fn make(
     dir: &Path,
     state: &State,
@@ -349,7 +351,7 @@ pub(crate) fn make(
         node_id,
         snapshot_bytes: u64::MAX,
     };
-    // Opened once, so that what is left is an ordinary log.
+    // Open the log once, so that the directory is left as an ordinary log.
     drop(SingleVoter::open(options)?);
     Ok(())
 }

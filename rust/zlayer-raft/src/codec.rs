@@ -11,7 +11,7 @@ use zlayer_core::state::State;
 /// First byte of all that this file encodes.
 const FORMAT: u8 = 1;
 
-/// Room that encoding begins with, bytes. Chosen: most entries fit, and need no second allocation.
+/// Initial capacity of the encoding buffer, in bytes. Most entries fit, and need no second allocation.
 const USUAL_BYTES: usize = 256;
 
 /// A record of a single voter's log.
@@ -50,7 +50,7 @@ struct SnapshotRef<'a> {
     state: &'a State,
 }
 
-/// Why bytes can't be decoded, or a value can't be encoded; for people.
+/// Why bytes can't be decoded, or a value can't be encoded, as a human-readable message.
 pub(crate) type CodecError = String;
 
 pub(crate) fn encode_entry(entry: &Entry) -> Result<Vec<u8>, CodecError> {
@@ -71,7 +71,7 @@ pub(crate) fn encode_snapshot(term: u64, state: &State) -> Result<Vec<u8>, Codec
     Ok(bytes)
 }
 
-/// Encodes a snapshot piece by piece, as the writer takes it.
+/// Encodes a snapshot as a stream into the writer.
 pub(crate) fn write_snapshot(
     mut to: &mut dyn Write,
     term: u64,
@@ -86,7 +86,7 @@ pub(crate) fn decode_snapshot(bytes: &[u8]) -> Result<SnapshotBody, CodecError> 
     decode(bytes)
 }
 
-/// Appends a command as `MessagePack`, as it stands in an entry.
+/// Appends a command as `MessagePack`, in the format of a log entry.
 ///
 /// Other crates call this instead of naming the format, which would compile the large derived code again.
 ///

@@ -17,7 +17,7 @@ pub type ProposeFuture<T> = Pin<Box<dyn Future<Output = Result<T, ProposeError>>
 /// The control log, as the rest of the server uses it.
 pub trait ControlLog: Send + Sync + 'static {
     /// Proposes a command. The future resolves when the command is durable and applied, with its outcome. The command
-    /// is on its way when this returns, whether the future is polled or not. Never blocks; may be called from any
+    /// has been submitted when this returns, whether the future is polled or not. Never blocks; may be called from any
     /// thread, with or without a runtime.
     ///
     /// On [`ProposeError::Overloaded`], [`ProposeError::LogFull`], [`ProposeError::NotLeader`] and [`ProposeError::NoLeader`] nothing was done.
@@ -37,8 +37,8 @@ pub trait ControlLog: Send + Sync + 'static {
     /// Returns a watch of the leadership. It changes soon after the leader does.
     fn leadership(&self) -> watch::Receiver<Leadership>;
 
-    /// Whether a quorum has confirmed this leader so lately that no other server can lead yet. One look at a clock and
-    /// an atomic; true also right after this process was stopped for long only if it is still so.
+    /// Whether a quorum has confirmed this leader so recently that no other server can lead yet. Costs one clock read
+    /// and one atomic load, and is correct even right after a long pause of this process.
     fn is_confirmed(&self) -> bool {
         true
     }
@@ -53,6 +53,6 @@ pub trait ControlLog: Send + Sync + 'static {
     /// Returns the health of the engine.
     fn health(&self) -> LogHealth;
 
-    /// Finishes what was proposed, then stops. Blocks until then; may be called again.
+    /// Finishes the pending proposals, then stops. Blocks until then; may be called again.
     fn shutdown(&self);
 }

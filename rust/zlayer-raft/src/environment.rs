@@ -16,7 +16,7 @@ pub struct Environment {
     pub clock: Arc<dyn Fn() -> UnixMs + Send + Sync>,
     /// Sizes of the log.
     pub limits: WalLimits,
-    /// Feature levels that this server speaks: those of this version, or fewer in a test.
+    /// Feature levels that this server supports: those of this version, or fewer in a test.
     pub levels: LevelRange,
     /// Runtime that the log's tasks run on; `None` for one of its own.
     pub runtime: Option<tokio::runtime::Handle>,

@@ -20,7 +20,7 @@ pub enum ProposeError {
     LogFull {
         /// Bytes of the entries in memory.
         bytes: u64,
-        /// Bytes up to which entries are taken.
+        /// Size in bytes up to which entries are accepted.
         max: u64,
     },
     /// Another server leads. Nothing was done; propose there.
@@ -87,8 +87,8 @@ pub enum OpenError {
         /// What is wrong.
         why: String,
     },
-    /// Snapshot and log do not fit together: acknowledged entries are missing, so this server must not go on under its
-    /// id.
+    /// Snapshot and log do not fit together: acknowledged entries are missing, so this server must not continue under
+    /// its id.
     #[error("control log: {why}")]
     Missing {
         /// What is missing.

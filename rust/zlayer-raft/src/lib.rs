@@ -1,4 +1,4 @@
-//! AGREES: proposes commands, makes them durable, applies them in order.
+//! The control log: proposes commands, makes them durable, applies them in order.
 //!
 //! ```text
 //! propose ──> stamp, encode ──> zlayer-wal: one write, one fdatasync ──> apply to State ──> answer, watch

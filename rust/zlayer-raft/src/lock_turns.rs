@@ -1,5 +1,5 @@
-//! Wakes those who wait for a lock once an entry has decided about them, and nobody else: a lock may have thousands of waiters,
-//! and each change of hands concerns two.
+//! Wakes only the waiters of a lock that an entry affects: a lock may have thousands of waiters, and each handover
+//! concerns two of them.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,14 +8,14 @@ use tokio::sync::Notify;
 use zlayer_core::command::{Command, HeldLock};
 use zlayer_core::state::State;
 
-/// Calls that wait, by the fences that they wait under.
+/// The waiting calls, by the fences of their lock requests.
 type Waiting = HashMap<u64, Vec<Arc<Notify>>>;
 
-/// Who waits for the turn of which locks.
+/// The calls that are waiting for locks.
 #[derive(Debug, Default)]
 pub(crate) struct LockTurns(Mutex<Waiting>);
 
-/// A call that waits for the turn of some locks. Dropping it ends that.
+/// A call that waits for some locks. Dropping it cancels the wait.
 #[derive(Debug)]
 pub struct LockTurn<'a> {
     turns: &'a LockTurns,
@@ -28,7 +28,7 @@ impl LockTurns {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Wait for the turn of locks with these fences. What has been decided before can be read already.
+    /// Register a wait for the locks with these fences. Earlier changes are already visible in the state.
     pub(crate) fn wait(&self, fences: Vec<u64>) -> LockTurn<'_> {
         let decided = Arc::<Notify>::default();
         let mut waiting = self.waiting();
@@ -39,14 +39,14 @@ impl LockTurns {
         LockTurn { turns: self, fences, decided }
     }
 
-    /// Return who has to look at the state again, to which the command with this index was applied last.
+    /// Return the waiters to wake after `command`, at `index`, was applied to `state`.
     pub(crate) fn decided(&self, state: &State, index: u64, command: &Command) -> Vec<Arc<Notify>> {
         let waiting = self.waiting();
         if waiting.is_empty() {
             return Vec::new();
         }
         let of = |fence: u64| waiting.get(&fence).into_iter().flatten().cloned();
-        // A follower may be asked about a lock before it has applied the entry that asked for it.
+        // A call may wait on a follower that has not yet applied the entry that requested the lock.
         let mut found: Vec<_> = of(index).collect();
         match command {
             Command::AcquireLock { .. } => {}
@@ -64,14 +64,14 @@ impl LockTurns {
         found
     }
 
-    /// Return all who wait.
+    /// Return all waiters.
     pub(crate) fn all(&self) -> Vec<Arc<Notify>> {
         self.waiting().values().flatten().cloned().collect()
     }
 }
 
 impl LockTurn<'_> {
-    /// Wait until the state may say something else of one of the locks.
+    /// Wait until the state of one of the locks may have changed.
     pub async fn decided(&self) {
         self.decided.notified().await;
     }

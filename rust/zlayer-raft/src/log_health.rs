@@ -54,16 +54,16 @@ pub struct PeerHealth {
     pub refused: Option<String>,
 }
 
-/// Where the time of the commits went that this server proposed as the leader: sums since opening, one after another.
+/// The latency of this leader's commits by stage, in order. Each is a sum since the log was opened.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct CommitStages {
     /// Number of commits.
     pub commits: u64,
-    /// From the proposal to the log's thread.
+    /// From the proposal until the entry reaches the log's thread.
     pub engine: Duration,
     /// Until this server's disk has the entry, or a quorum of the others if they are quicker.
     pub log: Duration,
-    /// Until a quorum has the entry: the way to the others, their disks, and the way back.
+    /// Until a quorum has the entry: the round trip to the others, including their disks.
     pub others: Duration,
     /// Until the entry is applied.
     pub apply: Duration,
@@ -74,7 +74,7 @@ pub struct CommitStages {
 /// Health of an engine.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LogHealth {
-    /// Why the engine stopped for good; `None` while it runs.
+    /// Why the engine stopped permanently; `None` while it runs.
     pub stopped: Option<String>,
     /// Role of this server.
     pub role: Role,
@@ -118,7 +118,7 @@ pub struct LogHealth {
     pub commit_p50_us: u64,
     /// 99th percentile of the time from a proposal to its answer, microseconds.
     pub commit_p99_us: u64,
-    /// Where the time of commits goes. Counted by a leader of several servers.
+    /// Commit latency by stage. Only the leader of several servers counts it.
     pub commit_stages: CommitStages,
     /// Proposals that wait for their answer.
     pub proposals_waiting: u64,

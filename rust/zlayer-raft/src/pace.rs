@@ -1,15 +1,15 @@
-//! The pace at which a snapshot is saved and sent beside a log that goes on.
+//! Throttles saving and sending snapshots, so that the running log is not starved.
 
 use std::time::Duration;
 
-/// Pause after a piece of a snapshot, in times that the piece took, and the longest. Chosen: the CPU and the disk are the
-/// log's most of the time, and a snapshot of 512 MiB takes tens of seconds.
+/// The pause after a snapshot chunk, as a multiple of the time that the chunk took, and its maximum. The log gets the
+/// CPU and the disk most of the time, and a snapshot of 512 MiB takes tens of seconds.
 const PAUSE_SHARE: u64 = 3;
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
-/// Returns the pause after a piece that took so long, when `unsaved` bytes were applied since the snapshot was begun, and
-/// the next one is due at `threshold`. The further the log has gone on, the shorter: from half of that on there is none,
-/// so that a fast log does not reach its limit for the sake of the pauses.
+/// Returns the pause after a chunk that took `took`. `unsaved` bytes were applied since the snapshot began, and the
+/// next snapshot is due at `threshold`. The pause shrinks as the log grows, and is zero from half of the threshold on,
+/// so that pauses don't drive a busy log to its limit.
 pub(crate) fn pause(took: Duration, unsaved: u64, threshold: u64) -> Duration {
     let half = (threshold / 2).max(1);
     let left = half.saturating_sub(unsaved);
@@ -17,11 +17,11 @@ pub(crate) fn pause(took: Duration, unsaved: u64, threshold: u64) -> Duration {
     PAUSE_MAX.min(Duration::from_secs_f64(pause))
 }
 
-/// Longest pause after a piece that was sent. Chosen: a piece that takes longer has waited for the network, and has left the
-/// processor and the disk to the log meanwhile.
+/// Maximum pause after sending a chunk. A slower chunk has waited for the network, and has already left the processor
+/// and the disk to the log.
 const SENDING_PAUSE_MAX: Duration = Duration::from_millis(5);
 
-/// Returns the pause after a piece that took so long to be read, sent and answered.
+/// Returns the pause after a chunk that took `took` to be read, sent and acknowledged.
 pub(crate) fn pause_of_sending(took: Duration) -> Duration {
     SENDING_PAUSE_MAX.min(took * PAUSE_SHARE as u32)
 }

@@ -1,4 +1,4 @@
-//! Recovery of a server whose cluster has lost its majority for good: its state goes on as a cluster of one.
+//! Recovery of a server whose cluster has permanently lost its majority: its state continues as a cluster of one.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -39,13 +39,13 @@ fn read(dir: &Path, cluster_id: &str, node_id: u64) -> Result<StoppedLog, Backup
     Ok(read_stopped(&options)?)
 }
 
-/// Makes the server the only one of its cluster, with everything that its log holds: the others are removed for good.
-/// Returns the directory to which the former one was renamed; renamed back, it undoes this.
+/// Makes the server the only one of its cluster, with everything that its log holds: the others are removed
+/// permanently. Returns the directory to which the former one was renamed; renaming it back undoes the recovery.
 ///
 /// With `is_copy` the directory is older than the cluster's last state, and is resumed as a backup is.
 ///
 /// # Errors
-/// [`BackupError`]; the directory is as it was then.
+/// [`BackupError`]; the directory is then unchanged.
 pub fn recover(
     dir: &Path,
     cluster_id: &str,
@@ -57,7 +57,8 @@ pub fn recover(
         return Err(BackupError::unreadable(dir, "this server is not a member of a cluster"));
     }
     for (id, raft_addr) in members.into_iter().filter(|(id, _)| *id != node_id) {
-        // Recorded first, so that its id is not used again even if the leader had not recorded it yet.
+        // Record the server before removing it, so that its id is never reused even if the leader had not recorded it
+        // yet.
         let note = Command::NoteServer { id, raft_addr, api_addr: String::new(), levels: None };
         for command in [note, Command::RemoveServer { id }] {
             let entry = Entry { stamp_ms: state.stamp(), command };
@@ -76,7 +77,7 @@ pub fn recover(
     let moved = made.and_then(|()| {
         fs::rename(dir, &kept).map_err(|error| BackupError::io("rename", dir, error))?;
         fs::rename(&part, dir).map_err(|error| {
-            // Back to what it was; if that fails too, both are still there.
+            // Roll back. If that fails too, both directories still exist.
             let _ = fs::rename(&kept, dir);
             BackupError::io("make", dir, error)
         })

@@ -7,7 +7,7 @@ use zlayer_core::state::State;
 use crate::codec::CodecError;
 use crate::state_view::StateView;
 
-/// Checks that a server that speaks `levels` can read a command of this name and level.
+/// Checks that a server that supports `levels` can read a command of this name and level.
 pub(crate) fn check_command(
     levels: LevelRange,
     name: &str,
@@ -22,7 +22,7 @@ pub(crate) fn check_command(
     ))
 }
 
-/// Checks that a server that speaks `levels` can apply a command to a state, before it does.
+/// Checks that a server that supports `levels` can apply a command to a state, before it does.
 pub(crate) fn check_apply(
     levels: LevelRange,
     state: &State,
@@ -38,7 +38,7 @@ pub(crate) fn check_apply(
     }
 }
 
-/// Checks that a server that speaks `levels` can go on from a state.
+/// Checks that a server that supports `levels` can continue from a state.
 pub(crate) fn check_state(levels: LevelRange, state: &State) -> Result<(), CodecError> {
     let level = state.feature_level();
     if levels.contains(level) {
@@ -50,7 +50,8 @@ pub(crate) fn check_state(levels: LevelRange, state: &State) -> Result<(), Codec
     ))
 }
 
-/// Returns why a command must not enter the log: it is above the active level, or this server does not speak its level.
+/// Returns why a command must not enter the log: it is above the active level, or this server does not support its
+/// level.
 pub(crate) fn refuse(
     levels: LevelRange,
     node_id: u64,

@@ -18,7 +18,7 @@ pub struct StateView {
     lock_turns: LockTurns,
     values: watch::Sender<u64>,
     assignments: watch::Sender<u64>,
-    /// Raised while the state is locked for writing.
+    /// Incremented while the state is locked for writing.
     other_changes: AtomicU64,
 }
 
@@ -49,7 +49,8 @@ impl StateView {
         self.write().repack_events();
     }
 
-    /// Waits for the turn of locks with these fences. To be called before the state is read: it wakes for what comes after.
+    /// Registers a wait for the locks with these fences. Call this before reading the state: only later changes wake
+    /// the caller.
     pub fn lock_turn(&self, fences: Vec<u64>) -> LockTurn<'_> {
         self.lock_turns.wait(fences)
     }
@@ -90,7 +91,7 @@ impl StateView {
         let mut current = self.write();
         self.other_changes.fetch_add(1, Ordering::Release);
         let old = std::mem::replace(&mut *current, state);
-        // Readers do not wait until it is dropped.
+        // Release the lock first, so that readers do not wait while the old state is dropped.
         drop(current);
         drop(old);
         self.notify(&self.lock_turns.all(), values, assignments);
@@ -112,8 +113,8 @@ impl StateView {
         self.apply(index, &Entry { stamp_ms: zlayer_core::time::UnixMs(0), command });
     }
 
-    /// Waits until nobody reads. A long reader must not keep the tasks of an engine waiting that share this thread: another
-    /// thread takes them over meanwhile.
+    /// Takes the write lock. If that blocks, another thread takes over this thread's engine tasks, so that a slow
+    /// reader does not stall them.
     fn write(&self) -> RwLockWriteGuard<'_, State> {
         let wait = || self.state.write().unwrap_or_else(PoisonError::into_inner);
         match self.state.try_write() {

@@ -7,10 +7,10 @@ use prost::Message;
 use tonic::codec::{BufferSettings, Codec};
 use tonic_prost::{ProstDecoder, ProstEncoder};
 
-/// Initial size of a stream's encode and decode buffers, bytes. Chosen: the largest common message fits.
+/// Initial size of a stream's encode and decode buffers, bytes. The largest common message fits.
 const BUFFER_BYTES: usize = 256;
 
-/// Bytes of encoded messages after which a stream yields to the connection. Chosen.
+/// Bytes of encoded messages after which a stream yields to the connection.
 const YIELD_BYTES: usize = 8 * 1024;
 
 /// [`tonic_prost::ProstCodec`] with [`BufferSettings`] for many quiet streams.

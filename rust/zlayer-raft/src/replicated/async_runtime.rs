@@ -12,8 +12,9 @@ use thiserror::Error;
 
 use super::running_instant::RunningInstant;
 
-/// Shortest sleep that is slept, far below a tick of tokio's timer. That timer counts milliseconds and rounds up; openraft waits
-/// for a microsecond after each write of the log, so that two writes in a row would cost a millisecond more.
+/// Sleeps shorter than this are skipped; it is far below a tick of tokio's timer. That timer counts milliseconds and
+/// rounds up; openraft waits for a microsecond after each write of the log, so that two writes in a row would cost a
+/// millisecond more.
 const SLEEP_MIN: Duration = Duration::from_micros(100);
 
 /// A sleep for a real duration, or until a moment in running time.
@@ -39,7 +40,7 @@ impl Future for Sleep {
     }
 }
 
-/// A future that is given up at the end of a [`Sleep`].
+/// A future that is cancelled when a [`Sleep`] ends.
 pub(crate) struct Timeout<F> {
     future: Pin<Box<F>>,
     sleep: Sleep,

@@ -1,8 +1,8 @@
 //! Positions, votes, entries and memberships as bytes, the same in the log and between servers.
 //!
-//! Numbers are little-endian. An optional value has a byte before it, 0 or 1; byte strings and texts have their
-//! length before them, 4 bytes. What may grow in later versions is a record of another kind or a body of named fields, never
-//! a field here.
+//! Numbers are little-endian. An optional value has a byte before it, 0 or 1; byte strings and texts have their length
+//! before them, 4 bytes. Later versions may add record kinds or named fields in a body, but never a field to these
+//! encodings.
 
 use super::membership_record::MembershipRecord;
 use crate::codec::{CodecError, decode_named, encode_named};
@@ -15,7 +15,7 @@ const BLANK: u8 = 0;
 const COMMAND: u8 = 1;
 const MEMBERSHIP: u8 = 2;
 
-/// Bytes of an entry beside its payload.
+/// Size of an entry without its payload, in bytes.
 pub(crate) const ENTRY_HEADER: usize = 3 * 8 + 1 + 4;
 
 /// Writes values to a byte string.
@@ -172,7 +172,7 @@ impl<'a> ByteReader<'a> {
     }
 }
 
-/// Returns the length of encoded entries in bytes, to make room for them; an estimate for a membership.
+/// Returns the length of encoded entries in bytes, to reserve capacity; an estimate for a membership.
 pub(crate) fn entries_len(entries: &[LogEntry]) -> usize {
     entries.iter().map(|entry| ENTRY_HEADER + payload_len(entry)).sum()
 }

@@ -1,4 +1,4 @@
-//! Where the time of a commit goes: the leader's marks on its way, and their sums.
+//! Commit latency by stage: the leader's timestamps along a commit's path, and their sums.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use crate::log_health::CommitStages;
 
-/// Most marks of a kind that are remembered. Chosen: one is for a whole group of entries, of which few are on their way.
+/// Maximum number of marks kept per kind. One mark covers a whole group of entries, and few groups are in flight.
 const MARKS_MAX: usize = 256;
 
-/// What has happened to all entries up to an index.
+/// A stage that all entries up to an index have reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mark {
     /// They were handed to the log's thread.
@@ -49,7 +49,7 @@ impl CommitTrace {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes that all entries up to `upto` have got a mark now.
+    /// Records that all entries up to `upto` have now reached a stage.
     pub(crate) fn mark(&self, mark: Mark, upto: u64) {
         let now = Instant::now();
         let mut marks = self.marks();

@@ -1,4 +1,4 @@
-//! Until when a quorum's last acknowledgement rules out another leader.
+//! The time until which a quorum's last acknowledgement rules out another leader.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -22,8 +22,8 @@ impl ConfirmedUntil {
         micros(self.origin.elapsed()) < self.until_us.load(Ordering::Acquire)
     }
 
-    /// Note that the leader has `left` of its time. `left` is evaluated after a clock was read: a process that is
-    /// stopped in between gets no time that it does not have.
+    /// Record that the leader stays confirmed for `left`. The clock is read before `left` is evaluated, so that a pause
+    /// of the process in between can't extend the time.
     pub(crate) fn note(&self, left: impl FnOnce() -> Option<Duration>) {
         let now = self.origin.elapsed();
         let until = left().map_or(0, |left| micros(now.saturating_add(left)));

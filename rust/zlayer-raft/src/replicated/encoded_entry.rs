@@ -40,7 +40,7 @@ impl EncodedEntry {
         Self(Arc::new(Content { bytes, entry: Mutex::new(Some(entry)), level }))
     }
 
-    /// Checks that a server that speaks `levels` can read the command.
+    /// Checks that a server that supports `levels` can read the command.
     pub(crate) fn check_level(&self, levels: LevelRange) -> Result<(), CodecError> {
         let (name, level) = self.0.level;
         check_command(levels, name, level)

@@ -30,9 +30,9 @@ use crate::replicated::types::Types;
 /// An entry on its way to openraft.
 pub(crate) struct Proposed {
     pub(crate) encoded: EncodedEntry,
-    /// The leadership that it is conditional on.
+    /// The leadership that the entry is conditional on.
     pub(crate) only_as: Option<LeaderId>,
-    /// The proposals that it holds.
+    /// The proposals that the entry contains.
     pub(crate) slots: Vec<Arc<Slot>>,
 }
 
@@ -53,10 +53,10 @@ pub(crate) struct Engine {
     pub(crate) leadership: watch::Sender<Leadership>,
     /// Until when no other leader can be elected.
     pub(crate) confirmed: ConfirmedUntil,
-    /// Until when this leader's last quorum is more recent than its own timeout, in real time. The leadership outlasts that
-    /// only after a stall.
+    /// The real time at which this leader's last quorum becomes older than its own timeout. The leadership outlasts
+    /// that time only after a stall.
     pub(crate) in_touch: ConfirmedUntil,
-    /// Entries that were proposed while this server led, and was not in touch.
+    /// Entries proposed while this server led but `in_touch` had expired.
     pub(crate) held: HeldEntries<Proposed>,
     pub(crate) confirmations: SharedRounds,
     pub(crate) barriers: SharedRounds,
@@ -70,7 +70,7 @@ pub(crate) struct Engine {
     pub(crate) timers: Timers,
     pub(crate) log_limit: LogLimit,
     pub(crate) entry_bytes_max: usize,
-    /// Feature levels that this server speaks.
+    /// Feature levels that this server supports.
     pub(crate) levels: LevelRange,
 }
 
@@ -98,15 +98,15 @@ impl Engine {
     }
 }
 
-/// The runtime of the engine's tasks: its own, or one that was lent to it. May be dropped anywhere, also within another
-/// runtime: the tasks of its own runtime are dropped, not awaited.
+/// The runtime of the engine's tasks: its own, or one that the caller supplied. May be dropped anywhere, also within
+/// another runtime: the tasks of its own runtime are dropped, not awaited.
 pub(crate) struct EngineRuntime {
     own: Option<Runtime>,
     handle: Handle,
 }
 
 impl EngineRuntime {
-    /// Returns the lent runtime, or starts one with so many threads.
+    /// Returns the supplied runtime, or starts one with `threads` threads.
     pub(crate) fn new(lent: Option<Handle>, threads: usize) -> Result<Self, OpenError> {
         if let Some(handle) = lent {
             return Ok(Self { own: None, handle });

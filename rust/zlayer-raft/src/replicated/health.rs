@@ -49,7 +49,7 @@ impl Engine {
                 ServerState::Leader if leadership.own.is_some() && self.in_touch.is_now() => {
                     Role::Leader
                 }
-                // A leader that no quorum confirms decides nothing, as a follower.
+                // A leader that no quorum confirms can decide nothing, so report it as a follower.
                 ServerState::Follower | ServerState::Leader => Role::Follower,
                 ServerState::Shutdown => Role::Stopped,
             },

@@ -1,7 +1,8 @@
 //! Entries that wait until a leader that was stalled knows whether it still leads.
 //!
-//! By its own clock no time has passed, so openraft would append them. If another server was elected meanwhile, their outcome
-//! would be unknown. Held back, they are refused for certain, and can be passed on to the new leader.
+//! The stall does not count on the leader's own clock, so openraft would append the entries. If another server was
+//! elected meanwhile, their outcome would be unknown. Holding them back makes a rejection definite, so that they can be
+//! forwarded to the new leader.
 
 use std::sync::{Mutex, PoisonError};
 

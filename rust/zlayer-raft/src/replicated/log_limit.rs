@@ -1,13 +1,13 @@
-//! The limit of the log in memory, which counts while no snapshot can be saved.
+//! The size limit of the in-memory log, which applies while a snapshot is unsaved.
 
 use std::sync::Arc;
 
 use crate::replicated::state_machine::core::StateMachineCore;
 use crate::replicated::storage::log_store::LogStore;
 
-/// The limit of the log in memory. Entries leave the memory when two snapshots cover them. While one is being saved, or
-/// can't be saved, the log grows up to this limit and no further; once one is saved, entries are taken again, since the
-/// next snapshot begins when one of them is applied.
+/// The size limit of the in-memory log. Entries are dropped from memory when two snapshots cover them. While a snapshot
+/// is being saved, or can't be saved, the log grows only up to this limit. Once it is saved, entries are accepted
+/// again, since applying an entry is what starts the next snapshot.
 #[derive(Clone)]
 pub(crate) struct LogLimit {
     pub(crate) store: LogStore,

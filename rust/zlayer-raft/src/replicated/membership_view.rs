@@ -44,7 +44,7 @@ pub(crate) struct KnownMembership {
 }
 
 impl KnownMembership {
-    /// Returns whether this is that membership, and as far committed.
+    /// Returns whether this view matches `newest`, including whether it is committed.
     pub(crate) fn is(&self, newest: &StoredMembership, committed: &StoredMembership) -> bool {
         let is_committed = newest.log_id() == committed.log_id();
         self.at == *newest.log_id() && self.is_committed == is_committed

@@ -16,7 +16,7 @@
 //! | `transition_log` | an operator's log lines about elections and lost servers |
 //! | `commit_trace` | where the time of a commit goes |
 //! | `supervisor` `confirmed_until` | the task that watches the leader, purges, finishes membership changes |
-//! | `stalled_disk` | another leader while this one's disk stands still |
+//! | `stalled_disk` | leadership transfer when the leader's disk stalls |
 //! | `membership_view` `membership_record` | the members as this server knows them, and as bytes |
 //! | `membership/` | changes of the members |
 //! | `rpc/` | requests between the servers |

@@ -72,7 +72,7 @@ impl Replicated {
             load(&options, &environment, planted)?;
         let (limits, timers, node_id) = (options.limits, options.timers, options.node_id);
         let store = LogStore::new(Arc::clone(&wal), log, limits.message_bytes);
-        // All servers apply the same entries; they need not save snapshots at the same time.
+        // Stagger the snapshots: all servers apply the same entries, and should not all save one at the same time.
         let turn = options.snapshot_bytes / 20 * (node_id % 5);
         let snapshot_bytes = options.snapshot_bytes.saturating_add(turn);
         let (state_machine, copies) = StateMachineCore::new(
@@ -175,7 +175,7 @@ fn wait_for<T: Send + 'static>(
 ) -> Result<T, OpenError> {
     let (done, result) = std_mpsc::channel();
     handle.spawn(async move {
-        // The receiver below waits until it is answered.
+        // The receiver below waits for this result, so the send does not fail.
         let _ = done.send(step.await);
     });
     let result = result.recv();

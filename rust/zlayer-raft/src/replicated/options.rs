@@ -30,10 +30,12 @@ pub struct ReplicatedOptions {
     pub limits: ReplicatedLimits,
 }
 
-/// Longest interval between heartbeats. Followers notice by it that a leader is overdue, and the leader that a follower is.
+/// Maximum interval between heartbeats. Followers use heartbeats to detect an overdue leader, and the leader an overdue
+/// follower.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Timeouts and intervals. Elections count the time in which the server ran. docs/performance.md has the failover times with the defaults.
+/// Timeouts and intervals. Election timeouts count only the time in which the server was running. docs/performance.md
+/// has the failover times with the defaults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timers {
     /// Timeout of a heartbeat, and the interval between two if it is shorter than 100 ms.
@@ -41,7 +43,7 @@ pub struct Timers {
     /// Lower bound of the election timeout. A follower waits for `election_max` without a sign of the leader, then for
     /// a random time between the two bounds, and then asks to be elected.
     pub election_min: Duration,
-    /// Upper bound of the election timeout. Also the time that a leader goes on taking proposals without a quorum.
+    /// Upper bound of the election timeout. Also the time that a leader keeps accepting proposals without a quorum.
     pub election_max: Duration,
     /// Longest time to the answer of a proposal; then it is [`crate::ProposeError::Unknown`].
     pub propose: Duration,
@@ -64,28 +66,28 @@ impl Default for Timers {
 /// Sizes and counts of a replicated log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReplicatedLimits {
-    /// Most proposals that may wait for their answer.
+    /// Maximum number of pending proposals.
     pub proposals_max: u64,
-    /// Most bytes of proposals that may wait.
+    /// Maximum total bytes of pending proposals.
     pub proposal_bytes_max: u64,
-    /// Longest entry, bytes.
+    /// Maximum size of an entry, in bytes.
     pub entry_bytes_max: usize,
-    /// Most bytes of entries in one message to a peer; one entry may be longer.
+    /// Maximum bytes of entries in one message to a peer; a single entry may exceed this.
     pub message_bytes: usize,
     /// Bytes of a snapshot in one message.
     pub piece_bytes: usize,
     /// Longest snapshot that is accepted from a peer, bytes.
     pub snapshot_bytes_max: u64,
-    /// Bytes of entries in memory up to which the log may grow while no snapshot can be saved. Beyond that proposals and
-    /// entries of the leader are refused, by name, until one is saved.
+    /// Bytes of entries in memory up to which the log may grow while no snapshot can be saved. Beyond that proposals
+    /// and entries of the leader are rejected with a specific error, until one is saved.
     pub log_bytes_max: u64,
     /// Worker threads of the engine's runtime.
     pub threads: usize,
 }
 
 impl Default for ReplicatedLimits {
-    /// Chosen: a control log of some KiB a second with storms of thousands of commands; messages well below what
-    /// gRPC takes by default.
+    /// Sized for a control log of a few KiB a second with bursts of thousands of commands, and for messages well below
+    /// gRPC's default limit.
     fn default() -> Self {
         Self {
             proposals_max: 8_192,
@@ -100,8 +102,8 @@ impl Default for ReplicatedLimits {
     }
 }
 
-/// Time without an answer after which a stream of appends is given up, in election timeouts. Chosen: a disk may stall
-/// for a second without the entries being sent again.
+/// Time without a response after which an append stream is abandoned, in election timeouts. A disk may then stall for a
+/// second without the entries being resent.
 const APPEND_PATIENCE: u32 = 4;
 
 impl Timers {
@@ -109,8 +111,8 @@ impl Timers {
         self.election_max * APPEND_PATIENCE
     }
 
-    /// Longest delay between two attempts to send entries to a server that does not answer: one that comes back is
-    /// reached before it asks to be elected.
+    /// Maximum delay between attempts to replicate to an unresponsive server, so that a server that comes back is
+    /// reached before it starts an election.
     pub(crate) fn retry_max(&self) -> Duration {
         self.election_min.min(2 * HEARTBEAT_INTERVAL)
     }
@@ -133,10 +135,11 @@ impl Timers {
             max_in_snapshot_log_to_keep: u64::MAX,
             replication_lag_threshold: u64::MAX,
             removed_leader_step_down: StepDownPolicy::After(ms(self.heartbeat)),
-            // A leader that gets no answers stops its heartbeats, so that those who hear it can elect another.
+            // A leader that gets no responses stops its heartbeats, so that the followers that still hear it can elect
+            // another leader.
             quorum_loss_probe_interval: Some(2 * election_max),
             enable_pre_vote: Some(true),
-            // The lease clock of the former leadership is lost with the process, so the leadership is, too.
+            // A restarted leader has lost its lease clock, so it must not resume its leadership.
             enable_leader_restore: Some(false),
             allow_log_reversion: Some(false),
             api_batch_linger_ms: 0,

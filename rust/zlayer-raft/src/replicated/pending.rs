@@ -1,4 +1,4 @@
-//! Proposals that wait for their answer: counted, limited, and given up after a timeout.
+//! Pending proposals: counted, limited, and failed after a timeout.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -68,10 +68,10 @@ impl PendingProposals {
         Self { slots: Mutex::default(), counts: Arc::default(), records_max, bytes_max }
     }
 
-    /// Adds a proposal of so many bytes.
+    /// Adds a proposal of `bytes` bytes.
     ///
     /// # Errors
-    /// [`ProposeError::Overloaded`] if there is no room.
+    /// [`ProposeError::Overloaded`] if too many proposals or bytes are pending.
     pub(crate) fn begin(&self, bytes: u64) -> Result<(Arc<Slot>, AnswerReceiver), ProposeError> {
         let counts = &self.counts;
         let records = counts.records.fetch_add(1, Ordering::AcqRel);
@@ -92,7 +92,7 @@ impl PendingProposals {
         Ok((slot, receiver))
     }
 
-    /// Removes the finished proposals and gives up those that have waited longer than `limit`.
+    /// Removes the finished proposals and fails those that have waited longer than `limit`.
     pub(crate) fn sweep(&self, limit: Duration) {
         let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
         while let Some(first) = slots.front() {

@@ -1,7 +1,7 @@
 //! Bugs that tests plant on purpose, to prove that the tests of the log find them.
 //!
-//! Those of the log itself are made by `BuggyLogStore`, which wraps the log store in tests. The others are branches that
-//! ask [`PlantedRaftBug::has`]; outside of tests the answer is a constant, so that the branch is compiled away.
+//! Bugs of the log itself are injected by `BuggyLogStore`, which wraps the log store in tests. The others are branches
+//! that ask [`PlantedRaftBug::has`]; outside of tests the answer is a constant, so that the branch is compiled away.
 
 /// A bug that a test can plant.
 #[allow(dead_code, reason = "only tests plant them")]
@@ -35,7 +35,7 @@ pub(crate) enum RaftBug {
     SnapshotWithoutMembers,
     /// Reads nothing if the first entry is longer than a message.
     LongEntryNotRead,
-    /// Believes a committed position beyond the entries that are there.
+    /// Trusts a committed position beyond the last stored entry.
     CommittedBelieved,
 }
 

@@ -24,8 +24,8 @@ use crate::replicated::pending::{AnswerReceiver, Slot};
 use crate::replicated::types::{ProposalReply, RaftLeaderId, Types};
 use crate::spoken_levels;
 
-/// Largest write that is gathered, by [`Command::write_bytes`]. Chosen: a larger one costs more than its entry, and should not be
-/// encoded on the thread that sends heartbeats.
+/// Largest write that is batched, by [`Command::write_bytes`]. A larger write gains little from sharing an entry, and
+/// should not be encoded on the thread that sends heartbeats.
 const GATHERED_BYTES_MAX: usize = 4 * 1024;
 
 impl Engine {
@@ -39,7 +39,7 @@ impl Engine {
         if let Some(refusal) =
             spoken_levels::refuse(self.levels, self.peer_client.id, view, &command)
         {
-            // A follower's state may be behind the leader's: it does not decide.
+            // Only the leader may reject the command: a follower's state may be stale.
             let leadership = *self.leadership.borrow();
             return answered(match leadership.own {
                 Some(_) => Ok(Outcome::Refused { refusal }),
@@ -73,14 +73,15 @@ impl Engine {
         })
     }
 
-    /// Whether a write of this size may share an entry. One that is alone goes straight to openraft.
+    /// Whether a write of this size may share an entry. With no other proposal pending, it goes straight to openraft.
     fn may_gather(&self, bytes: usize) -> bool {
         bytes <= GATHERED_BYTES_MAX
             && self.pending.waiting() > 0
             && self.state_machine.view.with_state(State::feature_level) >= BATCH_LEVEL
     }
 
-    /// Keeps a write until the engine's thread has its next turn, which openraft's queue would wait for, too.
+    /// Queues a write until the engine's thread runs next. This adds no delay: openraft's queue waits for that thread
+    /// too.
     fn gather(
         self: &Arc<Self>,
         command: Command,
@@ -98,7 +99,7 @@ impl Engine {
         Ok(answer)
     }
 
-    /// Proposes the writes that have gathered, in as few entries as they fit.
+    /// Proposes the queued writes, in as few entries as possible.
     fn send_gathered(&self) {
         // Locked until they are in openraft's queue, so that no later proposal overtakes them.
         let mut gathered = self.gathered.lock().unwrap_or_else(PoisonError::into_inner);
@@ -127,7 +128,7 @@ impl Engine {
         Ok(encoded)
     }
 
-    /// Counts a proposal of so many bytes, if the log takes one.
+    /// Registers a proposal of `bytes` bytes, if the log accepts proposals.
     fn admit(&self, bytes: usize) -> Result<(Arc<Slot>, AnswerReceiver), ProposeError> {
         if self.is_closing.load(Ordering::Acquire) {
             return Err(ProposeError::stopped(&"the log was shut down"));
@@ -179,8 +180,8 @@ impl Engine {
         match write.as_mut().now_or_never() {
             Some(Ok(())) => {}
             Some(Err(error)) => finish(&slots, Err(ProposeError::stopped(&error))),
-            // The queue is full, or openraft is ending. The future must be polled to its end: one that is dropped while
-            // it waits for openraft to end makes all others fail.
+            // The queue is full, or openraft is ending. The future must be polled to its end: dropping it while it
+            // waits for openraft to end makes all other such futures fail.
             None => drop(self.handle.spawn(async move {
                 if let Err(error) = write.await {
                     finish(&slots, Err(ProposeError::stopped(&error)));

@@ -29,7 +29,7 @@ use crate::state_view::StateView;
 /// Future of a membership change. Dropping it does not withdraw the change.
 pub type ChangeFuture = Pin<Box<dyn Future<Output = Result<(), MembershipError>> + Send>>;
 
-/// Longest wait for the engine to end. Chosen: more than a slow disk needs for its last records.
+/// Maximum wait for the engine to stop: more than a slow disk needs for its last records.
 const END_WAIT: Duration = Duration::from_secs(10);
 
 /// Time between two checks whether all proposals are answered.
@@ -88,8 +88,8 @@ impl Replicated {
         self.change(|engine| async move { engine.promote(ids).await })
     }
 
-    /// Removes a server for good: its id is never used again. A leader may remove itself, and then hands over. Refused
-    /// with [`MembershipError::TooFewAnswer`] if too few servers would answer afterwards. Only on the leader.
+    /// Removes a server permanently: its id is never used again. A leader may remove itself, and then hands over.
+    /// Refused with [`MembershipError::TooFewAnswer`] if too few servers would answer afterwards. Only on the leader.
     pub fn remove(&self, id: u64) -> ChangeFuture {
         self.change(move |engine| async move { engine.remove(id, false).await })
     }

@@ -16,7 +16,7 @@ thread_local! {
     static AS_OF: Cell<Option<RunningInstant>> = const { Cell::new(None) };
 }
 
-/// Lock the clock, and then read the real time, so that it sees real times in their order.
+/// Lock the clock, and then read the real time, so that the clock sees real times in order.
 fn clock() -> (MutexGuard<'static, RunningClock>, Instant, Duration) {
     static ORIGIN: OnceLock<Instant> = OnceLock::new();
     let clock = CLOCK.lock().unwrap_or_else(PoisonError::into_inner);
@@ -44,9 +44,9 @@ impl RunningInstant {
         self.real.elapsed()
     }
 
-    /// Call `work`, which reads `moment` as the present one. With `None` it reads the clock.
+    /// Call `work` with `moment` as this thread's current time. With `None`, the clock is used.
     pub(crate) fn as_of<T>(moment: Option<Self>, work: impl FnOnce() -> T) -> T {
-        /// Also undoes it after a panic: the thread goes on with other tasks.
+        /// Restores the previous value even after a panic, since the thread continues with other tasks.
         struct Restore(Option<RunningInstant>);
         impl Drop for Restore {
             fn drop(&mut self) {

@@ -1,4 +1,5 @@
-//! Lets concurrent readers share one question to the other servers. Hundreds of them would crowd out the heartbeats.
+//! Lets concurrent readers share one round of requests to the other servers. Hundreds of rounds would crowd out the
+//! heartbeats.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -14,7 +15,7 @@ type Answer = Result<(), ProposeError>;
 
 #[derive(Default)]
 pub(crate) struct SharedRounds {
-    /// The answer of the round that has not begun.
+    /// The shared result of the next round, which has not begun yet.
     next: Mutex<Option<Arc<OnceCell<Answer>>>>,
     turn: tokio::sync::Mutex<()>,
 }

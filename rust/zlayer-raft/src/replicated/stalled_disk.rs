@@ -1,7 +1,7 @@
-//! Hands the leadership over while the disk of the leader stands still and those of others do not.
+//! Transfers the leadership when the leader's disk stalls and the other servers' disks do not.
 //!
-//! What tells of another server's disk is what it acknowledges: entries, once they are synced. Where nobody has acknowledged the
-//! newest ones either, all disks are slow, and another leader would be no faster.
+//! Another server's disk is judged by the entries it acknowledges, which are synced. If no server has acknowledged the
+//! newest entries, all disks are slow, and another leader would be no faster.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -11,12 +11,12 @@ use openraft::async_runtime::WatchReceiver;
 use crate::leadership::LeaderId;
 use crate::replicated::engine::Engine;
 
-/// Time of one write to the log after which a leader hands over. Chosen: ten times what the slowest hundredth of all syncs takes
-/// on a busy machine.
+/// Duration of one log write after which the leader hands over: ten times the 99th percentile of syncs on a busy
+/// machine.
 const STALL: Duration = Duration::from_secs(2);
 
-/// Time for which a server has led before it hands over. Chosen: disks that stall now and then must not have the leadership go
-/// round without end.
+/// Minimum time that a server leads before it hands over, so that disks that stall now and then don't rotate the
+/// leadership endlessly.
 const REST: Duration = Duration::from_secs(5);
 
 /// A write that takes long.
@@ -36,7 +36,7 @@ pub(crate) struct DiskWatch {
 }
 
 impl DiskWatch {
-    /// Look at the write that goes on now, and hand over if it takes too long.
+    /// Check the write in progress, and hand over if it takes too long.
     pub(crate) fn look(&mut self, engine: &Engine) {
         let own = engine.leadership.borrow().own;
         if own != self.leads.map(|(id, _)| id) {
@@ -51,7 +51,7 @@ impl DiskWatch {
             let metrics = engine.raft.metrics();
             let metrics = metrics.borrow_watched();
             let log_end = metrics.last_log_index.unwrap_or(0);
-            // From the first look on: a process that was stopped finds every write old.
+            // Measure from when the stall was first noticed: after a pause of the process, every write looks old.
             let stall = *self.stall.get_or_insert(Stall { noticed: Instant::now(), log_end });
             if stall.noticed.elapsed() < STALL / 2 || since.elapsed() < REST {
                 return;
@@ -68,7 +68,7 @@ impl DiskWatch {
             stalled_ms = writing_for.as_millis() as u64,
             "this server's disk is stalled: handing leadership to another server"
         );
-        // Not again before that is due, should the other one not be elected.
+        // Restart the minimum leading time, in case the successor is not elected.
         self.leads = Some((id, Instant::now()));
         let raft = engine.raft.clone();
         engine.handle.spawn(async move {

@@ -1,5 +1,5 @@
-//! The engine's supervising task: keeps its clock running, publishes the leadership, purges the log, finishes membership changes
-//! that were left half done, gives up proposals that get no answer.
+//! The engine's supervising task: keeps its clock running, publishes the leadership, purges the log, finishes
+//! membership changes that were left half done, fails proposals that get no answer.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -24,20 +24,21 @@ use crate::replicated::stalled_disk::DiskWatch;
 use crate::replicated::transition_log::TransitionLog;
 use crate::replicated::types::{StoredMembership, Types};
 
-/// Longest time between two checks; there are two for each heartbeat at least. Chosen: a fraction of the time in which a leader
-/// may lose its quorum.
+/// Maximum interval between checks, with at least two per heartbeat. It is a fraction of the time in which a leader may
+/// lose its quorum.
 const TICK_MAX: Duration = Duration::from_millis(50);
 
-/// Ticks between two checks of what changes slowly: half a second at most.
+/// Ticks between checks of slowly changing state: half a second at most.
 const TICKS_SLOW: u64 = 10;
 
-/// Time between two checks of a leader that is the only member, for which all changes slowly.
+/// Interval between checks for a leader that is the only member, whose state changes slowly.
 const TICK_ALONE: Duration = Duration::from_millis(500);
 
 /// Silence of the leader after which a follower checks whether its process is gone: a heartbeat and a half.
 const OVERDUE: Duration = Duration::from_millis(150);
 
-/// Shortest stall that is logged, and after which a leader asks its followers at once. A shorter one leaves it confirmed.
+/// Shortest stall that is logged, and after which a leader sends a heartbeat immediately. A leader stays confirmed
+/// through a shorter stall.
 const STALL_LONG: Duration = Duration::from_millis(250);
 
 /// Timeout of one try to finish a membership change.
@@ -100,7 +101,7 @@ impl Supervisor {
                 // Proposals wait until the followers have answered.
                 self.send_heartbeat().await;
             }
-            // A leader serves from a quorum's first answer on, not from the next tick.
+            // Wake on the quorum's first response, so that a new leader need not wait for the next tick to serve.
             let awaits_quorum =
                 leads(&progress.borrow_watched()) && !self.engine.confirmed.is_now();
             tokio::select! {
@@ -120,7 +121,8 @@ impl Supervisor {
                     self.engine.pending.sweep(self.engine.timers.propose);
                     self.disk.look(&self.engine);
                     self.check_overdue_leader();
-                    // openraft has one setting for the interval of heartbeats and for their timeout.
+                    // openraft uses one setting for the heartbeat interval and timeout, so with a long timeout send
+                    // extra heartbeats.
                     if self.engine.timers.heartbeat > HEARTBEAT_INTERVAL && count.is_multiple_of(2) {
                         self.send_heartbeat().await;
                     }
@@ -198,7 +200,7 @@ impl Supervisor {
         has_changed
     }
 
-    /// Notes what is committed of what the other servers have acknowledged to this one, while it leads.
+    /// Records which of the other servers' acknowledged entries are committed, while this server leads.
     fn note_committed(&self) {
         let metrics = self.engine.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -209,7 +211,7 @@ impl Supervisor {
         }
     }
 
-    /// Notes that openraft ended by itself.
+    /// Records that openraft has stopped on its own.
     fn note_end(&self) {
         let running = self.engine.raft.metrics().borrow_watched().running_state.clone();
         let is_ordered = matches!(running, Err(Fatal::Stopped));
@@ -292,7 +294,7 @@ impl Supervisor {
     }
 }
 
-/// Runs the supervising task. If it panics the engine ends: nothing else would tell of a lost leadership.
+/// Runs the supervising task. If it panics the engine ends: nothing else would report a lost leadership.
 pub(super) async fn stop_on_panic(engine: &Engine, task: impl Future<Output = ()>) {
     if AssertUnwindSafe(task).catch_unwind().await.is_err() {
         stop_for_good(engine, "the supervisor of the consensus engine panicked".into()).await;
@@ -327,7 +329,7 @@ enum QuorumAge {
 }
 
 impl QuorumAge {
-    /// Returns the time that a rule leaves the leader.
+    /// Returns how long the leader stays confirmed according to `rule`.
     fn left(self, rule: impl FnOnce(Duration) -> Option<Duration>) -> Option<Duration> {
         match self {
             Self::Alone => Some(Duration::MAX),

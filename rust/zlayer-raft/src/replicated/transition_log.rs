@@ -8,7 +8,7 @@ use openraft::{Instant, RaftMetrics, ServerState};
 use crate::leadership::Leadership;
 use crate::replicated::types::Types;
 
-/// Silence after which a follower counts as lost. Chosen: several heartbeats and a busy disk.
+/// Silence after which a follower is logged as lost. It allows for several heartbeats and a busy disk.
 const LOST_AFTER: Duration = Duration::from_secs(2);
 
 /// The state of the elections and the followers that was logged last.
@@ -39,7 +39,7 @@ impl TransitionLog {
         if self.members.as_ref() == Some(&now) {
             return;
         }
-        // What it knows when it starts is no change.
+        // The membership at startup is not a change.
         if self.members.is_some() {
             tracing::info!(voters = ?now.0, learners = ?now.1, "the members have changed");
         }
@@ -54,7 +54,7 @@ impl TransitionLog {
                 self.campaign = Some(term);
             }
         } else if metrics.state == ServerState::Leader {
-            // Not by the published leadership, which waits for a quorum's first answer.
+            // Use openraft's state: the published leadership waits for a quorum's first response.
             self.campaign = None;
             if self.won.replace(term) != Some(term) {
                 tracing::info!(term, "election won");
@@ -90,12 +90,12 @@ impl TransitionLog {
         self.leadership = *now;
     }
 
-    /// Logs which members a leader hears; a follower hears the leader alone.
+    /// Logs the members that stop or resume responding. Only a leader knows this.
     fn note_followers(&mut self, metrics: &RaftMetrics<Types>) {
         let Some(heard) = &metrics.heartbeat else { return self.lost.clear() };
         self.lost.retain(|id| heard.contains_key(id));
         for (&id, acked) in heard.iter().filter(|(id, _)| **id != metrics.id) {
-            // One that never answered may not have started yet.
+            // A server that never responded may not have started yet.
             let Some(acked) = acked else { continue };
             let silent = acked.elapsed();
             if silent > LOST_AFTER && self.lost.insert(id) {

@@ -22,16 +22,17 @@ use crate::replicated::types::RaftLeaderId;
 /// Timeout of a Hello request.
 const HELLO_WAIT: Duration = Duration::from_secs(2);
 
-/// Most entries that a learner may lack when it is promoted to a voter. Chosen: less than a second of a busy log.
+/// Maximum lag, in entries, of a learner that is promoted to a voter: less than a second of a busy log.
 pub const VOTER_LAG_MAX: u64 = 64;
 
-/// Most servers of a cluster. The design's limit: each further one makes every commit slower, and none more durable.
+/// Maximum number of servers in a cluster. More would make every commit slower, and none more durable.
 pub const SERVERS_MAX: usize = 7;
 
-/// Time limit of committing a change of voters. Chosen: several elections; who asked for it should hear what is wrong.
+/// Timeout for committing a change of voters. It allows for several elections; after that the caller should hear what
+/// is wrong.
 const CHANGE_WAIT: Duration = Duration::from_secs(10);
 
-/// Time between two checks of what a change waits for.
+/// Polling interval for the conditions that a change waits for.
 pub(super) const LOOK: Duration = Duration::from_millis(20);
 
 pub(super) type Changed<T> = Result<T, MembershipError>;
@@ -61,7 +62,7 @@ impl Engine {
         let still = Precondition::CommittedLeaderId { committed_leader_id: leader };
         let change = self.raft.change_membership_if(change, retain, [still]);
         match timeout(CHANGE_WAIT, change).await {
-            // The next read of the members sees it.
+            // Refresh the view, so that the next read of the members sees the change.
             Ok(Ok(_)) => self.look_at_members().await,
             Ok(Err(error)) => Err(MembershipError::of_write(error)),
             Err(_) => {
@@ -76,7 +77,7 @@ impl Engine {
         }
     }
 
-    /// Checks that a server speaks the active feature level.
+    /// Checks that a server supports the active feature level.
     fn check_level(&self, id: u64, levels: LevelRange) -> Changed<()> {
         let level = self.state_machine.view.with_state(State::feature_level);
         if levels.contains(level) {
@@ -125,7 +126,7 @@ impl Engine {
         })
     }
 
-    /// Takes a new server in, as a learner.
+    /// Adds a new server as a learner.
     pub(crate) async fn add_learner(
         &self,
         id: u64,
@@ -200,8 +201,8 @@ impl Engine {
         }
     }
 
-    /// Removes a server, voter or learner, for good. A removal after which too few servers would answer is refused, unless
-    /// `even_without_quorum` is set.
+    /// Removes a server, voter or learner, permanently. A removal after which too few servers would answer is refused,
+    /// unless `even_without_quorum` is set.
     pub(crate) async fn remove(&self, id: u64, even_without_quorum: bool) -> Changed<()> {
         let _changing = self.changing.lock().await;
         let leader = self.lead().await?;

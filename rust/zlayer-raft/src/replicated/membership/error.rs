@@ -92,13 +92,13 @@ pub enum MembershipError {
     NoQuorum {
         /// Ids of the voters.
         voters: BTreeSet<u64>,
-        /// Ids of the voters that do not answer the server that says this.
+        /// Ids of the voters that do not respond to the server that reports this error.
         silent: BTreeSet<u64>,
     },
     /// The cluster has as many servers as it may have.
     #[error("the cluster already has the maximum of {max} servers")]
     TooMany {
-        /// Most servers of a cluster.
+        /// Maximum number of servers in a cluster.
         max: usize,
     },
     /// The server did not answer the Hello request.
@@ -125,7 +125,7 @@ pub enum MembershipError {
         /// Voters in the log of the server.
         voters: BTreeSet<u64>,
     },
-    /// The server does not speak the cluster's feature level.
+    /// The server does not support the cluster's feature level.
     #[error(
         "server {id} supports feature {levels}, but the cluster is at level {level}: run a \
          version on it that supports that level"
@@ -133,7 +133,7 @@ pub enum MembershipError {
     FeatureLevel {
         /// Id of the server.
         id: u64,
-        /// Levels that it speaks.
+        /// Levels that the server supports.
         levels: LevelRange,
         /// The active level.
         level: FeatureLevel,
@@ -163,7 +163,7 @@ pub enum MembershipError {
     },
 }
 
-/// "server 2 does", "servers 2 and 4 do".
+/// Formats the ids as "server 2 does" or "servers 2 and 4 do".
 fn do_not(silent: &BTreeSet<u64>) -> String {
     let ids: Vec<String> = silent.iter().map(u64::to_string).collect();
     match ids.split_last() {

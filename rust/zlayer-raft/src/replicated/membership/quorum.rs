@@ -9,7 +9,8 @@ use crate::replicated::membership::error::MembershipError;
 use crate::replicated::membership_view::majority;
 
 impl Engine {
-    /// Asks servers, all at once, whether they answer. Returns those that do not; this server always does.
+    /// Sends Hello to the servers concurrently, and returns those that do not respond. This server always counts as
+    /// responding.
     pub(crate) async fn silent_among(&self, ids: &BTreeSet<u64>) -> BTreeSet<u64> {
         let known = self.peer_client.membership.read();
         let others = ids.iter().filter(|id| **id != self.peer_client.id);
@@ -44,7 +45,7 @@ impl Engine {
             return None;
         }
         let silent = self.silent_among(&voters).await;
-        // The members refuse a removed server, which says nothing about their quorum.
+        // The members reject a removed server, which says nothing about their quorum.
         if self.peer_client.is_retired() {
             return None;
         }

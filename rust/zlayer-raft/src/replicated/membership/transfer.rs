@@ -1,7 +1,8 @@
 //! Transfer of the leadership to another voter.
 //!
-//! From the moment that it begins, the leader takes no proposals, and the successor has one election timeout to get the rest
-//! of the log. If that fails nobody leads until an election. So it begins only when the successor is seen to be ready.
+//! Once a transfer begins, the leader accepts no proposals, and the successor has one election timeout to get the rest
+//! of the log. If that fails, there is no leader until an election. So a transfer begins only when the successor is
+//! known to be ready.
 
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::{Instant, sleep};
@@ -11,7 +12,7 @@ use crate::replicated::engine::Engine;
 use crate::replicated::membership::change::{Changed, LOOK};
 use crate::replicated::membership::error::MembershipError;
 
-/// Time until the next leader is known, in election timeouts. Chosen: a failed transfer, and two elections.
+/// How long to wait for the next leader, in election timeouts: enough for a failed transfer and two elections.
 const OUTCOME_TIMEOUTS: u32 = 8;
 
 impl Engine {
@@ -28,7 +29,8 @@ impl Engine {
             return Ok(());
         }
         self.await_answer(to, peer).await?;
-        // Entries have a connection of their own, which may be down still: a small lag does not show that they flow.
+        // Entries use a separate connection, which may still be down: a small lag does not prove that replication
+        // works.
         let newest = self.raft.metrics().borrow_watched().last_log_index;
         self.await_caught_up(to, newest).await?;
         let asked = self.raft.trigger().transfer_leader(to).await;

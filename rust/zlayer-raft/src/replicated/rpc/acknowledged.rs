@@ -1,4 +1,4 @@
-//! What the other servers have acknowledged, as far as this one knows.
+//! Tracks the entries that the other servers have acknowledged, to detect a server that loses them.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -6,14 +6,14 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use crate::replicated::rpc::refusal::PeerRefusal;
 use crate::replicated::types::Vote;
 
-/// Committed entries that a server has acknowledged: its id, and the index of the newest one. Leaders tell their followers,
-/// one of which may lead next.
+/// Committed entries that a server has acknowledged: its id, and the index of the newest one. Leaders send these to
+/// their followers, since any of them may lead next.
 pub(crate) type CommittedUpTo = (u64, u64);
 
 /// What one server acknowledged.
 #[derive(Debug, Default)]
 struct Acknowledged {
-    /// Vote of the leadership of this server in which `upto` was acknowledged.
+    /// This server's vote in the leadership in which `upto` was acknowledged.
     vote: Option<Vote>,
     /// Index of the newest entry that was durable on the server in that leadership.
     upto: u64,
@@ -23,8 +23,8 @@ struct Acknowledged {
     lost: Option<u64>,
 }
 
-/// What the other servers have acknowledged, by node id. Within one leadership no server may lose what it acknowledged;
-/// what is committed of it, never.
+/// The acknowledgements of the other servers, by node id. A server must keep the entries it acknowledged throughout
+/// that leadership, and the committed ones for ever.
 #[derive(Debug, Default)]
 pub(crate) struct AcknowledgedEntries(Mutex<BTreeMap<u64, Acknowledged>>);
 
@@ -33,7 +33,7 @@ impl AcknowledgedEntries {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes that a server has all entries up to `upto`, in the leadership of this server with this vote.
+    /// Records that a server has all entries up to `upto`, in this server's leadership with this vote.
     pub(crate) fn note(&self, id: u64, vote: &Vote, upto: u64) {
         let mut all = self.all();
         let noted = all.entry(id).or_default();
@@ -42,14 +42,14 @@ impl AcknowledgedEntries {
         noted.upto = before.max(upto);
     }
 
-    /// Notes the newest committed entry of the leadership of this server with this vote.
+    /// Records the newest committed index of this server's leadership with this vote.
     pub(crate) fn note_committed(&self, vote: &Vote, index: u64) {
         for noted in self.all().values_mut().filter(|noted| noted.vote == Some(*vote)) {
             noted.committed = noted.committed.max(noted.upto.min(index));
         }
     }
 
-    /// Notes what the leader knows of other servers.
+    /// Merges the acknowledgements that the leader has reported for other servers.
     pub(crate) fn learn(&self, committed: &[CommittedUpTo]) {
         let mut all = self.all();
         for (id, index) in committed {

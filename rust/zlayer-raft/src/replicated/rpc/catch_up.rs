@@ -1,7 +1,7 @@
-//! The pace at which a server that is far behind gets entries.
+//! Rate limit for replication to a server that is far behind.
 //!
-//! All of them are in the leader's memory. Sent in a row, they would keep its thread and its network from the entries that
-//! proposals wait for.
+//! The entries are all in the leader's memory. Sending them back to back would take its thread and its network away
+//! from the entries that proposals wait for.
 
 use std::time::Duration;
 
@@ -10,13 +10,14 @@ use openraft::raft::AppendEntriesRequest;
 use crate::replicated::byte_codec::payload_len;
 use crate::replicated::types::Types;
 
-/// Bytes of a request from which on it waits. Chosen: a follower that is just the slower of two gets less at once.
+/// Minimum size of a request that is delayed, in bytes. A follower that is merely the slower of two gets smaller
+/// requests.
 const LARGE_BYTES: usize = 256 << 10;
 
-/// Bytes a second for a learner. Chosen: the longest log takes some seconds.
+/// Bytes per second for a learner. The longest log then takes a few seconds.
 const LEARNER_RATE: f64 = 50e6;
 
-/// Bytes a second for a voter. Chosen: a quorum may need it at any time, and waits for a second at most.
+/// Bytes per second for a voter. A quorum may need the voter at any time, and then waits for a second at most.
 const VOTER_RATE: f64 = 250e6;
 
 /// Returns how long a request waits before it is sent. One with entries that are not committed yet never does.

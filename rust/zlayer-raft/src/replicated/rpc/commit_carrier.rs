@@ -1,7 +1,7 @@
 //! Tells followers what is committed along with the next entries, rather than in a message of its own.
 //!
-//! openraft tells a committed position at once. One that writes one thing after another would get two messages for each
-//! entry and two answers from every follower, and half of them would compete with the next entry for the processor.
+//! openraft sends a new commit position immediately. With a client that writes sequentially, each entry would cost two
+//! messages and two responses per follower, and half of them would compete with the next entry for the processor.
 
 use std::time::Duration;
 
@@ -15,16 +15,16 @@ use crate::replicated::types::Types;
 
 type Request = AppendEntriesRequest<Types>;
 
-/// Longest time that a committed position waits for the next entries. Chosen: some commits on a good disk, and nothing that
-/// a reader of a follower would notice.
+/// Maximum time that a commit position waits for the next entries: a few commits on a good disk, and too short for a
+/// follower's readers to notice.
 const HOLD: Duration = Duration::from_millis(1);
 
-/// Time between the newest two requests with entries up to which the next ones are waited for.
+/// Wait for further entries only if the last two requests with entries were at most this far apart.
 const GAP_MAX: Duration = Duration::from_millis(2);
 
 /// The requests of a stream of appends, and how quickly entries follow each other.
 struct CommitCarrier<S> {
-    /// Fused: they may end while a request waits for the next one, and are asked once more then.
+    /// Fused, because the stream may end while a request is held back, and is then polled once more.
     requests: Fuse<S>,
     /// Time between the newest two requests with entries.
     gap: Duration,
@@ -32,7 +32,8 @@ struct CommitCarrier<S> {
     newest: Option<Instant>,
 }
 
-/// Leaves out each request that tells only what is committed if the next one, which tells it too, follows at once.
+/// Drops each request that carries only the commit position, if the next request, which carries it too, follows
+/// immediately.
 pub(crate) fn carry_commits<S>(requests: S) -> impl Stream<Item = Request> + Send
 where
     S: Stream<Item = Request> + Send + Unpin,

@@ -1,8 +1,8 @@
-//! Has another leader elected at once when the process of the present one is gone.
+//! Triggers an election immediately when the leader's process has died.
 //!
-//! A killed process leaves a trace: the kernel ends its connections, and refuses new ones. A follower that sees both needs no
-//! timeout. It gives up the leader's lease, which would keep it from voting for another one, and asks the others by a pre-vote.
-//! Each of them checks for itself before it answers: one server whose view is wrong changes nothing.
+//! A killed process leaves a trace: the kernel ends its connections, and refuses new ones. A follower that sees both
+//! needs no timeout. It drops the leader's lease, which would keep it from voting for another server, and starts a
+//! pre-vote. Each of them checks for itself before it answers: one server whose view is wrong changes nothing.
 //!
 //! A follower checks when the leader's stream of entries ends. An idle cluster may have no such stream, so it also checks when a
 //! heartbeat is overdue.
@@ -24,8 +24,8 @@ use crate::replicated::types::{Types, Vote};
 /// Pauses between checks whether the process is gone: its connections may end a moment before it stops listening.
 const CHECKS_MS: [u64; 3] = [2, 10, 40];
 
-/// Time between the first pre-votes of two followers, so that they do not stand against each other. An election takes less,
-/// unless a disk is slow.
+/// Time between the first pre-votes of two followers, so that they do not compete as candidates. An election takes
+/// less, unless a disk is slow.
 const TURN: Duration = Duration::from_millis(40);
 
 /// Pre-votes of one follower after one check.
@@ -40,12 +40,12 @@ pub(crate) struct LeaderWatch {
     pub(crate) checking: Arc<Mutex<()>>,
 }
 
-/// Watches a stream of entries, whose end may be that of the leader's process.
+/// Triggers a check of the leader's process when its stream of entries ends.
 pub(crate) struct EntriesWatch {
     pub(crate) leader_watch: LeaderWatch,
     /// The engine's own runtime: the stream may end on another one.
     pub(crate) runtime: Handle,
-    /// Id of the server that sends them.
+    /// Id of the server that sends the entries.
     pub(crate) from: u64,
 }
 
@@ -62,7 +62,7 @@ fn leader_of(vote: &Vote) -> u64 {
 }
 
 impl LeaderWatch {
-    /// Start to check the leader's process, and to replace it if it is gone, unless that is under way.
+    /// Start to check the leader's process, and to replace it if it is gone, unless a check is already running.
     pub(crate) fn check(&self, runtime: &Handle) {
         let Some(vote) = self.leader() else { return };
         let Ok(checking) = Arc::clone(&self.checking).try_lock_owned() else { return };
@@ -79,7 +79,7 @@ impl LeaderWatch {
         (vote.committed && leader_of(&vote) != self.peer_client.id).then_some(vote)
     }
 
-    /// Give up the lease of a leader whose process is gone; return whether it is.
+    /// Drop the leader's lease if its process is gone; return whether it is gone.
     async fn give_up(&self, vote: Vote) -> bool {
         let (leader, known) = (leader_of(&vote), self.peer_client.membership.read());
         let Some(peer) = known.members.peers.get(&leader) else { return false };
@@ -87,12 +87,12 @@ impl LeaderWatch {
         if !self.peer_client.transport.is_gone(&target).await {
             return false;
         }
-        // To nobody who would take it: that gives up the lease, and does nothing else.
+        // A transfer from the leader to itself drops the lease, and has no other effect.
         let give_up = TransferLeaderRequest::new(vote, leader, None);
         self.raft.handle_transfer_leader(give_up).await.is_ok()
     }
 
-    /// Check the leader's process before a pre-vote is answered: a lease of nobody must not refuse it.
+    /// Check the leader's process before answering a pre-vote, so that a dead leader's lease does not reject it.
     pub(crate) async fn check_for(&self, candidate: u64) {
         if let Some(vote) = self.leader().filter(|vote| leader_of(vote) != candidate) {
             self.give_up(vote).await;
@@ -112,7 +112,7 @@ impl LeaderWatch {
         tracing::info!(leader = leader_of(&vote), "the leader's process is gone");
         sleep(TURN * u32::try_from(turn).unwrap_or(u32::MAX)).await;
         for _ in 0..ROUNDS {
-            // Unless somebody else was elected, or stands for it.
+            // Stop if another server was elected, or is a candidate.
             if self.leader() != Some(vote) || self.raft.trigger().elect(true).await.is_err() {
                 return;
             }

@@ -17,11 +17,11 @@ use crate::replicated::membership_record::StoredMembershipRecord;
 use crate::replicated::rpc::acknowledged::CommittedUpTo;
 use crate::replicated::types::{LogId, Payload, SnapshotMeta, Types, Vote};
 
-/// Room for the fields of a message beside its entries or its data, bytes. Derived: votes and positions have some 30 bytes
-/// each.
+/// Capacity reserved for a message's fields besides its entries or data, in bytes. Votes and positions have about 30
+/// bytes each.
 const HEAD_LEN: usize = 256;
 
-/// Puts entries, and what the leader knows of what the servers have acknowledged.
+/// Encodes an append request, with the acknowledgements that the leader knows of.
 pub(crate) fn put_append(
     put: &mut ByteWriter,
     request: &AppendEntriesRequest<Types>,
@@ -43,9 +43,9 @@ pub(crate) fn put_append(
 /// Why an append request can't be read.
 #[derive(Debug)]
 pub(crate) enum UnreadableAppend {
-    /// It is no such request.
+    /// The bytes are not an append request.
     Malformed(CodecError),
-    /// It is one, and holds an entry that this version can't read.
+    /// The request is well-formed, but holds an entry that this version can't read.
     Entry {
         /// Vote of the sender.
         vote: Vote,
@@ -61,7 +61,7 @@ impl From<CodecError> for UnreadableAppend {
     }
 }
 
-/// Reads an append request. Its entries must be such as a server that speaks `levels` can apply.
+/// Decodes an append request. A server that supports `levels` must be able to apply all its entries.
 pub(crate) fn get_append(
     get: &mut ByteReader<'_>,
     levels: LevelRange,
@@ -270,7 +270,7 @@ pub(crate) struct Hello {
     /// Voters that it knows of.
     #[serde(default)]
     pub(crate) voters: BTreeSet<u64>,
-    /// Feature levels that it speaks.
+    /// Feature levels that the server supports.
     #[serde(default)]
     pub(crate) levels: LevelRange,
 }

@@ -280,12 +280,12 @@ impl RaftNetworkV2<Types> for PeerNetwork {
     }
 }
 
-/// A stream of entries, and the answers to it that are waited for.
+/// An append stream to one server, and its pending responses.
 struct AppendStream<'s> {
     network: &'s PeerNetwork,
-    /// Until the stream is opened.
+    /// Set until the stream is opened.
     requests: Option<AppendRequests>,
-    /// While it is open.
+    /// Set while the stream is open.
     answers: Option<AppendAnswers>,
     /// Vote of the leadership in which the requests are sent; known from the first request on.
     vote: Arc<OnceLock<Vote>>,
@@ -295,9 +295,9 @@ struct AppendStream<'s> {
 impl AppendStream<'_> {
     /// Open the stream when its first request is due.
     ///
-    /// openraft delays the requests after a failure, and nothing else. A transport that knows at once that it has no
-    /// connection asks for no request: without this, a peer that is down would be tried without a pause.
-    /// A server that has lost entries which it acknowledged gets none.
+    /// After a failure, openraft delays only the requests. A transport without a connection fails before it polls for a
+    /// request, so without this wait a peer that is down would be retried without a pause. No stream is opened to a
+    /// server that has lost entries which it acknowledged.
     async fn open(&mut self, requests: AppendRequests) -> Option<Result<(), PeerError>> {
         let mut requests = requests.peekable();
         Pin::new(&mut requests).peek().await?;
@@ -312,7 +312,7 @@ impl AppendStream<'_> {
 
     async fn next(mut self) -> Option<(Result<StreamAppendResult<Types>, Failure>, Self)> {
         if self.answers.is_some() {
-            // openraft asks for an answer when it is done with the one before.
+            // openraft polls for the next response only after it has processed the previous one.
             self.unanswered.note_answer();
         }
         if let Some(requests) = self.requests.take()

@@ -42,7 +42,7 @@ pub(crate) struct PeerClient {
     pub(crate) id: u64,
     pub(crate) store: u64,
     pub(crate) membership: Arc<MembershipView>,
-    /// Time without an answer after which a stream of appends is given up.
+    /// Time without an answer after which a stream of appends is abandoned.
     pub(crate) append_timeout: Duration,
     /// Longest delay between two attempts to send entries to a server that does not answer.
     pub(crate) retry_max: Duration,
@@ -57,7 +57,7 @@ pub(crate) struct PeerClient {
     logged: Mutex<BTreeMap<u64, (Instant, Discriminant<PeerRefusal>)>>,
     /// What the other servers have acknowledged.
     pub(crate) acknowledged: AcknowledgedEntries,
-    /// Why this server must stop: the leader has said that entries are lost here.
+    /// Why this server must stop: it has lost entries, or can't accept what the leader sent.
     lost: OnceLock<String>,
 }
 
@@ -199,7 +199,7 @@ impl PeerClient {
         self.acknowledged.lost(to).map_or(Ok(()), |refusal| Err(PeerError::Refused(refusal)))
     }
 
-    /// Ends this server's log: it can't go on with what the leader sent.
+    /// Marks this server's log as failed, because it can't accept what the leader sent.
     pub(crate) fn end(&self, why: String) {
         self.lost.get_or_init(|| why);
     }

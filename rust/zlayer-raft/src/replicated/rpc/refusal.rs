@@ -72,7 +72,7 @@ pub enum PeerRefusal {
     LogFull {
         /// Bytes of the entries in memory.
         bytes: u64,
-        /// Bytes up to which entries are taken.
+        /// Size in bytes up to which entries are accepted.
         max: u64,
     },
     /// The request can't be decoded: another version made it, or it is damaged.

@@ -11,7 +11,7 @@ const FIRST: Duration = Duration::from_millis(20);
 pub(crate) fn retry_delays(max: Duration) -> impl Iterator<Item = Duration> + Send + 'static {
     (0_u32..).map(move |attempt| {
         let bound = (FIRST * (1 << attempt.min(16))).min(max);
-        // Where the system gives no random number, the delay is not spread.
+        // If the system provides no random number, the delay has no jitter.
         let spread = getrandom::u32().unwrap_or(u32::MAX);
         bound / 2 + (bound / 2).mul_f64(f64::from(spread) / f64::from(u32::MAX))
     })

@@ -38,7 +38,7 @@ use crate::spoken_levels::check_state;
 /// Timeout of confirming, for a reader on another server, that this one leads.
 const READ_INDEX_WAIT: Duration = Duration::from_secs(2);
 
-/// Most appends of one stream that are processed at once.
+/// Maximum number of appends of one stream that are processed concurrently.
 const PIPELINE: usize = 64;
 
 /// Server of the other servers' requests.
@@ -52,7 +52,7 @@ pub(crate) struct RpcServer {
     pub(crate) snapshot_receiver: SnapshotReceiver,
     pub(crate) snapshot_bytes_max: u64,
     pub(crate) log_limit: LogLimit,
-    /// Feature levels that this server speaks.
+    /// Feature levels that this server supports.
     pub(crate) levels: LevelRange,
 }
 
@@ -66,8 +66,8 @@ fn stopped(error: &impl ToString) -> PeerRefusal {
     PeerRefusal::Stopped { why: error.to_string() }
 }
 
-/// Checks a snapshot that has arrived whole, and decodes it. Blocks. openraft stops at a snapshot that contradicts its
-/// announcement, so it is checked before.
+/// Verifies and decodes a completely received snapshot. Blocks. openraft would stop on a snapshot that contradicts its
+/// announced metadata, so that is checked here first.
 fn read_snapshot(
     body: Bytes,
     piece: &Piece,
@@ -81,7 +81,7 @@ fn read_snapshot(
     let contents = snapshot_contents::decode(&body, &peer_client.cluster_id)
         .and_then(|contents| check_state(levels, &contents.state).map(|()| contents))
         .map_err(|why| {
-            // It is what the leader sent, whole: this version can't read it, now or later.
+            // The checksum matches, so this is what the leader sent: this version will never be able to read it.
             peer_client.end(format!("a snapshot of the leader can't be read: {why}"));
             unreadable(why)
         })?;
@@ -110,7 +110,7 @@ impl RpcServer {
         answered.unwrap_or_else(|refusal| envelope::refuse(&refusal))
     }
 
-    /// Checks that the sender is who the request names, means this server, and was not removed.
+    /// Checks that the sender is who the request names, addresses this server, and was not removed.
     fn check(&self, from: u64, envelope: &Envelope) -> Refused<()> {
         let peer_client = &self.peer_client;
         if envelope.cluster_id != peer_client.cluster_id {
@@ -141,7 +141,8 @@ impl RpcServer {
         Ok(())
     }
 
-    /// Returns whether a removed server still leads: a leader that removed itself goes on until it has handed over.
+    /// Returns whether a removed server still leads: a leader that removed itself keeps leading until it has handed
+    /// over.
     fn hands_over(&self, from: u64, kind: RequestKind) -> bool {
         let leader = self.raft.server_metrics().borrow_watched().current_leader;
         matches!(kind, RequestKind::Append | RequestKind::TransferLeader) && leader == Some(from)
@@ -202,8 +203,8 @@ impl RpcServer {
     }
 
     /// Reads an append request, and notes what the leader knows of the other servers. An entry of the leader that this
-    /// version can't read ends this server's log, before anything of it has changed: it could neither follow nor vote for
-    /// what it does not know.
+    /// version can't read stops this server's log before anything has changed: the server could neither apply nor vote
+    /// for an entry that it does not understand.
     fn read_append(
         &self,
         envelope: &Envelope,
@@ -226,7 +227,7 @@ impl RpcServer {
         Ok(request)
     }
 
-    /// Appends entries, and answers when they are durable. Also returns whether a stream goes on after this answer.
+    /// Appends entries, and answers when they are durable. Also returns whether a stream continues after this answer.
     async fn append(&self, request: AppendEntriesRequest<Types>) -> Refused<(Bytes, bool)> {
         if !request.entries.is_empty()
             && let Some(FullLog { bytes, max }) = self.log_limit.exceeded()
@@ -254,7 +255,7 @@ impl RpcServer {
         Ok((envelope::answer(|put| messages::put_appended(put, &result)), result.is_ok()))
     }
 
-    /// Ends this server's log, before anything of it has changed, if the leader lacks entries that were committed.
+    /// Stops this server's log, before anything has changed, if the leader is missing committed entries.
     fn keep_committed(
         &self,
         vote: &Vote,
@@ -288,14 +289,14 @@ impl RpcServer {
             _ => self.raft.vote(request).await,
         };
         let answer = answer.map_err(|error| stopped(&error))?;
-        // A server that is cut off asks by pre-votes again and again.
+        // Don't log pre-votes: a partitioned server sends them again and again.
         if !answer.vote_granted && envelope.kind != RequestKind::PreVote {
             tracing::info!(candidate = envelope.from, term, "rejected a vote request");
         }
         Ok(envelope::answer(|put| messages::put_voted(put, &answer)))
     }
 
-    /// Takes a piece of a snapshot; installs the snapshot when it is complete.
+    /// Accepts a chunk of a snapshot; installs the snapshot when it is complete.
     async fn take_piece(&self, piece: Piece) -> Refused<PieceAnswer> {
         let own = self.raft.with_raft_state(|state| *state.vote_ref()).await;
         let own = own.map_err(|error| stopped(&error))?;
@@ -309,7 +310,7 @@ impl RpcServer {
         };
         let (vote, meta) = (piece.vote, piece.meta.clone());
         let (peer_client, levels) = (Arc::clone(&self.peer_client), self.levels);
-        // A snapshot may be large, and heartbeats are answered meanwhile.
+        // Decode on a blocking thread: a snapshot may be large, and heartbeats must be answered meanwhile.
         let read = move || read_snapshot(body, &piece, &peer_client, levels);
         let handle = spawn_blocking(read).await;
         let index = meta.last_log_id.map_or(0, |id| id.index);
@@ -359,7 +360,8 @@ impl RpcServer {
         };
         let answers = requests.map(move |request| {
             let rpc_server = Arc::clone(&self);
-            // openraft gets the requests in the order in which they are first polled: no budget may interfere.
+            // openraft gets the requests in the order in which they are first polled: tokio's cooperative budget must
+            // not reorder them.
             unconstrained(async move {
                 let (envelope, body) = Envelope::open(request).map_err(unreadable)?;
                 rpc_server.check(from, &envelope)?;

@@ -37,7 +37,7 @@ pub(crate) enum Received {
 }
 
 impl SnapshotReceiver {
-    /// Takes a piece. Pieces of another snapshot are dropped.
+    /// Adds a chunk. The chunks received so far are dropped if they belong to another snapshot.
     pub(crate) fn take(&self, piece: &Piece, bytes_max: u64) -> Result<Received, PeerRefusal> {
         if piece.length > bytes_max {
             return Err(PeerRefusal::TooLong { bytes: piece.length, max: bytes_max });
@@ -50,7 +50,7 @@ impl SnapshotReceiver {
         };
         let mut arriving = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if arriving.as_ref().is_none_or(|part| part.name != name) {
-            // Room for all of it, so that growing copies nothing.
+            // Reserve the full length, so that the buffer is never reallocated.
             let room = usize::try_from(piece.length).unwrap_or(0);
             *arriving = Some(PartialSnapshot { name, bytes: Vec::with_capacity(room) });
         }

@@ -28,7 +28,7 @@ pub enum RequestKind {
     Hello,
 }
 
-/// Connections to a server, which must not wait for each other.
+/// The separate connections to a server, so that one kind of traffic does not block another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Lane {
     /// Heartbeats, votes, and other short requests that must be quick.
@@ -121,12 +121,12 @@ pub trait Transport: Send + Sync + 'static {
         deadline: Duration,
     ) -> TransportFuture;
 
-    /// Opens a stream of appends: several requests may be on their way before the first answer. Dropping the answers
-    /// ends the stream. If a request may be lost, the stream ends with an error: no request is skipped.
+    /// Opens a stream of appends: several requests may be in flight before the first answer. Dropping the answers ends
+    /// the stream. If a request may be lost, the stream ends with an error: no request is skipped.
     fn appends(&self, target: &Target, requests: AppendRequests) -> AppendAnswers;
 
-    /// Returns whether a server's process is surely gone: its host answers, and refuses every connection. Without an answer
-    /// that is not known, and so it is for a transport that can't tell.
+    /// Returns whether a server's process is surely gone: its host answers, and refuses every connection. False if the
+    /// host does not answer, or if the transport can't tell.
     fn is_gone(&self, _target: &Target) -> Pin<Box<dyn Future<Output = bool> + Send>> {
         Box::pin(std::future::ready(false))
     }

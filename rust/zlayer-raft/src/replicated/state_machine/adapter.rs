@@ -43,7 +43,8 @@ impl RaftStateMachine<Types> for StateMachine {
             if let Some(responder) = responder {
                 responder.send(outcome);
             }
-            // A follower that catches up applies thousands of entries in a row, on the thread that answers heartbeats.
+            // Yield now and then: a follower that catches up applies thousands of entries in a row, on the thread that
+            // answers heartbeats.
             consume_budget().await;
         }
         Ok(())
@@ -80,7 +81,7 @@ impl RaftStateMachine<Types> for StateMachine {
                 .snapshot_store
                 .save(meta, &|took| state_machine.pace(took), |to| to.write_all(&body))
                 .map_err(|error| io::Error::other(error.to_string()))?;
-            // Also the old state, which may be large, is dropped here and not on an async worker.
+            // The old state, which may be large, is also dropped here and not on an async worker.
             state_machine.replace(contents);
             Ok(())
         });

@@ -20,8 +20,8 @@ use crate::replicated::types::{LogEntry, Payload, StoredMembership};
 use crate::spoken_levels::check_apply;
 use crate::state_view::StateView;
 
-/// Share of the longest log in memory after which a snapshot is begun. Derived: the entries of two snapshots are kept,
-/// those that come while one is saved, and as many in reserve.
+/// A snapshot is begun at the latest when the log's memory limit divided by this has been applied. Memory holds the
+/// entries of two snapshots, those that arrive while one is saved, and as many again in reserve.
 const KEPT_SHARES: u64 = 4;
 
 /// A copy of the applied state, to be saved as a snapshot.
@@ -43,10 +43,10 @@ impl StateCopy {
     }
 }
 
-/// About the bytes of a small job in a snapshot.
+/// Approximate size of a small job in a snapshot, in bytes.
 const SERVICE_BYTES: u64 = 1_500;
 
-/// Removed services and jobs below which no snapshot is made for their sake.
+/// Minimum number of removed services and jobs that triggers a snapshot.
 const REMOVALS_MIN: u64 = 1_000;
 
 fn is_half_gone(removed: u64, snapshot_bytes: impl FnOnce() -> u64) -> bool {
@@ -64,15 +64,15 @@ pub(crate) struct StateMachineCore {
     pub(crate) snapshot_store: Arc<SnapshotStore>,
     applied: Mutex<AppliedMeta>,
     planted: PlantedRaftBug,
-    /// Feature levels that this server speaks.
+    /// Feature levels that this server supports.
     levels: LevelRange,
     /// Bytes applied since the last snapshot was begun.
     unsaved_bytes: AtomicU64,
-    /// Most services and jobs that there were since then.
+    /// Peak number of services and jobs since the last snapshot was begun.
     most_services: AtomicU64,
     /// Bytes after which a snapshot is begun.
     snapshot_bytes: u64,
-    /// Most bytes after which a snapshot is begun, however long snapshots are.
+    /// Upper bound of the snapshot threshold in bytes, however large snapshots are.
     threshold_max: u64,
     is_saving: AtomicBool,
     copies: Mutex<Option<SyncSender<StateCopy>>>,
@@ -124,7 +124,8 @@ impl StateMachineCore {
             Payload::Blank => Outcome::Done,
             Payload::Normal(command) => {
                 let command = command.take()?;
-                // That this server can read it was checked when it came; what it raises depends on the state.
+                // The command's own level was checked on arrival. The level that it raises the cluster to depends on
+                // the state.
                 if command.command.raises_to().is_some() {
                     let levels = self.levels;
                     self.view.with_state(|state| check_apply(levels, state, &command.command))?;
@@ -156,8 +157,8 @@ impl StateMachineCore {
         Ok(outcome)
     }
 
-    /// Returns whether so many services and jobs were removed that a snapshot would be about half as long as the last one. It
-    /// costs little then, and lets the log go that was kept for the larger state.
+    /// Returns whether so many services and jobs were removed that a snapshot would be about half as long as the last
+    /// one. A snapshot is then cheap, and allows purging the log that was kept for the larger state.
     fn has_shrunk(&self) -> bool {
         let count = self.view.with_state(State::service_count) as u64;
         let removed = self.most_services.fetch_max(count, Ordering::Relaxed).saturating_sub(count);
@@ -203,8 +204,8 @@ impl StateMachineCore {
         self.is_saving.store(false, Ordering::Release);
     }
 
-    /// Called between two pieces of a snapshot that is being saved, or read through, with the time that the last one took:
-    /// leaves the disk to the log for a while, unless so much was applied meanwhile that the next snapshot is due.
+    /// Pauses between two chunks of a snapshot that is being saved or read, given the time that the last chunk took.
+    /// This leaves the disk to the log, unless so much was applied meanwhile that the next snapshot is due.
     ///
     /// # Errors
     /// If the state machine was closed: nobody waits for the snapshot any more.
@@ -231,7 +232,7 @@ impl StateMachineCore {
         *self.copies() = None;
     }
 
-    /// Copies the state. Only the applying task may call this, so that both halves are of one moment.
+    /// Copies the state. Only the applying task may call this, so that the state and its metadata are consistent.
     pub(super) fn copy(&self) -> StateCopy {
         let mut applied = self.applied().clone();
         if self.planted.has(RaftBug::SnapshotWithoutMembers) {

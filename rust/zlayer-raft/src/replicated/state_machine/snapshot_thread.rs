@@ -1,4 +1,4 @@
-//! The thread that saves snapshots, beside the engine.
+//! The background thread that saves snapshots.
 
 use std::io;
 use std::sync::Arc;
@@ -10,8 +10,8 @@ use tokio::sync::mpsc::UnboundedSender;
 
 use crate::replicated::state_machine::core::{StateCopy, StateMachineCore};
 
-/// Pauses between two attempts to save a snapshot: the first, and the longest; each is twice the one before. Chosen: a
-/// full disk may have room again within seconds, and each attempt writes a whole snapshot.
+/// The first and the longest delay between attempts to save a snapshot; the delay doubles each time. A full disk may
+/// have space again within seconds, and each attempt writes a whole snapshot.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
@@ -36,7 +36,8 @@ pub(crate) fn start(
                     again_in_s = pause.as_secs(),
                     "the snapshot could not be saved; the log keeps growing, up to its limit"
                 );
-                // No copy comes while this one is not saved; the wait ends at once when the state machine is closed.
+                // No new copy arrives until this one is saved, so this is a sleep that ends early when the state
+                // machine is closed.
                 if matches!(copies.recv_timeout(pause), Err(RecvTimeoutError::Disconnected)) {
                     return;
                 }
