@@ -131,7 +131,7 @@ class ArtifactsInUse(TypedDict):
 
 
 class AvoidedNode(TypedDict):
-    """A node that gets no more tasks of a run. Its failures have cost no retries."""
+    """A node that gets no more tasks of a run. Failures on it were not counted against the retries."""
 
     node_id: int
     node_name: str
@@ -864,14 +864,14 @@ class OwnedItem(TypedDict):
 
 
 class OwnedWork(TypedDict):
-    """The work that goes on in the name of an owner."""
+    """The services and jobs that an owner has running, queued or scheduled."""
 
     items: list[OwnedItem]
     total: int
 
 
 class OwnerUsage(TypedDict):
-    """What one owner has reserved in one project, times the time for which it was reserved."""
+    """The resources that one owner has reserved in one project, multiplied by the time for which they were reserved."""
 
     project: str
     owner: str
@@ -881,7 +881,7 @@ class OwnerUsage(TypedDict):
 
 
 class PartChanged(TypedDict):
-    """A service or job that a request about its application concerned."""
+    """A service or job that a change of its application affected."""
 
     name: str
     kind: Literal["service", "job"]
@@ -1225,7 +1225,7 @@ class Restart(TypedDict):
 
 
 class RevivedRun(TypedDict):
-    """A run that a retry has brought back."""
+    """A run that a retry has queued again."""
 
     job: str
     run: int
@@ -1495,7 +1495,7 @@ class TaskEndExit(TypedDict):
 
 
 class TaskEndNoOutput(TypedDict):
-    """It exited with 0, but its outputs could not be kept, for this reason."""
+    """The task exited with 0, but its outputs could not be stored, for this reason."""
 
     no_output: str
 
@@ -1513,7 +1513,7 @@ class TaskEndSignal(TypedDict):
 
 
 class TaskRow(TypedDict):
-    """Consecutive tasks of which the same is known. Tasks that have ended have a node and times in runs of up to 1,001 tasks."""
+    """Consecutive tasks with the same state. Ended tasks have a node and timestamps only in runs of up to 1,001 tasks."""
 
     first: int
     last: int
@@ -1630,7 +1630,7 @@ class Update(TypedDict):
 
 
 class Usage(TypedDict):
-    """What attempts have used."""
+    """Resource usage of attempts."""
 
     cpu_ms: int
     peak_bytes: int
@@ -1868,7 +1868,7 @@ class ApplicationMember(TypedDict):
 
 
 class ApplicationSummary(TypedDict):
-    """An application in a line."""
+    """A summary of an application."""
 
     name: str
     verdict: Verdict

@@ -29,26 +29,11 @@ from zlayer_native.model.generated.spec import Spec
 from zlayer_native.model.generated.views import VolumeUse
 
 
-class Transferred(TypedDict):
-    """The new leader."""
-
-    leader: int
-
-
-class ArtifactFile(TypedDict):
-    """An artifact, and its place on this server's disk."""
-
-    size: int
-    """Size in bytes."""
-    path: str
-    """Where this server has the file, or would put it."""
-
-
 class BackupTrust(TypedDict):
     """The servers and the CAs of the cluster that a backup was saved from."""
 
     servers: dict[str, list[str]]
-    """Addresses, `host:port`, of each server by its id, in digits: for servers, and for workers."""
+    """By server id in decimal, the server's `host:port` for other servers and for workers."""
     cas: list[str]
     """Certificates of its CAs, PEM: two during a rotation; an empty text before the first one."""
 
@@ -61,7 +46,7 @@ class BackupWork(TypedDict):
     unfinished: list[str]
     """Jobs with a run that had not ended."""
     due: dict[str, int]
-    """Jobs whose schedule has been due since, each with the first such time."""
+    """Jobs whose schedule has come due since the backup, each with the first missed time."""
     volumes: list[str]
     """
     Named volumes of all projects, by qualified name. The backup has their records, and none
@@ -86,10 +71,10 @@ class SecretRecord(TypedDict):
     """Earlier values that replicas still use, or that a rollout may return to."""
 
 
-class LocksRenewed(TypedDict):
-    """The locks that are no longer held."""
+class Transferred(TypedDict):
+    """The new leader."""
 
-    gone: list[HeldLock]
+    leader: int
 
 
 class BackupHeader(TypedDict):
@@ -114,11 +99,23 @@ class BackupHeader(TypedDict):
     """
 
 
+class ArtifactFile(TypedDict):
+    """An artifact, and its path on this server's disk."""
+
+    size: int
+    """Size in bytes."""
+    path: str
+    """Where this server has the file, or would put it."""
+
+
+class LocksRenewed(TypedDict):
+    """The locks that are no longer held."""
+
+    gone: list[HeldLock]
+
+
 class AdminRequestAdd(TypedDict):
-    """
-    Add a new server as a learner: it gets the log and does not vote. Carried out by the
-    leader, as those below.
-    """
+    """Add a new server as a learner, which receives the log and does not vote."""
 
     add: MemberOptions
 
@@ -130,93 +127,93 @@ class AdminRequestMove(TypedDict):
 
 
 class AdminRequestChangeService(TypedDict):
-    """Change a service. Answered by a document: what was changed, or would be."""
+    """Change a service or job. The response describes the change, also in a dry run."""
 
     change_service: Change
 
 
 class AdminRequestServices(TypedDict):
-    """List the services. Answered by a document."""
+    """List the services."""
 
     services: ServicesQuery
 
 
 class AdminRequestService(TypedDict):
-    """Look at one service. Answered by a document."""
+    """Get one service."""
 
     service: ServiceQuery
 
 
+class AdminRequestJobs(TypedDict):
+    """List the jobs."""
+
+    jobs: JobsQuery
+
+
+class AdminRequestJob(TypedDict):
+    """Get one job, or wait for its next change."""
+
+    job: JobQuery
+
+
+class AdminRequestQueue(TypedDict):
+    """List the running and waiting work."""
+
+    queue: QueueQuery
+
+
+class AdminRequestUsage(TypedDict):
+    """Sum up the usage of projects and owners."""
+
+    usage: AccountingQuery
+
+
+class AdminRequestReadLogs(TypedDict):
+    """
+    Read a part of a replica's output. The response is null if no server has a session with
+    its worker.
+    """
+
+    read_logs: LogsQuery
+
+
+class AdminRequestServiceNews(TypedDict):
+    """
+    Wait for changes of all services in the leader's feed. Followers send this if they or the
+    leader are older than 0.4.0.
+    """
+
+    service_news: TablePosition
+
+
 class AdminRequestChangeApplication(TypedDict):
     """
-    Release, roll back or remove an application. Answered by a document: what was changed, or
-    would be.
+    Release, roll back or remove an application. The response describes the change, also in a
+    dry run.
     """
 
     change_application: ApplicationRequest
 
 
 class AdminRequestApplications(TypedDict):
-    """List the applications. Answered by a document."""
+    """List the applications."""
 
     applications: ApplicationsQuery
 
 
 class AdminRequestApplication(TypedDict):
-    """Look at one application. Answered by a document."""
+    """Get one application."""
 
     application: ApplicationQuery
 
 
 class AdminRequestSources(TypedDict):
     """
-    List what was applied from the files of a folder, as this server knows it. Answered by a
-    document.
+    List the services and jobs that were applied from the files of a folder, from this
+    server's state.
     """
 
     sources: SourcesQuery
-
-
-class AdminRequestJobs(TypedDict):
-    """List the jobs. Answered by a document."""
-
-    jobs: JobsQuery
-
-
-class AdminRequestQueue(TypedDict):
-    """List what runs and waits. Answered by a document."""
-
-    queue: QueueQuery
-
-
-class AdminRequestUsage(TypedDict):
-    """Sum up what projects and owners have used. Answered by a document."""
-
-    usage: AccountingQuery
-
-
-class AdminRequestJob(TypedDict):
-    """Look at one job, or wait for its next change. Answered by a document."""
-
-    job: JobQuery
-
-
-class AdminRequestServiceNews(TypedDict):
-    """
-    Wait for changes of services since a position; all 0 for all services. Answered by a
-    document.
-    """
-
-    service_news: TablePosition
-
-
-class AdminRequestReadLogs(TypedDict):
-    """
-    Read a part of a replica's output. Answered by a document, of the server that the worker
-    has a session with; null on another one.
-    """
-
-    read_logs: LogsQuery
 
 
 class JoiningServer(TypedDict):
@@ -243,8 +240,17 @@ class PeerListsView(TypedDict):
     """
 
 
+class Disk(TypedDict):
+    """The file system of a data folder."""
+
+    used_bytes: int
+    """Bytes in use."""
+    free_bytes: int
+    """Bytes that a process without privileges can still write."""
+
+
 class FoundCopy(TypedDict):
-    """A copy that no record names."""
+    """A copy on a disk that has no record."""
 
     node_id: int
     node_name: str
@@ -252,7 +258,7 @@ class FoundCopy(TypedDict):
 
 
 class VolumeRecord(TypedDict):
-    """A named volume, with what an operation on it has to know."""
+    """A named volume, with the facts that an operation on it needs."""
 
     slot: int
     name: str
@@ -260,9 +266,9 @@ class VolumeRecord(TypedDict):
     id: int
     """Id of its copy; 0 if it has none yet."""
     failed_moves: int
-    """A mark as superseded is void if its number is lower than this."""
+    """Number of failed moves. A copy's "superseded" mark is void if the mark's number is lower."""
     is_held: bool
-    """An operation keeps its slot stopped."""
+    """Whether an operation is keeping its slot stopped."""
     state: VolumeUse
     has_data: bool | None
     """Whether its worker has reported its data; null if that is not known."""
@@ -275,15 +281,6 @@ class TiedSlot(TypedDict):
     slot: int
     name: str
     """Name of one of its volumes."""
-
-
-class Disk(TypedDict):
-    """The file system of a data folder."""
-
-    used_bytes: int
-    """Bytes in use."""
-    free_bytes: int
-    """Bytes that a process without privileges can still write."""
 
 
 class ArtifactInUse(TypedDict):
@@ -313,7 +310,7 @@ class AdminRequestRemoveFields(TypedDict):
     id: int
     """Id of the server."""
     actor: NotRequired[str]
-    """Who asked for it, for the event; may be empty."""
+    """Name of the caller, for the event; may be empty."""
     even_with_volumes: NotRequired[bool]
     """Remove the server even if its node has named volumes."""
     even_without_quorum: NotRequired[bool]
@@ -333,19 +330,23 @@ class AdminRequestMembersFields(TypedDict):
     pass
 
 
+class AdminRequestClockFields(TypedDict):
+    pass
+
+
+class AdminRequestSnapshotFields(TypedDict):
+    path: str
+    """Path of the file."""
+
+
 class AdminRequestHealthFields(TypedDict):
     project: NotRequired[str | None]
-    """Of services and jobs, judge only those of this project."""
+    """Include only the services and jobs of this project."""
 
 
 class AdminRequestObservedFields(TypedDict):
     ids: list[int]
     """Ids of the nodes."""
-
-
-class AdminRequestRenewLocksFields(TypedDict):
-    items: list[HeldLock]
-    """The locks."""
 
 
 class DrainQuery(TypedDict):
@@ -357,27 +358,6 @@ class DrainQuery(TypedDict):
     """Whether the drain stops all replicas at once."""
     keep_serving: bool
     """Whether the drain waits for all replicas that have no other place."""
-
-
-class ServiceWatchQuery(TypedDict):
-    """Which changes of services a watch waits for."""
-
-    after: TablePosition
-    """How far it has read."""
-    names: list[str]
-    """Qualified names of the services; empty for all."""
-    names_only: NotRequired[bool]
-    """
-    Only tell which services change, each as a change without an item. No server keeps any
-    replicas for that.
-    """
-    port: NotRequired[str | None]
-    """
-    Only the services that have a port of this name now. It suits a listing, and not a lasting
-    watch.
-    """
-    project: NotRequired[str | None]
-    """Without `names`: only the services of this project."""
 
 
 class NodeReplicasQuery(TypedDict):
@@ -393,24 +373,55 @@ class AdminRequestReplicaCountsFields(TypedDict):
     pass
 
 
+class AdminRequestProbeSessionFields(TypedDict):
+    node_id: int
+    """Id of the worker's node."""
+
+
 class StreamQuery(TypedDict):
-    """Which stream a worker is asked to bring."""
+    """The stream that a worker is asked to open."""
 
     node_id: int
     """Id of the worker."""
     server: int
     """Id of the server at which the caller waits."""
     id: int
-    """Number under which it waits."""
+    """The number that identifies the stream at that server."""
 
 
-class AdminRequestProbeSessionFields(TypedDict):
-    node_id: int
-    """Id of its node."""
+class ServiceWatchQuery(TypedDict):
+    """Which changes of services a watch waits for."""
+
+    after: TablePosition
+    """The position after which changes are wanted."""
+    names: list[str]
+    """Qualified names of the services; empty for all."""
+    catch_up: NotRequired[bool]
+    """
+    Try again to catch up with the leader, after a stale page. The response then comes within
+    a few seconds.
+    """
+    names_only: NotRequired[bool]
+    """
+    Only report which services change, each as a change without an item. No server then needs
+    to track their replicas.
+    """
+    port: NotRequired[str | None]
+    """
+    Only the services that currently have a port with this name. Meant for a single listing,
+    and not for a lasting watch.
+    """
+    project: NotRequired[str | None]
+    """Without `names`: only the services of this project."""
 
 
 class AdminRequestArtifactsFields(TypedDict):
     pass
+
+
+class AdminRequestRenewLocksFields(TypedDict):
+    items: list[HeldLock]
+    """The locks."""
 
 
 class KeptCode(TypedDict):
@@ -419,27 +430,18 @@ class KeptCode(TypedDict):
     hash: str
     """SHA-256 of the code."""
     owner: str
-    """SHA-256 of the API token that asked for it."""
+    """SHA-256 of the API token that requested the code."""
     session: str
-    """Secret of the session that it is exchanged for."""
+    """Secret of the session that the code is exchanged for."""
     ttl_ms: int
-    """How long it can be used, milliseconds."""
+    """Lifetime of the code, in milliseconds."""
 
 
 class AdminRequestTakeCodeFields(TypedDict):
     server: int
-    """Id of that server."""
+    """Id of the server that stores the code."""
     hash: str
     """SHA-256 of the code."""
-
-
-class AdminRequestClockFields(TypedDict):
-    pass
-
-
-class AdminRequestSnapshotFields(TypedDict):
-    path: str
-    """Path of the file."""
 
 
 MemberRole: TypeAlias = Literal["leader", "voter", "learner", "node"]
@@ -475,7 +477,7 @@ class Announced(TypedDict):
 
 
 class ServiceSelection(TypedDict):
-    """Services, whether they exist or not. The default has none."""
+    """A set of services, which need not exist. The default is empty."""
 
     all: bool
     """Every service of the cluster."""
@@ -486,34 +488,7 @@ class ServiceSelection(TypedDict):
 
 
 ArtifactVerb: TypeAlias = Literal["find", "fetch", "admit", "reserve", "replicate"]
-"""What is asked about an artifact."""
-
-
-class DisksView(TypedDict):
-    """The volumes on the workers' disks, compared with their records."""
-
-    identifies: bool
-    """Every server reads the identities of volumes."""
-    found: list[FoundCopy]
-    """Copies that no record names."""
-    missing: list[str]
-    """
-    Volumes whose workers do not have their data, as qualified `SERVICE.SLOT.NAME`; a shared
-    one's service is `_NAME`.
-    """
-    records: list[VolumeRecord]
-    """The records of the service that was asked for."""
-    is_per_node: bool
-    """That service is of the kind `per_node`."""
-    target: int | None
-    """The node that the slot could move to; null if there is none, or the service was removed."""
-    obstacle: str
-    """
-    Why there is none, or why the announced declarations can't be applied together; otherwise
-    empty.
-    """
-    tied: list[TiedSlot]
-    """The other slots that have to move with it, because of shared volumes."""
+"""An operation on an artifact."""
 
 
 class WallClock(TypedDict):
@@ -526,6 +501,33 @@ class WallClock(TypedDict):
     commit: str
 
 
+class DisksView(TypedDict):
+    """The volumes on the workers' disks, compared with their records."""
+
+    identifies: bool
+    """Whether the feature level is high enough for volumes to have identities."""
+    found: list[FoundCopy]
+    """Copies on disks that have no record."""
+    missing: list[str]
+    """
+    Volumes whose workers do not have their data, as qualified `SERVICE.SLOT.NAME`; a shared
+    one's service is `_NAME`.
+    """
+    records: list[VolumeRecord]
+    """The records of the requested service."""
+    is_per_node: bool
+    """Whether the requested service is of the kind `per_node`."""
+    target: int | None
+    """The node that the slot could move to; null if there is none, or the service was removed."""
+    obstacle: str
+    """
+    Why there is no target, or why the announced declarations can't be applied together;
+    otherwise empty.
+    """
+    tied: list[TiedSlot]
+    """The other slots that have to move with the slot, because of shared volumes."""
+
+
 class ArtifactsInUse(TypedDict):
     """The artifacts used by retained service versions."""
 
@@ -534,150 +536,129 @@ class ArtifactsInUse(TypedDict):
 
 
 class AdminRequestForm(TypedDict):
-    """Form a cluster of these servers, this one among them. All others must be up and new."""
+    """Form a cluster of these servers, including this one. All others must be running and new."""
 
     form: AdminRequestFormFields
 
 
 class AdminRequestPromote(TypedDict):
-    """Make learners voters, once they have caught up."""
+    """Promote learners to voters, once they have caught up."""
 
     promote: AdminRequestPromoteFields
 
 
 class AdminRequestRemove(TypedDict):
-    """Remove a server for good."""
+    """Remove a server permanently."""
 
     remove: AdminRequestRemoveFields
 
 
 class AdminRequestTransfer(TypedDict):
-    """Transfer the leadership. Answered by a document: `leader` is the id of the new leader."""
+    """Transfer the leadership."""
 
     transfer: AdminRequestTransferFields
 
 
 class AdminRequestBarrier(TypedDict):
-    """
-    Wait until reads on this server see everything that any server acknowledged before. On any
-    server.
-    """
+    """Wait until reads on this server see every write that any server acknowledged before."""
 
     barrier: AdminRequestBarrierFields
 
 
 class AdminRequestMembers(TypedDict):
-    """The members, as the leader sees them. Answered by a document."""
+    """List the servers, as the leader sees them."""
 
     members: AdminRequestMembersFields
 
 
-class AdminRequestHealth(TypedDict):
-    """Judge the cluster's health. Answered by a document, also without a leader."""
-
-    health: AdminRequestHealthFields
-
-
-class AdminRequestObserved(TypedDict):
-    """
-    Tell what the leader observes of nodes, such as heartbeats. Answered by a document, by the
-    ids as text.
-    """
-
-    observed: AdminRequestObservedFields
-
-
-class AdminRequestRenewLocks(TypedDict):
-    """
-    Renew the leases of locks. Answered by a document: `gone` are the locks that are no longer
-    held.
-    """
-
-    renew_locks: AdminRequestRenewLocksFields
-
-
-class AdminRequestPreviewDrain(TypedDict):
-    """Tell which replicas a drain finds no other place for. Answered by a document."""
-
-    preview_drain: DrainQuery
-
-
-class AdminRequestServiceWatch(TypedDict):
-    """
-    The same from this server's copy, which all its watches share. Never sent to another
-    server.
-    """
-
-    service_watch: ServiceWatchQuery
-
-
-class AdminRequestNodeReplicas(TypedDict):
-    """List the replicas of services on a node. Answered by a document."""
-
-    node_replicas: NodeReplicasQuery
-
-
-class AdminRequestReplicaCounts(TypedDict):
-    """
-    Count the replicas of each node, as this server knows them. Answered by a document: pairs
-    of id and count.
-    """
-
-    replica_counts: AdminRequestReplicaCountsFields
-
-
-class AdminRequestOpenStream(TypedDict):
-    """
-    Ask a worker to bring a stream. Answered by whether its version can; null if it has no
-    session.
-    """
-
-    open_stream: StreamQuery
-
-
-class AdminRequestProbeSession(TypedDict):
-    """
-    Ask a worker for a heartbeat, for another server. Answered by whether it has a session
-    here, and sent one.
-    """
-
-    probe_session: AdminRequestProbeSessionFields
-
-
-class AdminRequestArtifacts(TypedDict):
-    """List the artifacts that are in use, as this server knows them. Answered by a document."""
-
-    artifacts: AdminRequestArtifactsFields
-
-
-class AdminRequestKeepCode(TypedDict):
-    """Keep a one-time code of the dashboard on this server."""
-
-    keep_code: KeptCode
-
-
-class AdminRequestTakeCode(TypedDict):
-    """
-    Use up a one-time code, on the server that keeps it. Answered by a document: its session,
-    or null.
-    """
-
-    take_code: AdminRequestTakeCodeFields
-
-
 class AdminRequestClock(TypedDict):
-    """Read this server's wall clock, for another server. Answered by a document: `wall_ms`."""
+    """Read a server's wall clock. Servers send this to each other."""
 
     clock: AdminRequestClockFields
 
 
 class AdminRequestSnapshot(TypedDict):
-    """
-    Save a backup of everything acknowledged by now in a new file on this server's machine.
-    Answered by a document.
-    """
+    """Save a backup of all acknowledged writes in a new file on this server's machine."""
 
     snapshot: AdminRequestSnapshotFields
+
+
+class AdminRequestHealth(TypedDict):
+    """Get the cluster's health. There is a response also without a leader."""
+
+    health: AdminRequestHealthFields
+
+
+class AdminRequestObserved(TypedDict):
+    """Get what the leader observes of nodes, such as their heartbeats, by node id."""
+
+    observed: AdminRequestObservedFields
+
+
+class AdminRequestPreviewDrain(TypedDict):
+    """List the replicas for which a drain would find no other node."""
+
+    preview_drain: DrainQuery
+
+
+class AdminRequestNodeReplicas(TypedDict):
+    """List the replicas of services on a node."""
+
+    node_replicas: NodeReplicasQuery
+
+
+class AdminRequestReplicaCounts(TypedDict):
+    """Count the replicas of each node in this server's state, as pairs of node id and count."""
+
+    replica_counts: AdminRequestReplicaCountsFields
+
+
+class AdminRequestProbeSession(TypedDict):
+    """
+    Ask a worker for a heartbeat. The response is true if the worker has a session with this
+    server and sent one. Servers send this to each other.
+    """
+
+    probe_session: AdminRequestProbeSessionFields
+
+
+class AdminRequestOpenStream(TypedDict):
+    """
+    Ask a worker to open a stream. The response is false if the worker is too old, and null if
+    it has no session.
+    """
+
+    open_stream: StreamQuery
+
+
+class AdminRequestServiceWatch(TypedDict):
+    """Wait for changes of some services in this server's copy of the feed."""
+
+    service_watch: ServiceWatchQuery
+
+
+class AdminRequestArtifacts(TypedDict):
+    """List the artifacts that are in use, from this server's state."""
+
+    artifacts: AdminRequestArtifactsFields
+
+
+class AdminRequestRenewLocks(TypedDict):
+    """Renew the leases of locks. The response lists the locks that are no longer held."""
+
+    renew_locks: AdminRequestRenewLocksFields
+
+
+class AdminRequestKeepCode(TypedDict):
+    """Store a one-time sign-in code of the dashboard on this server."""
+
+    keep_code: KeptCode
+
+
+class AdminRequestTakeCode(TypedDict):
+    """Redeem a one-time sign-in code. The response is its session, or null."""
+
+    take_code: AdminRequestTakeCodeFields
 
 
 class Member(TypedDict):
@@ -760,14 +741,17 @@ class StrandedReplica(TypedDict):
 
 
 class VolumesQuery(TypedDict):
-    """Which volumes to tell of."""
+    """Which volumes to list."""
 
     service: NotRequired[str | None]
-    """Only those of the service with this qualified name, and also their records."""
+    """
+    Only the volumes of the service with this qualified name. The response then includes their
+    records.
+    """
     move_slot: NotRequired[int | None]
     """Find a node that this slot of the service could move to."""
     move_to: NotRequired[int | None]
-    """The only node to consider for that."""
+    """The only node to consider for that move."""
     announced: NotRequired[list[Announced]]
     """
     Declarations of one project that are about to be applied: check that they can share their
@@ -776,18 +760,21 @@ class VolumesQuery(TypedDict):
 
 
 class SelectedNewsQuery(TypedDict):
-    """What a follower wants of the leader's table of services."""
+    """A follower's request for the leader's table of services."""
 
     after: NotRequired[TablePosition | None]
-    """How far it has read; none to ask only where the table ends, once it is up to date."""
+    """
+    The position after which changes are wanted; none to get only the end of the table, once
+    it is up to date.
+    """
     selection: ServiceSelection
     """The services that the table must have."""
 
 
 class ArtifactRequest(TypedDict):
     """
-    A request about one artifact. The server that gets it carries it out, and answers with the
-    file's place on its disk.
+    A request about one artifact. The receiving server handles it, and responds with the
+    file's path on its disk.
     """
 
     sha256: str
@@ -795,7 +782,7 @@ class ArtifactRequest(TypedDict):
     size: NotRequired[int]
     """Its size in bytes; `find` and `fetch` ignore it."""
     verb: ArtifactVerb
-    """What is asked."""
+    """The operation."""
 
 
 class MembersView(TypedDict):
@@ -862,22 +849,22 @@ class DrainPreview(TypedDict):
 
 
 class AdminRequestVolumes(TypedDict):
-    """Tell which volumes are on the workers' disks. Answered by a document."""
+    """List the volumes on the workers' disks."""
 
     volumes: VolumesQuery
 
 
 class AdminRequestSelectedNews(TypedDict):
-    """
-    The same for the services that are watched anywhere, from a leader that has feature level
-    7.
-    """
+    """Wait for changes of the watched services in the leader's feed. Followers send this."""
 
     selected_news: SelectedNewsQuery
 
 
 class AdminRequestArtifact(TypedDict):
-    """Find, fetch, admit or replicate an artifact. Answered by a document."""
+    """
+    Find, fetch, admit or replicate an artifact. `server::within` checks which project it
+    belongs to.
+    """
 
     artifact: ArtifactRequest
 
@@ -891,36 +878,36 @@ AdminRequest: TypeAlias = (
     | AdminRequestTransfer
     | AdminRequestBarrier
     | AdminRequestMembers
+    | AdminRequestClock
+    | AdminRequestSnapshot
     | AdminRequestHealth
     | AdminRequestObserved
-    | AdminRequestRenewLocks
+    | AdminRequestPreviewDrain
+    | AdminRequestNodeReplicas
+    | AdminRequestReplicaCounts
+    | AdminRequestProbeSession
+    | AdminRequestVolumes
     | AdminRequestChangeService
     | AdminRequestServices
     | AdminRequestService
+    | AdminRequestJobs
+    | AdminRequestJob
+    | AdminRequestQueue
+    | AdminRequestUsage
+    | AdminRequestReadLogs
+    | AdminRequestOpenStream
+    | AdminRequestServiceWatch
+    | AdminRequestSelectedNews
+    | AdminRequestServiceNews
     | AdminRequestChangeApplication
     | AdminRequestApplications
     | AdminRequestApplication
     | AdminRequestSources
-    | AdminRequestJobs
-    | AdminRequestQueue
-    | AdminRequestUsage
-    | AdminRequestVolumes
-    | AdminRequestPreviewDrain
-    | AdminRequestJob
-    | AdminRequestServiceNews
-    | AdminRequestSelectedNews
-    | AdminRequestServiceWatch
-    | AdminRequestNodeReplicas
-    | AdminRequestReplicaCounts
-    | AdminRequestReadLogs
-    | AdminRequestOpenStream
-    | AdminRequestProbeSession
     | AdminRequestArtifact
     | AdminRequestArtifacts
+    | AdminRequestRenewLocks
     | AdminRequestKeepCode
     | AdminRequestTakeCode
-    | AdminRequestClock
-    | AdminRequestSnapshot
 )
 """
 A request to [`crate::server::ServerNode::admin_request`]. As JSON: `{"remove": {"id":

@@ -27,7 +27,7 @@ class SourcesQuery(TypedDict):
     """The services and jobs that were applied from the files of one folder."""
 
     folder: str
-    """What stands for the folder: the part of a source before its `/`."""
+    """Identifies the folder: the part of a source before its `/`."""
     project: NotRequired[str | None]
     """Name of the project; none for `default`."""
 
@@ -36,11 +36,11 @@ PlainApplicationVerb: TypeAlias = Literal["remove"]
 
 
 ReleaseStatus: TypeAlias = Literal["rolling", "succeeded", "failed", "superseded"]
-"""How a release stands."""
+"""The state of a release."""
 
 
 PartKind: TypeAlias = Literal["service", "job"]
-"""What a member is."""
+"""The kind of a member."""
 
 
 MemberStanding: TypeAlias = Literal["released", "changed", "left_over", "missing"]
@@ -73,22 +73,22 @@ class ApplicationMember(TypedDict):
     name: str
     """Name of the service or job, within the project."""
     kind: PartKind
-    """What it is."""
+    """Whether it is a service or a job."""
     version: int | None
     """The version that it runs or rolls out; null if it was removed."""
     standing: MemberStanding
-    """How it stands to the release that is in force."""
+    """How it relates to the release that is in force."""
     verdict: Verdict
     """Health of the service or job itself."""
 
 
 class PartChanged(TypedDict):
-    """A service or job that a request about its application concerned."""
+    """A service or job that a change of its application affected."""
 
     name: str
     """Name of the service or job, within the project."""
     kind: PartKind
-    """What it is."""
+    """Whether it is a service or a job."""
     action: PartAction
     """What was done."""
     version: int
@@ -96,7 +96,7 @@ class PartChanged(TypedDict):
     revision: int
     """Revision of the service or job after the request."""
     run: int | None
-    """Of a job without a schedule, its newest run; otherwise null."""
+    """For a job without a schedule, its newest run; otherwise null."""
 
 
 class Sourced(TypedDict):
@@ -105,7 +105,7 @@ class Sourced(TypedDict):
     name: str
     """Name of the service or job, within the project."""
     kind: PartKind
-    """What it is."""
+    """Whether it is a service or a job."""
     source: str
     """`FOLDER/FILE`, as `apply` gave it."""
 
@@ -122,11 +122,11 @@ class ReleasePart(TypedDict):
     name: str
     """Name of the service or job, within the project."""
     kind: PartKind
-    """What it is."""
+    """Whether it is a service or a job."""
     version: int
     """The version that the release gave it."""
     run: int | None
-    """Of a job without a schedule, its newest run then; otherwise null."""
+    """For a job without a schedule, its newest run at the time of the release; otherwise null."""
     changed: bool
     """Whether the release has changed it."""
 
@@ -156,7 +156,7 @@ class ApplicationChanged(TypedDict):
     left_over: list[str]
     """Members that are not in the release, and stay."""
     notes: list[str]
-    """Remarks for people."""
+    """Human-readable notes."""
 
 
 class SourcesPage(TypedDict):
@@ -180,9 +180,12 @@ class ReleaseView(TypedDict):
     returned_to: int | None
     """The release that its services returned to after its failure; otherwise null."""
     message: str
-    """One line for people; may be empty."""
+    """A one-line description; may be empty."""
     commit: str
-    """The git commit of its files, with `-dirty` if there were changes beside it; may be empty."""
+    """
+    The git commit of its files, with `-dirty` if there were uncommitted changes; may be
+    empty.
+    """
     owner: str
     """Name of the token that made it."""
     at_ms: int
@@ -233,7 +236,7 @@ ApplicationVerb: TypeAlias = ApplicationVerbRelease | ApplicationVerbRollBack | 
 
 
 class ApplicationSummary(TypedDict):
-    """An application in a line."""
+    """A summary of an application."""
 
     name: str
     """Name of the application."""

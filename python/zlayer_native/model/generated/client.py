@@ -30,7 +30,7 @@ class UnlistedLanes(TypedDict):
 
     unlisted: list[int]
     of_services: list[int]
-    """Those whose job's name now belongs to a service."""
+    """The lanes whose job's name now belongs to a service."""
 
 
 class LockHolderDocument(TypedDict):
@@ -43,7 +43,7 @@ class LockHolderDocument(TypedDict):
 
 
 class NodeDocument(TypedDict):
-    """A node, as much of it as clients are told."""
+    """The part of a node that clients can see."""
 
     id: int
     name: str
@@ -60,7 +60,7 @@ class NodeDocument(TypedDict):
 
 
 class EventDocument(TypedDict):
-    """An event, as much of it as clients are told. What it lacks is empty or 0."""
+    """The part of an event that clients can see. Fields that do not apply are empty or 0."""
 
     revision: int
     at_ms: int
@@ -72,7 +72,7 @@ class EventDocument(TypedDict):
     detail: str
     actor: str
     node: NodeDocument | None
-    """The node as it is now; None if it is gone or the event is about none."""
+    """The node's current state; None if it was removed, or if the event is not about a node."""
 
 
 class ClientRequestGetValueFields(TypedDict):
@@ -192,9 +192,9 @@ class EventsNews(TypedDict):
     items: list[EventDocument]
     """By revision."""
     revision: int
-    """Revision up to which all events are known with these."""
+    """Revision up to which the watch is complete with these events."""
     lost: int
-    """Events in between that are kept no more."""
+    """Number of skipped events that are no longer retained."""
 
 
 class ClientRequestGetValue(TypedDict):

@@ -12,7 +12,7 @@ from zlayer_native.model.generated.session import DeferredDeletion, DiskVolume, 
 
 
 class RevokeToken(TypedDict):
-    """Revokes a token for good. Answers `Done`; revoking twice is no error."""
+    """Revokes a token permanently. Returns `Done`; revoking twice is not an error."""
 
     type: Literal["revoke_token"]
     jti: str
@@ -20,7 +20,7 @@ class RevokeToken(TypedDict):
 
 
 class SetDraining(TypedDict):
-    """Switches draining. Answers `Done`."""
+    """Starts or stops draining a node. Returns `Done`."""
 
     type: Literal["set_draining"]
     node_id: int
@@ -32,12 +32,12 @@ class SetDraining(TypedDict):
     keep_serving: NotRequired[bool]
     """Wait for replicas that have no other place, instead of stopping them. Of feature level 7."""
     reason: NotRequired[str]
-    """Why, for people; may be empty. Of feature level 2."""
+    """Human-readable reason; may be empty. Of feature level 2."""
 
 
 class RemoveNode(TypedDict):
     """
-    Removes a node for good: the id is not reused and its certificates are refused. Answers
+    Removes a node permanently: the id is not reused and its certificates are refused. Answers
     `Done`.
     """
 
@@ -52,19 +52,19 @@ class RemoveNode(TypedDict):
 
 
 class HoldExpiry(TypedDict):
-    """Records that the mass-expiry brake holds. Answers `Done`."""
+    """Records that the mass-expiry brake is delaying lease expiry. Returns `Done`."""
 
     type: Literal["hold_expiry"]
     due: int
     """Leases that came due."""
     leases: int
-    """Leases held in all."""
+    """Total number of leases."""
 
 
 class NoteLeaders(TypedDict):
     """
-    Records that nodes without a vote follow several leaders. Answers `Done`. Of feature level
-    2.
+    Records that the nodes of a cluster in mode `static` follow several leaders. Answers
+    `Done`. Of feature level 2.
     """
 
     type: Literal["note_leaders"]
@@ -79,7 +79,7 @@ class NameServer(TypedDict):
     id: int
     """Id of the server."""
     name: str
-    """Its name, for people."""
+    """The new display name."""
 
 
 class NoteSoftware(TypedDict):
@@ -105,7 +105,10 @@ class NoteWorkerAddress(TypedDict):
 
 
 class RemoveServer(TypedDict):
-    """Removes a server for good: the id is not given again. Answers `Done`; twice is no error."""
+    """
+    Removes a server permanently; its id is never reused. Returns `Done`; removing twice is
+    not an error.
+    """
 
     type: Literal["remove_server"]
     id: int
@@ -119,13 +122,13 @@ class JoinPeer(TypedDict):
     id: int
     """1..=999."""
     name: str
-    """Name for people."""
+    """Display name."""
     labels: NotRequired[dict[str, str]]
-    """Labels of a new node, for placement. One that is there keeps its own."""
+    """Labels of a new node, for placement. An existing node keeps its labels."""
 
 
 class Adopt(TypedDict):
-    """Takes over desired state of another node, where it is newer. Answers `Done`."""
+    """Merges another node's desired state, where that is newer. Returns `Done`."""
 
     type: Literal["adopt"]
     items: list[dict[str, Any]]
@@ -176,7 +179,7 @@ class AcquireLock(TypedDict):
     holder: str
     """Random id of this acquisition, 32 lower-case hex digits."""
     ttl_ms: int
-    """Time without a renewal after which it is free again, milliseconds."""
+    """Time without a renewal after which the lock is released, milliseconds."""
     owner: NotRequired[str]
     """Description of the holder, for people."""
     queue: NotRequired[bool]
@@ -197,8 +200,8 @@ class ReleaseLocks(TypedDict):
 class CorrectClock(TypedDict):
     """
     Sets the cluster's time back, after entries were stamped by a clock that was ahead. Times
-    that were recorded meanwhile are cut to it. Answers `Done`; does nothing where the
-    cluster's time is not ahead of `to_ms`.
+    that were recorded meanwhile are clamped to the new time. Answers `Done`; does nothing
+    where the cluster's time is not ahead of `to_ms`.
     """
 
     type: Literal["correct_clock"]
@@ -208,8 +211,8 @@ class CorrectClock(TypedDict):
 
 class RaiseFeatureLevel(TypedDict):
     """
-    Raises the active feature level, once every server has announced that it speaks it.
-    Answers `Done`; does nothing where the level is as high already.
+    Raises the active feature level, once every server has announced support for it. Answers
+    `Done`; does nothing where the level is as high already.
     """
 
     type: Literal["raise_feature_level"]
@@ -227,8 +230,8 @@ class HoldFeatureLevel(TypedDict):
 
 class SetCordoned(TypedDict):
     """
-    Keeps new replicas from a node, or lets them come again; those that run there stay.
-    Answers `Done`.
+    Cordons or uncordons a node. A cordoned node keeps its replicas but gets no new ones.
+    Returns `Done`.
     """
 
     type: Literal["set_cordoned"]
@@ -257,7 +260,7 @@ class SetName(TypedDict):
     node_id: int
     """Id of the worker or client."""
     name: str
-    """The new name, for people: others may have it, too."""
+    """The new display name, which need not be unique."""
 
 
 class SetGrants(TypedDict):
@@ -303,8 +306,8 @@ class RevokeApiToken(TypedDict):
 
 class RemoveVolume(TypedDict):
     """
-    Forgets a named volume that no replica has; its folder is the caller's to delete. Answers
-    `Done`.
+    Removes the record of a named volume that no replica uses. The caller deletes its
+    directory. Returns `Done`.
     """
 
     type: Literal["remove_volume"]
@@ -336,7 +339,7 @@ class NoteAccess(TypedDict):
 
 class NoteServerSecret(TypedDict):
     """
-    Records the admin secret of a server's machine, which is good at every server. Answers
+    Records the admin secret of a server's machine, which every server accepts. Answers
     `Done`.
     """
 
@@ -356,7 +359,7 @@ class StartCaRotation(TypedDict):
     next: str
     """Certificate of the next CA, PEM."""
     sealed_key: str
-    """Its private key, for those who have the key of the present one."""
+    """The next CA's private key, encrypted for holders of the current CA's key."""
     spread_ms: int
     """Members renew their certificates at random times within this, milliseconds."""
 
@@ -369,8 +372,8 @@ class CancelCaRotation(TypedDict):
 
 class ConfirmCertificates(TypedDict):
     """
-    Records that nodes and clients have come with the certificates that they were given last,
-    for a rotation of the CA. Answers `Done`.
+    Records that nodes and clients have connected with their newest certificates, for a
+    rotation of the CA. Answers `Done`.
     """
 
     type: Literal["confirm_certificates"]
@@ -379,19 +382,19 @@ class ConfirmCertificates(TypedDict):
 
 
 class NoteInventory(TypedDict):
-    """Records what a worker has for replicas. Answers `Done`."""
+    """Records the resources that a worker offers to replicas. Returns `Done`."""
 
     type: Literal["note_inventory"]
     node_id: int
     """Id of the node."""
     inventory: NotRequired[Inventory | None]
-    """What it has; none for a worker that runs no services."""
+    """The worker's resources; none for a worker that runs no services."""
 
 
 class ChangeService(TypedDict):
     """
-    Changes a service: what somebody asks, and what follows from it for the replicas. Answers
-    `Written` with the service's new revision.
+    Changes a service: a user's request, and the resulting replica changes. Answers `Written`
+    with the service's new revision.
     """
 
     type: Literal["change_service"]
@@ -400,9 +403,9 @@ class ChangeService(TypedDict):
     if_revision: int
     """Revision of the service on which the change was decided; 0: there is no such service."""
     step: NotRequired[dict[str, Any]]
-    """What follows for the replicas."""
+    """The resulting replica changes."""
     verb: NotRequired[Verb | None]
-    """What somebody asks; none for what the cluster does by itself."""
+    """The user's request; none for a change that the cluster makes automatically."""
 
 
 class Done(TypedDict):
@@ -428,8 +431,8 @@ class Redeemed(TypedDict):
 class IdentityCopied(TypedDict):
     """
     Outcome of `RenewCertificate` for a certificate that was renewed before, with another key:
-    its identity was copied. No certificate was recorded; an event was, at most once an hour
-    for each node.
+    its identity was copied. No certificate is recorded. An event is recorded at most once an
+    hour for each node.
     """
 
     type: Literal["identity_copied"]
@@ -491,8 +494,8 @@ class Locked(TypedDict):
     type: Literal["locked"]
     fence: int
     """
-    Fencing number. It grows from holder to holder: what a lock protects refuses a smaller one
-    than it has seen.
+    Fencing number. It grows from holder to holder: a protected resource should reject a
+    number below the highest that it has seen.
     """
 
 
@@ -573,7 +576,7 @@ class ApiSecret(TypedDict):
     needs no salt.
     """
     expires_ms: NotRequired[int | None]
-    """End of validity; none: until it is revoked."""
+    """Expiry time; none means valid until revoked."""
 
 
 class SealedSecret(TypedDict):
@@ -682,13 +685,13 @@ PlainVolumeChange: TypeAlias = Literal["hold", "renew", "hand_over", "release"]
 
 
 class IncidentGuardDied(TypedDict):
-    """Its guard has died."""
+    """The worker's guard has died."""
 
     guard_died: GuardDeath
 
 
 class IncidentDeletionDeferred(TypedDict):
-    """It keeps a folder that contains a mount."""
+    """The worker has postponed deleting a directory that contains a mount."""
 
     deletion_deferred: DeferredDeletion
 
@@ -723,13 +726,13 @@ Outcome: TypeAlias = (
 
 
 class CreateToken(TypedDict):
-    """Makes a token. Answers `Done`."""
+    """Creates an enrolment token. Returns `Done`."""
 
     type: Literal["create_token"]
     jti: str
     """Token id, 32 lower-case hex digits; must be new."""
     expires_ms: int
-    """End of validity."""
+    """Expiry time."""
     uses_max: int
     """Distinct keys that it admits, at least 1."""
     grants: NotRequired[list[str]]
@@ -739,7 +742,7 @@ class CreateToken(TypedDict):
     labels_allowed: NotRequired[list[str]]
     """Keys that a worker may set, as [`crate::record::TokenRecord::labels_allowed`]."""
     name: NotRequired[str]
-    """Name for people."""
+    """Display name."""
     role: NotRequired[Role]
     """Role of the machines that it admits."""
 
@@ -758,9 +761,9 @@ class Redeem(TypedDict):
     labels: NotRequired[dict[str, str]]
     """Labels that the worker asks for."""
     name: NotRequired[str]
-    """Name for people; empty: `worker-<id>`."""
+    """Display name; empty: `worker-<id>`."""
     profile: NotRequired[Profile]
-    """Self-description."""
+    """The machine's description of itself."""
 
 
 class RenewCertificate(TypedDict):
@@ -780,15 +783,15 @@ class RenewCertificate(TypedDict):
 
 class NoteCertificate(TypedDict):
     """
-    Records a certificate that a node or client has and its record lacks, because the cluster
-    went on from a backup that is older. Answers `Done`.
+    Records a certificate that a node or client holds but that is missing from its record,
+    because the cluster was restored from an older backup. Returns `Done`.
     """
 
     type: Literal["note_certificate"]
     node_id: int
     """Id of the node or client."""
     certificate: CertificateRecord
-    """The certificate. It has to end later than those that are recorded."""
+    """The certificate. It has to expire later than those that are recorded."""
 
 
 class RedeemServer(TypedDict):
@@ -809,15 +812,15 @@ class RedeemServer(TypedDict):
     certificate: CertificateRecord
     """The certificate that will be signed once this is committed."""
     levels: NotRequired[LevelRange | None]
-    """Feature levels that it speaks; `None`: it announces them once it is a member."""
+    """Feature levels that the server supports; `None`: it announces them once it is a member."""
     name: NotRequired[str]
-    """Name for people; empty: `server-<id>`."""
+    """Display name; empty: `server-<id>`."""
 
 
 class NoteServer(TypedDict):
     """
-    Records a server that is a member already, new addresses of it, or the levels that it
-    speaks. Answers `Done`.
+    Records an existing member server, its new addresses, or its supported feature levels.
+    Returns `Done`.
     """
 
     type: Literal["note_server"]
@@ -828,13 +831,13 @@ class NoteServer(TypedDict):
     api_addr: str
     """`host:port` of its HTTP API."""
     levels: NotRequired[LevelRange | None]
-    """Feature levels that it speaks; `None` keeps what is recorded."""
+    """Feature levels that the server supports; `None` keeps what is recorded."""
 
 
 class DeclareNodes(TypedDict):
     """
-    Makes the nodes those that a configuration lists, with its labels: adds and removes what
-    differs. Answers `Done`.
+    Adds and removes nodes, and sets their labels, to match a configuration's list. Returns
+    `Done`.
     """
 
     type: Literal["declare_nodes"]
@@ -849,11 +852,11 @@ class CreateApiToken(TypedDict):
     name: str
     """Name; must be new."""
     scope: ApiScope
-    """What it may do."""
+    """What the token may do."""
     secret: ApiSecret
-    """Hash and end of its secret."""
+    """Hash and expiry time of the token's secret."""
     grants: NotRequired[list[str]]
-    """What it may do besides."""
+    """Additional permissions."""
     project: NotRequired[str | None]
     """The project that it is limited to. Of feature level 5."""
     user: NotRequired[str | None]
@@ -867,9 +870,9 @@ class RotateApiToken(TypedDict):
     name: str
     """Name of the token."""
     secret: ApiSecret
-    """Hash and end of the new secret."""
+    """Hash and expiry time of the new secret."""
     keep_until_ms: int
-    """Until when the secret that it had may be used."""
+    """Time until which the previous secret remains valid."""
 
 
 class PutSecret(TypedDict):
@@ -911,8 +914,8 @@ class SwitchVolumes(TypedDict):
 
 class NoteDisks(TypedDict):
     """
-    Records the data on workers' disks that is no volume's own. Answers `Done`. Of feature
-    level 7.
+    Records the data on workers' disks that belongs to no volume. Returns `Done`. Requires
+    feature level 7.
     """
 
     type: Literal["note_disks"]
@@ -938,7 +941,7 @@ class ClaimNode(TypedDict):
 
 
 class RefuseMachine(TypedDict):
-    """Records that a second machine has claimed a node, and is refused. Answers `Done`."""
+    """Records that a second machine claimed a node and was rejected. Returns `Done`."""
 
     type: Literal["refuse_machine"]
     node_id: int
@@ -988,7 +991,7 @@ class AdvanceCaRotation(TypedDict):
 
 
 class NoteServerCa(TypedDict):
-    """Records that a server has taken a stage of a rotation of the CA. Answers `Done`."""
+    """Records that a server has applied a stage of a rotation of the CA. Answers `Done`."""
 
     type: Literal["note_server_ca"]
     id: int
@@ -1013,7 +1016,7 @@ class TransitionItem(TypedDict):
     ttl_ms: NotRequired[int]
     """TTL handed out with it, milliseconds; 0 keeps the recorded one."""
     detail: NotRequired[str]
-    """Details for people."""
+    """Human-readable details."""
     folded: NotRequired[int]
     """
     Changes since the last one of this node that were not proposed, because they came too
@@ -1066,7 +1069,7 @@ class VolumeChangeSwitch(TypedDict):
 
 
 class IncidentStalled(TypedDict):
-    """It has stalled."""
+    """The worker has stalled."""
 
     stalled: Stall
 
@@ -1193,21 +1196,24 @@ Command: TypeAlias = Union[
 
 
 class ByLeader(TypedDict):
-    """Applies a command that a leader without a vote has decided. Answers what the command does."""
+    """
+    Applies a command from a leader in mode `static`, which is not elected by vote. Returns
+    the inner command's outcome.
+    """
 
     type: Literal["by_leader"]
     leader: int
     """Id of the leader."""
     is_backed: bool
-    """Whether most nodes were alive for it."""
+    """Whether the leader saw a majority of the nodes alive."""
     command: Command
     """The command."""
 
 
 class By(TypedDict):
     """
-    Applies a command for somebody, whose name its events then have. Answers as that command
-    does.
+    Applies a command on behalf of an actor, whose name is recorded in the resulting events.
+    Returns the inner command's outcome.
     """
 
     type: Literal["by"]

@@ -40,14 +40,14 @@ class Condition(TypedDict):
 
 
 class LockEnd(TypedDict):
-    """The end of a lock."""
+    """The result of holding a lock."""
 
     lost: str | None
     """Why it was lost; None if it was released or never held."""
 
 
 Claim: TypeAlias = Literal["held", "waiting", "gone"]
-"""What a server knows of a holder or waiter."""
+"""The state of a request for a lock, as one server knows it."""
 
 
 class BindingNode(TypedDict):
@@ -90,7 +90,7 @@ class ValueDocument(TypedDict):
     changed_ms: int
     """Time of the last write, in Unix milliseconds."""
     binding: NotRequired[Binding]
-    """The value is deleted when this ends. Absent for a value that is not bound."""
+    """The lock or node whose end deletes the value. Absent for a value that is not bound."""
 
 
 class Write(TypedDict):
@@ -101,7 +101,7 @@ class Write(TypedDict):
     value: NotRequired[str | None]
     """The value; none deletes the key."""
     binding: NotRequired[Binding | None]
-    """Delete the value when this ends."""
+    """The lease or lock whose end deletes the value."""
 
 
 class ValueChange(TypedDict):
@@ -119,10 +119,10 @@ class ValuesNews(TypedDict):
     changes: list[ValueChange]
     """In order."""
     revision: int
-    """Revision up to which all changes are known with these."""
+    """Revision up to which the watch is complete with these changes."""
     reset: bool
-    """What was known before is of no use: these are all values that there are."""
+    """Discard the previous state: these changes list all existing values."""
     more: bool
-    """The next part goes on with this one."""
+    """The next part continues this one."""
     mark: int
     """Checksum of the watched values at `revision`; 0 with `more`."""

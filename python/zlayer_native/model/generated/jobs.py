@@ -16,7 +16,7 @@ class JobsQuery(TypedDict):
     after: NotRequired[str]
     """Only jobs with names after this."""
     limit: NotRequired[int]
-    """Jobs at most, up to 1,000; 0 stands for 200."""
+    """Maximum number of jobs, up to 1,000; 0 means 200."""
     active: NotRequired[bool]
     """Only jobs with a run that has not ended."""
     ended_since_ms: NotRequired[int | None]
@@ -44,11 +44,11 @@ class JobQuery(TypedDict):
     task: NotRequired[int | None]
     """Index of a task to describe. Only the lanes that may have run it are listed then."""
     why: NotRequired[bool]
-    """List the reason of each node that takes no further lane."""
+    """List the reason why each node accepts no further lane."""
     after_revision: NotRequired[int]
-    """Wait until the job has another revision than this."""
+    """Wait until the job's revision differs from this."""
     wait_ms: NotRequired[int]
-    """Longest wait, up to 10,000 milliseconds."""
+    """Maximum wait in milliseconds, up to 10,000."""
     outputs: NotRequired[bool]
     """List the run's stored outputs."""
 
@@ -80,11 +80,14 @@ class RunTotals(TypedDict):
 
 
 RunState: TypeAlias = Literal["queued", "running", "cancelling", "succeeded", "failed", "cancelled"]
-"""Where a run is."""
+"""State of a run."""
 
 
 class AvoidedNode(TypedDict):
-    """A node that gets no more tasks of a run. Its failures have cost no retries."""
+    """
+    A node that gets no more tasks of a run. Failures on it were not counted against the
+    retries.
+    """
 
     node_id: int
     node_name: str
@@ -110,7 +113,10 @@ class LaneView(TypedDict):
     restarts: NotRequired[int]
     """How often the task was interrupted or requeued; absent if never."""
     stop_cause: NotRequired[StopCause]
-    """Why it was stopped or given up; absent if it ran out of tasks, and below feature level 7."""
+    """
+    Why the lane was stopped or abandoned; absent if it ran out of tasks, and below feature
+    level 7.
+    """
 
 
 class DeclaredKeys(TypedDict):
@@ -129,7 +135,7 @@ class LeftView(TypedDict):
     """The files that the tasks of a run have left on their nodes."""
 
     files: int
-    """Number of the files that are there."""
+    """Number of files that still exist."""
     bytes: int
     """Their size, in bytes."""
     nodes: list[str]
@@ -153,11 +159,11 @@ class FailureExample(TypedDict):
 
 
 TaskState: TypeAlias = Literal["pending", "running", "succeeded", "failed"]
-"""Where a task is."""
+"""The state of a task."""
 
 
 TaskRowState: TypeAlias = Literal["pending", "running", "succeeded", "failed", "cancelled"]
-"""Where the tasks of a row are. Those that a run will never start are `cancelled`."""
+"""The state of the tasks in a row. Tasks that a run will never start are `cancelled`."""
 
 
 class RunSummary(TypedDict):
@@ -191,7 +197,7 @@ class RunSummary(TypedDict):
     verdict: NotRequired[Verdict]
     """Health of the run. Absent while the leader runs a release before 0.2.0."""
     notes: NotRequired[list[str]]
-    """How its tasks run otherwise than declared, such as a limit that is not enforced."""
+    """How its tasks deviate from the declaration, such as a limit that is not enforced."""
     busy_ms: NotRequired[int]
     """Sum of the run times of the attempts that have ended, in milliseconds."""
     usage: NotRequired[Usage | None]
@@ -245,8 +251,8 @@ class TaskView(TypedDict):
 
 class TaskRow(TypedDict):
     """
-    Consecutive tasks of which the same is known. Tasks that have ended have a node and times
-    in runs of up to 1,001 tasks.
+    Consecutive tasks with the same state. Ended tasks have a node and timestamps only in runs
+    of up to 1,001 tasks.
     """
 
     first: int
@@ -264,7 +270,7 @@ class TaskRow(TypedDict):
 
 
 class JobDetails(TypedDict):
-    """All that is known of a job and one of its runs, but for the spec."""
+    """The details of a job and one of its runs, without the spec."""
 
     name: str
     revision: int

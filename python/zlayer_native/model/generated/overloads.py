@@ -88,7 +88,9 @@ class AdminOverloads(Protocol):
         self, request: admin.AdminRequestServiceWatch
     ) -> services.ServicesPart: ...
     @overload
-    async def admin_request(self, request: admin.AdminRequestSelectedNews) -> None: ...
+    async def admin_request(
+        self, request: admin.AdminRequestSelectedNews
+    ) -> services.ServicesPart | services.TablePosition | None: ...
     @overload
     async def admin_request(
         self, request: admin.AdminRequestServiceNews

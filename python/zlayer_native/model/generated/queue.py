@@ -21,7 +21,7 @@ class QueueQuery(TypedDict):
     offset: NotRequired[int]
     """Entries to skip."""
     limit: NotRequired[int]
-    """Entries at most, up to 1,000; 0 for the totals alone."""
+    """Maximum number of entries, up to 1,000; 0 returns only the totals."""
 
 
 class AccountingQuery(TypedDict):
@@ -30,7 +30,7 @@ class AccountingQuery(TypedDict):
     project: NotRequired[str | None]
     """Only this project; none for all."""
     since_ms: NotRequired[int]
-    """Start of the time."""
+    """Start of the period."""
 
 
 class QueueEntry(TypedDict):
@@ -38,8 +38,8 @@ class QueueEntry(TypedDict):
 
     position: int | None
     """
-    Its place among all in the cluster that wait for room, from 1; null if it does not wait
-    for room.
+    Its position among all entries in the cluster that wait for capacity, from 1; null if it
+    does not wait for capacity.
     """
     project: str
     owner: str
@@ -58,7 +58,7 @@ class QueueEntry(TypedDict):
     waiting: int
     """Tasks or replicas that have yet to start."""
     created_ms: int
-    """When the run was made, or the service's version."""
+    """When the run or the service's version was created."""
     reason: str | None
     """What it waits for."""
     command: NotRequired[str]
@@ -90,7 +90,10 @@ class ProjectTotals(TypedDict):
 
 
 class OwnerUsage(TypedDict):
-    """What one owner has reserved in one project, times the time for which it was reserved."""
+    """
+    The resources that one owner has reserved in one project, multiplied by the time for which
+    they were reserved.
+    """
 
     project: str
     owner: str
@@ -105,15 +108,15 @@ class QueueView(TypedDict):
 
     items: list[QueueEntry]
     """
-    First what has all the room that it wants, then what waits for room, in the scheduler's
-    order, then what waits for something else.
+    First the entries that are fully placed, then those that wait for capacity in the
+    scheduler's order, then those that wait for something else.
     """
     total: int
     """Number of entries that match the request, listed or not."""
     projects: list[ProjectTotals]
     """The requested project, or all, by name."""
     capacity: Amounts
-    """Resources of all nodes that take work."""
+    """Resources of all nodes that accept work."""
     held: Amounts
     """What all projects have reserved."""
     waiting: int

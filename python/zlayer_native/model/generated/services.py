@@ -15,7 +15,7 @@ class ServicesQuery(TypedDict):
     after: str
     """Only services with names after this."""
     limit: int
-    """Services at most; 0 stands for 1,000."""
+    """Maximum number of services; 0 means 1,000."""
     project: NotRequired[str | None]
     """Name of the project; none for `default`, `*` for all."""
 
@@ -26,7 +26,7 @@ class ServiceQuery(TypedDict):
     name: str
     """Name of the service."""
     why: bool
-    """List the reason of each node that takes no further replica."""
+    """List the reason why each node accepts no further replica."""
 
 
 class LogsQuery(TypedDict):
@@ -41,22 +41,22 @@ class LogsQuery(TypedDict):
     fence: int
     """Fence of the replica."""
     cursor: int
-    """Position to begin at: 0, or `next` of an earlier answer."""
+    """Position to start at: 0, or `next` of an earlier response."""
     since_ms: int
     """Only output from this time on, Unix milliseconds."""
     task: NotRequired[int | None]
-    """Of a job's lane: only the output of the task with this index."""
+    """For a job's lane: only the output of the task with this index."""
 
 
 class TablePosition(TypedDict):
-    """How far somebody has read a table. All 0 for who has read none."""
+    """A reader's position in a table. All fields are 0 for a new reader."""
 
     table: int
-    """Random number of the table."""
+    """Random id of the table."""
     change: int
     """Number of the newest change that was read."""
     begin: int
-    """Changes up to this one did not concern who began to read after them."""
+    """The newest change when the reader started. Earlier removals are skipped."""
 
 
 PlainVerb: TypeAlias = Literal["restart", "stop", "start", "pause", "resume", "remove"]
@@ -86,7 +86,7 @@ class ReasonCount(TypedDict):
 
 
 class RevivedRun(TypedDict):
-    """A run that a retry has brought back."""
+    """A run that a retry has queued again."""
 
     job: str
     """Name of its job, which is in the same project."""
@@ -98,7 +98,7 @@ Intent: TypeAlias = Literal["run", "stop", "remove"]
 
 
 Phase: TypeAlias = Literal["rolling", "done", "rolling_back", "rolled_back", "held"]
-"""Where a service's rollout is."""
+"""The phase of a service's rollout."""
 
 
 class VersionView(TypedDict):
@@ -127,7 +127,7 @@ class FormerReplica(TypedDict):
     node_name: str
     """Empty for a node that was removed."""
     stop_cause: NotRequired[StopCause]
-    """Why it was stopped or given up; absent if that was below feature level 7."""
+    """Why the replica was stopped or abandoned; absent if that happened below feature level 7."""
 
 
 class NodeReason(TypedDict):
@@ -146,7 +146,7 @@ class WaitingView(TypedDict):
     failed: bool
     """Whether a need has failed."""
     text: str
-    """What it waits for, or what has failed."""
+    """What the version is waiting for, or which need has failed."""
     awaited: NotRequired[dict[str, int]]
     """
     By name, the run of each needed job that has not succeeded, and the version of each needed
@@ -155,12 +155,12 @@ class WaitingView(TypedDict):
 
 
 class Superseded(TypedDict):
-    """What a part of a cut network had declared of a service, and what did not count."""
+    """A service declaration that was made during a network partition and lost the conflict."""
 
     leader: int
-    """Id of the leader of that part."""
+    """Id of that partition's leader."""
     at_ms: int
-    """Time at which the parts met again."""
+    """Time at which the partition healed."""
     wanted: int | None
     """Replicas that were wanted; none if the service had been removed."""
     spec: Spec | None
@@ -168,7 +168,7 @@ class Superseded(TypedDict):
 
 
 class LogLine(TypedDict):
-    """A piece of output, as it was read."""
+    """A chunk of output, as it was read."""
 
     at_ms: int
     stream: str
@@ -176,11 +176,17 @@ class LogLine(TypedDict):
     data: NotRequired[str]
     """The bytes as they were written, in base64; only if `text` has a replacement character."""
     head: NotRequired[list[int]]
-    """Last bytes of a character that began before; each is a replacement character in `text`."""
+    """
+    The last bytes of a character that started in the previous chunk; each is a replacement
+    character in `text`.
+    """
     tail: NotRequired[list[int]]
-    """First bytes of a character that is cut; together the last character of `text`."""
+    """
+    The first bytes of a character that continues in the next chunk; together they are the
+    last character of `text`.
+    """
     task: NotRequired[int]
-    """Of a job's lane: index of the task that it belongs to."""
+    """For a job's lane: index of the task that wrote the chunk."""
 
 
 class VerbApplyFields(TypedDict):
@@ -311,17 +317,17 @@ class ServiceItem(TypedDict):
     """A service, without its replicas."""
 
     version: int
-    """Version that it is brought to."""
+    """Target version."""
     wanted: int
-    """Number of replicas that it shall have."""
+    """Desired number of replicas."""
     ready: int
     """Number of slots with a healthy replica."""
     phase: Phase
-    """Where its update is, such as `rolling`."""
+    """Phase of its rollout, such as `rolling`."""
 
 
 class ReplicaItem(TypedDict):
-    """The state of a service's replica, as every answer and watch has it."""
+    """The state of a service's replica, as in every response and watch."""
 
     slot: int
     version: int
@@ -331,9 +337,9 @@ class ReplicaItem(TypedDict):
     state: ReplicaState
     """Such as `healthy`."""
     restarts: int
-    """How often it was started again on its node."""
+    """Number of restarts on its node."""
     detail: str
-    """What its node says of it, for people."""
+    """Human-readable detail from its worker."""
     ports: dict[str, int]
     """Number of each port, by name."""
     address: NotRequired[str]
@@ -384,8 +390,8 @@ class ServiceChanged(TypedDict):
     """For a job, the run that the change created or affected."""
     up_to_date: NotRequired[bool]
     """
-    In a dry run of a declaration: it is there already, and no version waits, no update is
-    held, and its last run has not failed or been cancelled.
+    In a dry run of a declaration: the declaration is already in effect, no version is
+    waiting, no update is held, and the last run has not failed or been cancelled.
     """
 
 
@@ -446,9 +452,9 @@ class ReplicaView(TypedDict):
     state: ReplicaState
     """Such as `healthy`."""
     restarts: int
-    """How often it was started again on its node."""
+    """Number of restarts on its node."""
     detail: str
-    """What its node says of it, for people."""
+    """Human-readable detail from its worker."""
     ports: dict[str, int]
     """Number of each port, by name."""
     address: NotRequired[str]
@@ -481,13 +487,13 @@ class Advice(TypedDict):
     verb: AdviceVerb
     """What to do."""
     subject: str
-    """What to do it to, by its name within the project; empty if the verb takes none."""
+    """Project-local name of the command's target; empty if the verb takes none."""
     argument: str
     """A further value that the verb takes, such as the number of a run; may be empty."""
     project: str | None
     """The project that it acts in; null if it concerns the cluster."""
     needs_admin: bool
-    """Whether it takes a token without a project."""
+    """Whether the command requires a token that is not limited to a project."""
     command: str
     """The command line. Words in upper case are for the reader to fill in."""
 
@@ -575,7 +581,7 @@ ItemOfService: TypeAlias = ItemOfServiceService | ItemOfServiceReplica
 
 
 class ServiceDetails(TypedDict):
-    """All that is known of a service but for its specs."""
+    """The details of a service, without its specs."""
 
     name: str
     kind: ServiceKind
@@ -612,12 +618,12 @@ class ServiceDetails(TypedDict):
     verdict: NotRequired[Verdict]
     """Health of the service. Absent while the leader runs a release before 0.2.0."""
     abandoned_version: NotRequired[int | None]
-    """Version that the last update has turned back from; null if there is none."""
+    """Version that the last update was rolled back from; null if there is none."""
     done_in_ms: NotRequired[int | None]
     """
-    Milliseconds until the rollout of `version` is done if nothing happens meanwhile: 0 if it
-    is done, and null if it waits for more than time. A stopped service is done when no
-    replica is left.
+    Milliseconds until the rollout of `version` is done if nothing else happens: 0 if it is
+    done, and null if it waits for something other than a timer. A stopped service is done
+    when no replica is left.
     """
     versions: list[VersionView]
     replicas: list[ReplicaView]
@@ -672,12 +678,12 @@ class ServiceView(TypedDict):
     verdict: NotRequired[Verdict]
     """Health of the service. Absent while the leader runs a release before 0.2.0."""
     abandoned_version: NotRequired[int | None]
-    """Version that the last update has turned back from; null if there is none."""
+    """Version that the last update was rolled back from; null if there is none."""
     done_in_ms: NotRequired[int | None]
     """
-    Milliseconds until the rollout of `version` is done if nothing happens meanwhile: 0 if it
-    is done, and null if it waits for more than time. A stopped service is done when no
-    replica is left.
+    Milliseconds until the rollout of `version` is done if nothing else happens: 0 if it is
+    done, and null if it waits for something other than a timer. A stopped service is done
+    when no replica is left.
     """
     versions: list[VersionView]
     replicas: list[ReplicaView]
@@ -692,7 +698,10 @@ class ServiceView(TypedDict):
     """The reason for each node; empty unless requested with `why`."""
     spec: Spec
     superseded: Superseded | None
-    """None unless a cut network left two declarations and nobody has changed the service since."""
+    """
+    The declaration that lost a conflict after a network partition, until the service is
+    changed again; otherwise null.
+    """
     waiting: NotRequired[WaitingView]
     """The version that waits for its needs, if one does."""
 
@@ -741,12 +750,12 @@ class ServiceSummary(TypedDict):
     verdict: NotRequired[Verdict]
     """Health of the service. Absent while the leader runs a release before 0.2.0."""
     abandoned_version: NotRequired[int | None]
-    """Version that the last update has turned back from; null if there is none."""
+    """Version that the last update was rolled back from; null if there is none."""
     done_in_ms: NotRequired[int | None]
     """
-    Milliseconds until the rollout of `version` is done if nothing happens meanwhile: 0 if it
-    is done, and null if it waits for more than time. A stopped service is done when no
-    replica is left.
+    Milliseconds until the rollout of `version` is done if nothing else happens: 0 if it is
+    done, and null if it waits for something other than a timer. A stopped service is done
+    when no replica is left.
     """
     waiting: NotRequired[WaitingView]
     """The version that waits for its needs, if one does."""
@@ -806,22 +815,22 @@ class ServicesNews(TypedDict):
 
     changes: list[ItemChange]
     reset: bool
-    """What was known before is of no use: from here on all services follow."""
+    """Discard the previous state: all services follow from here on."""
     more: bool
-    """The next part goes on with this one."""
+    """The next part continues this one."""
     stale: NotRequired[bool]
     """The server could not catch up with the leader in time, so this is its last known state."""
 
 
 class ServicesPart(TypedDict):
-    """What somebody gets who reads a table."""
+    """A page of a table's changes."""
 
     changes: list[ItemChange]
     position: TablePosition
-    """Where to read on."""
+    """The position for the next request."""
     reset: bool
-    """What was read before is of no use: from here on all items follow."""
+    """Discard the previous state: all items follow from here on."""
     more: bool
-    """There is more to read already."""
+    """More changes are ready to be read."""
     stale: NotRequired[bool]
     """The server could not catch up with the leader in time, so this is its last known state."""

@@ -88,7 +88,7 @@ class GuardDeath(TypedDict):
 
 class LeftFiles(TypedDict):
     """
-    What a worker says of the files that the tasks of one lane have left, other than their
+    A worker's report of the files that the tasks of one lane have left, other than their
     stored outputs.
     """
 
@@ -230,7 +230,7 @@ ReportedState: TypeAlias = Literal[
 
 
 class Usage(TypedDict):
-    """What attempts have used."""
+    """Resource usage of attempts."""
 
     cpu_ms: int
     """Sum of their CPU time, in milliseconds."""
@@ -333,7 +333,7 @@ class TaskEndNotStarted(TypedDict):
 
 
 class TaskEndNoOutput(TypedDict):
-    """It exited with 0, but its outputs could not be kept, for this reason."""
+    """The task exited with 0, but its outputs could not be stored, for this reason."""
 
     no_output: str
 
@@ -358,7 +358,10 @@ class TaskRange(TypedDict):
     attempt: int
     """Number of the attempt, from 1."""
     restarts: NotRequired[int]
-    """How often each was restarted without using a retry; absent if never. Of feature level 7."""
+    """
+    Number of times that each task was restarted without using a retry; absent if never. Of
+    feature level 7.
+    """
 
 
 class GangMember(TypedDict):
@@ -486,7 +489,7 @@ class Lane(TypedDict):
     next_seq: int
     """Sequence number of the next task that is handed to it."""
     recall_below: int
-    """Tasks with a lower sequence number are given back unless they have started."""
+    """Tasks with a lower sequence number are returned to the run unless they have started."""
     gang: GangMember | None
     """Its place in a gang."""
     kill: NotRequired[bool]
@@ -539,7 +542,7 @@ class TaskOutcome(TypedDict):
     output: NotRequired[StoredOutput | None]
     """The outputs of a single task; they are on a majority of the servers."""
     usage: NotRequired[Usage | None]
-    """What they used. This field and the next need [`super::HISTORY_LEVEL`]."""
+    """Resource usage of the tasks. This field and the next need [`super::HISTORY_LEVEL`]."""
 
 
 class NewReplica(TypedDict):

@@ -24,24 +24,24 @@ class TokensQuery(TypedDict):
     """Which tokens to list. As JSON."""
 
     after: NotRequired[str]
-    """Only tokens with ids above this, in the order of text."""
+    """Only tokens whose ids sort after this."""
     prefix: NotRequired[str]
-    """Only tokens whose ids begin so."""
+    """Only tokens whose ids start with this."""
     limit: NotRequired[int]
-    """Tokens on the page at most; 0 stands for 1,000."""
+    """Maximum number of tokens; 0 means 1,000."""
 
 
 class MemberAccess(TypedDict):
     """Whether a member of a project may enter a replica, or use the volumes of a service."""
 
     exists: bool
-    """This server knows the service or job."""
+    """Whether this server knows the service or job."""
     refusal: str | None
-    """Why the member may not; null if it may."""
+    """Why access is refused; null if it is allowed."""
     lanes: list[int] | None
     """
-    Fences of the lanes whose left files it may read; null if this server does not know the
-    replica.
+    Fences of the lanes whose leftover files the member may read; null if this server does not
+    know the replica.
     """
 
 
@@ -57,18 +57,18 @@ class CaWaiting(TypedDict):
 
 
 NodeState: TypeAlias = Literal["Ready", "Suspect", "Unreachable", "Draining", "Left"]
-"""The state as users see it: a node that is up and drains is `Draining`."""
+"""The state that users see: a `Ready` node that is being drained is `Draining`."""
 
 
 EventClass: TypeAlias = Literal["audit", "membership", "liveness", "services"]
 """
-Class of an event. Each class is kept by itself, so that much of one does not displace
-another.
+Class of an event. Each class is retained separately, so that a flood in one does not
+displace another.
 """
 
 
 Stale: TypeAlias = Literal["stale"]
-"""Marks what a server that does not lead has read."""
+"""Marks a response from a server that is not the leader."""
 
 
 class ResourceUse(TypedDict):
@@ -133,17 +133,17 @@ class SecretHolder(TypedDict):
     project: NotRequired[str]
     """The project that it is limited to; absent for a token of the whole cluster."""
     user: NotRequired[str]
-    """The account that its work runs as; absent if that is its project's."""
+    """The account that its services and jobs run as; absent if that is the project's account."""
 
 
 class CaRotation(TypedDict):
-    """A rotation of the CA that is under way."""
+    """A rotation of the CA that is in progress."""
 
     stage: CaStage
     """`trust`: all members are told to trust the new CA; `sign`: the new CA signs certificates."""
     started_ms: int
     previous: str
-    """Certificate of the CA before, PEM."""
+    """Certificate of the previous CA, PEM."""
     next: str
     """Certificate of the next CA, PEM."""
     sealed_key: str
@@ -155,7 +155,7 @@ class ProjectView(TypedDict):
 
     settings: ProjectRecord
     revision: int
-    """Changes with the settings."""
+    """Changes whenever the settings change."""
     services: int
     jobs: int
     tokens: list[str]
@@ -174,12 +174,12 @@ class OwnedItem(TypedDict):
     """`PROJECT..NAME`, or `NAME` alone in the project `default`."""
     is_job: bool
     next_run_ms: int | None
-    """When its schedule starts the owner's next run; null if it does not."""
+    """When the job's schedule starts the owner's next run; null if it does not."""
     runs: list[int]
     """The owner's runs that have not ended."""
     user: NotRequired[str]
     """
-    The owner's own account, if its newest version runs as that. Its schedule then starts runs
+    The owner's account, if the newest version runs under it. The schedule then starts runs
     only while the token exists.
     """
 
@@ -197,9 +197,9 @@ class SecretView(TypedDict):
     services: list[str]
     """Names of the services that use it."""
     jobs: list[str]
-    """Those of them that are jobs."""
+    """The jobs among `services`."""
     for_job: NotRequired[bool]
-    """It belongs to one job, and is removed with that; absent otherwise."""
+    """True if the secret belongs to one job, and is removed with it; absent otherwise."""
 
 
 class RouteView(TypedDict):
@@ -212,7 +212,7 @@ class RouteView(TypedDict):
     port: str
     """Name of the port."""
     middlewares: list[str]
-    """Middlewares of the proxy that its requests pass."""
+    """The proxy's middlewares that its requests pass through."""
     versions: list[int]
     """The versions whose replicas serve it."""
 
@@ -239,7 +239,7 @@ ServerRole: TypeAlias = Literal["leader", "follower", "candidate", "learner", "s
 
 
 ReadFrom: TypeAlias = Literal["leader", "stale"]
-"""Whether the leader answered, or a server that may be behind."""
+"""Whether the response comes from the leader, or from a server that may be behind."""
 
 
 class Peer(TypedDict):
@@ -445,7 +445,7 @@ class NodesQuery(TypedDict):
     after_id: NotRequired[int]
     """Only nodes with ids above this."""
     limit: NotRequired[int]
-    """Nodes on the page at most; 0 stands for 1,000."""
+    """Maximum number of nodes; 0 means 1,000."""
     states: NotRequired[list[NodeState]]
     """
     Only nodes in one of these states: `Ready`, `Suspect`, `Unreachable`, `Draining`, `Left`.
@@ -454,10 +454,10 @@ class NodesQuery(TypedDict):
     labels: NotRequired[dict[str, str]]
     """Only nodes with all of these labels."""
     selector: NotRequired[str]
-    """Only nodes that it selects."""
+    """Only nodes that match this selector."""
     brief: NotRequired[bool]
     """
-    Leave out what needs a scan of all replicas of a node: its pinned services, and its
+    Omit the fields that need a scan of all replicas of a node: its pinned services, and its
     devices and volumes in use.
     """
 
@@ -478,7 +478,7 @@ class EventsQuery(TypedDict):
 
 
 class Observed(TypedDict):
-    """What the leader observes of a node. Another server knows it of its own connections alone."""
+    """The leader's observations of a node. A follower has them only for its own connections."""
 
     connected: bool | None
     """Whether the node has a session; null if unknown because there is no leader."""
@@ -537,13 +537,13 @@ class ApiTokensPage(TypedDict):
 
 
 class CaView(TypedDict):
-    """What a server has to do for the CA."""
+    """The state of the CA, which tells a server what to do next."""
 
     rotation: CaRotation | None
     certificate: str
     """Certificate of the only CA since the last rotation, PEM; empty if there was none."""
     is_taken: bool
-    """Whether this server has taken the rotation's stage, as far as the cluster knows."""
+    """Whether the cluster has recorded that this server has reached the rotation's stage."""
 
 
 class ProjectViews(TypedDict):
@@ -553,7 +553,7 @@ class ProjectViews(TypedDict):
 
 
 class OwnedWork(TypedDict):
-    """The work that goes on in the name of an owner."""
+    """The services and jobs that an owner has running, queued or scheduled."""
 
     items: list[OwnedItem]
     """The first 100, by name."""
@@ -572,7 +572,7 @@ class SecretsPage(TypedDict):
 
 
 class RouteList(TypedDict):
-    """All routes, sorted by service. During an update, one may be listed twice."""
+    """All routes, sorted by service. During an update, a route may be listed twice."""
 
     items: list[RouteView]
 
@@ -640,9 +640,12 @@ class Node(TypedDict):
     it. Omitted if there are none.
     """
     reserved: NotRequired[Amounts]
-    """What its replicas and tasks reserve. Omitted if that is nothing."""
+    """The resources that its replicas and tasks reserve. Omitted if there are none."""
     reserved_by_services: NotRequired[Amounts]
-    """The part of that which services reserve, and so no task will get. Omitted likewise."""
+    """
+    The part of `reserved` that services hold, which tasks can't get. Omitted if there is
+    none.
+    """
     volumes_in_use: NotRequired[list[str]]
     """
     Named volumes whose replicas hold up a drain unless it is forced, as `SERVICE.SLOT.NAME`.
@@ -671,7 +674,7 @@ class Event(EventBase):
     """
     text: NotRequired[str]
     """
-    `detail` as people read it, with `vision/web` for `vision..web`. Omitted if that is the
+    `detail` for display, with `vision/web` in place of `vision..web`. Omitted if both are the
     same.
     """
 
@@ -681,8 +684,8 @@ class VolumeView(TypedDict):
 
     service: str
     """
-    Qualified name of its service, which may have been removed; for a shared volume, of
-    `_NAME`.
+    Qualified name of its service, which may have been removed. For a shared volume, the
+    service is `_NAME`.
     """
     slot: int
     name: str
@@ -712,7 +715,7 @@ class ClusterTime(TypedDict):
     """The cluster's time, and the servers' wall clocks."""
 
     time_ms: int
-    """Expiry time, in Unix milliseconds."""
+    """The cluster's time, in Unix milliseconds."""
     agreed: bool
     """Whether a majority of the servers' clocks currently agree."""
     servers: list[ServerClock]
@@ -834,12 +837,12 @@ MaterialOrder: TypeAlias = MaterialOrderSecret | PlainMaterialOrder
 
 class MaterialRequest(TypedDict):
     """
-    A worker's request that the server has authorised, for the embedding program, which has
-    the keys.
+    A worker's request that the server has authorised. The embedding program fulfils it,
+    because it has the keys.
     """
 
     id: int
-    """Names the request in its answer."""
+    """Identifies the request in the response."""
     node_id: int
     """The worker that the replica is assigned to."""
     fence: int

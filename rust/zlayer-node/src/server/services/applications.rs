@@ -39,7 +39,8 @@ pub(crate) async fn change(
     let (request, deadline) = (Arc::new(request), Instant::now() + BUSY_LIMIT);
     while Instant::now() < deadline {
         let (leader, shared) = (leader_or_error(services)?, Arc::clone(&request));
-        let decided = plan(services, move |services| decide(services, leader, &shared, arrival)).await;
+        let decided =
+            plan(services, move |services| decide(services, leader, &shared, arrival)).await;
         let (command, mut document) =
             match decided.map_err(|error| ProposeError::stopped(&error))? {
                 Ok(decided) => decided,
