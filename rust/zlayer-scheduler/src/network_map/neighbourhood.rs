@@ -1,4 +1,4 @@
-//! The replicas that concern one node, and the way from those to its map.
+//! Finds the replicas that are relevant to one node, and builds the node's network map from them.
 
 use core::net::SocketAddr;
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,13 +49,13 @@ pub struct Neighbourhood<'a> {
     node: NodeId,
     /// Fences of the node's replicas, by the qualified names of their networks.
     networks: BTreeMap<String, Vec<u64>>,
-    /// Fences of those that have a route, and of its ingresses.
+    /// Fences of the node's replicas that have a route, and of its ingresses.
     routed: Vec<u64>,
     ingresses: Vec<u64>,
 }
 
 impl<'a> Neighbourhood<'a> {
-    /// Look at a node's assignments.
+    /// Build the neighbourhood from a node's assignments.
     pub fn of(state: &'a State, node: NodeId) -> Self {
         let (mut networks, mut routed, mut ingresses) = (BTreeMap::new(), Vec::new(), Vec::new());
         for item in state.assignments(node).iter().flat_map(|assigned| assigned.items()) {
@@ -113,7 +113,7 @@ impl<'a> Neighbourhood<'a> {
                 }
                 continue;
             }
-            // The loss of a node shows in the verdicts of its own services.
+            // A lost node is reported in the verdicts of its own services, not as a tunnel fault.
             if self.liveness(node) != Some(Liveness::Ready) {
                 fences.clear();
             }
@@ -152,7 +152,8 @@ impl<'a> Neighbourhood<'a> {
         neighbours.chain(proxies).chain(backends).copied().collect()
     }
 
-    /// Whether a replica is the ingress of a project, and the node's replica with this fence is not in that.
+    /// Whether `other` is a project's ingress, and the local replica with this fence belongs to a
+    /// different project.
     fn is_foreign_ingress(&self, other: Placed<'_>, fence: u64) -> bool {
         let project = project_of(&other.service.name);
         let own = || self.state.assigned_version(self.node, fence);
@@ -235,7 +236,8 @@ impl<'a> Neighbourhood<'a> {
         map.services.push(ServiceAddress { address, targets });
     }
 
-    /// Each address of a port is listed by itself, the oldest first: a version whose address is wrong must not close another's.
+    /// Add a service's published ports. Each address of a port is listed separately, oldest first,
+    /// so that a version with a wrong address does not close another version's port.
     fn add_published(
         &self,
         map: &mut NetworkMap,
@@ -281,12 +283,14 @@ impl<'a> Neighbourhood<'a> {
             && !matches!(self.liveness(node), Some(Liveness::Ready | Liveness::Suspect))
     }
 
-    /// Choose where new connections go: to endpoints; without any, to replicas that may become one; then to those that stop.
-    /// The last are those of a lost node, of which only the daemon may be gone.
+    /// Choose the targets of new connections: endpoints first, then replicas that may become
+    /// endpoints, then stopping replicas. Replicas on a lost node come last; they may still work if
+    /// only the daemon is gone.
     fn targets<'s>(&self, mut all: Vec<Placed<'s>>, endpoints: &BTreeSet<u64>) -> Vec<Placed<'s>> {
         let serves =
             |replica: &ReplicaRecord| endpoints.contains(&replica.fence) && !replica.stopping;
-        // Without a probe, a replica is healthy before it listens. So it gets connections only once it has replaced the other.
+        // Without a probe, a replica is healthy before it listens. So it gets connections only once
+        // it has replaced its predecessor.
         let is_unproven = |other: &Placed<'_>| {
             let mut slot = other.service.slots[&other.slot].replicas.iter();
             other.spec.health.is_none()

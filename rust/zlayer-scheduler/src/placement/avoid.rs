@@ -1,26 +1,28 @@
-//! Nodes on which replicas failed lately.
+//! Nodes on which replicas failed recently.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use zlayer_core::record::NodeId;
 use zlayer_core::time::MonoMs;
 
-/// Time for which a failure counts. Chosen, as swarmkit's.
+/// Time for which a failure counts. The value is swarmkit's.
 pub const FAILURE_WINDOW_MS: u64 = 300_000;
 
-/// Failures within the window after which a node is excluded for a while. Chosen, as swarmkit's.
+/// Failures within the window after which a node is excluded for a while. The value is swarmkit's.
 pub const FAILURES_BEFORE_EXCLUSION: u32 = 5;
 
-/// Taken ports on a node that count as one failure. Chosen: a range that is all taken must not fill the log.
+/// Number of port collisions on a node that count as one failure, so that retries on a fully used
+/// range do not fill the log.
 const COLLISIONS_PER_FAILURE: usize = 10;
 
-/// First exclusion; it doubles with each further one. Chosen.
+/// First exclusion; it doubles with each further one.
 const EXCLUSION_MS: u64 = 60_000;
 
-/// Longest exclusion. Chosen.
+/// Longest exclusion.
 const EXCLUSION_MS_MAX: u64 = 960_000;
 
-/// Failures of one version of one service, by node. The leader's memory: a new leader begins without any.
+/// Failures of one version of one service, by node. They are kept only in the leader's memory, so
+/// a new leader starts with none.
 #[derive(Debug, Clone, Default)]
 pub struct Failures {
     nodes: BTreeMap<NodeId, History>,
@@ -39,7 +41,7 @@ struct History {
 pub struct Avoid {
     /// Failures that count.
     pub failures: u32,
-    /// Time until the node is tried again; 0: it comes after all others.
+    /// Time until the node is tried again; 0 means that it is not excluded, but ranked last.
     pub retry_in_ms: u64,
 }
 
@@ -59,12 +61,13 @@ impl Failures {
             let length = EXCLUSION_MS.saturating_mul(1 << doublings).min(EXCLUSION_MS_MAX);
             history.excluded_until = Some(now.plus(length));
             history.exclusions += 1;
-            // One more failure after it excludes the node again.
+            // Drop only the oldest failure, so that one more failure excludes the node again.
             history.recent.pop_front();
         }
     }
 
-    /// Record that a port of a node's range was taken. The node is as good as before, unless that keeps happening.
+    /// Record that a port in a node's range was in use. This counts against the node only if it
+    /// keeps happening.
     pub fn record_collision(&mut self, node: NodeId, now: MonoMs) {
         let collisions = &mut self.nodes.entry(node).or_default().collisions;
         collisions.push_back(now);
@@ -74,7 +77,7 @@ impl Failures {
         }
     }
 
-    /// Put a node after all others, without bringing it closer to its exclusion.
+    /// Rank a node last, without bringing it closer to exclusion.
     pub fn put_last(&mut self, node: NodeId, now: MonoMs) {
         let recent = &mut self.nodes.entry(node).or_default().recent;
         recent.pop_back();

@@ -1,4 +1,4 @@
-//! Candidates of a search, and the memory that searches use again.
+//! Search candidates, and the scratch buffers that searches reuse.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -8,7 +8,8 @@ use zlayer_core::record::NodeId;
 /// Zone of a class that no replica of the service may be placed in.
 pub(super) const NO_ZONE: u32 = u32::MAX;
 
-/// Rank of a node among all that have room: the lowest comes first. Of several nodes together: no higher than any of theirs.
+/// Rank of a node among all that have room: the lowest comes first. The rank of a subtree is a
+/// lower bound of its nodes' ranks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
     /// 2 after failures, and 1 more if the node has devices that the replica should leave to others.
@@ -17,7 +18,8 @@ pub(super) struct Rank {
     pub(super) in_zone: u32,
     /// Replicas of the service on the node.
     pub(super) on_node: u32,
-    /// False on a node that a replica which is replaced runs on: its slot's folder is there.
+    /// False if the replica that is being replaced runs on this node, which therefore has the
+    /// slot's directory.
     pub(super) is_elsewhere: bool,
     pub(super) load: u64,
     pub(super) id: NodeId,
@@ -28,20 +30,21 @@ pub(super) struct Rank {
 pub(super) enum Candidate {
     /// The index of a node, which has room.
     Node(u32),
-    /// Members of a class below a place of its tree.
+    /// The members of a class in the subtree at this position.
     Below { class: u32, place: u32 },
 }
 
 pub(super) type Queue = BinaryHeap<Reverse<(Rank, Candidate)>>;
 
-/// Memory that searches use again.
+/// Scratch buffers that searches reuse.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Scratch {
     /// Replicas of the service by node; all 0 between searches.
     pub(super) counts: Vec<u32>,
-    /// Those of `counts` that are on their way out: they count towards limits, but not for the spread.
+    /// The part of `counts` that is being stopped or replaced. These replicas count towards limits,
+    /// but not for the spread.
     pub(super) going: Vec<u32>,
-    /// Successors by node that would rather be there; all 0 between searches.
+    /// Number of successors that prefer each node; all 0 between searches.
     pub(super) homes: Vec<u32>,
     /// Zone by class; all `NO_ZONE` between searches.
     pub(super) zone_of: Vec<u32>,
@@ -51,12 +54,12 @@ pub(super) struct Scratch {
     pub(super) going_in_zone: Vec<u32>,
     pub(super) queues: Vec<Queue>,
     pub(super) zones: BinaryHeap<Reverse<(Rank, u32)>>,
-    /// Classes and places of their trees that a descent went by.
+    /// Subtrees that a descent has skipped, as class and position.
     pub(super) siblings: Vec<(u32, u32)>,
 }
 
 impl Scratch {
-    /// Make room for a search.
+    /// Resize the buffers for a search.
     pub(super) fn fit(&mut self, slots: usize, classes: usize, zones: usize) {
         self.counts.resize(slots, 0);
         self.going.resize(slots, 0);
@@ -70,7 +73,7 @@ impl Scratch {
         self.queues.resize_with(zones.max(self.queues.len()), Queue::new);
     }
 
-    /// Make it as new; `touched` are nodes that the service has or prefers, each with its class.
+    /// Reset the buffers; `touched` are nodes that the service has or prefers, each with its class.
     pub(super) fn reset(
         &mut self,
         touched: impl Iterator<Item = (u32, u32)>,

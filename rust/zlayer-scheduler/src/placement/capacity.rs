@@ -25,7 +25,8 @@ impl Fleet {
         self.index(grant.node).is_some_and(|at| self.slots[at as usize].room.is_free(demand, grant))
     }
 
-    /// Whether there are nodes that run replicas, and they are too few, too small or of the wrong kind for this many at once.
+    /// Whether nodes exist that run replicas, but are too few, too small or of the wrong kind to
+    /// run this many concurrently.
     pub fn is_too_small_for(&self, demand: &Demand, wanted: u32) -> bool {
         !self.could_ever_hold(demand, wanted) && self.could_ever_hold(&Demand::default(), 1)
     }

@@ -37,7 +37,7 @@ impl ClassKey {
         }
     }
 
-    /// The first thing that keeps a demand from these nodes.
+    /// Return the first requirement of the demand that these nodes do not meet.
     pub(super) fn lacks(&self, demand: &Demand) -> Option<PlacementReason> {
         let is_offered = match demand.attached.as_str() {
             "" => self.attached.is_empty(),

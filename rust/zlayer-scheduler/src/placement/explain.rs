@@ -1,4 +1,4 @@
-//! Reasons of the nodes that do not take one more replica.
+//! Explains why each node cannot take one more replica.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use super::fleet::Fleet;
 use super::node::Availability;
 use super::reason::PlacementReason;
 
-/// What all reasons of one service have in common.
+/// The inputs that are shared by the explanations for all nodes.
 struct Question<'a> {
     demand: &'a Demand,
     pinned: Option<NodeId>,
@@ -23,7 +23,7 @@ struct Question<'a> {
 }
 
 impl Fleet {
-    /// The reason of each node, in order of their ids, that it does not take one more replica of a service.
+    /// Return for each node, in order of ids, why it does not take one more replica of a service.
     ///
     /// # Arguments
     /// * `pinned` - the node that the replica's slot belongs to.

@@ -1,4 +1,4 @@
-//! Classes that a demand may be placed in, kept from one search to the next.
+//! A cache of the classes that a demand may be placed in.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use zlayer_core::resources::Demand;
 
 use super::class::Class;
 
-/// Most filters that are kept. Chosen: a fleet's services share few selectors.
+/// Maximum number of cached filters. A fleet's services share few selectors.
 const FILTERS_MAX: usize = 1_024;
 
-/// What decides about classes in a demand.
+/// The parts of a demand that determine which classes match.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct FilterKey {
     attached: String,
@@ -64,7 +64,7 @@ impl Filter {
 pub(super) struct Filters(BTreeMap<FilterKey, Filter>);
 
 impl Filters {
-    /// The filter of a demand. Classes are only ever added, so what was seen stays true.
+    /// Return the filter for a demand. Classes are only ever added, so cached results stay valid.
     pub(super) fn get(&mut self, classes: &[Class], demand: &Demand) -> &Filter {
         let key = FilterKey {
             attached: demand.attached.clone(),

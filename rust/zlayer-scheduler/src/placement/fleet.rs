@@ -1,4 +1,4 @@
-//! State of placement: nodes with their room, and which service is where.
+//! Placement state: the nodes with their free capacity, and where each service has replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use super::load_tree::{Bound, LoadTree};
 use super::node::{Availability, Node};
 use super::room::Room;
 
-/// Classes above twice the number of nodes at which those without members are dropped. Chosen.
+/// Empty classes are dropped once there are this many more classes than twice the number of nodes.
 const CLASSES_SPARE: usize = 64;
 
 /// A node with what is granted on it.
@@ -91,7 +91,8 @@ impl Fleet {
             self.refresh(index);
         } else {
             let former = std::mem::replace(&mut slot.class, class);
-            // Joined first: a class without members may be dropped.
+            // Join the new class first: leaving the old one may drop empty classes and renumber the
+            // rest.
             self.join(class, node.id, index);
             self.leave(former, node.id);
         }
@@ -119,7 +120,8 @@ impl Fleet {
         self.stalled.contains(&node) && self.avoids_stalled(demand)
     }
 
-    /// Whether there are stalled nodes, and another one suits a demand. It may be busy: work can't be taken back from a stalled node.
+    /// Whether there are stalled nodes, and a node that is not stalled suits the demand. That node
+    /// counts even if it is busy, because work can't be taken back from a stalled node.
     pub(super) fn avoids_stalled(&self, demand: &Demand) -> bool {
         !self.stalled.is_empty()
             && self.available_for(demand).any(|slot| {
@@ -144,7 +146,7 @@ impl Fleet {
         self.leave(class, id);
     }
 
-    /// Hold what was granted before, such as the log has it. Returns whether the node is known.
+    /// Account for an existing grant, such as one from the log. Returns whether the node is known.
     pub fn hold(&mut self, service: ServiceId, demand: &Demand, grant: &Allocation) -> bool {
         let Some(index) = self.index(grant.node) else { return false };
         self.slots[index as usize].room.hold(demand, grant);
@@ -193,7 +195,8 @@ impl Fleet {
         true
     }
 
-    /// Hold room for a replica on a node if there is any, whatever else speaks against the node. Returns whether there was.
+    /// Reserve capacity for a replica on a node if it is free, ignoring all other constraints.
+    /// Returns whether it was free.
     pub fn squeeze_in(&mut self, service: ServiceId, demand: &Demand, node: NodeId) -> bool {
         let has_room = |index: &u32| self.slots[*index as usize].room.lacks(demand).is_none();
         let Some(index) = self.index(node).filter(has_room) else { return false };
@@ -303,7 +306,7 @@ impl Fleet {
         true
     }
 
-    /// Put a node's room into the tree of its class.
+    /// Update a node's entry in the tree of its class.
     pub(super) fn refresh(&mut self, index: u32) {
         let slot = &self.slots[index as usize];
         let class = &mut self.classes[slot.class as usize];

@@ -3,7 +3,8 @@
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::Demand;
 
-/// Bounds of the members below a place of the tree: none has more room, none has a load outside.
+/// Bounds over the members of a subtree: no member has more free capacity, or a load outside this
+/// range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Bound {
     /// Lowest load, and the first id of those that have it.
@@ -18,7 +19,7 @@ pub(super) struct Bound {
 }
 
 impl Bound {
-    /// Bound of no member at all.
+    /// The bound of an empty subtree.
     pub(super) const NONE: Self = Self {
         least: (u64::MAX, 0),
         most: (0, NodeId::MAX),
@@ -28,8 +29,8 @@ impl Bound {
         devices: 0,
     };
 
-    /// Whether one of the members may have room. Devices of all kinds are counted together, and ports not at all: the
-    /// member itself is asked in the end.
+    /// Whether one of the members may have room. Devices of all kinds are counted together, and
+    /// ports not at all: the final check is made on the member itself.
     pub(super) fn may_fit(&self, demand: &Demand) -> bool {
         self.least.0 != u64::MAX
             && self.cpu >= demand.cpu_millicores
@@ -49,7 +50,7 @@ impl Bound {
     }
 }
 
-/// The order of loads, the highest first.
+/// Return a sort key that puts the highest load first.
 fn inverse((load, id): (u64, NodeId)) -> (u64, NodeId) {
     (!load, id)
 }
@@ -97,7 +98,7 @@ impl LoadTree {
         &self.bounds[place]
     }
 
-    /// The member that a place is, if it is not above several.
+    /// Return the member at a position of the tree, if that position is a leaf.
     pub(super) fn member(&self, place: usize) -> Option<usize> {
         place.checked_sub(self.leaves)
     }

@@ -32,22 +32,23 @@ enum Gap {
     Busy,
     /// The node has to become available.
     Closed,
-    /// The service's own replicas fill it.
+    /// The service's own replicas fill the node.
     Filled,
-    /// It has too little of something.
+    /// The node has too little of some resource.
     Small,
-    /// It is large enough, but has other labels or another platform.
+    /// The node is large enough, but has other labels or another platform.
     Unsuited,
-    /// It has none of something, such as a GPU, or is both too small and unsuited.
+    /// The node has none of some resource, such as a GPU, or is both too small and unsuited.
     Unfit,
-    /// It could not run the replica, and is not available either; or the slot belongs to another node.
+    /// The node could not run the replica, and is not available either; or the slot belongs to
+    /// another node.
     Irrelevant,
-    /// Nothing: it has room.
+    /// Nothing: the node has room.
     None,
 }
 
 impl Miss {
-    /// Return what orders misses, the nearest first. Nodes with room come last.
+    /// Return the sort key of a miss, the nearest first. Nodes with room come last.
     pub fn distance(&self) -> impl Ord + use<> {
         (self.gap, self.shortfall, Reverse::<ReasonKind>(self.reason.kind()), self.node)
     }
@@ -64,7 +65,8 @@ impl Miss {
 }
 
 impl Fleet {
-    /// As [`Fleet::explain`], with how close each node comes. What a node can never have goes before what is only in use.
+    /// As [`Fleet::explain`], with how close each node comes. A permanent shortage is reported in
+    /// preference to a resource that is only in use.
     pub fn misses(
         &self,
         service: ServiceId,

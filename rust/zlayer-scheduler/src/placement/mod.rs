@@ -1,7 +1,8 @@
 //! Choice of the nodes that replicas run on.
 //!
-//! [`Fleet`] holds what placement knows: the nodes with their free room, and what is granted on them. It is changed node
-//! by node and grant by grant, so a change costs what it changes. [`Fleet::place`] takes nodes in this order:
+//! [`Fleet`] holds what placement knows: the nodes with their free room, and what is granted on
+//! them. It is changed node by node and grant by grant, so the cost of a change is proportional to
+//! its size. [`Fleet::place`] takes nodes in this order:
 //!
 //! 1. nodes on which the service has not failed lately; then, for `auto`, nodes without devices,
 //! 2. `spread`: the zone with the fewest replicas of the service, then the node with the fewest,
@@ -18,7 +19,7 @@
 //! operating system, architecture and labels are one class: what is decided by those is decided once for the class, and a
 //! tree over its members finds the first one with room without looking at the others (decision 0015).
 //!
-//! Nothing that is granted is moved by itself: a grant ends when its owner gives it back.
+//! Grants never move automatically: a grant ends only when its owner releases it.
 
 mod avoid;
 mod candidates;

@@ -41,18 +41,19 @@ pub struct Node {
 pub enum Availability {
     /// New replicas are placed here.
     Available,
-    /// It is not `Ready`.
+    /// The node is not `Ready`.
     NotReady(Liveness),
-    /// An operator drains it.
+    /// An operator is draining the node.
     Draining,
-    /// An operator cordoned it.
+    /// An operator has cordoned the node.
     Cordoned,
-    /// It runs no services: its process did not say what it has for them.
+    /// The node runs no services, because its process has reported no inventory.
     RunsNothing,
 }
 
 impl Node {
-    /// Describe a member of the cluster. `drains`: whether it is to be left, by an operator's wish or its own.
+    /// Describe a member of the cluster. `drains`: whether the node is being drained, by an
+    /// operator or because its worker is shutting down.
     pub fn of(record: &NodeRecord, drains: bool) -> Self {
         let inventory = record.inventory.clone();
         let availability = match record.liveness {

@@ -23,7 +23,8 @@ pub enum PlacementReason {
     Cordoned,
     /// The node runs no services: its process was started without a guard for them.
     RunsNothing,
-    /// The node's program did not ask for the service, or runs those that it asked for alone.
+    /// The node's program has not attached this service, or runs only the services that it has
+    /// attached.
     Attached {
         /// The service if it is attached; else empty.
         wants: String,
@@ -60,7 +61,7 @@ pub enum PlacementReason {
     },
     /// The node can't run the service's image or sandbox.
     Containers {
-        /// The least that the service needs.
+        /// The minimum support that the service needs.
         wants: ContainerSupport,
         /// What the node has.
         has: ContainerSupport,
@@ -79,7 +80,7 @@ pub enum PlacementReason {
     Excluded,
     /// Replicas of the service failed here lately.
     RecentlyFailed {
-        /// How often.
+        /// Number of recent failures.
         failures: u32,
         /// Time until the node is tried again.
         retry_in_ms: u64,
@@ -167,7 +168,7 @@ pub enum ReasonKind {
 }
 
 impl PlacementReason {
-    /// Whether it is gone once others leave the node, or with time.
+    /// Whether the reason is transient: it ends when other work leaves the node, or with time.
     pub fn is_passing(&self) -> bool {
         matches!(
             self,

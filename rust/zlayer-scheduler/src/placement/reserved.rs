@@ -6,7 +6,8 @@ use zlayer_core::resources::{Demand, ServiceId};
 use super::fleet::{Fleet, Reserved};
 
 impl Fleet {
-    /// Reserve the resources of a demand on a node if all of them are free; return whether they were.
+    /// Reserve the resources of a demand on a node if all of them are free; return whether they
+    /// were reserved.
     ///
     /// A reservation is no replica: it does not count for the spread, or towards the limits of nodes and zones.
     pub(crate) fn reserve(&mut self, service: ServiceId, demand: Demand, node: NodeId) -> bool {

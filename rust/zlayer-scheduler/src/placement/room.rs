@@ -1,4 +1,4 @@
-//! Room of one node: its capacity, and what is granted of it.
+//! Resource accounting for one node: its capacity, and how much of it is granted.
 
 use zlayer_core::record::{Device, NodeId, PortRange};
 use zlayer_core::resources::{
@@ -16,12 +16,13 @@ pub(super) struct Room {
     cpu_used: u64,
     memory: u64,
     memory_used: u64,
-    /// Sorted. One that the node lost stays while it is granted.
+    /// Sorted. A device that has disappeared from the node stays listed while it is granted.
     devices: Vec<DeviceRoom>,
     range: PortRange,
     /// Sorted.
     ports_used: Vec<u16>,
-    /// Where the search for a free port of the range begins: what was given back is not given again at once.
+    /// Where the search for a free port of the range begins: a released port is not reused
+    /// immediately.
     next_port: u16,
     replicas: u32,
 }
@@ -61,7 +62,7 @@ impl Room {
         room
     }
 
-    /// Take over a node's capacity; grants stay.
+    /// Update the node's capacity; existing grants stay.
     pub(super) fn set_capacity(&mut self, node: &Node) {
         self.cpu = node.cpu_millicores;
         self.memory = node.memory_bytes;
@@ -251,18 +252,19 @@ impl Room {
         self.ports_used.binary_search(&port).is_ok()
     }
 
-    /// Grant what a demand wants, which must not lack anything here.
+    /// Grant the resources of a demand. The caller must have checked that it fits.
     pub(super) fn take(&mut self, node: NodeId, demand: &Demand) -> Allocation {
         let devices = demand.devices.iter().flat_map(|wanted| self.choose(wanted)).collect();
         let fixed: Vec<u16> = demand.ports.iter().map(|port| port.port).collect();
         let ports = fixed.iter().map(|port| self.choose_port(*port, &fixed)).collect();
         let grant = Allocation { node, ports, devices };
-        // The ports are taken already: each choice must see the one before.
+        // `choose_port` has already marked the ports as used, so that each choice sees the previous
+        // ones.
         self.hold_amounts(demand, &grant);
         grant
     }
 
-    /// Hold what was granted before.
+    /// Account for an existing grant.
     pub(super) fn hold(&mut self, demand: &Demand, grant: &Allocation) {
         for port in &grant.ports {
             self.use_port(*port);
@@ -288,7 +290,8 @@ impl Room {
 
     /// Free what was granted.
     pub(super) fn give_back(&mut self, demand: &Demand, grant: &Allocation) {
-        // What was counted wrongly must not stop the leader; the simulator looks whether anything is.
+        // Saturate, so that an accounting error cannot crash the leader. The simulator checks for
+        // such errors.
         self.cpu_used = self.cpu_used.saturating_sub(u64::from(demand.cpu_millicores));
         self.memory_used = self.memory_used.saturating_sub(demand.memory_bytes);
         self.replicas = self.replicas.saturating_sub(1);
@@ -359,7 +362,8 @@ impl Room {
         self.ports_used.insert(at, port);
     }
 
-    /// The largest share in use, in thousandths, above the number of replicas.
+    /// Return the load as a sort key: the largest share in use, in thousandths, in the high bits,
+    /// and the number of replicas in the low bits.
     pub(super) fn load(&self) -> u64 {
         let share = |used: u64, whole: u64| match whole {
             0 => 0,
@@ -374,10 +378,10 @@ impl Room {
         (largest.min(u64::from(u32::MAX)) << 32) | u64::from(self.replicas)
     }
 
-    /// What the tree over a class needs of the node.
+    /// Return the node's leaf value for the tree of its class.
     pub(super) fn bound(&self, id: NodeId) -> Bound {
         let (load, devices) = (self.load(), self.devices.iter().map(DeviceRoom::free).sum());
-        // Only demands with devices go by the slack, so a node without a free one must not lead their searches astray.
+        // Only demands with devices rank by slack, so a node without a free device must rank last.
         let slack =
             if devices == 0 { u64::MAX } else { (u64::from(devices) << 32) | (!load >> 32) };
         Bound {

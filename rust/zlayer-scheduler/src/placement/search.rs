@@ -144,7 +144,8 @@ impl Search<'_> {
         }
     }
 
-    /// Note that one more replica would rather be on this node. One without replicas is queued here, not found in its tree.
+    /// Record that one more replica prefers this node. A node without replicas is queued here,
+    /// rather than found through its tree.
     fn prefer(&mut self, index: u32) {
         let at = index as usize;
         self.scratch.homes[at] += 1;
@@ -153,7 +154,7 @@ impl Search<'_> {
         }
     }
 
-    /// Queue all members of a class, but for those with replicas of the service.
+    /// Queue all members of a class, except those with replicas of the service.
     fn begin(&mut self, class: u32, zone: u32) {
         let members = self.classes[class as usize].members.len();
         if members > self.scratch.occupied[class as usize] as usize {
@@ -201,8 +202,9 @@ impl Search<'_> {
         grants
     }
 
-    /// Go down to the member that the rank of a place is taken from, and leave all others below for later. Returns the
-    /// member if it can take a replica at that rank: then it is the best of all candidates.
+    /// Descend to the member that gives a subtree its rank, and save the skipped siblings for
+    /// later. Returns the member if it can take a replica at that rank, which makes it the best of
+    /// all candidates.
     fn descend(&mut self, class: u32, zone: u32, mut place: usize, rank: Rank) -> Option<u32> {
         let Class { tree, members, .. } = &self.classes[class as usize];
         let member = loop {
@@ -221,7 +223,8 @@ impl Search<'_> {
         if self.scratch.counts[index as usize] != 0 || self.scratch.homes[index as usize] != 0 {
             return None;
         }
-        // Queued at its own rank, it comes at once unless it failed lately.
+        // The member's own rank equals the subtree's, unless it failed recently; then it is queued
+        // again.
         let (first, candidate) = self.ranked(index)?;
         if first == rank {
             return Some(index);
@@ -230,7 +233,7 @@ impl Search<'_> {
         None
     }
 
-    /// Queue what was left for later.
+    /// Queue the subtrees that the last descent skipped.
     fn queue_siblings(&mut self, zone: u32) {
         while let Some((class, place)) = self.scratch.siblings.pop() {
             self.queue_below(class, zone, place as usize);

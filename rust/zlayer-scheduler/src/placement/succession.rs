@@ -1,4 +1,4 @@
-//! Places for replicas while others of their service are on their way out.
+//! Placement of new replicas while other replicas of the service are being stopped or replaced.
 //!
 //! A successor belongs where it would go if those had ended already. It gets a place now only if that is as good for the
 //! spread; otherwise the caller learns what has to end first.
@@ -13,25 +13,25 @@ use super::fleet::Fleet;
 use super::node::Availability;
 use super::search::Found;
 
-/// When a replica gives back what it holds.
+/// When an outgoing replica releases its resources.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Departure {
     /// Soon, without a further decision.
     Soon,
     /// When it is stopped for its successor.
     OnDemand,
-    /// Not in a time that is worth waiting for.
+    /// Not soon enough to be worth waiting for.
     Unknown,
 }
 
-/// A replica that is on its way out.
+/// A replica that is being stopped or replaced.
 #[derive(Debug, Clone, Copy)]
 pub struct Outgoing<'a> {
     /// What its grant was made for.
     pub demand: &'a Demand,
     /// What it holds.
     pub grant: &'a Allocation,
-    /// When that is free.
+    /// When its resources become free.
     pub departure: Departure,
 }
 
@@ -40,11 +40,12 @@ pub struct Outgoing<'a> {
 pub struct Succession {
     /// Places that are granted.
     pub grants: Vec<Allocation>,
-    /// Further replicas that have a place once those have ended that go [`Departure::Soon`].
+    /// Number of further replicas that fit once the [`Departure::Soon`] replicas have ended.
     pub soon: usize,
-    /// Further ones that have a place only if predecessors are stopped.
+    /// Number of further replicas that fit only if their predecessors are stopped.
     pub on_demand: usize,
-    /// Nodes that all would go to then. Empty where nothing has to end first.
+    /// The nodes that all successors would go to after those departures. Empty if nothing has to
+    /// end first.
     pub best: Vec<NodeId>,
 }
 
@@ -142,7 +143,7 @@ impl Fleet {
         })
     }
 
-    /// Work on the fleet as if a node were open to new replicas.
+    /// Run `work` on the fleet as if a node were open to new replicas.
     pub(crate) fn reopened<T>(&mut self, node: NodeId, work: impl FnOnce(&mut Self) -> T) -> T {
         let availability = self.availability(node);
         self.set_availability(node, Availability::Available);
@@ -153,7 +154,7 @@ impl Fleet {
         result
     }
 
-    /// Look at the fleet as it would be without some replicas.
+    /// Run `look` on the fleet as it would be without some replicas.
     pub(crate) fn without<T>(
         &mut self,
         service: ServiceId,
@@ -178,8 +179,8 @@ impl Fleet {
     }
 }
 
-/// Count the first places of `found` that can be taken without a loss against `best`: each is as good as the one at its
-/// position there, or all of them are among those.
+/// Count the leading places of `found` that are no worse than `best`: either each is as good as
+/// the place at the same position in `best`, or all of them are on nodes that `best` uses.
 fn as_good(found: &[Found], best: &[Found]) -> usize {
     let pairs = found.iter().zip(best);
     let equal = pairs.take_while(|(found, best)| found.spread <= best.spread).count();

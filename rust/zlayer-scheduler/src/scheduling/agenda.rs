@@ -1,8 +1,9 @@
-//! Names in the order of the times at which they are due. There may be tens of thousands, so no pass goes through them.
+//! A timer queue of names, ordered by due time. There may be tens of thousands, so no pass scans
+//! them all.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// When services or jobs have to be looked at again.
+/// When services or jobs have to be reconciled again.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Agenda<Time> {
     by_name: BTreeMap<String, Time>,

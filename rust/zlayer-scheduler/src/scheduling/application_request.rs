@@ -1,4 +1,4 @@
-//! A change of an application on its way into the log.
+//! Requests and decisions that change an application.
 
 use serde::{Deserialize, Serialize};
 use zlayer_core::command::Command;
@@ -9,16 +9,16 @@ use zlayer_core::state::State;
 use super::decision::ServiceRequest;
 use super::submission_order::Submission;
 
-/// A change of an application that somebody asks for.
+/// A request to change an application.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ApplicationRequest {
     /// Name of the application.
     pub name: String,
-    /// What is asked.
+    /// The requested operation.
     pub verb: ApplicationVerb,
-    /// Who asks; may be empty.
+    /// Name of the caller; may be empty.
     #[serde(default)]
     pub actor: String,
     /// The account of the actor's token, if it has one of its own.
@@ -38,7 +38,7 @@ pub struct ApplicationRequest {
     pub submission: Option<Submission>,
 }
 
-/// What a person asks of an application.
+/// An operation that a user requests on an application.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
@@ -61,7 +61,7 @@ pub enum ApplicationVerb {
     Remove,
 }
 
-/// A service or job of a release that somebody asks for.
+/// A service or job in a requested release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "PartDeclaration"))]
 #[serde(deny_unknown_fields)]

@@ -1,4 +1,4 @@
-//! Services that are due, in the order in which they became so.
+//! Services that are due, in the order in which they became due.
 
 use std::collections::{BTreeSet, VecDeque};
 

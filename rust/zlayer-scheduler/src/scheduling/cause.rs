@@ -1,4 +1,4 @@
-//! What is to blame for a replica that does not run, by what its worker says.
+//! Attributes a replica's failure to its version or its node, based on the worker's report.
 
 use zlayer_core::events::released_texts::{self, Trouble};
 use zlayer_core::resources::Demand;
@@ -20,8 +20,9 @@ pub(super) fn cause_of(status: &ReplicaStatus, demand: &Demand) -> Cause {
     }
 }
 
-/// Whether a node's fault is the version's after all if no node does better: it asks for a user, a key or a port that none
-/// has to give. `former` is the demand of the version before.
+/// Whether a fault that was blamed on the node should be blamed on the version if no node does
+/// better: the version asks for a user, key or port that no node can provide. `former` is the
+/// demand of the previous version.
 pub(super) fn may_be_versions(status: &ReplicaStatus, former: Option<&Demand>) -> bool {
     match reported(status) {
         ReplicaCause::Unsupported => true,

@@ -1,4 +1,4 @@
-//! A change of one service on its way into the log.
+//! Requests and decisions that change one service.
 
 use std::sync::Arc;
 
@@ -12,16 +12,16 @@ use super::shared_volumes::Choice;
 use super::submission_order::Submission;
 use crate::reconcile::Change;
 
-/// A change of a service that somebody asks for.
+/// A request to change a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Change"))]
 #[serde(deny_unknown_fields)]
 pub struct ServiceRequest {
     /// Name of the service.
     pub name: String,
-    /// What is asked.
+    /// The requested operation.
     pub verb: ServiceVerb,
-    /// Who asks, for the event; may be empty.
+    /// Name of the caller, for the event; may be empty.
     #[serde(default)]
     pub actor: String,
     /// The account of the actor's token, if it has one of its own.
@@ -45,7 +45,7 @@ pub struct ServiceRequest {
 }
 
 impl ServiceRequest {
-    /// Return who asks.
+    /// Return the caller.
     pub(super) fn member(&self) -> Member<'_> {
         Member { name: &self.actor, user: self.user.as_deref() }
     }
@@ -57,7 +57,7 @@ pub struct Draft {
     pub(super) service: Arc<ServiceRecord>,
     /// Revision of the service in the control state; 0 for a new one.
     pub(super) if_revision: u64,
-    /// Its number of replicas there.
+    /// The service's replica count in the control state.
     pub(super) replicas_before: u32,
     /// None when nobody asks for a change.
     pub(super) request: Option<ServiceRequest>,
@@ -85,9 +85,10 @@ pub struct Decision {
 /// Why nothing was decided.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Undecided {
-    /// Another decision about the service is on its way into the log, or its workers are about to report to a new leader.
+    /// Another decision about the service is in flight, or its workers are about to report to a new
+    /// leader.
     Busy,
-    /// It can't be done.
+    /// The request is rejected.
     Refused(Refusal),
 }
 

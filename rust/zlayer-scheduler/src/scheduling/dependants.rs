@@ -1,4 +1,4 @@
-//! Who has to be looked at when a needed service or job changes.
+//! Tracks which dependants to reconcile when a needed service or job changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,13 +9,16 @@ use zlayer_core::service::{Intent, ServiceRecord};
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
 
-/// Time between two looks at all that is needed, milliseconds: health also changes with time alone. Chosen.
+/// Interval between sweeps of all needed services, in milliseconds. Health can change with time
+/// alone.
 const SWEEP_MS: u64 = 10_000;
 
-/// What matters of a needed job. A large array changes all the time, and thousands of runs may wait for it.
+/// The parts of a needed job whose change wakes its dependants. A large array changes all the
+/// time, and thousands of runs may wait for it.
 type Progress = (ServiceId, Intent, u64, RunTotals, usize, Option<UnixMs>);
 
-/// The dependants of each needed name. One that is woken is forgotten, and is added again by its next look.
+/// The dependants of each needed name. A dependant is removed when it is woken, and added again
+/// when it is reconciled.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Dependants {
     by_need: BTreeMap<String, (Option<Progress>, BTreeSet<String>)>,
@@ -23,7 +26,7 @@ pub(super) struct Dependants {
 }
 
 impl Dependants {
-    /// Have `dependant` looked at when `needed` is no longer as it is in this state.
+    /// Register `dependant` to be woken when `needed` changes from its current state.
     pub(super) fn add(&mut self, state: &State, needed: String, dependant: &ServiceRecord) {
         let awaits_tasks = dependant.awaits_tasks_of(local_name(&needed));
         let new = |name: &String| (progress(state, name), BTreeSet::new());
@@ -34,7 +37,7 @@ impl Dependants {
         }
     }
 
-    /// Add the dependants of what is due to it.
+    /// Add to `due` the dependants of the services that are due.
     pub(super) fn wake(&mut self, state: &State, due: &mut BTreeSet<String>, now: MonoMs) {
         let names: Vec<String> = if now >= self.sweep_at {
             self.sweep_at = now.plus(SWEEP_MS);

@@ -17,11 +17,11 @@ pub struct Disks {
     older: BTreeSet<NodeId>,
     /// The log's records, as they were last followed.
     records: Arc<DiskRecords>,
-    /// Keys of the volumes whose copies have changed since their users were last looked at.
+    /// Keys of the volumes whose copies have changed since their users were last reconciled.
     pub(super) changed: BTreeSet<String>,
     /// Nothing has changed since the log was seen to have all found data.
     pub(super) is_recorded: bool,
-    /// When that may be checked again.
+    /// Earliest time of the next comparison with the log.
     pub(super) next_round: MonoMs,
 }
 
@@ -74,7 +74,8 @@ impl Disks {
         }
     }
 
-    /// Forget the copies on a node out of contact that an operator has given up: they were a volume's own `before`.
+    /// Forget the copies on an unreachable node that an operator has discarded: they belonged to a
+    /// volume in `before`, but not in `now`.
     pub(super) fn forget_given_up(&mut self, node: NodeId, before: &Volumes, now: &Volumes) {
         let stays = |copy: &&DiskVolume| !before.names(node, copy) || now.names(node, copy);
         let kept: Vec<DiskVolume> = self.on(node).iter().filter(stays).cloned().collect();
@@ -89,7 +90,7 @@ impl Disks {
         }
     }
 
-    /// Take a node over from the control state; none if it was removed.
+    /// Update a node from the control state; `None` means that it was removed.
     pub(super) fn follow(&mut self, id: NodeId, node: Option<&NodeRecord>) {
         self.check_again(id);
         if node.is_some_and(is_older) {

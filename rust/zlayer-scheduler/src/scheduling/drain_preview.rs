@@ -14,7 +14,8 @@ use zlayer_core::time::MonoMs;
 use super::planner::Planner;
 use crate::placement::{Availability, Fleet};
 
-/// Replicas that a preview lists. Chosen: it stays below the limit of a message between servers.
+/// Maximum number of replicas that a preview lists, to stay below the size limit of a message
+/// between servers.
 const LISTED_MAX: usize = 1_000;
 
 const SURPLUS: &str = "it was kept after scaling down, until a remaining slot serves";
@@ -38,7 +39,7 @@ pub struct DrainQuery {
 pub struct DrainPreview {
     /// The first 1,000, beginning with those that will be down.
     pub items: Vec<StrandedReplica>,
-    /// Number of further ones.
+    /// Number of stranded replicas that are not listed.
     pub omitted: usize,
 }
 
@@ -58,7 +59,7 @@ pub struct StrandedReplica {
     pub down: bool,
     /// Why it can't move.
     pub reason: StrandedReason,
-    /// The reason for people.
+    /// The reason as human-readable text.
     pub text: String,
 }
 
@@ -195,7 +196,7 @@ impl Planner {
                     Some(replica),
                 ))
             });
-            // A start on its way into the log holds its place already.
+            // A start that is in flight holds its place already.
             let lacks_room = || {
                 self.memory(&service.name)
                     .is_none_or(|memory| memory.pending > 0 || !memory.in_flight)

@@ -11,8 +11,8 @@ use zlayer_core::time::MonoMs;
 
 use super::report::NodeReport;
 
-/// Time for which a report is kept, milliseconds. Chosen: a leader that lags longer has been replaced, so the revision is from
-/// before a restore.
+/// Time for which a report is kept, milliseconds. A leader that lags longer has been replaced, so
+/// the revision is from before a restore.
 const KEPT_MS: u64 = 30_000;
 
 /// The newest report of each node, if it was early, and when it came.
@@ -22,7 +22,7 @@ pub(super) struct EarlyReports(BTreeMap<NodeId, (MonoMs, NodeReport)>);
 impl EarlyReports {
     /// Note a node's newest report.
     pub(super) fn note(&mut self, state: &State, node: NodeId, report: &NodeReport, now: MonoMs) {
-        // In mode `static` each node counts for itself, and repeats all reports.
+        // In mode `static` each node has its own revisions, and repeats all reports.
         if report.revision > state.applied_index() && state.lineages().is_empty() {
             self.0.insert(node, (now, report.clone()));
         } else {
@@ -30,7 +30,7 @@ impl EarlyReports {
         }
     }
 
-    /// Take those that the state has caught up with.
+    /// Remove and return the reports whose revision the state has reached.
     pub(super) fn take_due(&mut self, state: &State, now: MonoMs) -> Vec<(NodeId, NodeReport)> {
         self.0.retain(|_, (at, _)| now.since(*at) <= KEPT_MS);
         let (due, early): (BTreeMap<_, _>, _) = std::mem::take(&mut self.0)

@@ -12,15 +12,16 @@ use zlayer_core::time::MonoMs;
 
 use crate::reconcile::View;
 
-/// Time for which the replicas of a node that fell silent stay endpoints, milliseconds. Derived: after a break of 2 s, TCP's
-/// back-off lets a worker learn of the loss up to 2.5 s after it became `Suspect`; the rest is for its new session.
+/// Time for which the replicas of a node that fell silent stay endpoints, milliseconds. After a
+/// break of 2 s, TCP's back-off lets a worker learn of the loss up to 2.5 s after it became
+/// `Suspect`; the rest is for its new session.
 const SILENCE_GRACE_MS: u64 = 5_000;
 
 /// Where the nodes are, and whether requests may be sent there.
 #[derive(Debug, Clone, Default)]
 pub struct Reachability {
     nodes: BTreeMap<NodeId, Reach>,
-    /// Number of them whose address is not a loopback address.
+    /// Number of nodes whose address is not a loopback address.
     off_loopback: usize,
     /// Suspect nodes whose replicas stay endpoints, and until when.
     graces: BTreeMap<NodeId, MonoMs>,
@@ -57,7 +58,7 @@ impl Reach {
 }
 
 impl Reachability {
-    /// Take a node over from the control state; none if it was removed.
+    /// Update a node from the control state; `None` means that it was removed.
     pub(super) fn follow(&mut self, id: NodeId, record: Option<&NodeRecord>, now: MonoMs) {
         let reach = record.and_then(|record| {
             let inventory = record.inventory.as_ref()?;
@@ -82,7 +83,8 @@ impl Reachability {
         if !reach.is_silent {
             self.graces.remove(&id);
         }
-        // One that was Suspect before this leadership gets no grace: it may have left the endpoints long ago.
+        // A node that was Suspect before this leadership gets no grace: it may have left the
+        // endpoints long ago.
         if let Some(known) = known {
             let is_back_or_lost =
                 reach.liveness != known.liveness && reach.liveness != Liveness::Suspect;
@@ -107,7 +109,7 @@ impl Reachability {
         node.liveness == Liveness::Suspect
     }
 
-    /// End the graces that are over, and return their nodes.
+    /// End the grace periods that have expired, and return their nodes.
     pub(super) fn end_graces(&mut self, now: MonoMs) -> Vec<NodeId> {
         let over = self.graces.iter().filter(|(_, until)| **until <= now);
         let over: Vec<NodeId> = over.map(|(id, _)| *id).collect();

@@ -28,14 +28,14 @@ use super::report::ReplicaStatus;
 use super::stalls::{Stalls, reconnect_spread_ms};
 use super::steady::Steady;
 
-/// Events read from the control state at once. Chosen.
+/// Number of events read from the control state at a time.
 const EVENTS_MAX: usize = 1_000;
 
 /// Time that a leader waits for the report of a worker, beyond the reconnect spread, milliseconds.
 const HEAR_MS: u64 = 10_000;
 
-/// Time that a requested change waits for such a report, milliseconds. Chosen: a new leader has found out by then which
-/// servers are gone, and with the election it is less than a second.
+/// Time that a requested change waits for a worker's first report, in milliseconds. By then a new
+/// leader knows which servers are gone, and together with the election it is less than a second.
 const REQUEST_HEAR_MS: u64 = 500;
 
 /// The fleet as the leader sees it.
@@ -45,9 +45,10 @@ pub struct FleetState {
     pub fleet: Fleet,
     /// What was seen of nodes and replicas.
     pub view: View,
-    /// What workers said last of replicas, by fence. A service's replica of which they only said that it is healthy has no entry.
+    /// The latest reported status of each replica, by fence. A service's replica that was only
+    /// reported as healthy has no entry.
     pub statuses: BTreeMap<u64, ReplicaStatus>,
-    /// Those that have none for this reason.
+    /// The healthy replicas that have no entry in `statuses`.
     steady: Steady,
     /// Which workers do no work.
     stalls: Stalls,
@@ -55,21 +56,22 @@ pub struct FleetState {
     incidents: Incidents,
     /// Where nodes are, and whether requests may be sent there.
     pub reachability: Reachability,
-    /// What messages call the nodes.
+    /// Node names, for messages.
     pub names: NodeNames,
     /// The volumes that workers have reported.
     pub disks: Disks,
-    /// Every server reads the identities of volumes.
+    /// Whether every server supports volume identities.
     pub identifies: bool,
     /// The holds on volumes, by service and slot, as of the last decision about the service.
     pub(super) holds: BTreeMap<String, BTreeMap<u32, SeenHold>>,
     /// The nodes that a new shared volume should go to, and until when, by its key.
     pub(super) preferred: BTreeMap<String, (BTreeSet<NodeId>, MonoMs)>,
-    /// The users of each new shared volume that no node suits all of, by its key, as of the last decision about one.
+    /// For each new shared volume that has no node which suits all its users: the names of those
+    /// users, by the volume's key, as of the last decision about one of them.
     pub(super) unplaced: BTreeMap<String, String>,
     /// The services and jobs as they were last committed, to say who holds what.
     pub(super) records: BTreeMap<ServiceId, Arc<ServiceRecord>>,
-    /// Revision of the assignments that each worker has carried out, as it said last.
+    /// Revision of the assignments that each worker last reported as carried out.
     carried_out: BTreeMap<NodeId, u64>,
     /// Nodes whose workers have yet to report, to a new leader or after a loss: since when, and the highest fence then.
     awaited: BTreeMap<NodeId, (MonoMs, u64)>,
@@ -85,11 +87,12 @@ pub struct FleetState {
     stale: BTreeMap<NodeId, MonoMs>,
     /// Nodes of a restored cluster that have reported that they run only what is assigned.
     confirmed: BTreeSet<NodeId>,
-    /// A worker that was shutting down has reported that it runs again. No event says so.
+    /// A worker that was shutting down has reported that it runs again, so its capacity is
+    /// available. No event records this.
     pub(super) is_room_new: bool,
     /// Revision of the newest event that was followed.
     seen: u64,
-    /// For each lost node, the `per_node` services that do without it by now.
+    /// For each lost node, the `per_node` services that no longer count on it.
     written_off: BTreeMap<NodeId, BTreeSet<ServiceId>>,
 }
 
@@ -101,14 +104,14 @@ pub(super) struct SeenHold {
     pub(super) has_ended: bool,
 }
 
-/// Services that have to be looked at.
+/// Services that need to be reconciled.
 #[derive(Debug, Default)]
 pub(super) struct Touched {
-    /// Events are missing: everything is to be taken over from the control state.
+    /// Events were missed, so everything must be reloaded from the control state.
     pub(super) is_behind: bool,
     pub(super) all: bool,
     pub(super) names: BTreeSet<String>,
-    /// A node has come, or has room again: what waits for one is to be looked at.
+    /// A node has joined or has capacity again, so work that waits for capacity must be reconciled.
     pub(super) is_room_new: bool,
 }
 
@@ -121,7 +124,7 @@ pub(super) struct Failed {
 }
 
 impl FleetState {
-    /// Take everything over from the control state; what workers reported stays.
+    /// Reload everything from the control state, but keep what workers have reported.
     pub(super) fn load(&mut self, state: &State, now: MonoMs) {
         if self.seen == 0 {
             self.awaited = state.nodes().map(|node| (node.id, (now, state.last_fence()))).collect();
@@ -143,7 +146,8 @@ impl FleetState {
         for (node, fence) in gone.collect::<Vec<_>>() {
             self.unsteady(node, fence);
         }
-        // A new leader has nothing to forget, and requests wait for this.
+        // Skip the scan on a new leader: it has nothing to forget, and requests are waiting for
+        // this load.
         let is_new = self.carried_out.is_empty() && self.view.replicas.is_empty();
         let mut fences = BTreeSet::new();
         if !is_new {
@@ -166,7 +170,8 @@ impl FleetState {
         self.view.crashes.retain(|fence| fences.contains(fence));
     }
 
-    /// Hold what all replicas are granted. A node's assignments lie together in memory, and the replicas of a service do not.
+    /// Account for the grants of all replicas. This goes node by node, because a node's assignments
+    /// are contiguous in memory and a service's replicas are not.
     fn hold_all(&mut self, state: &State) {
         let (ids, records): (Vec<ServiceId>, Vec<&Arc<ServiceRecord>>) =
             self.records.iter().unzip();
@@ -217,7 +222,7 @@ impl FleetState {
                 self.follow_event(state, event, now, &mut touched);
             }
         }
-        // That changes what is said of replicas on loopback addresses.
+        // That changes the warnings about replicas on loopback addresses.
         touched.all |= was_spread != self.reachability.is_spread();
         touched
     }
@@ -233,7 +238,8 @@ impl FleetState {
             EventKind::ServiceChanged | EventKind::ReplicasChanged | EventKind::RolloutChanged => {
                 touched.names.insert(event.service.clone());
             }
-            // Its replicas were forgotten with it: only the fleet still knows which services had some.
+            // The node was removed with its replicas, so only the fleet still knows which services
+            // had replicas there.
             _ if event.node_id != 0 && state.node(event.node_id).is_none() => {
                 let ids = self.fleet.services_on(event.node_id).iter().copied().collect();
                 touched.names.extend(names_of(state, ids));
@@ -249,7 +255,7 @@ impl FleetState {
         }
     }
 
-    /// Take a node over from the control state; return whether new replicas may be placed there.
+    /// Update a node from the control state; return whether new replicas may be placed there.
     fn refresh(&mut self, state: &State, id: NodeId, now: MonoMs) -> bool {
         self.reachability.follow(id, state.node(id), now);
         self.names.set(id, state.node(id).map(|record| record.name.as_str()));
@@ -339,7 +345,8 @@ impl FleetState {
         }
     }
 
-    /// Forget what replicas of a node did that is lost: they may be gone, until its worker reports again.
+    /// Mark the replicas of a lost node as unknown. They may be gone, until its worker reports
+    /// again.
     fn doubt(&mut self, state: &State, node: NodeId, now: MonoMs) {
         self.awaited.insert(node, (now, state.last_fence()));
         let steady = self.steady.take(node).into_iter();
@@ -363,7 +370,8 @@ impl FleetState {
 
     /// Whether the workers of a service have said what became of its replicas, as far as they can.
     ///
-    /// Else what serves would be taken for what starts, and the wrong ones be stopped.
+    /// Without those reports, serving replicas would look as if they were starting, and the wrong
+    /// replicas would be stopped.
     pub(super) fn knows(&self, service: &ServiceRecord, now: MonoMs) -> bool {
         // Nothing is concluded from the silence of a lane.
         service.job.is_some()
@@ -410,7 +418,8 @@ impl FleetState {
         self.suspect.contains(&node) || self.is_unheard(node)
     }
 
-    /// Give the replicas of a node their whole time to start or stop: its worker was out of contact until now.
+    /// Restart the start and stop deadlines of a node's replicas, because its worker was out of
+    /// contact until now.
     fn restart_deadlines(&mut self, state: &State, node: NodeId, now: MonoMs) {
         for item in state.assignments(node).iter().flat_map(|assigned| assigned.items()) {
             if let Some(seen) = self.view.replicas.get_mut(&item.fence) {
@@ -419,7 +428,8 @@ impl FleetState {
         }
     }
 
-    /// Note replicas that were not heard of: they start.
+    /// Prepare the view for a decision about a service. Replicas without a report count as
+    /// starting.
     ///
     /// No deadline runs while a worker is out of contact. Its lease may outlast them, and a dead machine would then hold an update
     /// or roll it back.
@@ -447,8 +457,8 @@ impl FleetState {
         }
     }
 
-    /// Note replicas of a service that were told to stop. What had ended before ends once more, when its worker has heard of it;
-    /// but it may have told so already.
+    /// Record that replicas were told to stop. A replica that had already ended counts as ended
+    /// only once its worker has seen the stop, which may already be the case.
     pub(super) fn note_stops(
         &mut self,
         state: &State,
@@ -491,7 +501,7 @@ impl FleetState {
     }
 }
 
-/// Count the time of a replica that starts or stops from now on.
+/// Restart the deadline of a replica that is starting or stopping.
 fn restart_deadline(seen: &mut Observed, now: MonoMs) {
     match &mut seen.stage {
         Stage::Starting => seen.placed = now,

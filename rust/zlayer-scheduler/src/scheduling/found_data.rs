@@ -1,4 +1,5 @@
-//! Keeps the log's records of found data in step with the workers' reports. A worker's report counts; until it comes, the log does.
+//! Keeps the log's records of found data in step with the workers' reports. A worker's report
+//! takes precedence; until it arrives, the log's record is used.
 
 use std::collections::BTreeSet;
 
@@ -10,14 +11,16 @@ use zlayer_core::time::MonoMs;
 
 use super::fleet_state::FleetState;
 
-/// Least time between two comparisons of the reports with the log, milliseconds. Chosen: each is a pass over all copies.
+/// Minimum time between two comparisons of the reports with the log, in milliseconds. Each is a
+/// pass over all copies.
 const ROUND_MS: u64 = 200;
 
-/// Nodes and copies after which a command takes no further node. Chosen.
+/// Number of nodes and copies at which a command is full, and takes no further node.
 const NOTED_MAX: usize = 250;
 
 impl FleetState {
-    /// Return the command that records what the log lacks. One that gets lost is returned again later.
+    /// Return the command that records found data that is missing from the log. A lost command is
+    /// returned again later.
     pub(super) fn take_disk_notes(&mut self, state: &State, now: MonoMs) -> Option<Command> {
         if self.disks.is_recorded
             || now < self.disks.next_round
@@ -52,7 +55,7 @@ impl FleetState {
         (!disks.is_empty()).then_some(Command::NoteDisks { disks })
     }
 
-    /// Take the log's word for the nodes that have not reported to this leader.
+    /// Use the log's records for the nodes that have not reported to this leader.
     pub(super) fn follow_disk_records(&mut self, state: &State) {
         let records = state.disk_records();
         let Some(before) = self.disks.replace_records(records) else { return };

@@ -1,4 +1,5 @@
-//! Which incidents of workers the event log has, and which it lacks. A new leader learns of stalls from there.
+//! Tracks which worker incidents are in the event log, and which are still missing. A new leader
+//! learns of stalls from the event log.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,14 +13,14 @@ use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
 
-/// Least time between two rounds of commands, milliseconds. Chosen.
+/// Least time between two rounds of commands, milliseconds.
 const ROUND_MS: u64 = 1_000;
 
-/// Commands of one round. Chosen: applying one is a pass over the events of its class.
+/// Maximum number of commands per round. Applying one is a pass over the events of its class.
 const COMMANDS_MAX: usize = 32;
 
-/// Least time between two events of one kind about one node, milliseconds. Chosen: a guard that keeps dying must not displace
-/// all other events.
+/// Minimum time between two events of one kind about one node, milliseconds. A guard that keeps
+/// dying must not displace all other events.
 const APART_MS: u64 = 10_000;
 
 /// The incidents that are recorded, and those that workers have reported.
@@ -92,7 +93,7 @@ impl Incidents {
         unrecorded
     }
 
-    /// Return commands for events that are missing. One that gets lost is returned again later.
+    /// Return commands for events that are missing. A lost command is returned again later.
     pub(super) fn take_due(
         &mut self,
         state: &State,

@@ -21,15 +21,16 @@ pub struct ServiceMemory {
     pub failures: Failures,
     /// The newest failure of a replica of that version, for people.
     pub last_failure: Option<String>,
-    /// A decision is on its way into the log.
+    /// A decision is in flight.
     pub in_flight: bool,
-    /// A request has had to wait for one, and is expected back before this time.
+    /// A request had to wait for a decision in flight, and is expected to retry before this time.
     pub(super) asked_until: MonoMs,
     /// What its needs add to the entry that is being decided.
     pub(super) needs: Vec<NeedsStep>,
     /// Starts that are placed, and wait for the next entries.
     pub(super) later: Vec<NewReplica>,
-    /// A replica has failed since these were placed, so they may not be wanted any more.
+    /// A replica has failed since the starts in `later` were placed, so they may not be wanted any
+    /// more.
     pub(super) has_new_failure: bool,
     /// Slots for which no node has room.
     pub pending: usize,
@@ -37,9 +38,11 @@ pub struct ServiceMemory {
     pub pending_slots: Vec<u32>,
     /// The runs of a job whose turn it is, each with the number of lanes that it has no room for.
     pub runs: Vec<(u64, u32)>,
-    /// What workers said of lanes that run otherwise than declared: the number of the run, the node, and the text.
+    /// Workers' remarks on lanes that do not run as declared: the run number, the node, and the
+    /// text.
     pub remarks: Vec<(u64, NodeId, String)>,
-    /// What workers said of the files of its lanes, by fence, until it is recorded.
+    /// Workers' reports of the files that the job's lanes have left, by fence, until they are
+    /// recorded.
     pub(super) left: BTreeMap<u64, LeftFiles>,
     /// The nodes that get no more tasks, by run.
     pub avoided: BTreeMap<u64, Vec<NodeId>>,
@@ -47,15 +50,16 @@ pub struct ServiceMemory {
     pub is_suspended: bool,
     /// The job has lanes, or had at the last decision.
     pub(super) has_lanes: bool,
-    /// What the fleet holds for the job, while a decision that starts or forgets lanes is on its way into the log.
+    /// What the fleet holds for the job, while a decision that starts or forgets lanes is in
+    /// flight.
     pub(super) unsettled: Option<Box<Unsettled>>,
     /// What is waited for.
     pub waits: Vec<Wait>,
-    /// When the service has to be looked at again, though nothing changes.
+    /// When the service must be reconciled again even if nothing changes.
     pub look_at: Option<MonoMs>,
-    /// Least time between two looks that reports ask for, milliseconds.
+    /// Minimum time between two reconciliations that reports trigger, in milliseconds.
     pub(super) pause_ms: u64,
-    /// When the next such look may be.
+    /// Earliest time of the next report-triggered reconciliation.
     pub(super) pause_until: MonoMs,
     /// Changes whenever anything changes that the planner knows of the service or its replicas.
     pub stamp: u64,

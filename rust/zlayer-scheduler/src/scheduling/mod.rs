@@ -8,8 +8,9 @@
 //!                                    └──── committed, undone or lost ────────┘
 //! ```
 //!
-//! A [`Planner`] lasts as long as one leadership. [`crate::reconcile`] decides about one service; this module knows which
-//! services to look at, and remembers what no entry has: since when a replica is healthy, what failed where.
+//! A [`Planner`] lasts as long as one leadership. [`crate::reconcile`] decides about one service;
+//! this module knows which services to reconcile, and remembers what no entry has: since when a
+//! replica is healthy, what failed where.
 
 mod agenda;
 mod application_request;

@@ -1,11 +1,12 @@
-//! Decides how a need stands that is limited to some tasks of a run.
+//! Evaluates a need that is limited to some tasks of a run.
 
 use zlayer_core::job::{IndexSet, NeededEnd};
 use zlayer_core::names::qualified::local_name;
 use zlayer_core::service::ServiceRecord;
 use zlayer_core::workload::needs::NeedsState::{self, Failed, Met, Waiting};
 
-/// Return how these tasks of a run stand; none if the whole run decides, because it is a gang or no longer kept.
+/// Return the state of a need on these tasks of a run; none if the whole run decides, because it
+/// is a gang or no longer kept.
 pub(super) fn of_tasks(
     needed: &ServiceRecord,
     number: u64,

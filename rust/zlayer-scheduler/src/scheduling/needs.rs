@@ -1,4 +1,4 @@
-//! Decides how the needs of a service or job stand, and which addresses it gets.
+//! Evaluates the needs of a service or job, and decides which addresses it gets.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,21 +18,22 @@ use super::needed_tasks::of_tasks;
 use super::revival;
 use crate::reconcile::PlanBug;
 
-/// Outputs that the record of a job has in mode `static`, its own and needed ones: nodes copy it in one message.
+/// Maximum number of outputs, its own and needed ones, in a job's record in mode `static`, where
+/// nodes copy the record in one message.
 pub const STATIC_OUTPUTS_MAX: u32 = 2_000;
 
-/// One look at the needs of a service or job.
+/// One evaluation of the needs of a service or job.
 pub(super) struct NeedsLook<'a> {
     pub(super) state: &'a State,
     pub(super) fleet: &'a FleetState,
     pub(super) now: MonoMs,
     pub(super) time: UnixMs,
-    /// Who has just applied it, if anybody has.
+    /// The user who has just applied the service or job, if any.
     pub(super) applied_by: Option<&'a str>,
 }
 
 impl NeedsLook<'_> {
-    /// Decide the steps, and take them on `service`.
+    /// Decide the steps, and apply them to `service`.
     pub(super) fn decide(
         &self,
         service: &mut Arc<ServiceRecord>,
@@ -50,7 +51,7 @@ impl NeedsLook<'_> {
                 Arc::make_mut(service).follow_needs(&step, self.time, by).map(|()| steps.push(step))
             })
         };
-        // One at a time: each takes room among the unfinished runs.
+        // Revive one run at a time, because each counts towards the limit of unfinished runs.
         while let Some(number) = self.next_revival(service) {
             take(service, vec![NeedsStep::Revive(number)])?;
         }
@@ -108,7 +109,8 @@ impl NeedsLook<'_> {
         })
     }
 
-    /// Return a step for the waiting version and each waiting run, as far as they stand otherwise than recorded.
+    /// Return a step for the waiting version and each waiting run, where the state of their needs
+    /// differs from the record.
     fn judge_all(&self, service: &ServiceRecord) -> Vec<NeedsStep> {
         let of_version = service.waiting.as_ref().and_then(|waiting| {
             let mut new = self.judge(service, waiting.version, &waiting.needs, None);
@@ -143,7 +145,8 @@ impl NeedsLook<'_> {
             && counts.sum::<usize>() + held() > STATIC_OUTPUTS_MAX as usize
     }
 
-    /// Bind what is not bound yet, and find out how all stand. A failure counts before a wait.
+    /// Bind the needs that are not bound yet, and evaluate all of them. A failure takes precedence
+    /// over a wait.
     fn judge(
         &self,
         service: &ServiceRecord,
@@ -253,8 +256,9 @@ impl NeedsLook<'_> {
             .collect()
     }
 
-    /// Return the address of a needed service, unless the recorded one still serves. A dependant that has one goes on following
-    /// slot 0 when the service grows: losing its variables would break it.
+    /// Return the address of a needed service, unless the recorded one still serves. A dependant
+    /// that already has an address keeps following slot 0 when the service grows: losing its
+    /// variables would break it.
     fn new_address(&self, service: &ServiceRecord, name: &str) -> Option<Address> {
         let (needed, known) = (self.state.needed(service, name)?, service.addresses.get(name));
         let is_counted = needed.spec(needed.rollout.target()).ok()?.kind == Kind::Service;
@@ -304,7 +308,7 @@ pub(super) fn futile_retry(after: &ServiceRecord, run: Option<u64>) -> Option<Re
     Some(Refusal::Invalid { field: "needs".into(), why })
 }
 
-/// Return the qualified names of those whose changes concern a service or job.
+/// Return the qualified names of the services and jobs whose changes concern a service or job.
 pub(super) fn watched(state: &State, service: &ServiceRecord) -> impl Iterator<Item = String> {
     let mut names = names_in_use(service);
     let cancelled = revival::candidates(state, service);
@@ -326,10 +330,11 @@ fn names_in_use(service: &ServiceRecord) -> BTreeSet<String> {
 fn bind(service: &ServiceRecord, run: Option<&RunRecord>, needed: &ServiceRecord) -> Option<Bound> {
     let scheduled = run.and_then(|run| run.scheduled_ms);
     let number = match &needed.job {
-        // Both are scheduled for the same instant, and this one was first.
+        // Both jobs are scheduled for the same instant, and the needed job has not fired yet.
         Some(job) if job.next_run_ms.is_some() && job.next_run_ms <= scheduled => return None,
         Some(job) => *job.runs.keys().next_back()?,
-        // These are no part of a release, so a failed one does not stop them.
+        // Scheduled runs and temporary jobs are not part of a release, so they accept any version,
+        // and a failed release does not stop them.
         None if scheduled.is_some() || service.job_spec().is_some_and(|job| job.temporary) => 0,
         None => needed.declared(),
     };

@@ -1,7 +1,8 @@
-//! When a service has to be looked at again, though no report or event concerns it.
+//! Decides when a service must be reconciled again even though no report or event concerns it.
 //!
-//! A look costs a pass over all replicas. The lease of a dead machine grows with the fleet, and so does the number of services
-//! that wait for one: frequent looks at those would cost the square of the fleet's size.
+//! A reconciliation costs a pass over all replicas. The lease of a dead machine grows with the
+//! fleet, and so does the number of services that wait for one: reconciling those frequently would
+//! cost the square of the fleet's size.
 
 use zlayer_core::rollout::{Wait, WaitFor};
 use zlayer_core::service::ServiceRecord;
@@ -11,28 +12,34 @@ use crate::reconcile::Change;
 
 use super::fleet_state::FleetState;
 
-/// Time after which a service is looked at again that waits for something, milliseconds. Chosen: well below what people
-/// notice.
+/// Reconcile interval for a service that is waiting for something, in milliseconds. It is well
+/// below what users notice.
 pub(super) const LOOK_MS: u64 = 200;
 
-/// Time after which room is looked for again that others may have left, milliseconds. Chosen: it costs a look at all nodes.
+/// Interval for retrying placement, in case other work has freed capacity, in milliseconds. Each
+/// retry scans all nodes.
 pub(super) const ROOM_LOOK_MS: u64 = 2_000;
 
-/// Longest time between two looks at a service that waits only for nodes or deadlines, milliseconds. Chosen.
+/// Maximum reconcile interval for a service that waits only for nodes or deadlines, in
+/// milliseconds.
 const RARE_LOOK_MS: u64 = 10_000;
 
-/// Fewest such looks within `healthy_within_ms`: each renews the time that a slot has to find a place. Chosen.
+/// Minimum number of such reconciliations within `healthy_within_ms`. Each renews the time that a
+/// slot has to find a place.
 const RARE_LOOKS_MIN: u64 = 10;
 
-/// Replicas from which on a service gathers its reports between two looks. Chosen: a look at fewer takes under 0.2 ms.
+/// Number of replicas from which a service batches its reports between reconciliations. With
+/// fewer, one takes under 0.2 ms.
 const PAUSED_FROM: usize = 200;
 
-/// Longest pause, milliseconds. Chosen.
+/// Longest pause, milliseconds.
 const PAUSE_MS_MAX: u64 = 500;
 
-/// Return the least time between two looks at a service that reports ask for, milliseconds.
+/// Return the minimum time between two report-triggered reconciliations of a service, in
+/// milliseconds.
 ///
-/// It is about a hundred times what a look takes. With many `waits` it is longer, since no single report matters much then.
+/// The pause is about a hundred times as long as a reconciliation. With many `waits` it is longer,
+/// since no single report matters much then.
 pub(super) fn pause_ms(service: &ServiceRecord, waits: usize) -> u64 {
     match service.slots.len() {
         ..PAUSED_FROM => 0,
@@ -40,7 +47,8 @@ pub(super) fn pause_ms(service: &ServiceRecord, waits: usize) -> u64 {
     }
 }
 
-/// Return when to look at a service again after this change; none if only a report, an event or a person can change anything.
+/// Return when to reconcile a service again after this change; none if only a report, an event or
+/// a person can change anything.
 pub(super) fn next_reconcile_at(
     fleet: &FleetState,
     service: &ServiceRecord,
@@ -69,7 +77,7 @@ pub(super) fn next_reconcile_at(
     let look_ms = if change.pending.is_empty() {
         look_ms
     } else {
-        // No event tells of room that another service leaves.
+        // No event reports capacity that another service frees.
         Some(look_ms.map_or(ROOM_LOOK_MS, |_| LOOK_MS))
     };
     look_ms.map(|ms| now.plus(ms.max(pause_ms(service, change.waits.len()))))

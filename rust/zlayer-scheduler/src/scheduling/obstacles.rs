@@ -16,7 +16,7 @@ use crate::reconcile::{PlanBug, QueuePosition, node_of};
 
 use super::fleet_state::FleetState;
 
-/// Holders that a text names; it counts the others.
+/// Maximum number of holders that a message names; the rest are only counted.
 const HOLDERS_NAMED: usize = 3;
 
 /// Room that a service or a run wants.
@@ -56,7 +56,7 @@ pub struct Obstacle {
 pub struct Shortage {
     /// The obstacle of the node that comes closest; none if no single node is in the way.
     pub nearest: Option<Obstacle>,
-    /// The reason, and the way out if there is one.
+    /// The reason, and the remedy if there is one.
     pub explanation: Explanation,
 }
 
@@ -76,7 +76,7 @@ impl FleetState {
         self.fleet.misses(service.id, &self.view.demand(service, spec), pinned, avoid)
     }
 
-    /// Describe misses. It takes one pass over the replicas of the services on their nodes.
+    /// Describe each miss. This costs one pass over the replicas of the services on those nodes.
     pub fn obstacles(&self, wanted: &Wanted<'_>, misses: Vec<Miss>) -> Vec<Obstacle> {
         let mut held = self.held(wanted, &misses);
         let describe = |miss: Miss| {
@@ -157,7 +157,8 @@ impl FleetState {
         held
     }
 
-    /// Whether the nodes could not start a version even if they were all ready and empty. That goes before any other reason.
+    /// Whether the nodes could not start a version even if they were all ready and empty. This
+    /// takes precedence over any other reason.
     pub fn never_fits(&self, spec: &Spec) -> bool {
         let needed = spec.job.as_ref().map_or(1, |job| job.lanes_needed());
         self.fleet.is_too_small_for(&spec.demand(), needed)
@@ -217,7 +218,8 @@ impl FleetState {
         (!parts.is_empty()).then(|| Shortage { nearest, explanation: parts.join("; ").into() })
     }
 
-    /// Return the name of one for whom a node or quota is reserved that a run could use.
+    /// Return the name of a service or job that is ahead in the queue, and has reserved a node or
+    /// quota that this run could use.
     fn ahead_of(&self, wanted: &Wanted<'_>, misses: &[Miss]) -> Option<&str> {
         let run = wanted.run.filter(|_| wanted.spec.place.takes_room())?;
         let could_fit = |node: &NodeId| {

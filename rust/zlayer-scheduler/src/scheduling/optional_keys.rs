@@ -34,13 +34,15 @@ pub(super) fn decided(state: &State, mut request: ServiceRequest) -> ServiceRequ
     let (note, only) = (spec.note.take(), spec.take_only());
     let known = state.service(&request.name);
     let current = known.and_then(|known| known.spec(known.declared()).ok());
-    // First as it is stored. An unchanged file must not become a new version.
+    // First compare the spec with the keys as they are stored, because an unchanged file must not
+    // become a new version.
     spec.complete_job();
     if spec.installs_packages() {
         spec.exact_requirements = current.is_some_and(|current| current.exact_requirements);
     }
     spec.reachable_route = false;
-    // The file of the version that runs withdraws a failed update, and stays that version.
+    // Applying the file of the running version withdraws a failed update, and must not create a new
+    // version.
     let running = known.and_then(|known| known.spec(known.rollout.target()).ok());
     let is_new_route = spec.route.is_some() && running != Some(&**spec);
     spec.reachable_route = is_new_route && current.is_some_and(|current| current.reachable_route);
@@ -79,7 +81,8 @@ impl ApplicationRequest {
 impl ServiceRequest {
     /// Leave out the optional keys that a leader of this level does not know: it would refuse the whole request.
     pub fn suit_leader(&mut self, level: FeatureLevel) {
-        // It matters only for work under a token's own account, which such a leader can't have.
+        // `is_admin` matters only for work under a token's own account, which such a leader can't
+        // have.
         self.is_admin &= level >= OWNERS_LEVEL;
         self.submission.take_if(|_| level < SUBMISSIONS_LEVEL);
         if let ServiceVerb::Apply { spec, .. } = &mut self.verb
@@ -99,7 +102,7 @@ impl ServiceRequest {
     }
 }
 
-/// Whether all that hold the records of jobs read their results.
+/// Whether every node that stores job records can read their results.
 pub(super) fn keeps_results(state: &State) -> bool {
     state.all_hold(RESULTS_LEVEL)
 }

@@ -84,7 +84,8 @@ fn dependent_runs<'a>(
 }
 
 impl FleetState {
-    /// Say which needs of a run stand for the runs of other owners, as far as those are still kept.
+    /// Describe the needs of a run that are bound to other owners' runs, where those runs are still
+    /// retained.
     pub fn needs_of_others(&self, job: &ServiceRecord, run: &RunRecord) -> Vec<String> {
         let bound = run.needs.iter().flat_map(|needs| &needs.bound);
         let notes = bound.filter_map(|(name, bound)| {

@@ -32,7 +32,8 @@ use super::shared_volumes::Announced;
 use crate::placement::Failures;
 use crate::reconcile::update_reserve;
 
-/// Names of removed services that wait for [`Planner::take_changed`] at most. More gather only while nobody calls it.
+/// Number of names of removed services that may wait for [`Planner::take_changed`]. So many
+/// accumulate only while nobody calls it.
 const REMOVED_MAX: usize = 10_000;
 
 /// Decides what services run where, during one leadership.
@@ -41,9 +42,9 @@ const REMOVED_MAX: usize = 10_000;
 pub struct Planner {
     fleet: FleetState,
     services: BTreeMap<String, ServiceMemory>,
-    /// Those of them that new room may concern.
+    /// Services that may be able to use newly freed capacity.
     growing: BTreeSet<String>,
-    /// Those of them that have a time for their next look.
+    /// Services with a scheduled time for their next reconciliation.
     timed: Agenda<MonoMs>,
     /// Large services that have news from reports, or wait for reports, until their pause is over. Also jobs that wait for a
     /// request.
@@ -52,21 +53,22 @@ pub struct Planner {
     resting: Agenda<UnixMs>,
     early: EarlyReports,
     queue: Queue,
-    /// [`State::projects_revision`] when the quotas were taken over.
+    /// [`State::projects_revision`] when the quotas were loaded.
     projects_revision: u64,
-    /// All jobs have been looked at once.
+    /// Every job has been reconciled at least once.
     has_passed: bool,
     dependants: Dependants,
-    /// Services to look at.
+    /// Services to reconcile.
     due: BTreeSet<String>,
-    /// Those that earlier passes had no time for.
+    /// Due services that earlier passes had no time for.
     backlog: Backlog,
     /// The newest [`ServiceMemory::stamp`].
     stamp: u64,
     /// Services that may look different from outside since [`Planner::take_changed`].
     changed: BTreeSet<String>,
-    /// Everything is to be taken over from the control state: at the begin, and when the fleet may not be as recorded.
-    /// That waits for decisions on their way, and nothing is decided before: they hold places that no record has.
+    /// Everything must be reloaded from the control state: at the start, and whenever the fleet may
+    /// differ from the records. The reload waits for decisions in flight, because they hold places
+    /// that no record has. Nothing is decided until then.
     must_load: bool,
     /// When the reservations have to be decided again; none while no run has its turn.
     reserve_at: Option<MonoMs>,
@@ -74,7 +76,7 @@ pub struct Planner {
     time: (MonoMs, UnixMs),
     /// The servers have yet to agree on that time.
     is_time_open: bool,
-    /// The nodes that were lost before this leadership have been dated.
+    /// The times of node losses from before this leadership have been determined.
     are_losses_dated: bool,
 }
 
@@ -106,7 +108,7 @@ impl Default for Planner {
 }
 
 impl Planner {
-    /// Follow the control state, and find out which services have to be looked at.
+    /// Follow the control state, and find out which services have to be reconciled.
     pub fn follow(&mut self, state: &State, now: MonoMs) {
         let mut is_loaded = self.load(state, now);
         let touched = self.fleet.follow(state, now);
@@ -145,8 +147,9 @@ impl Planner {
         }
     }
 
-    /// Take the names of the services that may look different from outside since the last call, and return whether they are all.
-    /// Watched ones with workers that have yet to report stay for a later one: what serves would look as if it started.
+    /// Take the names of the services whose visible state may have changed since the last call, and
+    /// return whether the set is complete. Watched services whose workers have yet to report are
+    /// held back, because serving replicas would look as if they were starting.
     pub fn take_changed(
         &mut self,
         state: &State,
@@ -170,12 +173,14 @@ impl Planner {
         self.changed.extend(names);
     }
 
-    /// Whether the next [`Planner::follow`] takes everything over from the control state, in a pass over all replicas.
+    /// Whether the next [`Planner::follow`] reloads everything from the control state, in a pass
+    /// over all replicas.
     pub fn is_about_to_load(&self) -> bool {
         self.must_load && !self.services.values().any(|memory| memory.in_flight)
     }
 
-    /// Take everything over from the control state if that is due and possible; return whether it was done.
+    /// Reload everything from the control state if that is due and possible; return whether it was
+    /// done.
     fn load(&mut self, state: &State, now: MonoMs) -> bool {
         let may_load = self.is_about_to_load();
         if may_load {
@@ -185,7 +190,7 @@ impl Planner {
             for service in state.services_after("") {
                 self.reserve_for_update(service.id);
             }
-            // The new fleet does not hold their places.
+            // The reloaded fleet does not hold the places of deferred starts.
             self.services.values_mut().for_each(|memory| memory.later = Vec::new());
         }
         may_load
@@ -220,18 +225,20 @@ impl Planner {
         }
     }
 
-    /// Look again at the users of the volumes whose copies have changed.
+    /// Mark as due the users of the volumes whose copies have changed.
     fn touch_volume_users(&mut self, state: &State) {
         let keys = std::mem::take(&mut self.fleet.disks.changed);
         self.touch(keys.iter().flat_map(|key| state.users_of(key)).map(|user| user.name.clone()));
     }
 
-    /// Return the command that records found data, if the log lacks any. One that gets lost is returned again later.
+    /// Return the command that records found data, if the log lacks any. A lost command is returned
+    /// again later.
     pub fn take_disk_notes(&mut self, state: &State, now: MonoMs) -> Option<Command> {
         self.fleet.take_disk_notes(state, now)
     }
 
-    /// Return the commands that record new stalls and deaths of guards as events. One that gets lost is returned again later.
+    /// Return the commands that record new stalls and deaths of guards as events. A lost command is
+    /// returned again later.
     pub fn take_incidents(&mut self, state: &State, now: MonoMs) -> Vec<Command> {
         self.fleet.take_incidents(state, now)
     }
@@ -258,7 +265,8 @@ impl Planner {
             view.causes.remove(&fence);
         }
         if service.job.is_some() && !view.causes.contains_key(&fence) {
-            // It costs a task an attempt, so it comes to an end without excluding the node.
+            // This failure costs a task an attempt, so the retries end by themselves, without
+            // excluding the node.
             return memory.failures.put_last(node, now);
         }
         memory.failures.record(node, now);
@@ -270,7 +278,7 @@ impl Planner {
         self.fleet.view.planted.bug = bug;
     }
 
-    /// Say what a worker said last of a replica; nothing if it said nothing.
+    /// Describe a replica by its worker's latest detail; none if there is no detail.
     fn describe(
         &self,
         service: &ServiceRecord,
@@ -300,7 +308,7 @@ impl Planner {
             memory.failures.put_last(*node, now);
         }
         if change.rollout.target() != service.rollout.target() {
-            // They were those of the version that is given up.
+            // The recorded failures belong to the abandoned version.
             memory.failures = Failures::default();
         }
         self.touch([service.name.clone()]);
@@ -316,7 +324,8 @@ impl Planner {
         // Two new services may have been decided on with one id.
         match state.service(&service.name).filter(|_| *is_new) {
             Some(known) if known.id == service.id => {}
-            // Loading everything again would make each new one cost as much as all that are there.
+            // Move the grants to the real id. A full reload would make each new service cost as
+            // much as all existing ones.
             Some(known) => {
                 change.undo(service, &mut self.fleet.fleet);
                 for new in change.starts() {
@@ -349,13 +358,15 @@ impl Planner {
         update_reserve::reserve(service, rollout.unwrap_or(&service.rollout), None, fleet, view);
     }
 
-    /// Note that a decision is in the control state or not, and will not come later: look there.
+    /// Record that a decision's outcome is unknown but final: it is either in the control state or
+    /// never will be. This forces a reload.
     pub fn lost(&mut self, decision: &Decision) {
         self.end_flight(&decision.service.name);
         self.must_load = true;
     }
 
-    /// Take over what is placed from the control state again: it was changed by others than this planner.
+    /// Reload placement from the control state, because something other than this planner has
+    /// changed it.
     pub fn reload(&mut self) {
         self.must_load = true;
     }

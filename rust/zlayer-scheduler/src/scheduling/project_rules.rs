@@ -42,7 +42,7 @@ pub(super) fn check(
     let check_recorded = || check_recorded_volumes(state, request, before, after).map_err(not_own);
     let Some(before) = before else { return check_recorded() };
     check_version(state, request, before, after)?;
-    // The next version's account would be given all that is in them.
+    // The next version's account would become the owner of all data in the volumes.
     if matches!(request.verb, ServiceVerb::Apply { .. } | ServiceVerb::Remove) && !request.is_admin
     {
         let deed = "replace or remove it, because it has volumes";
@@ -52,7 +52,8 @@ pub(super) fn check(
     if request.force { Ok(()) } else { owners::check(state, &request.actor, before, after) }
 }
 
-/// Refuse to start a version on a volume that belongs to another member's account: it would be given all that is in it.
+/// Refuse to start a version on a volume that belongs to another member's account: the version's
+/// account would become the owner of all its data.
 fn check_recorded_volumes(
     state: &State,
     request: &ServiceRequest,
@@ -98,7 +99,7 @@ fn check_version(
         let deed = "start it; apply its file to run it as yourself";
         request.member().check_use(&after.name, spec, deed).map_err(not_own)?;
     }
-    // It only lets a rollout go on that was admitted when it began.
+    // Resuming only continues a rollout that was admitted when it started.
     let outdated = state.outdated(after, version).filter(|_| request.verb != ServiceVerb::Resume);
     outdated.map_or(Ok(()), |why| {
         Err(Refusal::Invalid {

@@ -1,4 +1,4 @@
-//! What a worker says of the replicas that it runs.
+//! A worker's report on the replicas that it runs.
 
 use serde::{Deserialize, Serialize};
 use zlayer_core::events::incident::{DeferredDeletion, GuardDeath};
@@ -7,10 +7,10 @@ use zlayer_core::level_range::FeatureLevel;
 use zlayer_core::rollout::Preparation;
 use zlayer_core::service::DiskVolume;
 
-/// Most bytes of a replica's detail that are kept.
+/// Maximum size in bytes of a replica's detail that are kept.
 pub const DETAIL_MAX: usize = 256;
 
-/// Level from which on a leader reads [`NodeReport::healthy`].
+/// Level from which a leader reads [`NodeReport::healthy`].
 pub const PACKED_LEVEL: FeatureLevel = 6;
 
 /// Everything that a worker runs for services. As JSON.
@@ -21,7 +21,8 @@ pub const PACKED_LEVEL: FeatureLevel = 6;
 pub struct NodeReport {
     /// Revision of the assignments that the worker has carried out.
     pub revision: u64,
-    /// What it runs. What is assigned at `revision` or before and not listed has ended.
+    /// The worker's replicas. A replica that was assigned at `revision` or earlier and is not
+    /// listed has ended.
     pub replicas: Vec<ReplicaStatus>,
     /// Fences of further replicas, whose status is [`ReplicaStatus::healthy`]. A leader reads them from [`PACKED_LEVEL`] on.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -56,7 +57,8 @@ pub struct NodeReport {
 }
 
 impl NodeReport {
-    /// Return it with all that fits there in [`NodeReport::healthy`], which takes an eighth of the bytes.
+    /// Return the report with all plainly healthy replicas moved to [`NodeReport::healthy`], which
+    /// takes an eighth of the bytes.
     #[must_use]
     pub fn packed(mut self) -> Self {
         self.healthy = self.all_healthy();
@@ -103,12 +105,12 @@ impl NodeReport {
 pub struct ReplicaStatus {
     /// Fence of the replica.
     pub fence: u64,
-    /// Where it is in its life.
+    /// Lifecycle state of the replica.
     pub state: ReplicaState,
-    /// How often it was started again.
+    /// Number of restarts.
     #[serde(default)]
     pub restarts: u32,
-    /// What people should know, such as `exit code 1`.
+    /// Human-readable detail, such as `exit code 1`.
     #[serde(default)]
     pub detail: String,
     /// What is to blame for the trouble that `detail` describes; absent if the worker does not say.
@@ -168,7 +170,7 @@ pub enum ReplicaCause {
     Network,
 }
 
-/// Where a replica is in its life.
+/// Lifecycle state of a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ReportedState"))]
 #[serde(rename_all = "snake_case")]
@@ -177,13 +179,13 @@ pub enum ReplicaState {
     Fetching,
     /// Its requirements are being installed.
     Installing,
-    /// It was not healthy yet.
+    /// The replica has not been healthy yet.
     Starting,
     /// Its probe succeeds; without a probe: it runs.
     Healthy,
-    /// It was healthy and is not, or it ended and is started again.
+    /// The replica was healthy and no longer is, or it exited and is being restarted.
     Unhealthy,
-    /// It was told to stop, and a process is left.
+    /// The replica was told to stop, and still has a process.
     Stopping,
     /// No process is left, and none will be started.
     Ended,

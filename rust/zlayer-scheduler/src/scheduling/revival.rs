@@ -17,7 +17,8 @@ use super::optional_keys::keeps_results;
 /// A run by the id of its job and its number.
 type RunId = (ServiceId, u64);
 
-/// Whether all that hold the records of jobs know revivals, which have the same feature level as results.
+/// Whether every node that stores job records supports revivals, which have the same feature level
+/// as results.
 pub fn revives_runs(state: &State) -> bool {
     keeps_results(state)
 }

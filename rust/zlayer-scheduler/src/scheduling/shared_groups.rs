@@ -13,10 +13,11 @@ use crate::placement::{Miss, PlacementReason};
 
 use super::fleet_state::FleetState;
 
-/// Nodes on which all replicas of a group are placed on trial. Chosen: each trial places them one by one.
+/// Maximum number of nodes on which a group's placement is tried. Each trial places the replicas
+/// one by one.
 const TRIED_MAX: usize = 16;
 
-/// Users that a message names; it counts the others.
+/// Maximum number of users that a message names; the rest are only counted.
 const NAMED_MAX: usize = 5;
 
 /// A declaration that names shared volumes.
@@ -60,7 +61,8 @@ pub(super) struct Group<'a> {
 impl<'a> Group<'a> {
     /// Find the group of a declaration. Those that are `given` take the place of the stored ones with their names.
     ///
-    /// A volume that has a node binds each of its users by itself, so it adds none of them.
+    /// A volume that already has a node constrains each of its users separately, so its other users
+    /// do not join the group.
     pub(super) fn of(state: &'a State, first: User<'a>, given: &[User<'a>]) -> Self {
         let (mut group, mut open) = (Self::default(), vec![first]);
         let is_given = |user: &User<'_>| {
@@ -107,7 +109,7 @@ impl FleetState {
     /// Check that a group could be on one node. A declaration that no node suits yet may wait for one, as any other does.
     ///
     /// # Errors
-    /// Why not, and the way out.
+    /// The reason, and a remedy.
     pub(super) fn check_group(&self, state: &State, group: &Group<'_>) -> Result<(), String> {
         let mut fixed = group.fixed.iter();
         match (fixed.next(), fixed.next()) {
@@ -173,7 +175,8 @@ impl FleetState {
         users: &[User<'_>],
         is_open: impl Fn(NodeId) -> bool,
     ) -> Vec<NodeId> {
-        // By node: users that it suits, of those the ones that it is too small for, and the ones without room now.
+        // For each node: the number of users that it suits, how many of those it is too small for,
+        // and how many it has no room for now.
         let mut nodes: BTreeMap<NodeId, (usize, usize, usize)> = BTreeMap::new();
         for user in users {
             let demand = user.spec.demand();
@@ -208,7 +211,7 @@ impl FleetState {
         let (mut fleet, mut seen, avoid) = (self.fleet.clone(), BTreeSet::new(), BTreeMap::new());
         users.iter().filter(|user| seen.insert(user.name)).all(|user| {
             let demand = user.spec.demand();
-            // Those that are not stored yet all have the id 0.
+            // Users that are not stored yet all have the id 0.
             let there = if user.id == 0 { 0 } else { fleet.replicas_on(user.id, node) };
             let wanted = user.replicas.max(user.spec.is_job().into());
             (there..wanted).all(|_| fleet.place_on(user.id, &demand, node, &avoid).is_ok())
@@ -254,7 +257,8 @@ pub(super) fn clash(one: User<'_>, other: User<'_>) -> Option<String> {
     })
 }
 
-/// Whether the volume is given to one user's account at each start, and another could not use it then.
+/// Whether a worker changes the volume's owner to `one`'s account at each start, so that `other`
+/// could not use it.
 fn locks_out(one: User<'_>, other: User<'_>) -> bool {
     account(one).is_some()
         && one.spec.user != other.spec.user

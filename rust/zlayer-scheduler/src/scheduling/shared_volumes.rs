@@ -20,11 +20,12 @@ use crate::reconcile::SharedView;
 use super::fleet_state::FleetState;
 use super::shared_groups::{Group, User, clash, crowding, users};
 
-/// Time for which the nodes that suit the announced users of a new volume are preferred, milliseconds. Chosen: their artifacts
-/// are uploaded meanwhile.
+/// Time for which the nodes that suit the announced users of a new volume are preferred,
+/// milliseconds. Their artifacts are uploaded meanwhile.
 const PREFERRED_MS: u64 = 600_000;
 
-/// New volumes that the leader remembers something about. Chosen; forgetting costs only a preference or a reason.
+/// Maximum number of new volumes that the leader keeps hints for. Forgetting one loses only a
+/// preference or an explanation.
 const REMEMBERED_MAX: usize = 1_000;
 
 /// A service or job that is about to be applied.
@@ -74,7 +75,8 @@ impl FleetState {
         crowding(user).map_or(Ok(()), |why| Err(refusal(first, why)))?;
         for name in spec.shared_volumes() {
             let mut others = users(state, &shared_key(&service.name, name));
-            // An outdated one has to be applied again too, and then gets its project's new account.
+            // Skip outdated users: such a user has to be applied again too, and then gets its
+            // project's new account.
             others.retain(|other| {
                 state.service(other.name).is_some_and(|one| {
                     one.name != service.name
@@ -101,7 +103,7 @@ impl FleetState {
     /// Otherwise the first one could make a volume where a later one can't run.
     ///
     /// # Errors
-    /// Why they can't, beginning with the name of one.
+    /// The reason, starting with the name of one declaration.
     pub(super) fn announce(
         &mut self,
         state: &State,
@@ -276,7 +278,7 @@ impl FleetState {
     }
 }
 
-/// Whether a group's other volumes leave this node open.
+/// Whether a group's other volumes allow this node.
 fn is_open(group: &Group<'_>, node: NodeId) -> bool {
     group.fixed.keys().all(|fixed| *fixed == node)
 }

@@ -15,10 +15,11 @@ use zlayer_core::time::MonoMs;
 
 use super::report::NodeReport;
 
-/// Least time between two checks, milliseconds. Chosen.
+/// Least time between two checks, milliseconds.
 const CHECK_MS: u64 = 1_000;
 
-/// Most time between two checks that counts, milliseconds. After a longer one, the leader itself may have been paused.
+/// Maximum time between two checks that is counted, in milliseconds. A longer gap may mean that
+/// the leader itself was paused.
 const COUNTED_MS_MAX: u64 = 3_000;
 
 /// The stalled workers, and those that are behind their assignments.
@@ -100,7 +101,7 @@ impl Stalls {
         }
     }
 
-    /// Note that a worker is stalled, or with none that it is not.
+    /// Record that a worker is stalled; `None` records that it is not.
     pub(super) fn set(&mut self, node: NodeId, stall: Option<Stall>) {
         if self.stalled.get(&node).copied() == stall {
             return;

@@ -1,4 +1,4 @@
-//! The replicas of which a report has nothing new to say while they stay healthy.
+//! The steady replicas: those for which reports need no processing while they stay healthy.
 //!
 //! A report lists all replicas of its node, and nearly all are as in the one before. Comparing sorted fences finds the others
 //! without a search in any map of the whole fleet.
@@ -35,7 +35,8 @@ impl Steady {
         self.0.iter().flat_map(|(node, fences)| fences.iter().map(|fence| (*node, *fence)))
     }
 
-    /// Return the `assigned` fences of a node but for those that are steady and still `healthy`. Both are sorted.
+    /// Return the `assigned` fences of a node except those that are steady and still `healthy`.
+    /// Both are sorted.
     pub(super) fn others(&self, node: NodeId, assigned: &[u64], mut healthy: &[u64]) -> Vec<u64> {
         let mut steady = self.0.get(&node).map_or(&[][..], Vec::as_slice);
         let mut others = Vec::new();

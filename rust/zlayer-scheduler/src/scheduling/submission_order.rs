@@ -17,10 +17,11 @@ use zlayer_core::service::{ServiceRecord, ServiceVerb};
 use zlayer_core::state::{EventsQuery, State};
 use zlayer_core::time::{MonoMs, UnixMs};
 
-/// Level from which on a leader reads the field `submission` of a request.
+/// Level from which a leader reads the field `submission` of a request.
 pub(super) const SUBMISSIONS_LEVEL: FeatureLevel = 8;
 
-/// Most accepted changes that a leader remembers. It finds earlier ones in the events.
+/// Maximum number of accepted changes that a leader remembers. It finds earlier ones in the
+/// events.
 const REMEMBERED_MAX: usize = 10_000;
 
 /// The apply that a request belongs to.
@@ -67,7 +68,7 @@ enum Subject {
 pub struct Effects {
     /// Each subject that it sets, and whether that differs from the state before.
     subjects: BTreeMap<Subject, bool>,
-    /// What a refusal calls it.
+    /// Name of the action, for a refusal's message.
     action: &'static str,
 }
 

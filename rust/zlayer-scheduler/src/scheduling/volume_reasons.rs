@@ -1,4 +1,4 @@
-//! Why a slot waits for its volumes, and the ways out.
+//! Why a slot waits for its volumes, and the possible remedies.
 
 use zlayer_core::advice::{Advice, AdviceVerb, Explanation};
 use zlayer_core::project::local_name;
@@ -14,7 +14,7 @@ use super::fleet_state::FleetState;
 use super::obstacles::Wanted;
 use super::volumes::has_record;
 
-/// Waiting slots whose volumes are looked at for one reason. Chosen.
+/// Maximum number of waiting slots whose volumes are examined for one explanation.
 const EXPLAINED_MAX: usize = 100;
 
 impl FleetState {

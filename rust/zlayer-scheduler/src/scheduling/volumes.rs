@@ -16,8 +16,9 @@ use crate::reconcile::PlanBug;
 use super::fleet_state::{FleetState, SeenHold};
 use super::obstacles::Wanted;
 
-/// Time for which a new leader of a restored cluster makes no volume while a node with a lease has yet to report, milliseconds.
-/// That is all the protection while the feature level is held below 7. Chosen: longer than workers take to reconnect.
+/// Time for which a new leader of a restored cluster makes no volume while a node with a lease has
+/// yet to report, milliseconds. That is all the protection while the feature level is held
+/// below 7. This is longer than workers take to reconnect.
 const RESTORED_MS: u64 = 15_000;
 
 impl FleetState {
@@ -43,7 +44,7 @@ impl FleetState {
         is_known.then(|| self.disks.on(own.node).iter().any(is_it))
     }
 
-    /// Return the found copies that keep a slot from making this volume anew.
+    /// Return the found copies that keep a slot from creating this volume empty.
     pub(super) fn in_the_way<'a>(
         found: &[(NodeId, &'a DiskVolume)],
         spec: &Spec,

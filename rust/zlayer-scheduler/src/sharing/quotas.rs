@@ -25,7 +25,7 @@ pub struct Quotas {
 }
 
 impl Quotas {
-    /// Take over the quotas of all projects.
+    /// Load the quotas of all projects.
     pub(crate) fn set_projects<'a>(&mut self, projects: impl Iterator<Item = &'a ProjectRecord>) {
         self.left = Allowances::unused(projects);
         for own in self.held.values().chain(self.reserved.values()) {
@@ -95,7 +95,8 @@ impl Quotas {
         left
     }
 
-    /// Say why a verb, which has made `service` of one that wanted `before` replicas, asks for what can never fit the quota.
+    /// Explain why a request can never fit the quota, if that is so. `service` is the result of the
+    /// request, and `before` is its previous replica count.
     pub(crate) fn refusal(
         &self,
         service: &ServiceRecord,

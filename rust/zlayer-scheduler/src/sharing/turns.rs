@@ -34,7 +34,8 @@ impl Score {
         }
     }
 
-    /// A bonus never brings it to zero, so a newcomer is always first.
+    /// Return the score minus a bonus. The bonus never brings it to zero, so a newcomer is always
+    /// first.
     fn less(&self, bonus: f64) -> f64 {
         let score = dominant(self.used.iter().copied()) + self.passed_over;
         score - bonus.min(score / 2.0)
@@ -81,7 +82,7 @@ impl<'a> Turns<'a> {
         })
     }
 
-    /// Return the number by which the other methods know an account.
+    /// Return the handle that identifies an account in the other methods.
     pub(crate) fn owner(&mut self, account: &'a Account) -> usize {
         let project = self.project(&account.project);
         *self.owner_ids.entry(account).or_insert_with(|| {
@@ -105,7 +106,7 @@ impl<'a> Turns<'a> {
         }
     }
 
-    /// Charge an owner that does not wait for lanes that it gets.
+    /// Charge an owner for lanes that it gets. The owner must not be waiting for a turn.
     pub(crate) fn charge(&mut self, owner: usize, demand: &Demand, count: u32) {
         let project = self.owners[owner].project;
         for score in [&mut self.owners[owner].score, &mut self.projects[project].score] {

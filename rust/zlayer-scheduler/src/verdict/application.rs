@@ -8,10 +8,10 @@ use zlayer_core::service::{Intent, ServiceRecord};
 use super::health::HealthState::{self, Degraded, Failed, Stopped, Updating};
 use super::health::Verdict;
 
-/// Members that a reason names.
+/// Maximum number of members that a reason names.
 const NAMED_MAX: usize = 3;
 
-/// How a service or job stands to the release that is in force.
+/// How a service or job relates to the release that is in force.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -51,7 +51,7 @@ impl MemberFacts {
         let standing = match (part, service.filter(|one| one.intent != Intent::Remove)) {
             (None, _) => MemberStanding::LeftOver,
             (Some(_), None) => MemberStanding::Missing,
-            // No return or rollback changes such a job.
+            // No automatic or manual rollback changes a job without a schedule.
             (Some(part), Some(service))
                 if part.spec.runs_once() || part.is_declared_by(service) =>
             {
@@ -85,7 +85,7 @@ pub fn judge_application(application: &ApplicationRecord, members: &[MemberFacts
     if verdict.health == HealthState::Ok && services.peek().is_some() && services.all(is_stopped) {
         return Verdict::notice(Stopped, "all of its services were stopped");
     }
-    // A service that is stopped is down for the others.
+    // To the other members, a stopped service is as good as down.
     let health_of = |one: &MemberFacts| match one.verdict.health {
         Stopped if is_released(&one) && !is_job(one) => Degraded,
         Stopped => HealthState::Ok,

@@ -15,7 +15,8 @@ use super::node::NodeFacts;
 use super::server::ServerFacts;
 use super::service::ServiceFacts;
 
-/// Findings of one kind that are listed; the others are counted. Chosen: a screenful in all.
+/// Maximum number of findings listed per kind, about a screenful in all. The rest are only
+/// counted.
 const LISTED_MAX: usize = 5;
 
 /// The word by which stalled nodes are counted.
@@ -55,7 +56,8 @@ pub struct ClusterHealth {
     pub verdict: Verdict,
     /// The parts of the verdict's reason, in a few words each.
     pub alarms: Vec<String>,
-    /// What is neither `ok` nor `stopped`: up to five of each kind, alarms and the worst first.
+    /// Parts that are neither `ok` nor `stopped`: up to five of each kind, alarms and the worst
+    /// first.
     pub findings: Vec<Finding>,
     /// For each kind, the number of findings that are not listed.
     #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u64>"))]
@@ -86,7 +88,7 @@ pub struct ClusterHealth {
 pub struct ClusterFacts {
     /// The brake holds back the expiry of leases.
     pub is_expiry_held: bool,
-    /// In mode `static`, all nodes that are taken for the leader, if there are several.
+    /// In mode `static`, all nodes that are regarded as the leader, if there are several.
     pub leaders: BTreeSet<NodeId>,
     /// In mode `static`, the nodes have different lists of peers.
     pub do_peers_differ: bool,
@@ -160,7 +162,8 @@ impl ClusterHealth {
     }
 }
 
-/// The leader's look at every part of the cluster. Its size does not grow with the nodes, services and jobs.
+/// The leader's summary of every part of the cluster. Its size does not grow with the nodes,
+/// services and jobs.
 #[derive(Debug)]
 pub struct Survey {
     /// The worst findings of each kind, each with its headline.
@@ -173,7 +176,7 @@ pub struct Survey {
     is_certain: bool,
     /// What is counted so far.
     sums: ClusterHealth,
-    /// Whom the headlines are worded for.
+    /// The scope in which headlines name services and jobs.
     scope: Scope,
 }
 
@@ -239,7 +242,7 @@ impl Survey {
         self.note(Subject::Service, (None, name), verdict, headline);
     }
 
-    /// Add a job. Whoever ran a one-off command has seen how it ended.
+    /// Add a job. A failed one-off command is left out, because its user has seen how it ended.
     pub fn job(&mut self, name: &str, facts: &JobFacts) {
         let (verdict, _) = facts.verdict();
         let health = verdict.health;

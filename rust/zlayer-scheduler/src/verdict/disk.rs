@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Free space below which a disk is full, bytes. Derived: servers accept no artifacts below it.
+/// Free space below which a disk is full, bytes. Servers accept no artifacts below it.
 const FREE_MIN: u64 = 256 << 20;
 
-/// Part of a small disk, one in this many, that is enough free space. Chosen.
+/// A small disk is full only when its free space is below its size divided by this.
 const FREE_SHARE: u64 = 20;
 
 /// The file system of a data folder.

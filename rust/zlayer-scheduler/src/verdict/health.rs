@@ -45,7 +45,7 @@ impl HealthState {
 pub struct Verdict {
     /// The health, in one word.
     pub health: HealthState,
-    /// Why, for people; may be empty if the health is `ok`.
+    /// Human-readable reason; may be empty if the health is `ok`.
     pub reason: String,
     /// Whether it counts against the cluster's health, and so makes `zlayerd status --check` fail.
     pub alarm: bool,

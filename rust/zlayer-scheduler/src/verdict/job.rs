@@ -9,10 +9,11 @@ use super::health::HealthState::{Degraded, Down, Failed, Stopped, Unknown};
 use super::health::{HealthState, Verdict, counted};
 use crate::scheduling::{Planner, ReplicaCause, ReplicaState};
 
-/// Lateness from which on a scheduled run is overdue, milliseconds. Chosen: far longer than an election.
+/// Delay after which a scheduled run is overdue, in milliseconds. This is far longer than an
+/// election.
 const OVERDUE_MS: u64 = 60_000;
 
-/// What keeps tasks from going on although they have their place. The later one is the worse.
+/// What blocks tasks that already have a node. Later variants are worse.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum HoldUp {
     /// A lane waits because of its machine, as on a mount that hangs.
@@ -50,17 +51,17 @@ impl HoldUp {
 pub struct RunFacts {
     /// Number of the run.
     pub number: u64,
-    /// Where it is.
+    /// State of the run.
     pub state: RunState,
     /// Number of its tasks.
     pub count: u32,
-    /// Tasks that failed for good.
+    /// Tasks that failed permanently.
     pub failed: u32,
     /// Tasks that run on workers which are out of contact.
     pub unsure: u32,
     /// The nodes would have no room for a task, or for the whole gang, even if they were empty.
     pub never_fits: bool,
-    /// What its workers say holds it up.
+    /// What blocks the run, according to its workers.
     pub hold_up: Option<HoldUp>,
 }
 
@@ -193,7 +194,8 @@ impl JobFacts {
             _ if self.is_removing => (Verdict::notice(Stopped, "it is being removed"), None),
             (Some(run), ..) if run.verdict().health == Down => of_run(run, !self.is_temporary),
             (Some(run), ..) if run.hold_up.is_some() => of_run(run, true),
-            // Also while the next run is under way, or a job that always runs would never have failed.
+            // Report the failure even while the next run is in progress; otherwise a job that is
+            // always running would never show as failed.
             (_, Some(run), _) => of_run(run, true),
             (.., Some(lapse)) => (Verdict::alarm(Degraded, lapse), None),
             (Some(run), ..) if !self.is_scheduled || run.verdict().health != Stopped => {
@@ -203,7 +205,7 @@ impl JobFacts {
         }
     }
 
-    /// Say in a few words, which follow its name, why it is an alarm.
+    /// Return a few words, to follow the job's name, that say why it is an alarm.
     pub(super) fn headline(&self, health: HealthState) -> &'static str {
         let hold_up = self.current.and_then(|run| run.hold_up);
         match health {

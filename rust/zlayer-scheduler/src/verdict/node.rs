@@ -13,7 +13,7 @@ use super::health::{Verdict, counted};
 pub struct NodeFacts {
     /// Whether the leader has a session with it; none if the leader was not asked.
     pub connected: Option<bool>,
-    /// Its disk; none if it has not said.
+    /// Its disk; none if it has not reported that.
     pub disk: Option<Disk>,
     /// Why its worker is stalled; none if it is not.
     pub stall: Option<Stall>,

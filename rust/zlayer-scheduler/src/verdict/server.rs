@@ -6,10 +6,11 @@ use super::disk::Disk;
 use super::health::HealthState::{Degraded, Down, Unknown};
 use super::health::Verdict;
 
-/// Silence after which a server is down, milliseconds. Chosen: twenty heartbeats.
+/// Silence after which a server is down, milliseconds. This is twenty heartbeats.
 const SILENT_MS: u64 = 2_000;
 
-/// Entries by which a server may be behind. Chosen: far more than the writes in flight under full load.
+/// Maximum number of entries by which a server may lag, far more than the writes in flight under
+/// full load.
 const LAG_MAX: u64 = 10_000;
 
 /// What the leader hears of a server.
@@ -19,7 +20,8 @@ pub enum Contact {
     NoLeader,
     /// Its last answer is this old, milliseconds; 0 for the leader itself.
     Heard(u64),
-    /// It has not answered this leader. One that runs does so within a heartbeat of the election.
+    /// It has not answered this leader. A running server does so within a heartbeat of the
+    /// election.
     Never,
     /// It can't be reached, or refuses the leader, for this reason.
     Refused(String),
@@ -42,7 +44,7 @@ pub struct ServerFacts {
     pub is_clock_wrong: bool,
     /// It refuses changes, because it can't save a snapshot.
     pub is_log_full: bool,
-    /// Its disk; none if it has not said.
+    /// Its disk; none if it has not reported that.
     pub disk: Option<Disk>,
     /// Ids of the servers that can't reach it.
     pub unreached_by: Vec<NodeId>,

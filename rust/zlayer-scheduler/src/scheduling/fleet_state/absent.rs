@@ -1,4 +1,4 @@
-//! What the leader makes of replicas whose workers are out of contact.
+//! How the leader treats replicas whose workers are out of contact.
 
 use zlayer_core::service::{Kind, ServiceRecord, Spec};
 use zlayer_core::time::MonoMs;

@@ -93,7 +93,7 @@ impl FleetState {
             }
             let is_current = report.revision >= assigned.revision();
             let has_ended = match status.map(|status| status.state) {
-                // What the worker should have and does not know has ended.
+                // A replica that is missing from an up-to-date report has ended.
                 None => is_current,
                 // The worker has to know that it must not start a singleton again.
                 Some(ReplicaState::Ended) => {
@@ -146,7 +146,8 @@ impl FleetState {
             && !self.view.successors.contains_key(&fence)
     }
 
-    /// Have the next report on a replica read in full. That is due before anything that is known of it changes.
+    /// Make the next report on a replica be processed in full. Call this before changing anything
+    /// that is known of the replica.
     pub(super) fn unsteady(&mut self, node: NodeId, fence: u64) {
         if self.steady.remove(node, fence) {
             self.statuses.insert(fence, ReplicaStatus::healthy(fence));
@@ -161,7 +162,8 @@ impl FleetState {
         })
     }
 
-    /// Add reported outcomes to those that are known. A report that comes late must not take any away: the task would run again.
+    /// Add reported outcomes to those that are known. A report that comes late must not remove any:
+    /// the task would run again.
     fn note_outcomes(
         &mut self,
         fence: u64,
@@ -188,7 +190,7 @@ impl FleetState {
         has_ended: bool,
     ) {
         let cause = match status {
-            // It went with its guard or its machine.
+            // The replica died with its guard or its machine.
             None if has_ended => Cause::Node,
             Some(status) if status.cause.is_some() || !status.detail.is_empty() => {
                 spec_of(state, item).map_or(Cause::Version, |spec| cause_of(status, &spec.place))
@@ -214,7 +216,7 @@ impl FleetState {
         let new = match self.statuses.get(&item.fence) {
             Some(before) => exit_count(status).saturating_sub(exit_count(before)),
             None if status.state == ReplicaState::Healthy => 0,
-            // A new leader does not know when they happened, so it waits for one more.
+            // A new leader does not know when the exits happened, so it waits for one more.
             None => exit_count(status).min(2),
         };
         if new == 0 || item.lane.is_some() {
@@ -227,7 +229,7 @@ impl FleetState {
         if !has_guard_died {
             self.view.exits.insert(item.fence, Exits { count, first, last: now, lacks_program });
         }
-        // It has not been healthy throughout, even if it is again by now.
+        // The replica has not been healthy throughout, even if it is healthy again now.
         if let Some(Observed { stage: Stage::Healthy { since }, .. }) =
             self.view.replicas.get_mut(&item.fence)
         {
@@ -235,12 +237,12 @@ impl FleetState {
         }
     }
 
-    /// Take what a worker says of a replica, which was told to stop or not.
+    /// Apply a replica's reported status. `is_told` says whether the replica was told to stop.
     fn observe(&mut self, status: &ReplicaStatus, is_told: bool, now: MonoMs) {
         let seen = self.view.replicas.entry(status.fence);
         let seen = seen.or_insert(Observed { placed: now, stage: Stage::Starting });
         seen.stage = match (status.state, seen.stage) {
-            // What was told to stop is not taken for anything else again.
+            // A replica that was told to stop stays in the stopping stage.
             (_, stage @ Stage::Stopping { .. }) if is_told => stage,
             (ReplicaState::Stopping, stage @ Stage::Stopping { .. })
             | (ReplicaState::Healthy, stage @ Stage::Healthy { .. })

@@ -1,4 +1,4 @@
-//! The way from a request or a look at one service to its entry in the log.
+//! Turns a request for one service, or a reconciliation of it, into a log entry.
 
 use std::sync::Arc;
 
@@ -22,14 +22,15 @@ use crate::scheduling::needs::{NeedsLook, mark_retried};
 use crate::scheduling::next_reconcile::{next_reconcile_at, pause_ms};
 use crate::scheduling::{optional_keys, project_rules};
 
-/// Time for which the planner leaves a job to a request that found it busy, milliseconds. Chosen: several tries of a request.
+/// Time for which the planner leaves a job to a request that found it busy, milliseconds. This
+/// covers several retries of a request.
 const REQUEST_TURN_MS: u64 = 200;
 
 impl Planner {
     /// Return the service as it is once a request is carried out.
     ///
     /// # Errors
-    /// [`Undecided`], of both kinds.
+    /// [`Undecided`]: the service is busy, or the request is rejected.
     pub fn draft(
         &mut self,
         state: &State,
@@ -69,7 +70,8 @@ impl Planner {
             return Err(Undecided::Busy);
         }
         let if_revision = known.map_or(0, |known| known.revision);
-        // Earlier command lines take their run for the first of its job. They do not set this key.
+        // Older CLIs assume that their run is the job's first, so they must not reuse a name. They
+        // do not set this key.
         let reuses_name = matches!(verb, ServiceVerb::Apply { spec, .. } if spec.keeps_results())
             && known.is_some_and(|known| known.is_only_kept(self.time(now)));
         let is_met = |wanted| wanted == if_revision || wanted == 0 && reuses_name;
@@ -206,15 +208,15 @@ impl Planner {
             }
             _ => Vec::new(),
         };
-        // A dry run shows the whole plan: nothing follows from it.
+        // A dry run shows the whole plan even without reports, because it has no effect.
         let is_unheard = request.as_ref().is_some_and(|request| !request.dry_run)
             && !self.fleet.knows(&service, now);
         let plan = if is_unheard { reconcile_unheard } else { reconcile };
         let mut change = plan(&service, &mut self.fleet.fleet, &self.fleet.view, now);
-        // They are this service's alone.
+        // These sets apply only to this service.
         self.fleet.view.held.clear();
         self.fleet.view.withheld.clear();
-        // A phase that is given up takes its count along.
+        // Abandoning a phase resets its failure count, so detect that case separately.
         let gave_up = change.rollout.phase != service.rollout.phase
             && matches!(change.rollout.phase, Phase::RollingBack | Phase::Held(_))
             || change.rollout.target() != service.rollout.target();
@@ -240,7 +242,7 @@ impl Planner {
             change.rollout.withdraw();
         }
         let memory = self.services.entry(service.name.clone()).or_default();
-        // They move with the next decisions, as many at a time as an update may change.
+        // These replicas move with the next decisions, as many at a time as an update may change.
         change.leave = leave.into_iter().filter(|fence| !change.stop.contains(fence)).collect();
         if !request.as_ref().is_some_and(|request| request.dry_run) {
             memory.pending = change.pending.len();
@@ -272,7 +274,8 @@ impl Planner {
         if_revision: u64,
         request: Option<ServiceRequest>,
     ) -> Option<Decision> {
-        // Only copies of one name are ever compared, and no two of them are made in the same millisecond.
+        // Ids are compared only between copies of one volume, and no two such copies are created in
+        // the same millisecond.
         let new_id = self.time.1.0.saturating_mul(1_000).saturating_add(1 + self.time.0.0 % 999);
         let mut volumes = self.fleet.volume_notes(&service, &change.start, new_id);
         let now = Some(self.time.0).filter(|_| !request.as_ref().is_some_and(|one| one.dry_run));
@@ -281,7 +284,8 @@ impl Planner {
         self.stamp += 1;
         memory.stamp = self.stamp;
         self.timed.set(&service.name, memory.look_at);
-        // It wants a replica on a new node, though none of its slots waits for one.
+        // A `per_node` service wants a replica on a new node, though none of its slots waits for
+        // one.
         let is_per_node = service.current_specs().any(|spec| spec.kind == Kind::PerNode);
         if memory.pending > 0 || !memory.runs.is_empty() || is_per_node {
             self.growing.insert(service.name.clone());

@@ -1,7 +1,8 @@
-//! Which services the planner has to look at, and when.
+//! Which services the planner has to reconcile, and when.
 //!
-//! A look costs a pass over the replicas of one service. So a service is due only when something of its own has changed, a large
-//! one gathers its reports between two looks, and a pass leaves to the next one what would keep requests waiting.
+//! A reconciliation costs a pass over the replicas of one service. So a service is due only when
+//! something of its own has changed, a large service batches its reports, and a pass defers work
+//! that would keep requests waiting.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use crate::scheduling::decision::Draft;
 use crate::scheduling::needs::watched;
 use crate::scheduling::next_reconcile::pause_ms;
 
-/// The scan for workers that have yet to report costs one in this many parts of a look, about.
+/// The scan for workers that have yet to report costs about one reconciliation divided by this.
 const SCAN_SHARE: usize = 10;
 
 impl Planner {
@@ -28,7 +29,8 @@ impl Planner {
         }
     }
 
-    /// The same, by a report. A large service is looked at once its pause is over.
+    /// Record that reports have changed something for these services. A large service is reconciled
+    /// once its pause is over.
     pub(super) fn touch_by_report(&mut self, names: BTreeSet<String>) {
         for name in names {
             self.note_change(&name);
@@ -50,14 +52,15 @@ impl Planner {
         }
     }
 
-    /// Return the services that have to be looked at, but for those with a decision on its way, or with workers that have yet
-    /// to report.
+    /// Return the services that are due, except those with a decision in flight or with workers
+    /// that have yet to report.
     pub fn take_due(&mut self, state: &State, now: MonoMs) -> Vec<Draft> {
         self.take_some_due(state, now, usize::MAX)
     }
 
-    /// As [`Planner::take_due`], but of the services only the first, until their weight reaches `room`.
-    /// [`Planner::next_reconcile_at`] is then at once. Jobs are always taken: they get room in the order of the queue.
+    /// As [`Planner::take_due`], but take services only until their weight reaches `room`.
+    /// [`Planner::next_reconcile_at`] is then immediate. Jobs are always taken: they get room in
+    /// the order of the queue.
     pub fn take_some_due(&mut self, state: &State, now: MonoMs, mut room: usize) -> Vec<Draft> {
         let mut drafts = Vec::new();
         if self.must_load {
@@ -85,7 +88,8 @@ impl Planner {
         }
         // Room goes to those first that are ahead in the queue; services are in order of their names.
         drafts.sort_by(|a, b| a.service.name.cmp(&b.service.name));
-        // Room that a service has freed for its own successor goes to no other one.
+        // Services that have freed capacity for their own successors go first, so that no other
+        // service takes it.
         drafts.sort_by_cached_key(|Draft { service, .. }| {
             let rollout =
                 self.services.get(&service.name).and_then(|memory| memory.rollout.as_ref());
@@ -141,16 +145,16 @@ impl Planner {
         service.weight()
     }
 
-    /// When a service has to be looked at again though nothing changes.
+    /// Return the next time at which a service must be reconciled even if nothing changes.
     pub fn next_reconcile_at(&self) -> Option<MonoMs> {
         let at_once = (!self.backlog.is_empty()).then_some(MonoMs(0));
-        // These wait for the load, which waits for a commit.
+        // These cannot run during a pending reload, which waits for a commit.
         let held_up = [at_once, self.paused.next(), self.reserve_at];
         let held_up = held_up.into_iter().flatten().filter(|_| !self.must_load);
         held_up.chain(self.timed.next()).chain(self.next_expiry()).min()
     }
 
-    /// Compare what is kept up to date with a scan of everything. For tests and the simulator.
+    /// Compare the incrementally maintained indexes with a full scan. For tests and the simulator.
     ///
     /// # Errors
     /// The first difference.

@@ -15,16 +15,18 @@ use crate::scheduling::next_reconcile::{LOOK_MS, ROOM_LOOK_MS};
 use crate::scheduling::optional_keys::keeps_results;
 use crate::scheduling::report::{NodeReport, ReplicaCause, ReplicaState};
 
-/// Longest time between two looks at a job that waits for a time of day, milliseconds. Chosen: the clock may be set meanwhile.
+/// Maximum reconcile interval for a job that waits for a time of day, in milliseconds. The clock
+/// may be set meanwhile.
 const CALENDAR_LOOK_MS: u64 = 60_000;
 
-/// Time between two looks at a run that avoids nodes and waits for others, milliseconds. Chosen.
+/// Reconcile interval for a run that avoids some nodes and waits for others, in milliseconds.
 const AVOIDING_LOOK_MS: u64 = 10_000;
 
-/// Remarks that are kept of a job. Chosen: one for each of the runs that are kept by default.
+/// Number of remarks retained per job: one for each of the runs that are retained by default.
 const REMARKS_MAX: usize = 10;
 
-/// Reports of left files in one entry. Chosen: with the most outcomes, the entry stays below a megabyte.
+/// Maximum number of reports of left files per entry. Even with the most outcomes, the entry stays
+/// below a megabyte.
 const LEFT_MAX: usize = 200;
 
 const PREEMPTED: &str = "a task was preempted by a run with a higher priority; that costs no retry";
@@ -38,12 +40,13 @@ fn remark(ServiceMemory { remarks, .. }: &mut ServiceMemory, run: u64, node: Nod
 }
 
 impl Planner {
-    /// Tell the cluster's time, which schedules and back-offs go by.
+    /// Set the cluster's time, which schedules and back-offs use.
     pub fn set_time(&mut self, now: MonoMs, time: UnixMs) {
         self.time = (now, time);
     }
 
-    /// Tell whether the servers have yet to agree on the time. Meanwhile no schedule fires, and no run expires.
+    /// Set whether the servers have yet to agree on the time. Meanwhile no schedule fires, and no
+    /// run expires.
     pub fn set_time_open(&mut self, is_open: bool) {
         self.is_time_open = is_open;
     }
@@ -53,7 +56,7 @@ impl Planner {
         UnixMs(self.time.1.0.saturating_add(now.since(self.time.0)))
     }
 
-    /// Return when to look whether a run of a finished job has expired.
+    /// Return when to check whether a run of a finished job has expired.
     pub(super) fn next_expiry(&self) -> Option<MonoMs> {
         let (now, time) = self.time;
         self.resting.next().map(|at| now.plus(at.0.saturating_sub(time.0).min(CALENDAR_LOOK_MS)))
@@ -62,7 +65,7 @@ impl Planner {
     /// Keep what a worker says of its healthy lanes, such as a limit that is not enforced: a lane may be gone before anybody looks.
     pub(super) fn note_remarks(&mut self, state: &State, node: NodeId, report: &NodeReport) {
         let healthy = report.replicas.iter().filter(|one| one.state == ReplicaState::Healthy);
-        // These pass, and are the run's message meanwhile.
+        // These causes are transient, and are shown as the run's message while they last.
         let lasting = healthy.filter(|one| {
             !matches!(
                 one.cause,
@@ -116,7 +119,7 @@ impl Planner {
         let memory = self.services.entry(service.name.clone()).or_default();
         memory.asked_until = MonoMs(0);
         if request.as_ref().is_some_and(|request| !request.dry_run) {
-            // Whoever asks may have mended the job or the node.
+            // The caller may have fixed the job or the node, so forget earlier failures.
             (memory.failures, memory.last_failure) = (Failures::default(), None);
         }
         memory.failures.forget(now);

@@ -28,7 +28,7 @@ impl Planner {
         }
     }
 
-    /// Take over the settings of projects if they have changed.
+    /// Reload the settings of projects if they have changed.
     pub(super) fn follow_projects(&mut self, state: &State, now: MonoMs) {
         if self.projects_revision != state.projects_revision() {
             self.projects_revision = state.projects_revision();
@@ -37,7 +37,7 @@ impl Planner {
         }
     }
 
-    /// Decide for whom room is kept, and have those looked at that it concerns.
+    /// Recompute the reservations, and mark the affected services and jobs as due.
     pub(super) fn reserve(&mut self, state: &State, now: MonoMs) {
         let has_runs = self.queue.has_runs();
         self.reserve_at = has_runs.then(|| now.plus(ROOM_LOOK_MS));
@@ -50,7 +50,7 @@ impl Planner {
         }
     }
 
-    /// Whether the queue has all jobs. A new leader has to look at them first.
+    /// Whether the queue has all jobs. A new leader has to reconcile them first.
     pub fn knows_queue(&self) -> bool {
         self.has_passed
     }

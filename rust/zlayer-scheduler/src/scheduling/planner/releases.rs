@@ -23,14 +23,14 @@ use crate::scheduling::decision::{Draft, Undecided};
 use crate::scheduling::fleet_state::FleetState;
 use crate::scheduling::project_rules;
 
-/// Most characters of the reason why a release failed.
+/// Maximum number of characters of the reason why a release failed.
 const WHY_MAX: usize = 500;
 
 impl Planner {
     /// Check a request about an application, and make its entry. Each service or job is checked as if it were asked for alone.
     ///
     /// # Errors
-    /// [`Undecided`], of both kinds.
+    /// [`Undecided`]: a member is busy, or the request is rejected.
     pub fn decide_application(
         &mut self,
         state: &State,
@@ -165,7 +165,8 @@ impl Planner {
                     continue;
                 }
             };
-            // A new service is removed, and nothing else would tell what it said.
+            // Keep the service's last failure in the reason: a new service is removed, and its
+            // error would be lost.
             let started = service.filter(|service| service.waiting.is_none());
             let said = started.and_then(|one| self.memory(&one.name)?.last_failure.as_ref());
             let said = said.map(|said| format!(": {said}")).unwrap_or_default();
@@ -208,7 +209,7 @@ fn created_since(state: &State, app: &ApplicationRecord, old: &Release) -> Vec<S
     names.filter(is_new).map(str::to_owned).collect()
 }
 
-/// Refuse to prune what something that stays still needs.
+/// Refuse to prune a member that a remaining service or job still needs.
 fn check_unneeded(after: &State, app: &str, prune: &[String]) -> Result<(), Undecided> {
     for name in prune {
         let Some(member) = after.service(&sibling(app, name)) else { continue };
@@ -221,7 +222,8 @@ fn check_unneeded(after: &State, app: &str, prune: &[String]) -> Result<(), Unde
     Ok(())
 }
 
-/// Hold each service that a rollback changes to the rules of its project and its shared volumes, and refuse one that changes nothing.
+/// Check each service that a rollback changes against the rules of its project and its shared
+/// volumes, and refuse a rollback that changes nothing.
 fn check_rollback(
     fleet: &FleetState,
     state: &State,
@@ -236,7 +238,8 @@ fn check_rollback(
     for member in after.members(app).filter(|one| one.revision == after.applied_index()) {
         let name = local_name(&member.name);
         let asked = request.about(name, ServiceVerb::RollBack { to: None });
-        // What is made again was not applied by this caller either, and may run as another's account.
+        // A recreated member was not applied by this caller either, and may run as another member's
+        // account.
         let known = if state.service(&member.name).is_some() { state } else { after };
         let checked = project_rules::check(known, &asked, member)
             .and_then(|()| fleet.check_shared(after, member, &asked.verb));

@@ -12,7 +12,8 @@ use super::round::{HeldLane, Round, Waiter};
 use crate::placement::Fleet;
 use crate::reconcile::{QueuePosition, Reservations};
 
-/// Longest time for which later runs wait for a stopping lane, milliseconds. One that hangs must not idle the node.
+/// Longest time for which later runs wait for a stopping lane, milliseconds. A lane that hangs
+/// must not idle the node.
 const CLEARING_MS: u64 = 30_000;
 
 /// The room that is reserved for one lane or replica.
@@ -48,7 +49,8 @@ impl Round<'_> {
         for Place { position, demand, grant } in &places {
             fleet.release(position.service, demand, grant);
         }
-        // The large run has to wait anyway for those that do not fit beside it.
+        // The large run has to wait anyway for leaving lanes that do not fit next to its
+        // reservation.
         for HeldLane { service, spec, grant, .. } in leaving {
             fleet.squeeze_in(service.id, &spec.place, grant.node);
         }

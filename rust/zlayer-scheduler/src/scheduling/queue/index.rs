@@ -1,4 +1,5 @@
-//! All that runs or waits. A pass over it touches no record, so a long queue of work that does not fit costs little.
+//! An index of all running and waiting work. A pass over it reads no record, so a long queue of
+//! work that does not fit is cheap.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +17,7 @@ use crate::scheduling::memory::ServiceMemory;
 /// The priority of a run, the highest first; none for a service.
 pub(super) type Priority = Option<Reverse<i32>>;
 
-/// All that runs or waits, by priority and account.
+/// All running and waiting work, by priority and account.
 #[derive(Debug, Clone, Default)]
 pub(in crate::scheduling) struct Queue {
     pub(super) levels: BTreeMap<Priority, BTreeMap<Account, Line>>,
@@ -28,7 +29,7 @@ pub(in crate::scheduling) struct Queue {
 }
 
 impl Queue {
-    /// Take over a decision; return whether the service has other entries than before.
+    /// Update the index from a decision; return whether the service's entries have changed.
     pub(in crate::scheduling) fn set(
         &mut self,
         service: &ServiceRecord,
@@ -50,7 +51,8 @@ impl Queue {
             } else if memory.pending > 0 || spec.place.has_resources() && !service.slots.is_empty()
             {
                 let is_free = spec.kind == Kind::Service && !spec.is_pinned();
-                // A second place for these could cost a gang all the room that it has gathered.
+                // Reserving a second place for these replicas could cost a gang all the capacity
+                // that it has gathered.
                 let at_home = if is_free { change.awaited_homes.len() } else { 0 };
                 let missing = memory.pending.saturating_sub(at_home);
                 (service.replicas().count(), missing as u32, is_free && missing > 0)

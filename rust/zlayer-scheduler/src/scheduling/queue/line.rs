@@ -1,4 +1,5 @@
-//! The entries of one account at one priority. Those that wait for the same are grouped, so that a pass can skip them together.
+//! The entries of one account at one priority. Entries with the same demand are grouped, so that a
+//! pass can skip them together.
 
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -10,7 +11,8 @@ use zlayer_core::usage::Account;
 
 use crate::sharing::Age;
 
-/// Groups of a line; entries with further demands are looked at one by one. Chosen: the steps of a large workflow.
+/// Maximum number of groups per line, enough for the steps of a large workflow. Entries with
+/// further demands are visited one by one.
 const GROUPS_MAX: usize = 64;
 
 /// Two new jobs may have the same id until they are committed, so the name is part of the key.
@@ -50,7 +52,7 @@ impl Queued {
     }
 }
 
-/// Unstarted entries that ask for the same.
+/// Unstarted entries with the same demand.
 #[derive(Debug, Clone)]
 struct Group {
     demand: Demand,
@@ -112,7 +114,7 @@ impl Line {
         self.entries.range::<Key, _>(..)
     }
 
-    /// Return about how many entries can be looked at for the cost of [`Line::skip`].
+    /// Return about how many entries can be visited for the cost of [`Line::skip`].
     pub(super) fn skip_cost(&self) -> usize {
         2 * self.groups.len()
     }

@@ -1,4 +1,4 @@
-//! The queue as people see it.
+//! The queue as it is listed for users.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,7 +13,7 @@ use super::round::Round;
 /// An entry of the queue, with its place.
 #[derive(Debug, Clone, Copy)]
 pub struct Listed<'a> {
-    /// Whose it is.
+    /// The account that owns the entry.
     pub account: &'a Account,
     /// The run or service.
     pub queued: &'a Queued,
@@ -33,9 +33,10 @@ pub struct ProjectTotals {
     pub quota: Quota,
     /// What its replicas and tasks have reserved.
     pub held: Amounts,
-    /// What more nodes would let it start now. Work that its quota holds back does not count.
+    /// Resources of the work that could start now if there were more nodes. Work that the quota
+    /// holds back does not count.
     pub unplaced: Amounts,
-    /// Number of the tasks and replicas that ask for that.
+    /// Number of the tasks and replicas in `unplaced`.
     pub unplaced_count: u64,
     /// Runs and services that wait for room or for quota.
     pub waiting: u64,

@@ -1,4 +1,5 @@
-//! The queue for room: who gets what when lanes finish their tasks.
+//! The queue for capacity: decides which work gets the resources that lanes free when they finish
+//! their tasks.
 //!
 //! Services come first. Runs follow by priority, then by fair share between their owners ([`crate::sharing`]), then by age.
 //!

@@ -1,7 +1,9 @@
 //! Decides which tasks are stopped for runs with a higher priority.
 //!
-//! In a copy of the fleet, a waiting run first takes the room that is free or about to be. Then preemptible lanes are taken out, the
-//! lowest priority and the youngest first, until it fits. Those that fit back in stay. If it does not fit, all of them stay.
+//! In a copy of the fleet, a waiting run first takes the room that is free or about to be. Then
+//! preemptible lanes are taken out, the lowest priority and the youngest first, until it fits.
+//! Lanes that still fit afterwards keep running. If the run does not fit at all, no lane is
+//! stopped.
 //!
 //! Priorities only fall along a chain of preemptions, and the room is reserved for the run that it was made for. So preemption ends.
 
@@ -16,10 +18,12 @@ use crate::placement::{Avoid, Fleet};
 use crate::reconcile::{PlanBug, Reservations};
 use crate::sharing::Allowances;
 
-/// Time for which a lane runs before it can be preempted, milliseconds. Chosen: a program has set up its signal handlers by then.
+/// Time for which a lane runs before it can be preempted, milliseconds. A program has set up its
+/// signal handlers by then.
 pub const MIN_RUN_MS: u64 = 10_000;
 
-/// Waiting runs for which one round looks for victims. Chosen: each may cost a pass over all of them.
+/// Maximum number of waiting runs for which one round searches for victims. Each search may cost a
+/// pass over all victims.
 const SEARCHES_MAX: usize = 64;
 
 /// A lane of an array, or all lanes of a gang, and their priority.
@@ -42,7 +46,8 @@ struct Attempt<'a> {
 }
 
 impl Round<'_> {
-    /// Add the lanes to stop to the reservations, and move those to their nodes. Return the names of their jobs.
+    /// Add the lanes to stop to the reservations, and move the waiters' reservations to those
+    /// lanes' nodes. Return the names of their jobs.
     pub(super) fn preempt(
         self,
         lanes: &[HeldLane<'_>],
@@ -108,7 +113,7 @@ impl Round<'_> {
         trial
     }
 
-    /// Return what may be preempted, in the order in which it is.
+    /// Return the possible victims, in the order in which they are preempted.
     fn victims<'a>(self, lanes: &'a [HeldLane<'a>]) -> Vec<Victim<'a>> {
         let mut groups: BTreeMap<_, Victim<'a>> = BTreeMap::new();
         for lane in lanes.iter().filter(|lane| !lane.stopping) {
@@ -172,7 +177,8 @@ impl<'a> Attempt<'a> {
         Self { waiter, wanted, avoid, shares, grants: Vec::new() }
     }
 
-    /// Take what room there is; return whether that is all that is wanted.
+    /// Take the available capacity; return whether the attempt now has all the places that it
+    /// wants.
     fn fill(&mut self, Trial { fleet, quotas }: &mut Trial) -> bool {
         let (service, demand) = (self.waiter.service, &self.waiter.queued.demand);
         let holder = self.waiter.queued.account.holder();

@@ -1,4 +1,4 @@
-//! Decides for whom room and quota are kept.
+//! Decides for which work capacity and quota are reserved.
 //!
 //! A copy of the fleet and of the quotas is emptied of all lanes, and filled again lane by lane, in the order of the queue. What a
 //! waiting run gets there is reserved for it, and a lane that no longer fits there has to close after its task. So later runs use
@@ -20,13 +20,15 @@ use crate::placement::Fleet;
 use crate::reconcile::{PlanBug, QueuePosition, Reservations};
 use crate::sharing::{Allowances, Turns};
 
-/// Demands that are remembered as not fitting, and waiting runs for which any lane closes. Chosen: each is compared with many.
+/// Maximum number of demands remembered as not fitting, and of waiting runs for which lanes may
+/// close. Each is compared with many others.
 const COMPARED_MAX: usize = 16;
 
-/// Mean run time below which it does not matter which lane makes room, microseconds. Chosen.
+/// Mean run time below which it does not matter which lane makes room, microseconds.
 const SHORT_TASK_MICROS: u64 = 300_000;
 
-/// A run with this many new lanes gets one more at each turn. Chosen: each search passes over the nodes that the run has.
+/// A run's step grows by one lane per turn for every this many lanes that it has been granted.
+/// Larger steps save searches, each of which passes over the run's nodes.
 const LANES_PER_STEP: u32 = 16;
 
 /// The entry of an account that is next.
@@ -38,7 +40,7 @@ struct Current<'a> {
     kept: Vec<NodeId>,
     /// New lanes that it has got so far.
     granted: u32,
-    /// Those of them that have to wait for quota.
+    /// Number of those new lanes that have to wait for quota.
     over_quota: u32,
 }
 
@@ -50,19 +52,20 @@ enum Lack {
     OwnerQuota,
 }
 
-/// The copy that is filled.
+/// The copy of the fleet and the quotas that is refilled in queue order.
 struct Filling<'a> {
     round: Round<'a>,
     turns: Turns<'a>,
     fleet: Fleet,
     quotas: Allowances,
-    /// The quotas as they are, but for lanes that are stopping or that this priority can preempt, and with the reservations so far.
+    /// The actual quota usage plus the reservations so far, without lanes that are stopping or that
+    /// this priority can preempt.
     unused: Allowances,
-    /// A long queue mostly asks for the same again and again.
+    /// Entries that did not fit. A long queue mostly repeats the same demands.
     hopeless: Vec<&'a Queued>,
-    /// Those that have a reservation, in their order.
+    /// The entries that have a reservation, in queue order.
     waiters: Vec<Waiter<'a>>,
-    /// The indexes of those that wait for their first lane, and what they lack.
+    /// The indexes of the waiters that wait for their first lane, and what they lack.
     newcomers: Vec<(usize, Lack)>,
     /// The room that the waiters have got, in their order.
     places: Vec<Place<'a>>,
@@ -171,7 +174,7 @@ impl<'a> Filling<'a> {
             if visits > line.skip_cost() {
                 let (after, skipped) = line.skip(key, |queued| self.is_hopeless(queued));
                 (*rest, visits) = (after, 0);
-                // Only the largest counts, so one entry stands for its group.
+                // Only the largest skipped run is charged, so one entry represents its group.
                 for queued in skipped {
                     self.pass_over(owner, queued);
                 }
@@ -265,8 +268,8 @@ impl<'a> Filling<'a> {
         is_allowed
     }
 
-    /// Whether a run that is ahead of a lane could start in its place. Nobody knows which task ends next, so all such lanes get no
-    /// further one until that run has started.
+    /// Whether a run that is ahead of a lane could start in its place. Nobody knows which task ends
+    /// next, so all such lanes get no further task until that run has started.
     fn could_make_room(
         &self,
         HeldLane { service, spec, run, holder, grant, .. }: &HeldLane<'_>,
@@ -288,7 +291,8 @@ impl<'a> Filling<'a> {
 
     /// Reserve up to `wanted` more lanes, and return their number.
     ///
-    /// Lanes that have to wait for quota reserve only that. They may wait for hours, and other projects can use the nodes.
+    /// Lanes that have to wait for quota reserve only quota. They may wait for hours, and other
+    /// projects can use the nodes.
     fn grant(&mut self, current: &mut Current<'a>, wanted: u32) -> u32 {
         let Waiter { queued, service, position, ref avoid } = current.waiter;
         let (id, name, demand) = (service.id, &service.name, &queued.demand);

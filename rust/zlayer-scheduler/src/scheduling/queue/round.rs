@@ -1,4 +1,4 @@
-//! What one look at the queue goes by.
+//! The inputs of one scheduling round over the queue.
 
 use std::collections::BTreeMap;
 
@@ -17,8 +17,9 @@ use crate::reconcile::{PlanBug, QueuePosition, View};
 use crate::scheduling::memory::ServiceMemory;
 use crate::sharing::Turns;
 
-/// Least and most time that a lane is charged in advance, milliseconds; between them, as long as the longest tasks take. A lane
-/// changes hands about that often, and the upper limit keeps the shares within a few percent.
+/// Minimum and maximum time that a lane is charged in advance, milliseconds; between them, as long
+/// as the longest tasks take. A lane changes hands about that often, and the upper limit keeps the
+/// shares within a few percent.
 const ADVANCE_MS: (u64, u64) = (5_000, 300_000);
 
 /// The queue at one moment, with all that its decisions depend on.
@@ -47,7 +48,7 @@ pub(super) struct HeldLane<'a> {
 }
 
 impl HeldLane<'_> {
-    /// Return its priority, if higher ones may preempt it.
+    /// Return the lane's priority, if it is preemptible.
     pub(super) fn preemptible_above(&self) -> Option<i32> {
         self.spec.job.as_ref().filter(|job| job.preemptible).map(|job| job.priority)
     }
@@ -81,7 +82,7 @@ impl<'a> Round<'a> {
         self.jobs_with_lanes().flat_map(|(job, memory)| held_lanes(job, memory)).collect()
     }
 
-    /// Return the turns as recent usage has them, before any lane is charged.
+    /// Return the fair-share turns based on recent usage, before any lane is charged.
     pub(super) fn turns(self) -> Turns<'a> {
         let jobs = self.jobs_with_lanes().filter_map(|(service, _)| service.job.as_ref());
         let means = jobs.flat_map(JobRecord::unfinished).filter_map(|(_, run)| run.mean_micros());
@@ -99,7 +100,7 @@ impl<'a> Round<'a> {
     }
 }
 
-/// Return the lanes of a job, with those that are on their way into the log.
+/// Return the lanes of a job, including those whose start is in flight.
 pub(super) fn held_lanes<'a>(
     service: &'a ServiceRecord,
     memory: &'a ServiceMemory,
