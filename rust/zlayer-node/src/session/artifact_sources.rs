@@ -1,4 +1,4 @@
-//! The servers that a worker fetches artifacts from and brings streams to, and the identity that it shows them.
+//! The servers that a worker fetches artifacts from and delivers streams to, and the identity that it presents to them.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ impl ArtifactSources {
         }
     }
 
-    /// Return each server once. The session's own comes first: it is up, and sessions are spread evenly.
+    /// Return each server once. The session's server comes first: it is up, and sessions are spread evenly.
     pub(super) fn list(&self, current: Option<&str>) -> Vec<Source> {
         let (trust, identity) = &self.credential;
         let known = self.learned.iter().chain(&self.configured).map(String::as_str);

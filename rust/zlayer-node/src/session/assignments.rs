@@ -16,7 +16,7 @@ use crate::wire_records::assignment_of;
 /// What the cluster assigned to this worker.
 #[derive(Debug, Default)]
 pub struct Assignments {
-    /// None until the cluster has said for the first time what is assigned: nothing is stopped on a guess.
+    /// `None` until the first assignments have arrived, so that no replica is stopped on a guess.
     desired: Option<Desired>,
     /// Declarations by service id and version.
     versions: BTreeMap<(u64, u64), ServiceVersion>,
@@ -30,7 +30,8 @@ pub struct Assignments {
     volumes: BTreeMap<u64, BTreeMap<String, AssignedVolume>>,
     /// IP address that this worker advertises; empty for none.
     advertised: String,
-    /// IP address that the server chose for it last; empty if that is too old to say.
+    /// The IP address that the server last chose for this worker; empty if the server is too old to
+    /// report one.
     source_address: String,
 }
 
@@ -41,7 +42,7 @@ struct Parts {
     removed: Vec<u64>,
 }
 
-/// What a worker does next, for its owner. All stops go before any start.
+/// The next actions of a worker, for the session's owner. All stops precede any start.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Plan"))]
 pub struct PlanView<'a> {
@@ -49,7 +50,7 @@ pub struct PlanView<'a> {
     revision: u64,
     /// Fences of replicas to stop.
     stop: Vec<u64>,
-    /// Why they are stopped, as far as the cluster says.
+    /// Why the replicas are stopped, where the cluster gives a cause.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     stop_causes: Vec<CausedStop>,
     /// Replicas to start, in order of their fences.
@@ -57,7 +58,7 @@ pub struct PlanView<'a> {
     /// Versions to prepare, each with the fence and the slot of the running replica that it will replace.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     successors: Vec<StartView<'a>>,
-    /// Fences of all replicas that are assigned: what has ended and is none of them can be forgotten.
+    /// Fences of all assigned replicas. Any other replica that has ended can be forgotten.
     assigned: Vec<u64>,
     /// Running replicas that have to be out of the endpoints for some time before their stop signal.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -73,15 +74,15 @@ pub struct PlanView<'a> {
     uses_networks: bool,
 }
 
-/// Which data a replica may start on.
+/// The identity of the volume data that a replica may start on.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 struct AssignedVolume {
     /// Id of the copy; 0 for whichever the worker has under its name.
     id: u64,
-    /// If false, the worker makes it, and waits with the replica's start.
+    /// If false, the worker creates the volume, and delays the replica's start.
     made: bool,
-    /// A mark as superseded is void if its number is lower than this.
+    /// A "superseded" mark on the copy is void if its number is lower than this.
     failed_moves: u32,
 }
 
@@ -126,10 +127,10 @@ struct StartView<'a> {
     /// The declaration, as in docs/reference/services.md.
     #[cfg_attr(feature = "schema", schemars(with = "zlayer_core::service::Spec"))]
     spec: Value,
-    /// Present if it belongs to a job.
+    /// Present if the replica belongs to a job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     lane: Option<Lane>,
-    /// Of a gang's member: the devices of the other members on this node, in order of their ranks.
+    /// For a gang's member: the devices of the other members on this node, in order of their ranks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     gang_devices: Vec<&'a DeviceGrant>,
     /// The identities of its named volumes, by name; absent while they have none.
@@ -140,12 +141,12 @@ struct StartView<'a> {
 /// Which replicas the owner of a session has.
 #[derive(Debug, Default)]
 pub struct Running {
-    /// Fences of the replicas that are there.
+    /// Fences of the replicas that exist on this worker.
     pub fences: BTreeSet<u64>,
 }
 
 impl Assignments {
-    /// Begin without any, for a worker that advertises this IP address; empty for none.
+    /// Create an empty set for a worker that advertises this IP address; empty for none.
     pub(super) fn advertising(advertised: String) -> Self {
         Self { advertised, ..Self::default() }
     }
@@ -155,10 +156,12 @@ impl Assignments {
         self.partial = None;
     }
 
-    /// Take a response of the watch. Returns the revision that it leads to; none while parts of it are missing.
+    /// Apply a response of the watch. Returns the resulting revision; `None` while parts of the
+    /// response are missing.
     ///
     /// # Errors
-    /// [`UpdateError`]: it does not follow what is known; watch again from there.
+    /// [`UpdateError`]: the response does not follow the known revision; watch again from that
+    /// revision.
     pub fn take(&mut self, response: WatchAssignmentsResponse) -> Result<Option<u64>, UpdateError> {
         let (is_snapshot, set, removed, versions) = match response.kind {
             Some(Kind::Snapshot(snapshot)) => {
@@ -234,7 +237,8 @@ impl Assignments {
         Ok(Some(to))
     }
 
-    /// Take an address that has come without assignments. Returns their revision if it changes the plan.
+    /// Store an address that arrived without assignments. Returns the assignments' revision if the
+    /// plan changes.
     pub(super) fn take_address(&mut self, address: &str) -> Option<u64> {
         if address.is_empty() || address == self.source_address {
             return None;
@@ -243,7 +247,8 @@ impl Assignments {
         Some(self.desired.as_ref()?.revision())
     }
 
-    /// Say what to do, given what is there; none before the cluster has said what is assigned.
+    /// Plan the stops and starts, given the running replicas; `None` before the first assignments have
+    /// arrived.
     pub fn plan(&self, running: &Running) -> Option<PlanView<'_>> {
         let desired = self.desired.as_ref()?;
         let plan = desired.plan(&running.fences);

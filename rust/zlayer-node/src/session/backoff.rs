@@ -1,4 +1,4 @@
-//! Waits before a dial, with full jitter, so that a fleet that lost its server does not come back in step.
+//! Backoff between dials, with full jitter, so that workers that lost their server do not all reconnect together.
 
 use super::options::Timing;
 

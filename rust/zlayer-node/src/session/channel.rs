@@ -1,4 +1,4 @@
-//! The connection that calls are made on: whoever keeps one open puts it here.
+//! Shares the current connection between the task that keeps it open and the callers that use it.
 
 use std::sync::Arc;
 
@@ -22,11 +22,11 @@ pub(crate) struct Channel {
     present: watch::Receiver<Option<(ConnectionNumber, Client)>>,
     /// Notified when a call needs a connection.
     wanted: Arc<Notify>,
-    /// The last connection whose server was found to be of no use now.
+    /// The last connection whose server was reported as currently unusable.
     useless: Arc<watch::Sender<ConnectionNumber>>,
 }
 
-/// Where the present connection is put.
+/// The owner's end, which publishes the current connection.
 pub(crate) struct ChannelSlot {
     number: ConnectionNumber,
     present: watch::Sender<Option<(ConnectionNumber, Client)>>,
@@ -57,16 +57,16 @@ impl ChannelSlot {
         self.wanted.notified().await;
     }
 
-    /// Wait until a call has found that the server of the present connection is of no use now.
+    /// Wait until a call reports the current connection's server as unusable.
     pub(crate) async fn useless(&self) {
         let mut useless = self.useless.subscribe();
-        // The sender is here too.
+        // This can't fail: `self` holds the sender.
         let _ = useless.wait_for(|useless| *useless == self.number).await;
     }
 }
 
 impl Channel {
-    /// Wait for a connection; `None` once nobody will open one any more.
+    /// Wait for a connection; `None` once the connection's owner is gone.
     pub(crate) async fn connection(&self) -> Option<(ConnectionNumber, Client)> {
         let mut present = self.present.clone();
         loop {
@@ -78,12 +78,12 @@ impl Channel {
         }
     }
 
-    /// Wait until there is another connection than this one.
+    /// Wait until a different connection has replaced connection `number`.
     pub(crate) async fn replaced(&self, number: ConnectionNumber) {
         let is_other = |present: &Option<(ConnectionNumber, Client)>| {
             present.as_ref().is_some_and(|(now, _)| *now != number)
         };
-        // An error is the end of the client.
+        // An error means that the client has shut down.
         let _ = self.present.clone().wait_for(is_other).await;
     }
 
@@ -92,7 +92,7 @@ impl Channel {
         self.present.borrow().as_ref().map_or(0, |(number, _)| *number)
     }
 
-    /// Note that the server of this connection is of no use now. A worker's session stays with it all the same.
+    /// Report this connection's server as currently unusable. A worker's session ignores this, and keeps its server.
     pub(crate) fn report_useless(&self, number: ConnectionNumber) {
         self.useless.send_if_modified(|useless| {
             let is_news = *useless < number;

@@ -34,14 +34,15 @@ pub(super) struct CompactLink {
     outgoing: FrameWriter,
     watch: WatchReader,
     calls: FramedCalls,
-    /// Why the connection has ended; told after the frames that arrived before.
+    /// Why the connection ended; reported after the frames that arrived earlier.
     ended: Option<Failure>,
 }
 
-/// Puts the responses of the newest watch together.
+/// Reassembles the responses of the newest watch.
 #[derive(Default)]
 struct WatchReader {
-    /// Watches that were asked for and have not begun; until then, frames belong to an earlier one.
+    /// Number of requested watches that the server has not started yet. While there are any, frames belong to an
+    /// earlier watch.
     awaited: u32,
     /// The pieces of a response so far.
     parts: Vec<u8>,
@@ -50,7 +51,7 @@ struct WatchReader {
 }
 
 impl WatchReader {
-    /// Take a piece of a response; return the response after its last one.
+    /// Add a part of a response; return the response after its last part.
     fn take(
         &mut self,
         frame: &Frame<'_>,
@@ -87,7 +88,7 @@ fn end_of_stream(frame: &Frame<'_>) -> Result<Failure, Status> {
 }
 
 impl CompactLink {
-    /// Start on a socket whose handshake has chosen this transport. Also returns what makes calls on it.
+    /// Start on a socket whose handshake has chosen this transport. Also returns the client for calls on it.
     pub(super) fn start(socket: TlsStream<TcpStream>) -> (H2Client, Self) {
         let (socket_error, fork_entry) =
             (CapturedError::default(), ForkEntry::new(socket.as_raw_fd()));

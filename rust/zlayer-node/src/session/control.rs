@@ -1,5 +1,5 @@
-//! Requests of the owner to a running session. Of each kind the newest is kept, so nothing can pile up; answers to requests for
-//! output are as many as the server asked for.
+//! Requests from the owner to a running session. Only the newest of each kind is kept, so they can't pile up. Log
+//! responses are all kept, but are bounded by the server's requests.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -32,7 +32,7 @@ pub(crate) struct ControlRequests {
 }
 
 impl Control {
-    /// Replace the figures that the next report carries.
+    /// Replace the resource usage that the next report carries.
     pub fn set_resources(&self, resources: Resources) {
         self.request(|pending| pending.resources = Some(resources));
     }

@@ -35,8 +35,8 @@ impl Transport {
     }
 }
 
-/// Dial `host:port` and start HTTP/2 there. A name is dialled at all of its addresses, one soon after the other; the first
-/// one with the right server counts.
+/// Dial `host:port` and start HTTP/2 there. All addresses of a name are dialled, staggered; the first that reaches the
+/// right server wins.
 ///
 /// # Errors
 /// [`Failure`] in plain words, without the name.
@@ -50,7 +50,7 @@ pub async fn dial(
     Box::pin(h2_connection::start(socket)).await
 }
 
-/// As [`dial`], for calls with one request each: in frames, if the server takes them.
+/// As [`dial`], for calls with one request each: over the compact transport, if the server supports it.
 ///
 /// # Errors
 /// As [`dial`].

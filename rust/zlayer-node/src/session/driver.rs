@@ -27,7 +27,7 @@ use crate::clock::Clock;
 use crate::error::NodeError;
 use crate::wire_records::inventory_to_wire;
 
-/// Receives what happens in a session, on the session's own task: it must be quick and must not block.
+/// Receives a session's events. It runs on the session's own task, so it must be quick and must not block.
 pub trait Observer: Send {
     /// An event for the owner.
     fn event(&mut self, event: SessionEvent);
@@ -35,16 +35,16 @@ pub trait Observer: Send {
     fn status(&mut self, status: &SessionStatus) {
         let _ = status;
     }
-    /// A report was sent, so long after it was due; `hello`: the first of a session.
+    /// A report was sent, `late` after it was due. `hello` is true for the first report of a session.
     fn sent(&mut self, hello: bool, late: Duration) {
         let _ = (hello, late);
     }
     /// A watch of the assignments begins, after the revision that the last one led to.
     fn watch_begins(&mut self) {}
-    /// The watch told of assignments. Returns the revision that this leads to; none while parts are missing.
+    /// The watch delivered assignments. Returns the resulting revision; `None` while parts are missing.
     ///
     /// # Errors
-    /// [`UpdateError`]: it does not follow what is known; the watch begins anew.
+    /// [`UpdateError`]: the response does not follow the known revision; the watch is restarted.
     fn assigned(&mut self, response: WatchAssignmentsResponse) -> Result<Option<u64>, UpdateError> {
         Ok((!response.more).then_some(response.revision))
     }
@@ -57,7 +57,7 @@ pub trait Observer: Send {
         let _ = round_trip;
     }
 
-    /// Take the IP address that the server has chosen for this worker; empty if it is too old to say.
+    /// The server has chosen this IP address for the worker; empty if the server is too old to report one.
     fn addressed(&mut self, _address: &str) {}
 }
 
@@ -98,7 +98,7 @@ impl Prepared {
         Ok(Self::from_parts(trust, identity, config))
     }
 
-    /// Build it from parts that many sessions may share. Nothing checks that the identity is a worker's.
+    /// Build a session from parts that many sessions may share. Nothing checks that the identity is a worker's.
     pub fn from_parts(trust: Trust, identity: Identity, config: SessionConfig) -> Self {
         let seed = RandomState::new().hash_one(config.incarnation);
         Self { config, trust, identity, seed, transport: Transport::default() }
@@ -172,7 +172,7 @@ struct Driver<O> {
     effects: Vec<Effect>,
     /// The newest report without an answer.
     last_sent: Option<(LinkId, u64, Instant)>,
-    /// How long after its time the current input is handled.
+    /// How late the current input is handled, relative to its due time.
     late: Duration,
 }
 
@@ -257,7 +257,7 @@ impl<O: Observer> Driver<O> {
             self.input(Input::Resources(resources)).await;
         }
         for answer in requests.logs {
-            // Over any open connection: who asked waits for the number alone.
+            // Use any open connection: the server matches the response by its request id alone.
             if let Some((_, Stage::Open(link))) =
                 self.links.iter_mut().find(|(_, stage)| matches!(stage, Stage::Open(_)))
             {
@@ -285,7 +285,7 @@ impl<O: Observer> Driver<O> {
         let now = self.clock.now();
         self.late = self.protocol.next_wakeup().map_or(Duration::ZERO, |due| late(now, due));
         self.protocol.handle(now, input, &mut effects);
-        // Before the events that come with it: the receiver of an event may look at the status.
+        // Publish the status before the events, since an event's receiver may read the status.
         self.observer.status(&self.protocol.status());
         for effect in effects.drain(..) {
             self.execute(effect).await;
@@ -345,7 +345,7 @@ impl<O: Observer> Driver<O> {
         })
     }
 
-    /// Abort a dial, or close a link in order: in the background, unless the session is over.
+    /// Abort a dial, or close a link gracefully: in the background, unless the session is over.
     async fn close(&mut self, id: LinkId) {
         let Some(at) = self.links.iter().position(|(other, _)| *other == id) else { return };
         let (_, stage) = self.links.swap_remove(at);

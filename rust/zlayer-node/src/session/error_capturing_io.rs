@@ -58,8 +58,8 @@ impl<S: AsyncRead + Unpin> ErrorCapturingIo<S> {
         polled
     }
 
-    /// Hold a failed write back until what the server sent before is read. A socket that can't be written to has
-    /// been reset or has timed out, so its end can be read now or soon.
+    /// Delay a write error until the server's earlier data has been read. An unwritable socket was reset or has timed
+    /// out, so reading reaches its end now or soon.
     fn capture_write<T>(
         &mut self,
         cx: &mut Context<'_>,

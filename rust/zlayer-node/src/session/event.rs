@@ -16,22 +16,23 @@ pub enum SessionEvent {
         /// `host:port` of the server.
         server: String,
     },
-    /// The server does not answer any more, or the connection is lost. Dialling goes on.
+    /// The server does not answer any more, or the connection is lost. The session keeps dialling.
     Disconnected {
-        /// Cause, for people.
+        /// Human-readable cause.
         why: String,
     },
-    /// The cluster refuses this worker. A slow retry goes on, unless another process took the session over.
+    /// The cluster refuses this worker. The session retries slowly, unless another process took the
+    /// session over.
     #[cfg_attr(feature = "schema", schemars(title = "RefusedSession"))]
     Refused {
-        /// Cause, for people.
+        /// Human-readable cause.
         why: String,
         /// The node is gone from the cluster: only a new enrolment helps.
         removed: bool,
         /// Another process with the same identity took the session over. Nothing is dialled any more.
         superseded: bool,
     },
-    /// The cluster told where its servers are; to be kept for the next start.
+    /// The cluster has sent the addresses of its servers. Store them for the next start.
     #[cfg_attr(feature = "schema", schemars(title = "ServersTold"))]
     Servers {
         /// `host:port` of each.
@@ -40,7 +41,7 @@ pub enum SessionEvent {
     /// The cluster asks for output of a replica; answered by [`super::WorkerSession::send_logs`].
     #[cfg_attr(feature = "schema", schemars(title = "LogsAsked"))]
     Logs {
-        /// Number that the answer repeats.
+        /// Id of the request, to be repeated in the response.
         id: u64,
         /// Name of the service.
         service: String,
@@ -52,7 +53,7 @@ pub enum SessionEvent {
         cursor: u64,
         /// Only output from this time on, Unix milliseconds.
         since_ms: u64,
-        /// Of a job's lane: only the output of the task with this index.
+        /// For a job's lane: only the output of the task with this index.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         task: Option<u32>,
     },
@@ -61,13 +62,13 @@ pub enum SessionEvent {
     Stream {
         /// Id of the server at which the caller waits.
         server: u64,
-        /// Number under which it waits.
+        /// Id under which the caller waits.
         id: u64,
     },
     /// The cluster changes its CA, and asks for another certificate.
     #[cfg_attr(feature = "schema", schemars(title = "RenewalAsked"))]
     Renewal {
-        /// It is to be renewed at a random time within this, milliseconds.
+        /// Renew the certificate at a random time within this many milliseconds.
         within_ms: u64,
     },
     /// The desired state has changed.
@@ -106,7 +107,7 @@ pub struct SessionStatus {
     pub server: Option<Arc<str>>,
     /// TTL in the last answer, milliseconds.
     pub ttl_ms: u64,
-    /// Nothing new is placed on this worker, by the last answer.
+    /// Whether the node is draining, according to the last response.
     pub draining: bool,
     /// When the next beat is planned.
     pub next_beat: Option<MonoMs>,

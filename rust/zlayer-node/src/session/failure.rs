@@ -1,4 +1,4 @@
-//! Why a dial or a session ended, in words for people and in a kind that the protocol acts on.
+//! Why a dial or a session ended: a human-readable cause, and a kind that the protocol acts on.
 
 use std::error::Error;
 
@@ -11,17 +11,18 @@ use crate::refusal::SessionRefusal;
 /// How the protocol reacts to a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FailureKind {
-    /// Dial again, with the waits of a lost connection or a failed dial.
+    /// Dial again, with the backoff for a lost connection or a failed dial.
     Lost,
-    /// The server asked for a new connection: dial at once, unless one is under way.
+    /// The server asked for a new connection: dial immediately, unless a dial is in progress.
     Aged,
     /// The cluster does not know this node any more. Retried slowly.
     Removed,
-    /// Another process took over; from a server without `replaced`, perhaps a hello of this one that was given up.
+    /// Another process took over the session. From a server that lacks the `replaced` refusal, the cause may instead be
+    /// an abandoned hello of this process.
     Superseded,
-    /// Another machine is this node. Never retried.
+    /// Another machine holds this node's identity. Never retried.
     Copied,
-    /// The cluster refuses this worker for another reason that does not pass by itself. Retried slowly.
+    /// The cluster refuses this worker for another lasting reason. Retried slowly.
     Refused,
 }
 
@@ -31,7 +32,7 @@ pub enum FailureKind {
 pub struct Failure {
     /// How to react.
     pub kind: FailureKind,
-    /// Cause for people, one line.
+    /// Human-readable cause, on one line.
     pub why: String,
     /// The server gave the cause; otherwise this end noticed it.
     pub by_server: bool,
@@ -55,7 +56,7 @@ impl Failure {
                 | SessionRefusal::TooLarge
                 | SessionRefusal::Malformed,
             ) => FailureKind::Refused,
-            // A renewed certificate is on its way.
+            // These are transient. Even an expired certificate is about to be renewed.
             Some(
                 SessionRefusal::CertificateExpired
                 | SessionRefusal::Protocol

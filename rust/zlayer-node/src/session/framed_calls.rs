@@ -1,4 +1,5 @@
-//! The caller's end of calls in frames. Locks, values, secrets and logs so share a session's socket, server and certificate.
+//! The client side of calls over the compact transport. It lets locks, values, secrets and logs share a session's
+//! socket, server and certificate.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -20,20 +21,20 @@ use crate::frames::{
 
 type BodyFrame = hyper::body::Frame<Bytes>;
 
-/// What a call asks of the owner of the socket.
+/// A message from a call to the owner of the socket.
 enum Order {
     Begin(Box<Unsent>),
     Credit(u32),
     Cancel(u32),
 }
 
-/// What the owner of the socket passes to a call.
+/// A message from the owner of the socket to a call.
 enum Received {
     Part(Bytes),
     End(Bytes),
 }
 
-/// A call that waits for the server's limit on calls.
+/// A call that is queued until the server's limit on concurrent calls allows it.
 struct Unsent {
     number: u32,
     request: Bytes,
@@ -122,7 +123,8 @@ impl Drop for FramedBody {
 pub(super) struct FramedCalls {
     orders: UnboundedReceiver<Order>,
     unsent: VecDeque<Unsent>,
-    /// What is left of the requests that have begun. They take turns, so that a renewal waits for no large one.
+    /// The unsent parts of started requests. They are sent round-robin, so that a large request does not delay a
+    /// renewal.
     sending: VecDeque<(u32, Bytes)>,
     open: BTreeMap<u32, UnboundedSender<Received>>,
     open_max: usize,
@@ -148,7 +150,7 @@ impl FramedCalls {
         self.orders.is_closed()
     }
 
-    /// Take a frame of the server. One for a call that was cancelled is dropped.
+    /// Handle a frame from the server. Frames for cancelled calls are dropped.
     pub(super) fn receive(&mut self, frame: &Frame<'_>) -> Result<(), Status> {
         if frame.kind == FrameKind::RequestCredit {
             self.unconfirmed = self.unconfirmed.saturating_sub(CREDIT_BYTES);
@@ -166,7 +168,7 @@ impl FramedCalls {
         Ok(())
     }
 
-    /// Queue what the calls have to send, as far as there is room.
+    /// Queue the calls' outgoing frames, as far as flow control allows.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>, out: &mut FrameWriter) {
         while let Poll::Ready(Some(order)) = self.orders.poll_recv(cx) {
             match order {

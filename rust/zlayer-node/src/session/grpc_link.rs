@@ -70,7 +70,7 @@ impl GrpcLink {
         Self { client, outbox, acks, watch: Inbound::Closed, connection }
     }
 
-    /// Send a report. One that still waits is replaced.
+    /// Send a report, replacing any that is still queued.
     pub(super) fn send(&self, report: ReportStatusRequest) {
         self.outbox.put(report);
     }
@@ -109,7 +109,7 @@ impl GrpcLink {
         }
     }
 
-    /// End both streams and the connection, with a GOAWAY if the server takes it quickly.
+    /// End both streams and the connection, with a GOAWAY if that can be sent quickly.
     pub(super) async fn close(self: Box<Self>) {
         let Self { client, outbox, acks, watch, connection } = *self;
         drop((client, outbox, acks, watch));

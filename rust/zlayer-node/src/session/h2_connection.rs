@@ -23,7 +23,7 @@ use super::h2_client::H2Client;
 use super::whole_requests::WholeRequests;
 use crate::inherited::ForkEntry;
 
-/// Time for queued frames and GOAWAY to go out after a close. Chosen.
+/// Time for queued frames and GOAWAY to go out after a close.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_millis(250);
 
 type Http = Pin<Box<dyn Future<Output = hyper::Result<()>> + Send>>;
@@ -79,12 +79,12 @@ async fn start_on(
 /// HTTP/2 settings for one or two quiet streams.
 fn builder(tasks: TaskList) -> http2::Builder<TaskList> {
     const WINDOW_BYTES: u32 = 65_535;
-    // A stream that nobody reads now holds up no other one: room for as many as a server allows.
+    // Large enough for as many streams as a server allows, so that an unread stream blocks no other.
     const CONNECTION_WINDOW_BYTES: u32 = 128 * WINDOW_BYTES;
     const FRAME_BYTES: u32 = 16_384;
     const SEND_BUFFER_BYTES: usize = 16_384;
     const HEADER_LIST_BYTES: u32 = 16_384;
-    // Until the server's SETTINGS give the number: more could be refused.
+    // The limit until the server's SETTINGS arrive: more streams could be refused.
     const FIRST_STREAMS: usize = 2;
     let mut builder = http2::Builder::new(tasks);
     builder

@@ -17,7 +17,7 @@ pub struct Trust {
     verifier: Arc<ServerVerifier>,
     /// Server name that is sent as SNI and must be in the server's certificate.
     pub(crate) name: ServerName<'static>,
-    /// The same as an HTTP origin.
+    /// The server name as an HTTP origin.
     origin: http::Uri,
 }
 
@@ -107,7 +107,7 @@ impl Trust {
 
     fn finish(mut config: ClientConfig) -> Identity {
         config.alpn_protocols = vec![b"h2".to_vec()];
-        // The servers give no tickets; a store for them would be memory for nothing.
+        // The servers issue no session tickets, so a ticket store would only waste memory.
         config.resumption = Resumption::disabled();
         config.enable_early_data = false;
         Identity(Arc::new(config))
@@ -118,7 +118,7 @@ impl Trust {
 /// once and not a refusal at every dial.
 ///
 /// # Errors
-/// [`NodeError::Identity`] that says what it is instead.
+/// [`NodeError::Identity`], which says what the certificate is for instead.
 pub(crate) fn check_worker(
     cluster_id: &str,
     node_id: u64,

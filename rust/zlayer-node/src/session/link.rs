@@ -17,7 +17,8 @@ use super::identity::{Identity, Trust};
 use super::link_event::{LinkEvent, MESSAGE_BYTES_MAX};
 use crate::tls::COMPACT_ALPN;
 
-/// Answers to requests for logs that are sent at once; the others wait. Chosen: a heartbeat takes turns with each of them.
+/// Maximum number of log responses sent concurrently; the others wait. A heartbeat shares the connection with each of
+/// them.
 const SENDING_MAX: usize = 4;
 
 type Sending = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -28,7 +29,7 @@ pub struct Link {
     pub(super) local_address: Option<SocketAddr>,
     requests: H2Client,
     client: Client,
-    /// Answers to requests for output that are on their way or wait for their turn.
+    /// Log responses that are in flight or queued.
     sending: Vec<Sending>,
     streams: Streams,
 }
@@ -83,7 +84,7 @@ impl Link {
         }
     }
 
-    /// Return what makes requests on the connection. They proceed while the link is polled.
+    /// Return the client for requests on the connection. Requests proceed while the link is polled.
     pub fn requests(&self) -> H2Client {
         self.requests.clone()
     }
@@ -105,7 +106,7 @@ impl Link {
         }
     }
 
-    /// Send output of a replica. Whether it came shows to who asked for it.
+    /// Send output of a replica. A failure is ignored here: the requester notices the missing response.
     pub fn send_logs(&mut self, answer: SendLogsRequest) {
         let mut client = self.client.clone();
         self.sending.push(Box::pin(async move { drop(client.send_logs(answer).await) }));
@@ -125,7 +126,7 @@ impl Link {
         }
     }
 
-    /// End the streams and the connection, in order if the server takes that quickly.
+    /// End the streams and the connection, gracefully if that can be done quickly.
     pub async fn close(self) {
         let Self { requests, client, sending, streams, .. } = self;
         drop((requests, client, sending));

@@ -1,4 +1,4 @@
-//! What a connection to a server tells its owner, whatever its transport.
+//! The events that a connection to a server reports to its owner, on either transport.
 
 use zlayer_wire::v1::{ReportStatusResponse, WatchAssignmentsResponse};
 
@@ -14,7 +14,7 @@ pub enum LinkEvent {
     Ack(ReportStatusResponse),
     /// An event of the watch.
     Assignments(WatchAssignmentsResponse),
-    /// The watch ended while the session goes on.
+    /// The watch has ended, but the session continues.
     WatchEnded(Failure),
     /// The session is over. No event follows.
     Ended(Failure),

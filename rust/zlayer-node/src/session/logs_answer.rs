@@ -8,7 +8,7 @@ use zlayer_wire::v1::{LogRecord, SendLogsRequest};
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct LogsAnswer {
-    /// Number of the request.
+    /// Id of the request.
     pub id: u64,
     /// Fence of the replica.
     pub fence: u64,
@@ -16,7 +16,7 @@ pub struct LogsAnswer {
     pub next: u64,
     /// Bytes before the first record that are not kept any more.
     pub skipped: u64,
-    /// Nothing will follow.
+    /// Whether the log is complete: no more output will follow.
     pub ended: bool,
     /// Why there is no output; empty if there is.
     pub error: String,
@@ -25,13 +25,13 @@ pub struct LogsAnswer {
     pub error_code: String,
     /// Time in Unix milliseconds, stream and length of each record.
     pub records: Vec<(u64, String, usize)>,
-    /// Of a job's lane: index of the task of each record.
+    /// For a job's lane: index of the task of each record.
     #[serde(default)]
     pub tasks: Vec<Option<u32>>,
 }
 
 impl LogsAnswer {
-    /// Put the data of all records, which stands one after another, into them.
+    /// Build the response, splitting the concatenated `data` among the records.
     pub(super) fn with_data(self, data: &[u8]) -> SendLogsRequest {
         let Self { id, fence, next, skipped, ended, error, error_code, records, tasks } = self;
         let (mut rest, mut tasks) = (data, tasks.into_iter());

@@ -1,4 +1,5 @@
-//! Tells the cluster when a daemon's event loop has stopped running. Heartbeats go on without that loop, so nothing else would.
+//! Tells the cluster when a daemon's event loop has stopped running. Heartbeats continue without that loop, so the
+//! cluster would not notice otherwise.
 //!
 //! The watchdog starts when it is first fed. A program that embeds a worker never feeds it, and may hold the GIL for any time.
 

@@ -5,7 +5,7 @@ use zlayer_core::record::Inventory;
 
 use crate::error::NodeError;
 
-/// Servers that one worker may list. Chosen: more than any cluster has.
+/// Maximum number of servers that one worker may list: more than any cluster has.
 pub(super) const SERVERS_MAX: usize = 64;
 
 /// Options of a [`super::WorkerSession`].
@@ -17,8 +17,8 @@ pub struct SessionOptions {
     pub cluster_id: String,
     /// `host:port` of each server; `https://` or `http://` before it is accepted, and TLS is used in each case.
     pub servers: Vec<String>,
-    /// As [`super::SessionEvent::Servers`] told in an earlier session: dialled besides `servers`. One that can't be read is
-    /// left out.
+    /// Servers from a [`super::SessionEvent::Servers`] of an earlier session, dialled in addition to
+    /// `servers`. Invalid addresses are skipped.
     #[serde(default)]
     pub learned: Vec<String>,
     /// This worker's id, as in its certificate.
@@ -33,7 +33,7 @@ pub struct SessionOptions {
     pub incarnation: u64,
     /// Version of zlayer-native on this worker.
     pub version: String,
-    /// What this worker has for replicas of services; none if it runs none.
+    /// The resources that this worker offers to replicas; none if it runs no replicas.
     #[serde(default)]
     pub inventory: Option<Inventory>,
     /// Where this worker runs; without it, its session takes over from any other.
@@ -44,7 +44,7 @@ pub struct SessionOptions {
     pub timing: Timing,
 }
 
-/// Tells a worker from a copy of it.
+/// Identifies a worker's machine, to tell the worker from a copy of it.
 #[derive(Debug, Clone, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -63,7 +63,7 @@ impl From<MachineOptions> for zlayer_wire::v1::Machine {
     }
 }
 
-// By hand, so that the key never gets into a log.
+// Implemented by hand, so that the key never gets into a log.
 impl std::fmt::Debug for SessionOptions {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("SessionOptions")

@@ -1,5 +1,5 @@
 //! A queue of one for the report that is to be sent. Only the newest report of a session matters, so one slot is
-//! enough, where a channel would hold a block of them for each of ten thousand sessions.
+//! enough. A channel would allocate a block of slots for each of ten thousand sessions.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -33,7 +33,7 @@ pub(crate) fn outbox<T>() -> (Outbox<T>, OutboxStream<T>) {
 }
 
 impl<T> Outbox<T> {
-    /// Queue a message. One that still waits is replaced, so the caller builds each report to be complete.
+    /// Queue a message, replacing any unsent one. The caller must therefore make each report complete.
     pub(crate) fn put(&self, message: T) {
         let waker = {
             let mut slot = lock(&self.0);

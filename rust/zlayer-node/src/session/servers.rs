@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::backoff::Jitter;
 use super::options::{SERVERS_MAX, parse_server};
 
-/// The configured servers, then those that the cluster told of, each once.
+/// The configured servers, then those that the cluster announced, each once.
 #[derive(Debug)]
 pub(crate) struct Servers {
     configured: Vec<Arc<str>>,
@@ -39,15 +39,15 @@ impl Servers {
         self.all.len()
     }
 
-    /// Go on to the server after the last one.
+    /// Advance to the next server in the list.
     pub(crate) fn advance(&mut self) {
         let at = self.all.iter().position(|server| *server == self.next);
         let next = at.map_or(0, |at| (at + 1) % self.all.len());
         self.next = Arc::clone(&self.all[next]);
     }
 
-    /// Begin a round at any other server, and end it with `lost`. If all who lose a server went on to the one after it, that
-    /// one would get twice its share.
+    /// Begin a round at a random other server, and end it with `lost`. If all workers that lose a server moved to the
+    /// next one, that server would get twice its share.
     pub(crate) fn leave(&mut self, lost: &str, jitter: &mut Jitter) {
         let at = self.all.iter().position(|server| **server == *lost);
         self.all.rotate_left(at.map_or(0, |at| at + 1));
@@ -61,7 +61,7 @@ impl Servers {
         self.next = Arc::clone(server);
     }
 
-    /// Dial the server at this address next, if it is one of them; return whether it is.
+    /// Dial the server at this address next, if it is in the list; return whether it is.
     pub(crate) fn choose(&mut self, address: &str) -> bool {
         let known = self.all.iter().find(|server| ***server == *address).cloned();
         let is_known = known.is_some();
@@ -69,8 +69,8 @@ impl Servers {
         is_known
     }
 
-    /// Replace what the cluster told of before. Returns the new list where it differs; what can't be read is left out, and
-    /// a list without a server changes nothing.
+    /// Replace the servers that the cluster announced. Returns the new list if it differs. Invalid addresses are
+    /// skipped, and an empty list changes nothing.
     pub(crate) fn learn(&mut self, told: &[String]) -> Option<Vec<String>> {
         let readable = told.iter().filter_map(|server| parse_server(server).ok());
         let learned: Vec<String> = readable.take(SERVERS_MAX).collect();

@@ -15,10 +15,10 @@ const TYPE_AT: usize = 3;
 /// Type of a HEADERS frame.
 const HEADERS: u8 = 1;
 
-/// A client's socket that puts off a write of headers until its task's next poll. No timer is involved, and no byte is kept.
+/// A client's socket that defers a write of headers until its task's next poll. It uses no timer and buffers nothing.
 pub(crate) struct WholeRequests<S> {
     socket: S,
-    /// The write that is being tried was put off already.
+    /// The current write has already been deferred once.
     has_yielded: bool,
 }
 
@@ -27,7 +27,8 @@ impl<S: AsyncWrite + Unpin> WholeRequests<S> {
         Self { socket, has_yielded: false }
     }
 
-    /// Carry out a write that begins with `first`. One that begins inside a frame may be taken for headers, and loses a poll.
+    /// Perform a write that begins with `first`. A write that begins inside a frame may be mistaken for headers, which
+    /// only costs a poll.
     fn write(
         &mut self,
         cx: &mut Context<'_>,

@@ -36,10 +36,11 @@ use crate::wake_fd::WakeFd;
 use crate::wire_records::report_to_wire;
 use zlayer_scheduler::scheduling::NodeReport;
 
-/// Events that wait to be drained; beyond it the oldest are dropped. Chosen: hours of a flapping connection.
+/// Maximum number of undrained events; beyond it the oldest are dropped. Enough for hours of a
+/// flapping connection.
 const EVENTS_MAX: usize = 1_024;
 
-/// Time that a pending name look-up may delay the end of the thread. Chosen.
+/// Time that a pending name look-up may delay the end of the thread.
 const LOOKUP_GRACE: Duration = Duration::from_millis(100);
 
 /// A worker's session: its timer, its connections and its heartbeats. Dropping it stops it.
@@ -52,7 +53,7 @@ pub struct WorkerSession {
     /// The process that the thread lives in.
     process: u32,
     thread: Mutex<Option<JoinHandle<()>>>,
-    /// For requests beside the session, on its connection and its thread.
+    /// For other requests that share the session's connection and thread.
     channel: Channel,
     runtime: Handle,
     carrier: ManuallyDrop<Carrier>,
@@ -73,7 +74,7 @@ struct Inner {
     events: VecDeque<SessionEvent>,
     events_dropped: u64,
     assignments: Assignments,
-    /// The thread has ended the session; true if the server has confirmed that the worker left.
+    /// Set once the thread has ended the session: true if the server confirmed that the worker left.
     ended: Option<bool>,
 }
 
@@ -194,18 +195,19 @@ impl WorkerSession {
         self.watchdog.set_replicas(report_to_wire(report));
     }
 
-    /// Note that the owner's event loop runs. After the first call, the node is reported as stalled whenever there is none for 30 s.
+    /// Note that the owner's event loop runs. After the first call, the node is reported as stalled
+    /// whenever 30 s pass without a call.
     pub fn feed_watchdog(&self) {
         self.watchdog.feed(&self.runtime);
     }
 
-    /// Answer a request for output of a replica; `data` has that of all records, one after another.
+    /// Answer a request for output of a replica; `data` is the concatenated data of all records.
     pub fn send_logs(&self, answer: LogsAnswer, data: &[u8]) {
         self.control.send_logs(answer.with_data(data));
     }
 
-    /// Return what to do next for the assigned replicas, given those that are there, as one JSON object; null before the
-    /// cluster has said what is assigned.
+    /// Return the plan for the assigned replicas, given the running ones, as one JSON object; null
+    /// before the first assignments have arrived.
     pub fn plan_json(&self, running: &Running) -> Vec<u8> {
         let inner = self.shared.lock();
         // Numbers and texts always serialise.
@@ -216,7 +218,8 @@ impl WorkerSession {
     /// read; [`SessionState`] and the events show the rest.
     ///
     /// # Errors
-    /// [`NodeError::Identity`] when the certificate, key or CA can't be used; the old ones go on.
+    /// [`NodeError::Identity`] when the certificate, key or CA can't be used; the old ones stay in
+    /// use.
     pub fn set_identity(
         &self,
         certificate_pem: &str,
@@ -269,7 +272,7 @@ impl WorkerSession {
         ArtifactFetch::start(move |cancel| keep((&sha256, size), (&path, fence), &servers, cancel))
     }
 
-    /// Bring a stream to the caller that waits at `server` under `id`; return this end of it.
+    /// Deliver a stream to the caller that waits at `server` under `id`; return this end of it.
     ///
     /// # Errors
     /// No socket can be made. A stream that can't be delivered just ends.

@@ -1,8 +1,8 @@
 //! The liveness engine behind a lock: gives it the time and sends its effects to the ticker.
 //!
-//! The lock is taken when a session opens or ends, at each tick and by the API. A beat goes past it, through
-//! [`BeatPath`]. Only the leader's engine decides. Each leadership begins with a new engine, counted by its
-//! generation; leases and effects of an earlier generation are void.
+//! The lock is taken when a session opens or ends, at each tick and by the API. A heartbeat bypasses the lock, through
+//! [`BeatPath`]. Only the leader's engine decides. Each leadership begins with a new engine, counted by its generation;
+//! leases and effects of an earlier generation are void.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,7 +21,7 @@ use zlayer_lease::ttl::AdaptiveTtlConfig;
 use super::open_error::EngineError;
 use crate::clock::Clock;
 
-/// Number of an engine: one more each time that this server begins or ceases to lead.
+/// Number of an engine. It increases each time that this server gains or loses the leadership.
 pub(crate) type Generation = u64;
 
 /// The present engine's generation, and the path of its beats.
@@ -47,16 +47,18 @@ pub(crate) struct SharedLiveness {
     limits: LivenessLimits,
     liveness: Mutex<LivenessEngine>,
     current: ArcSwap<Current>,
-    /// Number of servers that share the workers. It outlasts an engine, so that a new leader's first answers go by it too.
+    /// Number of servers that share the workers. It outlasts an engine, so that a new leader's first acks already use
+    /// it.
     servers: AtomicU64,
     is_leader: AtomicBool,
     /// The present generation, for tasks that end with it; `None` while this server is not the leader.
     generations: watch::Sender<Option<Generation>>,
-    /// Whether a quorum has confirmed this leader so lately that no other server can lead yet.
+    /// Whether a quorum has confirmed this leader so recently that no other server can lead yet.
     is_confirmed: Box<dyn Fn() -> bool + Send + Sync>,
-    /// Whether a report was not answered for want of that.
+    /// Whether a report was left unanswered because the leader was not confirmed.
     deferred: AtomicBool,
-    /// Not bounded by itself, but by the nodes: core has at most one proposal a node in flight.
+    /// The channel is unbounded, but its length is bounded by the nodes: the core has at most one proposal per node in
+    /// flight.
     effects: UnboundedSender<EngineEffect>,
 }
 
@@ -85,7 +87,7 @@ impl SharedLiveness {
         (engine, carried_out)
     }
 
-    /// The present engine's path of beats.
+    /// The current engine's fast path for heartbeats.
     pub(crate) fn beats(&self) -> Arc<BeatPath> {
         Arc::clone(&self.current.load().beats)
     }
@@ -103,8 +105,8 @@ impl SharedLiveness {
         Ack { ttl_ms, grace_ms, next_beat_in_ms: ttl_ms, reconnect_spread_ms: 0 }
     }
 
-    /// Answer reports only while `is_confirmed`: a leader that was stopped and wakes must not, before it knows whether
-    /// another server leads.
+    /// Answer reports only while `is_confirmed` is true: a leader that resumes after a pause must first find out
+    /// whether another server leads.
     pub(crate) fn confirmed_by(
         self,
         is_confirmed: impl Fn() -> bool + Send + Sync + 'static,
@@ -117,17 +119,17 @@ impl SharedLiveness {
         self.is_leader() && (self.is_confirmed)()
     }
 
-    /// Whether a report can be answered now; if that only wants a confirmation of this leader, it is noted.
+    /// Whether a report can be answered now. If only this leader's confirmation is missing, the deferral is recorded.
     pub(crate) fn may_answer(&self) -> bool {
         self.is_leader() && self.may_hand_out()
     }
 
-    /// Take the note that reports were not answered for want of a confirmation.
+    /// Return and clear the flag that reports were deferred for lack of a confirmation.
     pub(crate) fn take_deferred(&self) -> bool {
         self.deferred.swap(false, Ordering::AcqRel)
     }
 
-    /// Check that what was decided before this call may be handed out; note it if not.
+    /// Check that decisions made before this call may be sent to workers; record a deferral if not.
     fn may_hand_out(&self) -> bool {
         let is_confirmed = (self.is_confirmed)();
         if !is_confirmed {
@@ -212,7 +214,7 @@ impl SharedLiveness {
         self.send_effects(generation, out);
     }
 
-    /// Whether the last tick left work over, so that the next one is due at once.
+    /// Whether the last tick left work undone, so that the next one is due immediately.
     pub(crate) fn is_behind(&self) -> bool {
         let liveness = self.liveness();
         liveness.next_wakeup().is_some_and(|at| at <= self.clock.now())
@@ -294,7 +296,7 @@ impl SharedLiveness {
             return Err(LeaseError::Stale(lease.lease.handle()));
         }
         let ack = current.beats.beat(&lease.lease, self.clock.now())?;
-        // Checked after the time was read: what a leader decides that was stopped in between is not handed out.
+        // Check after reading the time, so that a leader that was paused in between does not send a stale grant.
         if self.may_hand_out() { Ok(ack) } else { Err(LeaseError::Stale(lease.lease.handle())) }
     }
 

@@ -1,5 +1,5 @@
-//! Deadlines of the leases of locks, of holders and of those who wait, in the leader's memory alone. The log says who holds
-//! which lock, and who waits for it.
+//! The lease deadlines of locks' holders and waiters, kept only in the leader's memory. The log records who holds each
+//! lock, and who waits for it.
 //!
 //! A holder counts its TTL from the moment that it sent its renewal, this table from the moment of arrival: so the table
 //! expires a lease later than its holder does. A renewal is answered once a quorum has confirmed the leader *after* it
@@ -12,14 +12,15 @@ use zlayer_core::command::HeldLock;
 use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
 
-/// Delay between two checks beyond which the leader itself was held up, and renewals with it: all deadlines are then
-/// moved by the delay. Milliseconds. Chosen: three ticks.
+/// A gap between two checks above this many milliseconds (three ticks) means that the leader itself was stalled, and
+/// renewals with it. All deadlines are then extended by the gap.
 const LATE_MS: u64 = 300;
 
-/// Time after which a release that was proposed and is not applied is proposed again, milliseconds. Chosen.
+/// Time after which a release that was proposed and is not applied is proposed again, in milliseconds.
 const RETRY_MS: u64 = 2_000;
 
-/// Most leases that end in one entry. Derived: with the longest names, it stays below the size of a record of the log.
+/// Maximum number of leases that expire in one entry. With the longest names, the entry stays below the log's record
+/// size limit.
 const DUE_MAX: usize = 1_500;
 
 /// The table of lock leases; empty while another server leads.
@@ -98,7 +99,7 @@ impl LockLeases {
 }
 
 impl Table {
-    /// Take over the locks that are held or waited for by the state.
+    /// Synchronize the table with the holders and waiters in the state.
     fn update(&mut self, state: &State, now: MonoMs) {
         let is_there = |held: &HeldLock| state.lock(&held.name)?.ttl_of(held.fence);
         self.leases.retain(|held, _| is_there(held).is_some());

@@ -1,4 +1,4 @@
-//! Why a session is not opened: as the engine says it, and as the session's connection has to act on it.
+//! Errors of opening a session: the engine's, and the ones that the session's connection acts on.
 
 use zlayer_core::liveness::LivenessError;
 
@@ -9,7 +9,7 @@ use crate::refusal::SessionRefusal;
 pub(crate) enum EngineError {
     /// Another server leads, or none.
     NotLeading,
-    /// The node may have no session, or this session must not go on.
+    /// The node may have no session, or this session must not continue.
     Refused(LivenessError),
 }
 

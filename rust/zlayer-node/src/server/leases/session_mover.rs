@@ -7,7 +7,7 @@ use arc_swap::ArcSwapOption;
 use zlayer_core::record::{FIRST_WORKER_ID, NodeId};
 use zlayer_core::servers::session_balance::SessionMoves;
 
-/// What is left to move within this second.
+/// The moves that are left for the current second.
 #[derive(Debug)]
 struct PlannedMoves {
     from: Vec<NodeId>,
@@ -20,7 +20,7 @@ struct PlannedMoves {
 pub(crate) struct SessionMover(ArcSwapOption<PlannedMoves>);
 
 impl SessionMover {
-    /// Replace what is to be moved.
+    /// Replace the planned moves.
     pub(crate) fn plan(&self, moves: Option<SessionMoves>) {
         let planned = moves.map(|SessionMoves { from, to, count }| {
             Arc::new(PlannedMoves { from, to, left: AtomicU64::new(count) })

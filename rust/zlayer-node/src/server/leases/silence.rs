@@ -1,6 +1,6 @@
 //! Whether another server has fallen silent, for servers that are nodes themselves.
 //!
-//! Counted in looks, not in time: while this process does not run, nobody else falls silent.
+//! Silence is counted in checks, not in time, so that a pause of this process makes no other server look silent.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,25 +9,25 @@ use zlayer_core::liveness::Event;
 use zlayer_core::record::NodeId;
 use zlayer_raft::PeerHealth;
 
-/// Time between two looks. Chosen: that between two heartbeats.
+/// Interval between two checks: the same as between two heartbeats.
 pub(crate) const LOOK: Duration = Duration::from_millis(100);
 
-/// Looks without an answer in between after which a server counts as gone whose connection stands. Chosen: Suspect
-/// within a second.
+/// Consecutive missed checks after which a connected server counts as gone. It is then Suspect within a second.
 const LOOKS: u32 = 6;
 
-/// The same where it has none, right after an election. Chosen: with the election within a second of the death.
+/// The limit for a server that has no session yet, right after an election. Including the election, its death is
+/// noticed within a second.
 const LOOKS_AWAITED: u32 = 3;
 
-/// An answer of that age is a missed look. Milliseconds. Chosen: one heartbeat may be lost.
+/// A check is missed if the last response is at least this many milliseconds old. This tolerates one lost heartbeat.
 const FRESH_MS: u64 = 250;
 
-/// The looks at one server without a fresh answer, in a row.
+/// The number of consecutive checks in which one server had no fresh response.
 #[derive(Debug, Default)]
 pub(crate) struct Silence(u32);
 
 impl Silence {
-    /// Look at a server's health; return whether it has been silent for long.
+    /// Check a server's health; return whether it has missed too many checks.
     pub(crate) fn lasts(&mut self, peers: &[PeerHealth], id: NodeId) -> bool {
         self.look(peers, id) >= LOOKS
     }
@@ -45,18 +45,18 @@ impl Silence {
 pub(crate) struct AwaitedServers(BTreeMap<NodeId, Silence>);
 
 impl AwaitedServers {
-    /// Await these from now on, and no others.
+    /// Replace the set of awaited servers.
     pub(crate) fn begin(&mut self, ids: impl IntoIterator<Item = NodeId>) {
         self.0 = ids.into_iter().map(|id| (id, Silence::default())).collect();
     }
 
-    /// Whether there is nobody to look at.
+    /// Whether no server is awaited.
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Look at all of them, as often as [`LOOK`] says. Forgets those that have a session; returns the
-    /// events of those that do not answer, and forgets them, too.
+    /// Check all awaited servers; to be called every [`LOOK`]. Returns an event for each server that does not respond.
+    /// Those servers, and the ones that have a session by now, are no longer awaited.
     pub(crate) fn look(
         &mut self,
         peers: &[PeerHealth],

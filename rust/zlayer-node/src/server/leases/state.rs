@@ -107,7 +107,7 @@ impl Leases {
         decide: impl Fn() -> Result<T, EngineError>,
     ) -> Result<T, SessionOpenError> {
         match decide() {
-            // It enrolled a moment ago, and the event follower has not told the engine yet.
+            // The node enrolled a moment ago, and the event follower has not told the engine yet.
             Err(EngineError::Refused(LivenessError::UnknownNode { .. })) => {
                 self.member(node_id).map_err(SessionOpenError::Refused)?;
                 self.load_node(node_id);

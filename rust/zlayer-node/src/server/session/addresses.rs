@@ -1,4 +1,4 @@
-//! Gives workers that advertise no address one, by the rules of [`zlayer_core::node::address`].
+//! Chooses an address for workers that advertise none, by the rules of [`zlayer_core::node::address`].
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
@@ -19,7 +19,8 @@ pub(crate) struct Addresses {
     elsewhere: OnceLock<IpAddr>,
     /// Workers on this machine whose sessions began without an address for other machines.
     local: Mutex<BTreeMap<NodeId, LocalWorker>>,
-    /// Chosen addresses that are not those of the workers' connections. Few are, so a connection has no room for one.
+    /// Chosen addresses that differ from the worker's source address. These are rare, so `Connection` has no field for
+    /// them.
     chosen: Mutex<BTreeMap<NodeId, IpAddr>>,
 }
 
@@ -28,7 +29,7 @@ struct LocalWorker {
     connection: Weak<Connection>,
     origin: Origin,
     inventory: Inventory,
-    /// Its address holds for the rest of the session.
+    /// The worker's address is final for the rest of the session.
     is_final: bool,
 }
 
@@ -84,7 +85,7 @@ impl Addresses {
                 worker.is_final =
                     self.choose(state, &connection, worker.origin, &mut worker.inventory);
             }
-            // Also after it was recorded: the inventory of its hello may reach the log later.
+            // Compare even after it was recorded: the inventory from the worker's hello may reach the log later.
             if state
                 .node(*node)
                 .is_some_and(|one| one.inventory.as_ref() != Some(&worker.inventory))
@@ -98,7 +99,7 @@ impl Addresses {
 
     /// Put the address into an inventory; return whether it holds for the rest of the session.
     ///
-    /// It is noted while the state is locked, so replicas that are assigned later start with it.
+    /// The address is stored while the state is locked, so replicas that are assigned later start with it.
     fn choose(
         &self,
         state: &State,

@@ -1,4 +1,4 @@
-//! What a worker is sent of its assignments.
+//! Builds the responses that send a worker its assignments.
 
 use std::collections::BTreeSet;
 
@@ -13,21 +13,22 @@ use zlayer_wire::v1::{
 use crate::wire_records::assignment_to_wire;
 use crate::wire_volumes::identities_to_wire;
 
-/// Size from which on a response is sent in parts, bytes. Chosen: with the largest declaration it stays below the limit of a
-/// message.
+/// Size in bytes above which a response is split into parts. Even with the largest declaration, a part stays below the
+/// message size limit.
 const PART_BYTES: usize = 64 << 10;
 
-/// Bytes of an assignment on the wire, about.
+/// Approximate wire size of an assignment, in bytes.
 const ASSIGNMENT_BYTES: usize = 48;
 
-/// Bytes of a range of tasks, and of the rest of a lane, about.
+/// Approximate wire size of a range of tasks, and of the rest of a lane, in bytes.
 const RANGE_BYTES: usize = 24;
 const LANE_BYTES: usize = 80;
 
-/// Return what a worker with this revision lacks: none, one, or several responses that belong together.
+/// Return the responses that bring a worker up to date from `revision`: none, one, or several parts of one update.
 ///
 /// # Arguments
-/// * `is_first` - the watch begins: a worker without a revision gets everything, even if that is nothing.
+/// * `is_first` - whether the watch is just starting. A worker without a revision then gets a snapshot, even an empty
+///   one.
 pub(super) fn responses(
     state: &State,
     node: NodeId,

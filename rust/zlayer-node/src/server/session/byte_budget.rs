@@ -1,6 +1,6 @@
-//! The bytes that the peer of a connection may send.
+//! Rate limit on the bytes that a connection's peer may send.
 //!
-//! What the server asked for is free: answers to requests for logs, and reports of the replicas that it assigned. Everything
+//! Data that the server requested is exempt: log responses, and reports of the replicas that it assigned. Everything
 //! else counts against a rate with a burst. Once half of the burst is used, calls are answered later, which slows their
 //! caller down and holds up no heartbeat. Only a peer that does not wait for answers uses up the other half.
 
@@ -18,7 +18,7 @@ const SECOND_NS: u64 = 1_000_000_000;
 /// Burst of bytes, as time at the allowed rate: four of the largest messages at the default rate.
 const BURST_NS: u64 = 16 * SECOND_NS;
 
-/// Bytes of a replica in a report at most: its detail in UTF-8, and five numbers.
+/// Maximum bytes of one replica in a report: its detail in UTF-8, and five numbers.
 const REPLICA_BYTES: usize = 4 * DETAIL_MAX + 40;
 
 /// The outcomes of tasks in a report take as many bytes as this many replicas, at most.
@@ -33,13 +33,13 @@ pub(crate) struct ByteBudget {
     has_grants: AtomicBool,
     /// Time at which all counted bytes would have come at the allowed rate, nanoseconds.
     due_ns: AtomicU64,
-    /// Free bytes of each report.
+    /// Exempt bytes allowed for each report.
     report_bytes: AtomicU64,
-    /// Free bytes that are left for the next report.
+    /// Exempt bytes that are left for the next report.
     report_room: AtomicU64,
-    /// Free bytes of all requests for logs that have no answer yet.
+    /// Exempt bytes allowed for all unanswered log requests.
     answer_bytes: AtomicU64,
-    /// What is left of them.
+    /// The unused part of `answer_bytes`.
     answer_room: AtomicU64,
 }
 
@@ -82,18 +82,18 @@ impl ByteBudget {
         }
     }
 
-    /// Note a report within the limit on reports, which makes room for the next one.
+    /// Record a report that is within the report rate limit, and refill the allowance for the next one.
     pub(crate) fn note_report(&self) {
         self.report_room.store(self.report_bytes.load(Relaxed), Relaxed);
     }
 
-    /// Make room for the answer to a request for logs.
+    /// Add an allowance for the response to a log request.
     pub(crate) fn expect_answer(&self, message_bytes_max: usize) {
         self.answer_bytes.fetch_add(framed(message_bytes_max), Relaxed);
         self.answer_room.fetch_add(framed(message_bytes_max), Relaxed);
     }
 
-    /// Note such an answer. Room that it did not use is taken back.
+    /// Record a log response, and take back its unused allowance.
     pub(crate) fn note_answer(&self, message_bytes_max: usize) {
         take(&self.answer_bytes, framed(message_bytes_max));
         self.answer_room.fetch_min(self.answer_bytes.load(Relaxed), Relaxed);
@@ -109,7 +109,7 @@ impl ByteBudget {
         let Some(cost_ns) = counted.saturating_mul(SECOND_NS).checked_div(rate) else {
             return Ok(());
         };
-        // Only the connection's task writes it.
+        // No race: only the connection's task writes `due_ns`.
         let due_ns = self.due_ns.load(Relaxed).max(nanos(now)).saturating_add(cost_ns);
         self.due_ns.store(due_ns, Relaxed);
         if due_ns - nanos(now) <= BURST_NS {

@@ -61,10 +61,10 @@ const GRPC: &[u8] = b"application/grpc";
 /// Header with the time after which the caller wants no answer any more.
 const TIMEOUT_KEY: &str = "grpc-timeout";
 
-/// Longest word of a caller that a text quotes, characters.
+/// Maximum length, in characters, of a caller's string that an error quotes.
 pub(crate) const QUOTED_MAX: usize = 100;
 
-/// When a call has to have ended, by the wish of its caller.
+/// The deadline that the caller has set for a call.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Deadline(Instant);
 
@@ -80,7 +80,7 @@ pub(crate) fn is_over(deadline: &mut Option<Pin<Box<Sleep>>>, cx: &mut Context<'
     deadline.as_mut().is_some_and(|deadline| deadline.as_mut().poll(cx).is_ready())
 }
 
-/// Wait for the response of a call, but not beyond its deadline. A stream goes on after its response.
+/// Wait for the response of a call, but not beyond its deadline. A stream continues after its initial response.
 pub(crate) async fn until_deadline<E>(
     answer: impl Future<Output = Result<Response<Body>, E>>,
     deadline: Deadline,
@@ -96,11 +96,11 @@ pub(crate) fn deadline_exceeded() -> Status {
 /// Why a call is refused.
 #[derive(Debug)]
 pub(crate) enum CallError {
-    /// Its content is not gRPC's.
+    /// The content type is not gRPC's.
     ContentType,
     /// There is no such method here; the text names it.
     Unimplemented(String),
-    /// Its deadline can't be parsed.
+    /// The `grpc-timeout` header can't be parsed.
     Timeout,
 }
 
@@ -172,7 +172,7 @@ pub(crate) fn check<B>(
     let called = find_method(request.uri().path()).map_err(CallError::Unimplemented)?;
     let Some(timeout) = request.headers().get(TIMEOUT_KEY) else { return Ok((called, None)) };
     let wait = parse_timeout(timeout.as_bytes()).ok_or(CallError::Timeout)?;
-    // A deadline beyond what the clock can hold is none.
+    // A deadline that overflows the clock counts as no deadline.
     Ok((called, Instant::now().checked_add(wait).map(Deadline)))
 }
 
@@ -218,7 +218,7 @@ fn parse_timeout(text: &[u8]) -> Option<Duration> {
     })
 }
 
-/// Map a status that tonic gives to an unreadable message to the one of the contract; `None` for any other.
+/// Map tonic's status for an unreadable message to this protocol's refusal; `None` for any other status.
 pub(crate) fn unreadable(status: &Status) -> Option<Refused> {
     let text = status.message().to_owned();
     match status.code() {

@@ -1,4 +1,5 @@
-//! Hellos from another machine than the node's recorded one. They wait here, before anything of them is used.
+//! Hellos from a machine other than the node's recorded one. They wait here for a ruling before any of their contents
+//! are used.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Mutex, PoisonError};
@@ -15,13 +16,14 @@ use super::connection::Connection;
 use super::registry::Registry;
 use crate::refusal::Refused;
 
-/// Time for a worker to send a heartbeat that it is asked for. Chosen: a machine that has rebooted behind a proxy waits as long.
+/// Timeout for a worker to send a requested heartbeat. A machine that has rebooted behind a proxy has to wait this
+/// long.
 pub(crate) const BEAT_LIMIT: Duration = Duration::from_secs(1);
 
 /// Time between two checks for that heartbeat.
 const BEAT_CHECK: Duration = Duration::from_millis(10);
 
-/// A machine that says that it is a node.
+/// A machine's claim to be a certain node.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Claim {
     pub(crate) node_id: NodeId,
@@ -39,7 +41,8 @@ impl Claim {
         }
         let source = connection.address.ip().to_canonical();
         let address = hello.local_address.parse::<SocketAddr>().map_or(source, |own| own.ip());
-        // Machines behind one proxy share the source, and containers on different hosts their own address.
+        // Use both: machines behind one proxy share the source address, and containers on different hosts may share
+        // their local address.
         let both = format!("{address} {source}");
         let machine = Machine::new(&named.machine_id, &named.boot_id, &named.data_folder, &both);
         Some(Self { node_id: connection.node_id, incarnation: hello.incarnation, machine, address })
@@ -49,7 +52,7 @@ impl Claim {
 /// Whether the session of a claim may be opened.
 pub(crate) type Ruling = Result<(), Refused>;
 
-/// The claims that nobody works on yet. Bounded by the rate of each node's reports.
+/// The claims that are waiting to be judged. Bounded by the rate limit on each node's reports.
 #[derive(Default)]
 pub(crate) struct Claims {
     waiting: Mutex<Vec<(Claim, oneshot::Sender<Ruling>)>>,

@@ -21,11 +21,11 @@ use crate::options::ServerLimits;
 use crate::peer_identity::WorkerIdentity;
 use crate::refusal::SessionRefusal;
 
-/// Transactions of one connection's batches that are carried out at once; further batches wait. Chosen: a small share of the
-/// proposals that a leader lets wait, so that one caller does not take the room of all.
+/// Maximum number of one connection's batched transactions that run concurrently; further batches wait. It is a small
+/// share of a leader's pending proposals, so that one caller can't crowd out the others.
 const BATCHED_MAX: usize = 512;
 
-/// Requests that wait for a worker that does not read its watch.
+/// Maximum number of requests queued for a worker that does not read its watch.
 const REQUESTS_MAX: usize = 1_024;
 
 /// A worker connection. It carries at most one session at a time.
@@ -47,9 +47,9 @@ pub(crate) struct Connection {
     pub(crate) draining: AtomicBool,
     /// Whether its worker is the node's recorded machine.
     pub(crate) is_holder: AtomicBool,
-    /// What its socket shares.
+    /// The state shared with the connection's socket.
     pub(crate) socket: Arc<SocketState>,
-    /// Number of the refusal that ends the connection; 0 while it goes on.
+    /// Number of the refusal that ends the connection; 0 while it is open.
     ending: AtomicU8,
     /// Number of the refusal that answers every request; 0 while requests are served.
     refused: AtomicU8,
@@ -65,7 +65,7 @@ pub(crate) struct Connection {
     move_to: AtomicU16,
     /// Whether the node's leaving is durable.
     left: AtomicBool,
-    /// Whether the node's assignments may have changed since its watch looked at them.
+    /// Whether the node's assignments may have changed since its watch last read them.
     assignments_changed: AtomicBool,
     /// Whether its host is watched for silence.
     host_watched: AtomicBool,
@@ -75,9 +75,9 @@ pub(crate) struct Connection {
     held_open: AtomicU32,
     /// Whether calls on locks and values were made.
     makes_calls: AtomicBool,
-    /// Whether one was made since the timer was set.
+    /// Whether such a call was made since the timer was set.
     called: AtomicBool,
-    /// Made at the first use.
+    /// Allocated on first use.
     extras: OnceLock<Box<Extras>>,
     /// Wakes the task that drives the connection.
     pub(crate) nudge: Nudge,
@@ -88,9 +88,9 @@ pub(crate) struct Connection {
 pub(crate) struct Extras {
     /// Requests for output or streams that its watch has not sent yet.
     requests: Mutex<VecDeque<Kind>>,
-    /// Number of reports since these were made.
+    /// Number of reports since this struct was allocated.
     reports: AtomicU32,
-    /// Room for the transactions of its batches that are being carried out.
+    /// Permits for the connection's batched transactions that are running.
     pub(crate) batched: Semaphore,
     /// Fences of the locks that were acquired on it, and not released.
     pub(crate) acquired: Mutex<BTreeSet<u64>>,
@@ -184,12 +184,12 @@ impl Connection {
         SessionRefusal::from_u8(self.ending.load(Ordering::Acquire))
     }
 
-    /// How the connection ended, for the reason of what follows; asked when a session on it ends.
+    /// How the connection ended, as the reason for the node's next transition. Called when a session on it ends.
     pub(crate) fn how_ended(&self) -> ConnectionEnd {
         match self.ending() {
             Some(SessionRefusal::TooManyConnections) => ConnectionEnd::ConnectionCount,
             Some(_) => ConnectionEnd::Ended,
-            // The worker has closed its stream, and no more.
+            // The worker has closed only its stream.
             None => self.socket.end().unwrap_or(ConnectionEnd::Closed),
         }
     }
@@ -224,12 +224,12 @@ impl Connection {
         self.lease_end_secs.fetch_max(end_secs, Ordering::Relaxed);
     }
 
-    /// Whether a report on it has had an answer.
+    /// Whether a report on this connection has been answered.
     pub(crate) fn was_answered(&self) -> bool {
         self.next_beat.load(Ordering::Relaxed) != 0
     }
 
-    /// Count a report, if anybody may look at the count.
+    /// Count a report. Without `extras`, nothing has asked for the count yet.
     pub(crate) fn note_report(&self) {
         if let Some(extras) = self.extras.get() {
             extras.reports.fetch_add(1, Ordering::Relaxed);
@@ -265,7 +265,7 @@ impl Connection {
         Some(self.move_to.swap(0, Ordering::Relaxed).into()).filter(|server| *server != 0)
     }
 
-    /// Begin to leave: forget the leaving of an earlier session.
+    /// Start a departure, clearing the flag left by an earlier session.
     pub(crate) fn begin_leaving(&self) {
         self.left.store(false, Ordering::Release);
     }
@@ -309,7 +309,7 @@ impl Connection {
         self.probe.load(Ordering::Relaxed) && self.probe.swap(false, Ordering::AcqRel)
     }
 
-    /// Make room in the connection's budget for reports of the replicas that the node is assigned.
+    /// Raise the connection's byte budget to cover reports of the replicas assigned to the node.
     pub(crate) fn expect_reports(&self, state: &State, limits: &ServerLimits) {
         let assigned = state.assignments(self.node_id);
         let replicas = assigned.map_or(0, |all| all.fences().len());
@@ -343,7 +343,7 @@ impl Connection {
         self.makes_calls.load(Ordering::Relaxed)
     }
 
-    /// Whether one was made since this was last asked.
+    /// Whether such a call was made since the last call of this method.
     pub(crate) fn take_called(&self) -> bool {
         self.called.load(Ordering::Relaxed) && self.called.swap(false, Ordering::AcqRel)
     }

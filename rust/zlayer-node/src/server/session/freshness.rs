@@ -1,4 +1,5 @@
-//! Confirms that this server has applied what the cluster has acknowledged: once for all that ask meanwhile.
+//! Confirms that this server has applied everything that the cluster has acknowledged. Concurrent callers share one
+//! read barrier.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -8,7 +9,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use zlayer_raft::ControlLog;
 
-/// Time until the cluster is asked again while no server leads. Chosen: an election takes longer.
+/// Retry interval while there is no leader. An election takes longer than this.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Confirmations that were asked for, and the newest one that was given.
@@ -32,7 +33,7 @@ impl Freshness {
         let mut confirmed = self.confirmed.subscribe();
         self.wake.notify_one();
         async move {
-            // An error is the end of the server, which ends the connection too.
+            // An error means that the server has stopped, which ends the connection too.
             let _ = confirmed.wait_for(|upto| *upto >= ticket).await;
         }
     }
@@ -40,7 +41,7 @@ impl Freshness {
     /// Give the confirmations that are asked for, until the server stops.
     pub(crate) async fn run(&self, log: &dyn ControlLog, stopping: &CancellationToken) {
         loop {
-            // Whoever asks from here on is for the next round.
+            // Requests that arrive after this load are served by the next round.
             let upto = self.asked.load(Ordering::Acquire);
             let is_asked = upto > *self.confirmed.borrow();
             tokio::select! {

@@ -17,12 +17,12 @@ use super::meter::SocketState;
 
 /// The connections that have carried a session.
 ///
-/// A large fleet needs some 1,400 looks a second, each at memory that is in no cache. So the hosts of a tick lie side by side,
-/// and a look at one that answers touches only its socket.
+/// A large fleet needs about 1,400 checks a second, each on uncached memory. So the hosts of one tick are stored
+/// contiguously, and checking a responsive host touches only its socket.
 #[derive(Debug, Default)]
 pub(crate) struct HostWatch {
     added: Mutex<Vec<Host>>,
-    /// By the time of the next look, rounded down to whole ticks. Only the tick uses it.
+    /// Hosts by the time of their next check, rounded down to whole ticks. Only the tick uses this.
     due: Mutex<BTreeMap<MonoMs, Vec<Host>>>,
 }
 
@@ -30,7 +30,7 @@ pub(crate) struct HostWatch {
 struct Host {
     socket: Arc<SocketState>,
     connection: Weak<Connection>,
-    /// As it is set on the socket; 0 before the first look.
+    /// The keepalive time that is set on the socket; 0 before the first check.
     keepalive_secs: u64,
     probe: HostProbe,
 }
@@ -43,7 +43,8 @@ impl HostWatch {
         }
     }
 
-    /// Look at the hosts that are due, in a fleet of `nodes`. If most are silent, they get `user_timeout_ms`.
+    /// Check the hosts that are due, in a fleet of `nodes`. If most are silent, they are given `user_timeout_ms` to
+    /// respond.
     pub(crate) fn tick(&self, now: MonoMs, nodes: usize, user_timeout_ms: u64) {
         let mut hosts =
             std::mem::take(&mut *self.added.lock().unwrap_or_else(PoisonError::into_inner));
@@ -51,7 +52,7 @@ impl HostWatch {
         while let Some(entry) = due.first_entry().filter(|entry| *entry.key() <= now) {
             hosts.append(&mut entry.remove());
         }
-        // A pass of its own, without system calls: the processor then fetches the sockets' states together.
+        // A separate pass without system calls, so that the processor can prefetch the sockets' states together.
         hosts.retain(|host| host.socket.end().is_none());
         // A silent host is due at every tick.
         let silent = hosts.iter().filter(|host| host.probe.is_silent()).count();
@@ -79,7 +80,7 @@ impl Host {
         }
     }
 
-    /// Act on what the kernel has heard. Return the milliseconds until the next look, or `None` if the host is gone.
+    /// Act on the kernel's TCP statistics. Return the milliseconds until the next check, or `None` if the host is gone.
     fn look(&mut self, keepalive_secs: u64, patience_ms: u64) -> io::Result<Option<u64>> {
         let tcp = &self.socket.tcp;
         if self.keepalive_secs != keepalive_secs {
@@ -89,7 +90,7 @@ impl Host {
         match self.probe.look(tcp.heard()?, keepalive_secs, patience_ms) {
             HostVerdict::Answers(wait_ms) => Ok(Some(wait_ms)),
             HostVerdict::Probe => {
-                // Linux answers only two keepalive probes a second, but all data.
+                // Probe with data too: Linux answers only two keepalive probes a second, but acknowledges all data.
                 tcp.keep_alive_after(keepalive_secs)?;
                 if let Some(connection) = self.connection.upgrade() {
                     connection.ask_for_probe();

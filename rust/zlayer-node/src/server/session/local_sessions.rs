@@ -17,11 +17,11 @@ use zlayer_wire::v1::Resources;
 
 use super::connection::Connection;
 
-/// Sessions in one message. Chosen: some 30 KiB.
+/// Maximum number of sessions in one message, which is then about 30 KiB.
 const BATCH_MAX: usize = 1_000;
 
-/// Time for which a new leader is told of a session that its worker closed, milliseconds. Chosen: longer than an election,
-/// and too short for a live worker to have backed off far.
+/// How long a session that its worker closed is still reported to a new leader, in milliseconds. It is longer than an
+/// election, and too short for a live worker to have backed off far.
 const CLOSED_KEPT_MS: u64 = 4_000;
 
 /// A session on one of this server's connections.
@@ -37,7 +37,7 @@ struct LocalSession {
     resources: Option<Resources>,
 }
 
-/// How far a session has come.
+/// The progress of a session.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct SessionFlags {
     /// A leader has answered one of its reports.
@@ -55,7 +55,7 @@ pub(crate) struct SessionInfo {
     pub(crate) node: NodeId,
     pub(crate) incarnation: u64,
     pub(crate) flags: SessionFlags,
-    /// What earlier answers granted it.
+    /// The lease that earlier acks granted to the session.
     pub(crate) granted: Granted,
 }
 
@@ -63,9 +63,9 @@ pub(crate) struct SessionInfo {
 #[derive(Default)]
 pub(crate) struct LocalSessions {
     inner: Mutex<Inner>,
-    /// Notified when updates may be there.
+    /// Notified when there may be updates to send.
     notify: Notify,
-    /// Notified when they are not to wait for more.
+    /// Notified when the updates should be sent without further batching.
     hurried: Notify,
 }
 
@@ -168,8 +168,8 @@ impl LocalSessions {
         self.notify.notify_one();
     }
 
-    /// Note that the session's worker is leaving, for the leader to record. Return whether all its reports are answered:
-    /// if this server leads, its engine has to be told now; else whoever answers them tells it.
+    /// Record that the session's worker is leaving, for the leader. Return whether all its reports are answered. If so
+    /// and this server leads, the caller must notify the engine now; otherwise whoever answers the reports does that.
     pub(crate) fn note_leaving(&self, session: SessionId) -> bool {
         let mut inner = self.inner();
         let Some(entry) = inner.sessions.get_mut(&session) else { return false };
@@ -280,7 +280,7 @@ impl LocalSessions {
             for session in part {
                 let Some(entry) = inner.sessions.get_mut(session) else { continue };
                 if !entry.flags.acked && entry.flags.awaited == 0 {
-                    // Its hello announces it in a moment; announced twice, it would have an answer too many.
+                    // The session's hello is about to announce it. Announcing it twice would produce one ack too many.
                     continue;
                 }
                 entry.announced = true;
@@ -291,7 +291,7 @@ impl LocalSessions {
                     lease_ms,
                     ..opened(*session, entry)
                 });
-                // Of a session that no leader has answered, the opening stands for one report.
+                // For a session that no leader has answered yet, the opening counts as one report.
                 let beats = entry.flags.awaited.saturating_sub(usize::from(!entry.flags.acked));
                 updates.beats.extend(std::iter::repeat_n(session.0, beats));
                 if entry.flags.leaving {

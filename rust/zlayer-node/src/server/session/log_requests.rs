@@ -16,10 +16,10 @@ use crate::answers::logs::{LogLine, LogsPart};
 use crate::options::ServerLimits;
 use crate::requests::LogsQuery;
 
-/// Requests that wait at once. Chosen: more than people read at a time.
+/// Maximum number of pending requests: more than users read at a time.
 const WAITING_MAX: usize = 1_024;
 
-/// Time for a worker's answer. Chosen: its guard reads a file.
+/// Timeout for a worker's response, for which its guard reads a file.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
 /// Requests that have no answer yet.
@@ -68,13 +68,13 @@ impl LogRequests {
         })
     }
 
-    /// Take a worker's answer. One that nobody waits for, or that is another worker's to give, is dropped.
+    /// Deliver a worker's response. It is dropped if no request waits for it, or if the request was for another worker.
     pub(crate) fn answer(&self, node: NodeId, answer: SendLogsRequest) {
         let mut waiting = self.waiting();
         if waiting.get(&answer.id).is_some_and(|(asked, _)| *asked == node)
             && let Some((_, waits)) = waiting.remove(&answer.id)
         {
-            // Who asked may have gone.
+            // The requester may be gone.
             let _ = waits.send(answer);
         }
     }

@@ -1,4 +1,4 @@
-//! Requests for the private material of replicas, on their way to the embedding program, which has the keys.
+//! Requests for the private material of replicas, queued for the embedding program, which has the keys.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -10,13 +10,13 @@ use zlayer_core::record::NodeId;
 
 use crate::answers::material::{MaterialOrder, MaterialRequest};
 
-/// Requests that wait at once. Chosen: each holds up to 64 KiB, and takes the event loop well below a millisecond.
+/// Maximum number of pending requests. Each holds up to 64 KiB, and takes the event loop well under a millisecond.
 const WAITING_MAX: usize = 1_024;
 
-/// Requests of one worker that wait at once. Chosen: one worker can't keep the others out.
+/// Maximum number of pending requests per worker, so that one worker can't starve the others.
 const PER_WORKER_MAX: usize = 32;
 
-/// Time for the embedding program's answer. Chosen: less than the worker waits.
+/// Timeout for the embedding program's response. It is shorter than the worker's own timeout.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
 /// The content, or why the embedding program can't produce it.
@@ -82,7 +82,7 @@ impl MaterialRequests {
         }
     }
 
-    /// Take the answer to a request. One that nobody waits for is dropped.
+    /// Deliver the response to a request. It is dropped if no request waits for it.
     pub(crate) fn answer(&self, id: u64, produced: Produced) {
         if let Some(waiting) = self.queue().waiting.remove(&id) {
             let _ = waiting.answer.send(produced);

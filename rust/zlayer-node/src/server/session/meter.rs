@@ -17,7 +17,7 @@ use super::byte_budget::ByteBudget;
 use super::tcp_handle::TcpHandle;
 use crate::clock::Clock;
 
-/// What a connection's socket shares with those who serve the connection.
+/// The state that a connection's socket shares with the tasks that serve the connection.
 #[derive(Debug, Default)]
 pub(crate) struct SocketState {
     clock: Clock,
@@ -25,7 +25,7 @@ pub(crate) struct SocketState {
     pub(crate) budget: ByteBudget,
     /// The socket itself.
     pub(crate) tcp: TcpHandle,
-    /// Number of the [`ConnectionEnd`] that the socket has come to; 0 before.
+    /// Number of the [`ConnectionEnd`] that ended the socket; 0 while it is open.
     end: AtomicU32,
 }
 
@@ -74,7 +74,7 @@ impl<T> Metered<T> {
         Self { inner, state: Arc::new(SocketState { clock, budget, tcp, end }) }
     }
 
-    /// Let those who serve the connection reach the socket, until it is dropped.
+    /// Give the tasks that serve the connection access to the socket, until it is dropped.
     pub(crate) fn attached(self) -> Self
     where
         T: AsRawFd,
@@ -83,7 +83,7 @@ impl<T> Metered<T> {
         self
     }
 
-    /// What it shares with those who serve the connection.
+    /// The state that is shared with the tasks that serve the connection.
     pub(crate) fn state(&self) -> Arc<SocketState> {
         Arc::clone(&self.state)
     }

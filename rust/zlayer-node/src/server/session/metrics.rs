@@ -31,7 +31,7 @@ pub(crate) struct Metrics {
     pub(crate) accepted: Counter,
     /// Finished handshakes of workers.
     pub(crate) connections_opened: Counter,
-    /// Those of them that chose the compact transport.
+    /// Worker connections that chose the compact transport.
     pub(crate) compact_connections: Counter,
     /// Ended worker connections.
     pub(crate) connections_closed: Counter,
@@ -41,11 +41,11 @@ pub(crate) struct Metrics {
     pub(crate) sessions_closed: Counter,
     /// Connections that went to the Enrollment service.
     pub(crate) join_connections: Counter,
-    /// What the worker port turned away.
+    /// Rejections by the worker port.
     pub(crate) port: PortMetrics,
-    /// What the raft port turned away; stays empty on a single server.
+    /// Rejections by the raft port; stays empty on a single server.
     pub(crate) raft_port: Arc<PortMetrics>,
-    /// What the DNS port turned away: connections, and queries above the rate limits.
+    /// Rejections by the DNS port: connections, and queries above the rate limits.
     pub(crate) dns_port: PortMetrics,
     /// DNS queries that were answered, by response code.
     pub(crate) dns_answers: ByReason,

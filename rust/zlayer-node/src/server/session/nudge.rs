@@ -1,5 +1,5 @@
-//! Wake-ups of futures that are polled inside another task: one during the poll makes the task poll them again, a later
-//! one wakes the task.
+//! Wake-ups for futures that are polled inside another task. A wake-up during the poll makes the task poll them again;
+//! a later one wakes the task.
 //!
 //! A beat passes from the connection to its stream and back. If each step woke the task through the runtime, it would
 //! be scheduled three times a beat; this way it only polls once more.
@@ -46,7 +46,7 @@ impl Nudge {
         }
     }
 
-    /// Let go of a task that has ended: its memory is freed only with its last waker.
+    /// Drop the waker of a task that has ended: the task's memory is freed only with its last waker.
     pub(crate) fn release(&self) {
         drop(self.task.take());
     }

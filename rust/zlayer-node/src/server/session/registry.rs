@@ -39,7 +39,8 @@ pub(crate) struct ObservedNode {
 }
 
 impl Entry {
-    /// Return the newest connection with a session. One whose hello has had no answer comes last: it may be a copy's.
+    /// Return the newest connection with a session. A connection whose hello is unanswered ranks last: it may come from
+    /// a copy of the worker.
     fn in_session(&self) -> Option<&Arc<Connection>> {
         let open = self.connections.iter().filter(|connection| connection.session().is_some());
         open.max_by_key(|connection| connection.was_answered())
@@ -148,7 +149,7 @@ impl Registry {
         self.nodes().entry(node_id).or_default().usage.resources.note(resources);
     }
 
-    /// Take `count` reports off a node's rate limit, which is `per_second`.
+    /// Refund `count` reports to a node's rate limit, which is `per_second`.
     pub(crate) fn allow_reports(&self, node_id: NodeId, count: usize, per_second: u32) {
         if let Some(entry) = self.nodes().get(&node_id) {
             entry.usage.reports.give_back(count, per_second);

@@ -25,7 +25,7 @@ pub(crate) struct RemoteSession {
     pub(crate) remote_id: u64,
     /// Address of the worker, as the follower sees it.
     pub(crate) address: Option<SocketAddr>,
-    /// To the follower.
+    /// The channel to the follower.
     pub(crate) answers: Answers,
 }
 

@@ -32,17 +32,19 @@ use crate::server::leases::open_error::SessionOpenError;
 use crate::server::software::Software;
 use crate::wire_records::{inventory_of, report_of};
 
-/// Burst of reports, in seconds of the allowed rate. Chosen: an unanswered beat is repeated at once.
+/// Burst of reports, in seconds of the allowed rate. It allows an unanswered heartbeat to be repeated immediately.
 const BURST_SECONDS: u32 = 4;
 
-/// Longest time for which the answer to a report is held back, milliseconds. Derived: the step of the lowest rate, and half of
-/// the time that a worker waits for an answer.
+/// Maximum delay of an ack for throttling, in milliseconds: one step of the lowest rate, and half of a worker's ack
+/// timeout.
 const HOLD_MAX_MS: u64 = 1_000;
 
-/// Reports of one session that wait for the leader's answer at most; further ones are not read. Chosen: above the burst.
+/// Maximum number of one session's reports that wait for the leader's ack; further ones are not read. It exceeds the
+/// burst.
 const AWAITED_MAX: usize = 64;
 
-/// Time for a leaving to become durable. Chosen: above the time limit of a proposal, so that it may be proposed twice.
+/// Timeout for a departure to become durable. It exceeds a proposal's timeout, so that the departure can be proposed
+/// twice.
 const LEAVING_LIMIT: Duration = Duration::from_secs(15);
 
 /// One session of a worker, whose transport yields the reports as `I`.
@@ -55,13 +57,13 @@ pub(crate) struct ReportStream<I = Streaming<ReportStatusRequest>> {
     deadline: Option<Pin<Box<Sleep>>>,
     /// Ends the stream of a worker whose leaving does not become durable.
     leaving_limit: Option<Pin<Box<Sleep>>>,
-    /// Holds answers back from a worker whose replicas change faster than it may report.
+    /// Delays acks to throttle a worker whose replicas change faster than it may report.
     hold: Option<Pin<Box<Sleep>>>,
     /// Sequence number of the newest report.
     seq: u64,
     /// Sequence numbers of the reports that have no answer yet.
     awaited: VecDeque<u64>,
-    /// This server's own answer to all of them, as the leader.
+    /// This server's own ack, as the leader, for all reports in `awaited`.
     granted: Option<Ack>,
     /// The newest answer.
     last: Option<Ack>,
@@ -74,7 +76,7 @@ enum SessionPhase {
     Fresh,
     /// The first report waits until it is known whether its machine is the node.
     Claiming(Box<(ReportStatusRequest, oneshot::Receiver<Ruling>)>),
-    /// Its machine is the node.
+    /// The worker's machine is confirmed to be the node.
     Admitted,
     /// Reports renew the lease, here or at the leader. The incarnation is for a new lease after an expiry.
     Open { lease: Option<EngineLease>, incarnation: u64 },
@@ -195,7 +197,7 @@ impl<I> ReportStream<I> {
             Some(ack) if self.awaited.is_empty() && !report.leaving && self.hold.is_none() => {
                 Ok(Some(self.message(report.seq, ack)))
             }
-            // The reports that wait came before this one, so that its answer holds for them too.
+            // The waiting reports came before this one, so its ack applies to them too.
             ack => {
                 self.granted = ack;
                 self.awaited.push_back(report.seq);
@@ -235,8 +237,8 @@ impl<I> ReportStream<I> {
         Some(self.message(seq, ack))
     }
 
-    /// The answer for a worker whose leaving outlived the leader that had to answer it: the one before, or the shortest
-    /// lease.
+    /// The ack for a departing worker whose leader was replaced before answering: the previous ack, or else the
+    /// shortest lease.
     fn last_known(&self) -> Ack {
         self.last.unwrap_or_else(|| self.sessions.leases.engine.shortest_lease())
     }
@@ -274,7 +276,8 @@ impl<I> ReportStream<I> {
         Ok(ack)
     }
 
-    /// Have the worker's software recorded if it is not the recorded one. Servers tell each other theirs.
+    /// Have the worker's software version recorded if it has changed. Servers report their versions to each other
+    /// separately.
     fn note_software(&self, hello: &Hello) {
         let node = self.caller.connection.node_id;
         let is_news = |software: &Software| {
@@ -296,7 +299,7 @@ impl<I> ReportStream<I> {
 
     /// Have the worker's inventory recorded if it is not the recorded one.
     fn note_inventory(&self, hello: &Hello) {
-        // The watch of the first release carries no replicas, so its workers have room for none.
+        // The watch of the first release carries no replicas, so its workers get no inventory.
         let inventory = hello.inventory.as_ref().filter(|_| self.first_release.is_none());
         let mut announced = inventory.map(inventory_of);
         let connection = &self.caller.connection;
@@ -314,7 +317,7 @@ impl<I> ReportStream<I> {
             (is_known, state.assignments(node).is_some())
         });
         if inventory.is_none() && (is_assigned || !is_known) {
-            // It ran services before, and will report nothing: what it was assigned has ended.
+            // The worker ran services before, and will send no replica report now: mark all its assignments as ended.
             let report = NodeReport { revision: u64::MAX, ..NodeReport::default() };
             self.sessions.worker_reports.note(node, self.session, report);
         }
@@ -360,9 +363,9 @@ impl<I> ReportStream<I> {
 
     fn message(&mut self, seq: u64, ack: Ack) -> ReportStatusResponse {
         let is_first = self.last.replace(ack).is_none();
-        // A worker that has just come is not sent away.
+        // Don't ask a worker to move in its first ack.
         let move_to = if is_first { String::new() } else { self.move_to() };
-        // For the next leader, whoever answers now.
+        // Record the grant for the next leader, whichever server is answering now.
         let now = self.sessions.common.clock.now();
         self.caller.connection.note_ack(now, &ack);
         ReportStatusResponse {
@@ -436,7 +439,7 @@ impl<I> ReportStream<I> {
         if matches!(phase, SessionPhase::Open { .. } | SessionPhase::Leaving) {
             self.caller.connection.release_hold();
             self.sessions.worker_reports.forget(node, self.session);
-            // Noted first, so that a new leader hears of the session in one way or the other.
+            // Record this before closing, so that a new leader learns of the session either as open or as closed.
             if matches!(end, ConnectionEnd::Closed | ConnectionEnd::Reset) && !hand_over {
                 let now = self.sessions.common.clock.now();
                 self.sessions.local.note_closed(&self.caller.connection, now);

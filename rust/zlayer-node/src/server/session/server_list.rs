@@ -1,5 +1,5 @@
-//! What all workers are told: where the servers are, so that one address is enough for a worker, whatever moves or is
-//! replaced later; and when a rotation of the CA asks for other certificates.
+//! Information that is broadcast to all workers: the servers' addresses, so that a worker needs only one address
+//! however servers move or are replaced; and when a CA rotation requires new certificates.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,7 +16,7 @@ pub(crate) struct ServerList {
     /// Address of this server, empty where it has none: known here before the cluster has recorded it.
     own: String,
     told: ArcSwap<Vec<String>>,
-    /// Stage of a rotation of the CA that every server has taken, as [`ServerList::renewals`] numbers it.
+    /// The stage of a CA rotation that every server has reached, as [`ServerList::renewals`] numbers it.
     renewals: AtomicU64,
 }
 
@@ -36,7 +36,7 @@ impl ServerList {
         self.told.load_full()
     }
 
-    /// Whether the list is another one than `sent`. Each heartbeat asks, so this writes to no memory that threads share.
+    /// Whether the list differs from `sent`. Each heartbeat calls this, so it writes to no shared memory.
     pub(crate) fn differs_from(&self, sent: &Arc<Vec<String>>) -> bool {
         *self.told.load() != *sent
     }
@@ -46,7 +46,7 @@ impl ServerList {
         self.renewals.load(Ordering::Relaxed)
     }
 
-    /// Take both from the control state. Returns whether something has changed.
+    /// Reload the addresses and the rotation stage from the control state. Returns whether either has changed.
     pub(crate) fn refresh(&self, state: &State) -> bool {
         let servers = state.servers().filter(|server| !server.removed);
         let addresses = servers.map(|server| {

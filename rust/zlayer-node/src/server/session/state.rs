@@ -27,7 +27,7 @@ use crate::server::common::Common;
 use crate::server::leases::state::Leases;
 use crate::server::mode::Mode;
 
-/// Feature level from which workers bring streams.
+/// Feature level from which workers can deliver streams.
 const STREAMS_FROM: FeatureLevel = 5;
 
 /// The connections of workers and clients, and their sessions. It contains `common` and `leases` by value: a heartbeat
@@ -60,7 +60,7 @@ pub(crate) struct Sessions {
     pub(crate) watches: AtomicU32,
     /// What the workers of this server report, until the leader has it.
     pub(crate) worker_reports: WorkerReports,
-    /// Whether there has been no leader for long, so that no worker is served here.
+    /// Whether there has been no leader for a long time, so that no worker is served here.
     outage: AtomicBool,
 }
 
@@ -94,12 +94,12 @@ impl Sessions {
         }
     }
 
-    /// Note whether there has been no leader for long; return true when the outage begins.
+    /// Record whether there has been no leader for a long time; return true when the outage begins.
     pub(crate) fn note_outage(&self, lasts: bool) -> bool {
         !self.outage.swap(lasts, Ordering::AcqRel) && lasts
     }
 
-    /// Whether there has been no leader for long.
+    /// Whether there has been no leader for a long time.
     pub(crate) fn has_outage(&self) -> bool {
         self.outage.load(Ordering::Acquire)
     }
@@ -121,7 +121,7 @@ impl Sessions {
         let mut draining = self.leases.member(connection.node_id)?;
         loop {
             connection.draining.store(draining, Ordering::Relaxed);
-            // A change after this second look is also set by the event follower, which then comes later.
+            // If the flag changes after this second read, the event follower sets it, and does so after our store.
             match self.leases.member(connection.node_id)? {
                 same if same == draining => return Ok(()),
                 newer => draining = newer,
@@ -129,7 +129,8 @@ impl Sessions {
         }
     }
 
-    /// Ask a worker to bring a stream; return whether it can, or nothing if it has no session with this server.
+    /// Ask a worker to deliver a stream; return whether it supports that, or `None` if it has no session with this
+    /// server.
     pub(crate) fn ask_for_stream(&self, query: StreamQuery) -> Option<bool> {
         let StreamQuery { node_id, server, id } = query;
         let connection = self.registry.in_session(node_id)?;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use rustix::net::{Shutdown, shutdown, sockopt};
 use zlayer_core::liveness::host_probe::Heard;
 
-/// A socket that somebody else owns. Every call fails with `NotConnected` while no socket is attached.
+/// A handle to a socket that is owned elsewhere. Every call fails with `NotConnected` while no socket is attached.
 #[derive(Debug, Default)]
 pub(crate) struct TcpHandle(Mutex<Option<RawFd>>);
 
@@ -58,7 +58,7 @@ impl TcpHandle {
         self.with(|socket| Ok(sockopt::set_tcp_keepidle(socket, Duration::from_secs(secs))?))
     }
 
-    /// Make the owner's reads and writes end.
+    /// Shut the socket down, which ends the owner's reads and writes.
     pub(crate) fn shut_down(&self) -> io::Result<()> {
         self.with(|socket| Ok(shutdown(socket, Shutdown::Both)?))
     }

@@ -20,13 +20,13 @@ use super::connection::Connection;
 use super::state::Sessions;
 use crate::compat::{self, FirstRelease};
 
-/// Time between two looks whether this server has applied what the worker has seen.
+/// Interval for checking whether this server has applied the revision that the worker has seen.
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Looks until a revision counts as one that the cluster never had. Chosen: ten seconds.
+/// Number of checks, ten seconds in all, after which the worker's revision counts as one that the cluster never had.
 const CATCH_UP_LOOKS: u32 = 500;
 
-/// Reports that a replica may take beyond the rate limit: for the outcome of its task, and for its end.
+/// Reports per replica that are exempt from the rate limit: one for its task's outcome, and one for its end.
 const REPORTS_PER_REPLICA: usize = 2;
 
 /// What a watch waits for before its first response.
@@ -35,13 +35,13 @@ struct Opening {
     last_revision: u64,
     /// Done when this server has applied what the cluster had acknowledged before this watch began.
     fresh: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
-    /// The next look, while this server is behind what the worker has seen, and the looks that are left.
+    /// The timer of the next check and the number of checks left, while this server is behind the worker's revision.
     catch_up: Option<(Pin<Box<Sleep>>, u32)>,
 }
 
 /// How far a watch has come.
 enum Progress {
-    /// Boxed: it lasts a moment, and the watch for hours.
+    /// Boxed, because this state lasts a moment and the watch lasts for hours.
     Opening(Box<Opening>),
     /// The revision that the worker has.
     Sent(u64),
@@ -59,7 +59,7 @@ pub(crate) struct AssignmentStream {
     has_requests: bool,
     /// The servers that the worker was told of on this stream.
     servers_sent: Arc<Vec<String>>,
-    /// Number of the renewals that were looked at, as the list of servers has it.
+    /// The last value of `ServerList::renewals` that this stream has handled.
     renewals_seen: u64,
     /// Set for a worker of the first release.
     first_release: Option<FirstRelease>,
@@ -112,7 +112,7 @@ impl AssignmentStream {
         }
         if let Some(part) = self.parts.pop_front() {
             if self.parts.is_empty() {
-                // A quiet watch keeps no room for responses.
+                // Free the buffer, so that an idle watch uses no memory for responses.
                 self.parts = VecDeque::new();
             }
             return Some(part);
@@ -129,7 +129,7 @@ impl AssignmentStream {
             let servers = list.load();
             self.servers_sent = Arc::clone(&servers);
             let listed = self.beside(Kind::Servers(ServerList { addresses: servers.to_vec() }));
-            // A worker that reconnects from another address may lack no assignments.
+            // Include the address here: a worker that reconnects from another address may get no assignment update.
             let source_address = self.sessions.addresses.of(&self.connection).to_string();
             return Some(WatchAssignmentsResponse { source_address, ..listed });
         }
@@ -155,9 +155,9 @@ impl AssignmentStream {
 
     /// Whether the assignments may have changed, and may be sent.
     ///
-    /// A worker that is back starts what it is told to. So it is told nothing that was true before: not before this server has
-    /// applied what the cluster has, and what the worker has seen, and not before the log has the worker's return. From then on
-    /// the leader gives nothing of it to others.
+    /// A reconnected worker starts whatever it is sent, so it must not get stale assignments. Nothing is sent until
+    /// this server has caught up with both the cluster and the worker's revision, and the log has recorded the worker's
+    /// return. From then on the leader does not reassign the worker's replicas.
     fn must_look(&mut self, cx: &mut Context<'_>) -> bool {
         let Progress::Opening(opening) = &mut self.progress else {
             return self.connection.take_assignments_changed();
@@ -193,7 +193,7 @@ impl AssignmentStream {
     }
 
     fn look(&mut self) {
-        // Before the state is read: what changes after that is noticed.
+        // Clear the flag before reading the state, so that a later change is noticed.
         self.connection.take_assignments_changed();
         let (since, is_first) = match &self.progress {
             Progress::Opening(opening) => (opening.last_revision, true),
@@ -217,7 +217,7 @@ impl AssignmentStream {
         self.parts = found.into();
     }
 
-    /// Take the reports on replicas that have ended off the rate limit: the cluster asked for them.
+    /// Refund the reports about ended replicas to the rate limit: the cluster caused them.
     fn allow_reports(&self, ended: usize) {
         if ended > 0 {
             let rate = self.sessions.common.limits.beats_per_second_per_worker;

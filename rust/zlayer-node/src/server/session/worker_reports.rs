@@ -1,4 +1,4 @@
-//! What the workers of this server report of their replicas and machines, until the leader has it.
+//! Queues the reports of this server's workers, about their replicas and machines, until the leader has them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -11,17 +11,17 @@ use zlayer_scheduler::scheduling::{DETAIL_MAX, NodeReport};
 
 use crate::server::software::SoftwareTable;
 
-/// Reports in one request to the leader. Chosen: with ten replicas each some 300 KiB.
+/// Maximum number of reports in one request to the leader: about 300 KiB with ten replicas each.
 const BATCH_MAX: usize = 500;
 
-/// Size from which on a request takes no further report, bytes. Chosen: with the largest report it stays below the limit of a
-/// message between servers.
+/// Size in bytes at which a request takes no further report. Even with the largest report, it stays below the message
+/// size limit between servers.
 const BATCH_BYTES: usize = 2 << 20;
 
-/// Bytes of a replica in such a request without its detail, about.
+/// Approximate bytes of one replica in a request, without its detail.
 const REPLICA_BYTES: usize = 110;
 
-/// Bytes of the outcome of tasks in such a request, at most unless it has a long reason.
+/// Maximum bytes of one task outcome in a request, unless it has a long reason.
 const OUTCOME_BYTES: usize = 400;
 
 /// The newest report of each worker with a session here.
@@ -53,7 +53,7 @@ impl WorkerReports {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Take a worker's report.
+    /// Queue a worker's report for the leader.
     pub(crate) fn note(&self, node: NodeId, session: SessionId, report: NodeReport) {
         let mut inner = self.inner();
         inner.newest.insert(node, (session, report));
@@ -62,7 +62,7 @@ impl WorkerReports {
         self.notify.notify_one();
     }
 
-    /// Take an inventory that is to be recorded.
+    /// Queue an inventory to be recorded.
     pub(crate) fn note_inventory(&self, node: NodeId, inventory: Option<Inventory>) {
         self.inner().inventories.insert(node, inventory);
         self.notify.notify_one();
@@ -126,7 +126,7 @@ impl WorkerReports {
             inner.next = node.saturating_add(1);
             if let Some((_, report)) = inner.newest.get(&node) {
                 let sizes = report.replicas.iter().map(|one| REPLICA_BYTES + one.detail.len());
-                // They may have to be unpacked for the leader.
+                // Count healthy replicas at full size: they may have to be unpacked for the leader.
                 bytes += sizes.sum::<usize>()
                     + report.healthy.len() * REPLICA_BYTES
                     + (report.outcomes.len() + report.left.len()) * OUTCOME_BYTES;
@@ -140,7 +140,7 @@ impl WorkerReports {
         taken
     }
 
-    /// Put reports back that did not reach the leader; newer ones have taken their place already.
+    /// Requeue reports that did not reach the leader. If a node has a newer report by now, that one is sent.
     pub(crate) fn put_back(&self, reports: &[(NodeId, NodeReport)]) {
         self.inner().unsent.extend(reports.iter().map(|(node, _)| *node));
     }

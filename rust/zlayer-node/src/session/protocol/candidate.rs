@@ -1,4 +1,4 @@
-//! The link that is to carry the session: its stages.
+//! The stages of the candidate: the link that will take over the session.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub(super) struct HelloSent {
     pub(super) until: MonoMs,
     pub(super) sent: MonoMs,
     pub(super) resources: Option<Resources>,
-    /// Number of the report of replicas that it has.
+    /// Number of the replica report that the hello carries.
     pub(super) replicas: u64,
     pub(super) leaving: bool,
 }

@@ -14,23 +14,23 @@ use crate::session::event::SessionState;
 use crate::session::failure::{Failure, FailureKind};
 use crate::wire_records::in_long_form;
 
-/// Shortest time limit of a dial, however near the lease's end is. Chosen: a handshake over a slow network.
+/// Minimum timeout of a dial, however near the lease's end is: enough for a handshake over a slow network.
 const DIAL_MIN_MS: u64 = 1_000;
 
-/// Time for which an abandoned hello may still be taken by a server, and supersede the session. Chosen: the longest TTL
-/// by default, and more.
+/// Time for which a server may still process an abandoned hello, which supersedes the session. It exceeds the longest
+/// default TTL.
 const ABANDONED_HELLO_MS: u64 = 660_000;
 
 impl Protocol {
-    /// Dial now, unless a dial is under way.
+    /// Dial now, unless a dial is in progress.
     pub(super) fn dial_soon(&mut self, now: MonoMs) {
         if self.candidate.as_ref().is_none_or(|candidate| candidate.link().is_none()) {
             self.candidate = Some(Candidate::waiting(now));
         }
     }
 
-    /// Dial the server that the worker is asked to move to. The session goes on until that one has answered a hello, and for good
-    /// if it does not.
+    /// Dial the server that the worker is asked to move to. The current session continues until that server answers a
+    /// hello, and stays if it never does.
     pub(super) fn move_to(&mut self, now: MonoMs, server: &str) {
         let is_there = self.primary.as_ref().is_some_and(|primary| *primary.server == *server);
         if self.candidate.is_none() && !is_there && self.servers.choose(server) {
@@ -42,8 +42,8 @@ impl Protocol {
         out.extend(self.abandon(now).and_then(|candidate| candidate.link()).map(Effect::Close));
     }
 
-    /// Drop the candidate, but remember that its hello may be on its way. An older server that has taken the hello counts
-    /// the session as lost when the connection ends: a beat at once corrects that.
+    /// Drop the candidate, but remember that its hello may be in flight. An older server that has processed the hello
+    /// counts the session as lost when the connection ends, so send a heartbeat immediately to correct that.
     fn abandon(&mut self, now: MonoMs) -> Option<Candidate> {
         let candidate = self.candidate.take()?;
         if candidate.has_sent_hello() {
@@ -53,7 +53,7 @@ impl Protocol {
         Some(candidate)
     }
 
-    /// Send the next heartbeat now, unless one is on its way.
+    /// Send the next heartbeat now, unless one is in flight.
     pub(super) fn beat_soon(&mut self, now: MonoMs) {
         if let Some(Primary { beat: Beat::Planned { at }, .. }) = &mut self.primary {
             *at = now.plus(BEAT_MIN_MS).min(*at);
@@ -61,7 +61,7 @@ impl Protocol {
     }
 
     pub(super) fn advance_candidate(&mut self, now: MonoMs, out: &mut Vec<Effect>) {
-        // A stage may end when it begins: a wait of 0 ms.
+        // Loop, because a stage such as a wait of 0 ms ends as soon as it begins.
         while let Some(candidate) = self.candidate.as_ref().filter(|stage| stage.until() <= now) {
             match candidate.link() {
                 None => self.start_dial(now, out),
@@ -91,8 +91,9 @@ impl Protocol {
         }
     }
 
-    /// Return the longest wait between two dials. The waits must not use up the lease, nor the one that a new leader gives
-    /// after an outage, which may be no longer than TTL and grace: a round of all servers waits for half of that at most.
+    /// Return the maximum wait between two dials. The waits must not use up the current lease, nor the lease that a new
+    /// leader grants after an outage, which may be only TTL plus grace. So one round over all servers waits for at most
+    /// half of that.
     fn wait_cap_ms(&self, now: MonoMs) -> u64 {
         let of_lease = self.lease_left_ms(now).map(|left| left / 4);
         let of_round = self.window_ms.map(|window| window / (2 * self.servers.count() as u64));
@@ -128,7 +129,7 @@ impl Protocol {
             version: self.config.version.clone(),
             required_features: Vec::new(),
             inventory: self.config.inventory.clone(),
-            // The driver knows the socket.
+            // The driver fills this in from the socket.
             local_address: String::new(),
             machine: self.config.machine.clone(),
         };
@@ -140,7 +141,8 @@ impl Protocol {
         out.push(Effect::Send(link, Box::new(report)));
     }
 
-    /// Handle the answer to a hello: the candidate becomes the primary. False when it is no such answer.
+    /// Handle the answer to a hello: the candidate becomes the primary. Returns false if the ack is not for the
+    /// candidate's hello.
     pub(super) fn acked_candidate(
         &mut self,
         now: MonoMs,

@@ -14,15 +14,15 @@ use crate::session::options::Timing;
 /// What a session is run with: its servers, its timing, and the contents of each hello.
 #[derive(Debug, Clone)]
 pub struct SessionConfig {
-    /// `host:port` of each; at least one.
+    /// `host:port` of each server; at least one.
     pub servers: Vec<String>,
-    /// `host:port` of those that the cluster told of in an earlier session.
+    /// `host:port` of the servers that the cluster announced in an earlier session.
     pub learned: Vec<String>,
     /// Random, made at process start; distinguishes a restarted worker from a reconnected one.
     pub incarnation: u64,
     /// Version of zlayer-native on the worker.
     pub version: String,
-    /// What the worker has for replicas of services; none if it runs none.
+    /// The resources that the worker offers to replicas; none if it runs no replicas.
     pub inventory: Option<Inventory>,
     /// Where the worker runs; without it, the session takes over from any other.
     pub machine: Option<Machine>,
@@ -41,19 +41,19 @@ pub(crate) enum Input {
     Tick,
     /// A dial succeeded.
     Opened(LinkId),
-    /// A dial failed, or a link ended. It exists no more.
+    /// A dial failed, or a link ended. The link no longer exists.
     Ended(LinkId, Failure),
     /// An answer to a report.
     Acked(LinkId, ReportStatusResponse),
     /// The watch brought the worker to this revision.
     Assigned(LinkId, u64),
-    /// The watch told where the servers are.
+    /// The watch delivered the addresses of the servers.
     Told(LinkId, Vec<String>),
     /// The watch asked for a heartbeat.
     BeatAsked,
-    /// The watch of a link ended, the link goes on.
+    /// A link's watch has ended, but the link continues.
     WatchEnded(LinkId, Failure),
-    /// New figures for the next report.
+    /// New resource usage for the next report.
     Resources(Resources),
     /// What the worker runs for services, for the next report.
     Replicas(ReplicaReport),
@@ -76,7 +76,7 @@ pub(crate) enum Effect {
     Send(LinkId, Box<ReportStatusRequest>),
     /// Open the watch of a link after this revision.
     Watch(LinkId, u64),
-    /// Give up a dial or a link.
+    /// Abort a dial, or close a link.
     Close(LinkId),
     /// Hand an event to the owner.
     Emit(SessionEvent),

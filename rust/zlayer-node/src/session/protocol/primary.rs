@@ -8,14 +8,14 @@ use zlayer_wire::v1::{ReplicaReport, ReportStatusResponse, Resources};
 use super::messages::LinkId;
 use crate::session::backoff::Backoff;
 
-/// Least time between an answer and the next beat. Chosen: limits the rate whatever a faulty server sends.
+/// Minimum time between a response and the next heartbeat. It limits the rate whatever a faulty server sends.
 pub(super) const BEAT_MIN_MS: u64 = 20;
 
-/// Least time between two reports where the second one comes early, with news of replicas. Derived: below the server's limit
-/// of reports a second.
+/// Minimum gap before a report that is sent early because replicas changed. It stays below the server's rate limit for
+/// reports.
 const NEWS_GAP_MS: u64 = 110;
 
-/// The same for a report with outcomes of tasks, while the server allows it: someone may wait for a short job.
+/// The minimum gap for a report with task outcomes, while the server allows it: a user may be waiting for a short job.
 const OUTCOMES_GAP_MS: u64 = 2;
 
 /// The link that carries the session.
@@ -24,12 +24,12 @@ const OUTCOMES_GAP_MS: u64 = 2;
 pub(super) struct Primary {
     pub(super) link: LinkId,
     pub(super) server: Arc<str>,
-    /// Number of the identity that it was dialled with.
+    /// Number of the identity that the link was dialled with.
     pub(super) identity: u64,
     /// `seq` of the last report.
     pub(super) seq: u64,
     pub(super) beat: Beat,
-    /// Figures that the server has, counting the report in flight.
+    /// The resource usage that the server has, including the report in flight.
     pub(super) resources: Option<Resources>,
     /// Number of the report of replicas that the server has, counting the one in flight.
     pub(super) replicas: u64,
@@ -51,7 +51,7 @@ pub(super) struct Primary {
 }
 
 impl Primary {
-    /// Return the time of the next report, if none is on its way.
+    /// Return the time of the next report, if none is in flight.
     ///
     /// # Arguments
     /// * `replicas` - the newest report of replicas, and its number: one that the server does not have is sent early.

@@ -10,8 +10,8 @@ use super::state_machine::Protocol;
 use crate::session::event::{SessionEvent, SessionState};
 use crate::session::failure::{Failure, FailureKind};
 
-/// Longest time from a probe to the end of a connection that the server gave up, milliseconds. Chosen: both were sent during the
-/// same break, and arrive together.
+/// Maximum time between a probe and the end of a connection that the server dropped, in milliseconds. Both were sent
+/// during the same network outage, and arrive together.
 const PROBED_MS: u64 = 1_000;
 
 impl Protocol {
@@ -37,7 +37,7 @@ impl Protocol {
             | FailureKind::Copied => {
                 self.refused(now, failure, out);
             }
-            // The session goes on over a new connection to the same server, and the server knows it.
+            // The session continues over a new connection to the same server, which expects that.
             FailureKind::Aged => {
                 self.servers.return_to(&primary.server);
                 self.dial_soon(now);
@@ -49,8 +49,8 @@ impl Protocol {
         }
     }
 
-    /// Tell a session that another process took over from one that an abandoned hello of this process superseded. The
-    /// former must not be taken back: two processes would do that in turns. The latter has only lost a connection.
+    /// Distinguish a takeover by another process from one by an abandoned hello of this process. The former is final,
+    /// or two processes would take the session from each other in turns. The latter is only a lost connection.
     pub(super) fn classify(&self, now: MonoMs, failure: Failure) -> Failure {
         if failure.kind == FailureKind::Superseded && now < self.abandoned_hello_until {
             return Failure { kind: FailureKind::Lost, ..failure };
@@ -65,11 +65,12 @@ impl Protocol {
             Some(candidate) => Some(candidate.until()),
             None => None,
         };
-        // Beyond the time of the next beat the wait would eat the grace.
+        // Waiting beyond the next heartbeat's time would use up the grace period.
         let was_cut_off = primary.probed.is_some_and(|at| now.since(at) <= PROBED_MS);
         let spread_ms = match primary.beat {
             Beat::Planned { at } if !was_cut_off => self.spread_ms.min(at.since(now)),
-            // One that was cut off comes alone, and has to be back before its replicas leave the endpoints.
+            // A worker that was cut off is not part of a reconnect storm, and must be back before its replicas leave
+            // the endpoints.
             Beat::Planned { .. } | Beat::Sent { .. } => 0,
         };
         let leaving = self.status.state == SessionState::Leaving;

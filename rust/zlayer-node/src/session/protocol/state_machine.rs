@@ -34,9 +34,9 @@ pub(crate) struct Protocol {
     pub(super) replicas: (u64, Option<ReplicaReport>),
     /// `reconnect_spread_ms` of the last answer.
     pub(super) spread_ms: u64,
-    /// TTL and grace of the last answer; none before the first.
+    /// TTL plus grace of the last response; `None` before the first.
     pub(super) window_ms: Option<u64>,
-    /// Until then a server may take an abandoned hello, which supersedes the session.
+    /// Until this time a server may process an abandoned hello, which supersedes the session.
     pub(super) abandoned_hello_until: MonoMs,
     /// The owner has got `Connected`, and no `Disconnected` since.
     pub(super) announced: bool,
@@ -83,7 +83,7 @@ impl Protocol {
         status
     }
 
-    /// Whether the session has ended for good.
+    /// Whether the session has ended permanently.
     pub(crate) fn is_over(&self) -> bool {
         self.status.state == SessionState::Stopped
     }
@@ -219,8 +219,8 @@ impl Protocol {
         self.note_ack(ack, at);
         if overdue {
             self.announce_session(out);
-            // It answered before another connection took over. A candidate whose hello is sent goes on: the server may
-            // have taken the hello already.
+            // The primary answered before another connection took over. Keep a candidate whose hello is sent: the
+            // server may have processed the hello already.
             if !self.wants_candidate() && !self.has_sent_hello() {
                 self.drop_candidate(now, out);
             }
@@ -242,7 +242,8 @@ impl Protocol {
         self.candidate.as_ref().is_some_and(Candidate::has_sent_hello)
     }
 
-    /// Store what an answer says. The lease is counted from the sending of the report, so the server's ends later.
+    /// Store the values of an ack. The lease is counted from when the report was sent, so it ends here before it ends
+    /// on the server.
     pub(super) fn note_ack(&mut self, ack: &ReportStatusResponse, sent: MonoMs) {
         if self.status.lease_until.is_some_and(|until| sent > until) {
             self.status.lapses += 1;
