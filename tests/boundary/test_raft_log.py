@@ -6,6 +6,7 @@ import base64
 import contextlib
 import ctypes
 import itertools
+import os
 import shutil
 import tempfile
 import zlib
@@ -338,3 +339,13 @@ def test_a_refused_call_changes_nothing(tmp_path: Path) -> None:
             with pytest.raises(ValueError, match=f"(entry|index) {index} "):
                 log.purge_through(index, term=term)
         assert (log.read(), log.stats()) == ([(2, b"kept")], before)
+
+
+async def test_a_server_does_not_start_on_a_log_that_was_cut_after_a_clean_stop(
+    tmp_path: Path,
+) -> None:
+    (options,) = server_options(tmp_path)
+    await (await Server.start(options)).stop()
+    os.truncate(max(Path(options["control_dir"]).glob("*.wal")), 4096)
+    with pytest.raises(zl.CoreError, match="when it was closed"):
+        await Server.start(options)

@@ -49,14 +49,14 @@ def test_a_log_that_filled_its_disk_can_be_drained_and_refilled(
         import contextlib, sys, zlayer_native as zl
         log, counts = zl.RaftLog(sys.argv[1]), []
         for _ in range(3):
-            for size in (50_000, 10):
+            for size in (50_000, 3_000):
                 with contextlib.suppress(zl.RaftLogFailed):
                     while True:
                         log.append(1, b"x" * size)
             if {is_reopened}:
                 log.close()
                 log = zl.RaftLog(sys.argv[1])
-            counts.append(sum(len(data) > 10 for _, data in log.read()))
+            counts.append(sum(len(data) == 50_000 for _, data in log.read()))
             log.purge_through(log.first_index)
             log.purge_through(log.last_index)
         assert min(counts) > 0.6 * counts[0] > 5, counts
