@@ -68,10 +68,8 @@ def test_an_error_is_caught_as_ours_and_named_as_public(kind: type[ZLayerError])
 
 
 def fail_in_the_core() -> None:
-    table = LeaseTable()
-    handle = table.grant(now_ms=0, window_ms=1)
-    table.revoke(handle)
-    table.renew(handle, now_ms=0, window_ms=1)
+    # A granted handle is random, and would differ between the processes.
+    LeaseTable().renew(1 << 32, now_ms=0, window_ms=1)
 
 
 def test_an_error_of_the_core_comes_back_from_another_process() -> None:
