@@ -1,13 +1,13 @@
-//! What a step asks for.
+//! The actions that a rollout step requests.
 
 use crate::record::NodeId;
 
 use super::wait::Wait;
 
-/// Outcome of a step, beside its [`Stops`](super::Stops).
+/// Outcome of a step, in addition to its [`Stops`](super::Stops).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Step {
-    /// Replicas to start, as slot and version. Each is asked for again until it has a place.
+    /// Replicas to start, as slot and version. Each is requested again until it has a place.
     pub starts: Vec<(u32, u64)>,
     /// Fences of replicas to kill, which have not stopped in time.
     pub kills: Vec<u64>,

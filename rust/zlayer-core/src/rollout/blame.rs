@@ -22,11 +22,12 @@ const SOUND_MS: u64 = 3_000;
 /// Nodes that one slot may leave in an update before the version is blamed.
 const MOVES_MAX: u32 = 3;
 
-/// Time on a node before a replica that keeps exiting leaves it outside an update, milliseconds. It doubles with each move of
-/// the slot, so that a fault which follows the slot does not drive it round the fleet.
+/// Time on a node before a replica that keeps exiting leaves it outside an update, milliseconds.
+/// It doubles with each move of the slot, so that a fault which follows the slot does not move it
+/// around the whole fleet.
 const STAY_MS: u64 = 4_000;
 
-/// Most doublings of [`STAY_MS`]: about an hour.
+/// Maximum number of doublings of [`STAY_MS`]: about an hour.
 const DOUBLINGS_MAX: u32 = 10;
 
 /// What a failure is blamed on.
@@ -80,8 +81,8 @@ impl Evidence {
         }
     }
 
-    /// Return the nodes on which the version worked when a replica failed last. One that has recovered since shows nothing:
-    /// this replica may only be waiting for its next start.
+    /// Return the nodes on which the version worked when a replica failed last. A node that has
+    /// recovered since proves nothing: this replica may only be waiting for its next start.
     fn sound(&self, replica: &ReplicaView, now: MonoMs) -> impl Iterator<Item = NodeId> {
         let at = replica.exits.map_or(now, |exits| exits.last);
         let sound = self.healthy.iter().filter(move |(_, since)| at.since(**since) >= SOUND_MS);
@@ -120,7 +121,7 @@ impl Rollout {
         let (last_left, moves) = self.memory.moves.get(&view.slot).copied().unzip();
         let can_try = match replica.mobility {
             Mobility::Free => moves.unwrap_or(0) < MOVES_MAX,
-            // Its old replica serves on, while the other slots have their turn.
+            // The slot's old replica keeps serving, while the other slots take their turns.
             Mobility::Bound => moves.is_none() && view.is_healthy() && evidence.has_old_slot,
             Mobility::NoRoom => false,
         };

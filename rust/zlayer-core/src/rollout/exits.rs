@@ -5,18 +5,19 @@ use crate::time::MonoMs;
 /// Exits in a row that make a crash loop. Two are tolerated: the program may have started before its database.
 const LOOP_EXITS: u32 = 3;
 
-/// Least time from the first exit of a crash loop to its last, milliseconds. With the default back-off, a program that exits
-/// at once gets a fourth start after 7 s, and one that takes 2 s to fail is judged after 9 s.
+/// Minimum time from the first exit of a crash loop to its last, milliseconds. With the default
+/// back-off, a program that exits immediately gets a fourth start after 7 s, and one that takes 2
+/// s to fail is judged after 9 s.
 const LOOP_MS: u64 = 4_000;
 
 /// The exits of a replica since its last good run, as the leader has seen them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Exits {
-    /// How many; at least 1.
+    /// Number of exits; at least 1.
     pub count: u32,
-    /// When the first was reported.
+    /// When the first exit was reported.
     pub first: MonoMs,
-    /// When the latest was reported.
+    /// When the latest exit was reported.
     pub last: MonoMs,
     /// The latest start failed because the program is missing or not executable.
     pub lacks_program: bool,

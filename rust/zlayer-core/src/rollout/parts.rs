@@ -1,4 +1,4 @@
-//! A slot's replicas by their part in a rollout.
+//! A slot's replicas, grouped by their role in a rollout.
 
 use std::collections::BTreeSet;
 
@@ -6,11 +6,12 @@ use super::policy::Order;
 use super::serving::Serving;
 use super::slot::{ReplicaView, SlotView};
 
-/// A slot's replicas by their part in a rollout.
+/// A slot's replicas, grouped by their role in a rollout.
 pub(super) struct Parts<'a> {
     pub(super) slot: u32,
     pub(super) target: Option<&'a ReplicaView>,
-    /// Of other versions, of the target below the highest fence, and those that have to leave their nodes.
+    /// Live replicas other than `target`: those of other versions, older replicas of the target
+    /// version, and replicas that have to leave their nodes.
     pub(super) others: Vec<&'a ReplicaView>,
     pub(super) ending: Vec<&'a ReplicaView>,
 }
@@ -38,7 +39,8 @@ impl<'a> Parts<'a> {
         self.others.iter().copied().find(|other| other.leaves && other.is_healthy())
     }
 
-    /// Whether all that the slot has is on nodes that are not ready: it is passed over until they are.
+    /// Whether all of the slot's replicas are on nodes that are not ready. The slot is skipped
+    /// until they are.
     pub(super) fn is_away(&self, order: Order) -> bool {
         match self.target {
             Some(target) => !target.node_ready,

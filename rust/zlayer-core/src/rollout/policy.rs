@@ -13,11 +13,12 @@ pub struct UpdatePolicy {
     pub order: Order,
     /// Time for which a new replica must be healthy before its slot counts as updated, milliseconds.
     pub healthy_for_ms: u64,
-    /// Time from a slot's begin until its new replica is healthy, milliseconds.
+    /// Time within which a slot's new replica must become healthy, counted from the start of the
+    /// slot's update, in milliseconds.
     pub healthy_within_ms: u64,
     /// Failures that are tolerated.
     pub max_failures: u32,
-    /// What follows when there are more.
+    /// What happens when there are more than `max_failures` failures.
     pub on_failure: OnFailure,
     /// Time that a replica has to stop before it is killed, milliseconds.
     pub stop_within_ms: u64,
@@ -51,19 +52,19 @@ impl Default for UpdatePolicy {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Order {
-    /// The new one is healthy before the old one is stopped.
+    /// The new replica is healthy before the old one is stopped.
     StartFirst,
-    /// The old one is gone before the new one is started.
+    /// The old replica is gone before the new one is started.
     StopFirst,
 }
 
-/// What follows after too many failures.
+/// What happens after too many failures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum OnFailure {
     /// Return to the former version.
     Rollback,
-    /// Leave all as it is until a person decides.
+    /// Change nothing until an operator decides.
     Hold,
 }

@@ -11,42 +11,45 @@ use crate::time::MonoMs;
 use super::serving::Stage;
 use super::slot::ReplicaView;
 
-/// A rollout, as it is kept with its service.
+/// A rollout, as it is stored with its service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rollout {
-    /// Version before; none at a service's first.
+    /// The previous version; none for a service's first version.
     pub from: Option<u64>,
     /// Version that is rolled out.
     pub to: u64,
-    /// Where it stands.
+    /// Phase of the rollout.
     pub phase: Phase,
-    /// It goes back to the former version.
+    /// Whether the rollout is returning to the former version.
     pub goes_back: bool,
-    /// A person paused it.
+    /// Whether an operator has paused the rollout.
     pub paused: bool,
     /// Failures in this phase. In a hold they are 0, except where [`Rollout::keeps_trying`].
     pub failures: u32,
     /// The service has had more replicas than `parallel` since this update or rollback began. Of feature level 7.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub forbids_gap: bool,
-    /// Leader's memory: a new leader's waits begin anew.
+    /// State that only the leader keeps. A new leader restarts all waits.
     #[serde(skip)]
     pub(super) memory: Memory,
 }
 
-/// What only the leader that steps knows.
+/// Rollout state that exists only in the leader's memory.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Memory {
-    /// Slots without a replica of the target, since they were begun.
+    /// Slots whose update has begun but that have no replica of the target yet, with the time at
+    /// which each began.
     pub(super) begun: BTreeMap<u32, MonoMs>,
     /// Fences of the target that were healthy for long enough.
     pub(super) settled: BTreeSet<u64>,
     /// Fences of replicas that are being killed.
     pub(super) killed: BTreeSet<u64>,
-    /// Slots whose healthy replica was stopped before its successor started, until that one has settled.
+    /// Slots whose healthy replica was stopped before its successor started, until the successor
+    /// has settled.
     pub(super) interrupted: BTreeSet<u32>,
-    /// Slots whose last replica failed through no fault of the version, until one has settled.
+    /// Slots whose last replica failed through no fault of the version, until a new replica has
+    /// settled.
     pub(super) unlucky: BTreeSet<u32>,
     /// Fences whose workers have failed to prepare the target, until they try again.
     pub(super) unprepared: BTreeSet<u64>,
@@ -54,11 +57,11 @@ pub(super) struct Memory {
     pub(super) first_lost: Option<NodeId>,
     /// Since when the fleet has had no room for some slots.
     pub(super) short_since: Option<MonoMs>,
-    /// Since when this phase is stepped.
+    /// When this leader first stepped the current phase.
     pub(super) phase_since: Option<MonoMs>,
     /// Since when a stop has been held.
     pub(super) held_since: Option<MonoMs>,
-    /// Since when an update has waited for other replicas to serve, with none on its way.
+    /// Since when an update has waited for other replicas to serve, with none starting.
     pub(super) blocked_since: Option<MonoMs>,
     /// The rollback replaces replicas that serve, so it is checked like an update.
     pub(super) is_rollback_checked: bool,
@@ -78,23 +81,24 @@ pub(super) struct Memory {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Suspect {
     pub(super) node: NodeId,
-    /// Highest fence at that time: later replicas show whether it is.
+    /// Highest fence at the time of the suspicion. Later replicas show whether the node is to
+    /// blame.
     pub(super) highest_fence: u64,
 }
 
-/// Where a rollout stands.
+/// Phase of a rollout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Phase {
     /// Slots are brought to the new version.
     Rolling,
-    /// All slots have the new version, but for those on nodes that are away.
+    /// All slots have the new version, except those on nodes that are not ready.
     Done,
     /// Slots are brought back to the former version.
     RollingBack,
     /// All slots have the former version again.
     RolledBack,
-    /// Nothing is changed until a person decides.
+    /// Nothing is changed until an operator decides.
     Held(HoldReason),
 }
 
@@ -110,7 +114,7 @@ pub enum HoldReason {
     RollbackFailed,
     /// The new version had been rolled out; it fails on a node that came back.
     FailedLater,
-    /// A replica does not end, not even killed.
+    /// A replica does not exit, even after it was killed.
     StopOverdue,
 }
 
@@ -153,12 +157,12 @@ impl Rollout {
         }
     }
 
-    /// Begin no further slot; those that were begun are finished.
+    /// Pause the rollout: start no further slot, but finish those that have begun.
     pub fn pause(&mut self) {
         self.paused = true;
     }
 
-    /// Go on after a pause. After a hold: try again, in the same direction.
+    /// Resume after a pause. After a hold, retry in the same direction.
     pub fn resume(&mut self) {
         self.paused = false;
         if matches!(self.phase, Phase::Held(_)) {
@@ -166,7 +170,8 @@ impl Rollout {
         }
     }
 
-    /// Return to the former version because a person wants it. Returns whether there is one.
+    /// Roll back to the former version at an operator's request. Returns whether there is a former
+    /// version.
     pub fn roll_back(&mut self) -> bool {
         if self.from.is_none() {
             return false;
@@ -207,17 +212,18 @@ impl Rollout {
         }
     }
 
-    /// The version that [`Rollout::roll_back`] returns to; none if there is none, or if it is on its way there.
+    /// The version that [`Rollout::roll_back`] returns to; none if there is none, or if the rollout
+    /// is already returning to it.
     pub fn former(&self) -> Option<u64> {
         self.from.filter(|_| !self.goes_back)
     }
 
-    /// Whether both are the same where it is kept: the leader's memory does not count.
+    /// Whether both have the same persisted state; the leader's memory is ignored.
     pub fn is_same_record(&self, other: &Self) -> bool {
         self.to_record() == other.to_record()
     }
 
-    /// Return it as it is kept, without the leader's memory.
+    /// Return the persisted form, without the leader's memory.
     #[must_use]
     pub fn to_record(&self) -> Self {
         let Self { from, to, phase, goes_back, paused, failures, forbids_gap, memory: _ } = *self;
@@ -268,8 +274,8 @@ impl Rollout {
         }
     }
 
-    /// Whether a first version has failed, and its replicas are still restarted. It goes on without an operator if they
-    /// become healthy, say once their database is up.
+    /// Whether a first version has failed, and its replicas are still restarted. The rollout
+    /// continues without an operator if they become healthy, for example once their database is up.
     pub fn keeps_trying(&self) -> bool {
         self.phase == Phase::Held(HoldReason::NoFormerVersion) && self.failures > 0
     }
@@ -284,12 +290,13 @@ impl Rollout {
         self.memory.begun.contains_key(&slot)
     }
 
-    /// Whether a slot that is empty is so because of an update or a move.
+    /// Whether an empty slot was emptied by an update or a move.
     pub fn has_emptied(&self, slot: u32) -> bool {
         self.is_updating() && self.is_begun(slot) || self.memory.interrupted.contains(&slot)
     }
 
-    /// Note that a slot's place is there once a replica has ended: its time for a place begins then.
+    /// Restart a slot's placement deadline, because its place becomes free only when a replica has
+    /// ended.
     pub fn defer(&mut self, slot: u32, now: MonoMs) {
         self.memory.begun.entry(slot).and_modify(|since| *since = now);
     }
@@ -331,7 +338,7 @@ impl Rollout {
         matches!(self.phase, Phase::Held(_))
     }
 
-    /// Since when a replica has had to become healthy.
+    /// Return the time from which a replica's deadline to become healthy is counted.
     pub(super) fn unhealthy_since(&self, replica: &ReplicaView) -> MonoMs {
         match replica.stage {
             Stage::Unhealthy { since } if self.memory.settled.contains(&replica.fence) => since,

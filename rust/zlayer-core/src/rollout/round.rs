@@ -19,7 +19,8 @@ use super::wait::{Wait, WaitFor};
 /// a driver.
 pub const KILLED_WITHIN_MS: u64 = 30_000;
 
-/// Says where the successor of a slot's replica on a node would have a place, in a version.
+/// Callback that says where the successor of a slot's replica would fit, given the slot, the
+/// replica's node and the successor's version.
 pub(super) type RoomFor<'a> = dyn FnMut(u32, NodeId, u64) -> Room + 'a;
 
 /// All slots in one step.
@@ -34,7 +35,7 @@ pub(super) struct Round<'a> {
     in_flight: u32,
     /// Slots that are being moved while the rollout is paused or held.
     relocating: u32,
-    /// Nothing is updated: what changes is moved, or replaced after its failure.
+    /// No update is in progress: replicas are only moved, or replaced after a failure.
     is_move: bool,
     is_complete: bool,
 }
@@ -72,7 +73,7 @@ impl<'a> Round<'a> {
     /// Count the slots that are in flight and those that are down, and forget those that were begun and have their replica.
     fn count(&mut self) {
         let parts = std::mem::take(&mut self.parts);
-        // A set: a new service has begun all of its slots, up to 100,000.
+        // Use a set, because a new service has begun all of its slots, up to 100,000.
         let lacks_target =
             |parts: &&Parts<'_>| parts.target.is_none() && !parts.is_away(self.policy.order);
         let lacking: BTreeSet<u32> =
@@ -80,7 +81,7 @@ impl<'a> Round<'a> {
         self.rollout.memory.begun.retain(|slot, _| lacking.contains(slot));
         for parts in &parts {
             let is_aside = self.is_aside(parts);
-            // A move that has found no room keeps no update waiting.
+            // A move that has found no room must not block an update.
             let is_stuck = self.rollout.is_updating() && parts.leaver().is_some();
             let is_begun = self.rollout.is_begun(parts.slot) && !is_stuck;
             let is_open = parts.target.is_some_and(|target| {
@@ -117,10 +118,12 @@ impl<'a> Round<'a> {
         })
     }
 
-    /// Go through all slots; return what follows, and whether all that can be reached is as the target wants it.
+    /// Process all slots. Return the step's actions, and whether every reachable slot is at the
+    /// target.
     pub(super) fn run(mut self, room_for: &mut RoomFor<'_>) -> (Step, bool) {
         let mut parts = std::mem::take(&mut self.parts);
-        // Slots that serve nothing lose nothing. Those that met a node's fault keep no other one waiting.
+        // Slots that do not serve go first, because they have nothing to lose. Slots that hit a
+        // node's fault go last, so that they block no others.
         let unlucky = &self.rollout.memory.unlucky;
         parts.sort_by_key(|parts| {
             (parts.serving() != Serving::No, unlucky.contains(&parts.slot), parts.slot)
@@ -133,7 +136,8 @@ impl<'a> Round<'a> {
                 None => self.begin(parts, room_for),
             }
         }
-        // If it ended now, a version that fails when it first runs would not be rolled back.
+        // If the rollout ended now, a version that fails when it first runs would not be rolled
+        // back.
         let is_untried = self.rollout.phase == Phase::Rolling
             && self.rollout.memory.settled.is_empty()
             && self.stops.policy.replicas > 0;
@@ -179,7 +183,8 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// A slot has a replica of the target: see it healthy, then stop what was before.
+    /// Handle a slot that has a replica of the target: wait until that replica is healthy, then
+    /// stop the older ones.
     fn follow(&mut self, parts: &Parts<'_>, target: &ReplicaView) {
         if !target.node_ready {
             return;
@@ -200,7 +205,7 @@ impl<'a> Round<'a> {
             }
             for other in &parts.others {
                 self.is_complete = false;
-                // A hold leaves all as it is, except what has to leave its node.
+                // A hold changes nothing, except for replicas that have to leave their nodes.
                 if self.rollout.is_active() || other.leaves {
                     self.stop(slot, other);
                 }
@@ -221,7 +226,7 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// A slot has replicas, and none of the target.
+    /// Handle a slot that has replicas, but none of the target.
     fn begin(&mut self, parts: &Parts<'_>, room_for: &mut RoomFor<'_>) {
         if parts.is_away(self.policy.order) {
             return;
@@ -255,7 +260,7 @@ impl<'a> Round<'a> {
     /// Move a replica in the version that it has, while the rollout is paused or held.
     fn relocate(&mut self, parts: &Parts<'_>) {
         let slot = parts.slot;
-        // What is stopped first could come back in a version that nobody has decided on.
+        // A slot that is stopped first could come back in a version that nobody has decided on.
         let leaver = parts.leaver().filter(|_| self.policy.order == Order::StartFirst);
         let Some(leaver) = leaver else { return };
         let Some(next) = parts.others.iter().find(|other| other.fence != leaver.fence) else {
@@ -281,9 +286,11 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Stop all but the best replica of a slot without one of the target, and return that.
+    /// In a slot without a replica of the target, stop all but the best replica, and return that
+    /// replica.
     ///
-    /// An update that came during another one leaves two. The slot has no room for a third, and other slots may need what they hold.
+    /// An update that came during another one leaves two replicas. The slot has no room for a
+    /// third, and other slots may need what they hold.
     fn stop_all_but_best<'p>(&mut self, parts: &Parts<'p>) -> Option<&'p ReplicaView> {
         let former = self.rollout.from;
         // If the successor can't run beside the other replica, it is better to free that one's node.
@@ -302,7 +309,7 @@ impl<'a> Round<'a> {
         Some(best)
     }
 
-    /// The slot is empty, or has only stopping replicas.
+    /// Handle a slot that is empty, or has only stopping replicas.
     fn fill(&mut self, parts: &Parts<'_>) {
         // Two replicas of one slot may not run together.
         let must_wait = self.policy.order == Order::StopFirst && !parts.ending.is_empty();
@@ -315,7 +322,7 @@ impl<'a> Round<'a> {
         }
         let is_begun = self.rollout.is_begun(parts.slot);
         if self.is_aside(parts) {
-            // It takes no move's turn.
+            // Filling this slot does not count against the parallelism of moves.
             self.rollout.memory.begun.entry(parts.slot).or_insert(self.now);
         }
         let unproven = match self.rollout.phase {
@@ -325,7 +332,7 @@ impl<'a> Round<'a> {
         };
         match self.rollout.from {
             Some(former) if unproven => {
-                // The slot serves meanwhile, and has its turn later.
+                // Start the former version, so that the slot serves until its turn comes.
                 self.step.starts.push((parts.slot, former));
             }
             None if matches!(self.rollout.phase, Phase::Held(_)) => {}
@@ -334,7 +341,8 @@ impl<'a> Round<'a> {
     }
 
     fn start_target(&mut self, slot: u32) {
-        // Paused after too many failures: whoever resumes decides.
+        // The rollout is paused after too many failures, so start nothing until an operator resumes
+        // it.
         if self.rollout.failures > self.policy.max_failures {
             return;
         }

@@ -2,26 +2,26 @@
 
 use crate::time::MonoMs;
 
-/// Where a replica is in its life.
+/// Lifecycle stage of a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
-    /// It was placed, and was not healthy yet.
+    /// The replica was placed, and has not been healthy yet.
     Starting,
     /// Its probe succeeds, or it has none and runs.
     Healthy {
-        /// Since when.
+        /// When the replica became healthy.
         since: MonoMs,
     },
-    /// It was healthy and is not, or it ended and is started again.
+    /// The replica was healthy and no longer is, or it exited and is being restarted.
     Unhealthy {
-        /// Since when.
+        /// When the replica became unhealthy.
         since: MonoMs,
     },
-    /// It ended and is not started again.
+    /// The replica exited and is not restarted.
     Failed,
-    /// It was asked to stop.
+    /// The replica was asked to stop.
     Stopping {
-        /// Since when.
+        /// When the replica started stopping.
         since: MonoMs,
     },
 }

@@ -35,15 +35,15 @@ pub struct ReplicaView {
     pub node_ready: bool,
     /// Its worker is out of contact or stalled, or has not reported on it since.
     pub is_in_doubt: bool,
-    /// It was restarted repeatedly, and recently.
+    /// The replica was restarted repeatedly, and recently.
     pub is_crash_looping: bool,
     /// When it was placed.
     pub placed: MonoMs,
     /// Time that it may take to start even if `healthy_within` is shorter, milliseconds. 0 while its declaration is untried.
     pub start_allowance_ms: u64,
-    /// Where it is in its life.
+    /// Lifecycle stage of the replica.
     pub stage: Stage,
-    /// It has to leave its node, whatever version it runs.
+    /// The replica has to leave its node, whatever version it runs.
     pub leaves: bool,
     /// What happens if it has to leave, and has no other place.
     pub eviction: Eviction,
@@ -53,16 +53,17 @@ pub struct ReplicaView {
     pub successor: Preparation,
     /// Its exits since its last good run.
     pub exits: Option<Exits>,
-    /// Whether it could go to another node. Only filled in for one that fails.
+    /// Whether the replica could move to another node. Only filled in for a failing replica.
     pub mobility: Mobility,
 }
 
 /// How urgently a replica has to leave its node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Eviction {
-    /// It can wait for a place: a rebalance, a drain with `--keep-serving`, or no move at all.
+    /// The replica can wait for a place: a rebalance, a drain with `--keep-serving`, or no move at
+    /// all.
     Waits,
-    /// A drain without that flag.
+    /// A drain without `--keep-serving`.
     PlainDrain,
     /// Its worker is shutting down, and will stop it anyway.
     Shutdown,
@@ -84,7 +85,7 @@ pub enum Mobility {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Preparation {
-    /// It is at work, or tries again after a fault that is not the version's.
+    /// The worker is preparing the version, or retrying after a fault that is not the version's.
     UnderWay,
     /// The version can start at once.
     Ready,
@@ -95,12 +96,12 @@ pub enum Preparation {
 /// What is to blame for a replica that does not run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Cause {
-    /// Its version: it counts towards `max_failures`.
+    /// The version. The failure counts towards `max_failures`.
     #[default]
     Version,
-    /// Its node: it is tried again there for a while, and then elsewhere.
+    /// The node. The replica is retried there for a while, and then elsewhere.
     Node,
-    /// Neither, as with a taken port of the range: it is tried again at once.
+    /// Neither: a transient fault, such as a port collision. The replica is retried immediately.
     Passing,
 }
 

@@ -15,13 +15,14 @@ use super::slot::{Cause, Preparation, ReplicaView, SlotView};
 use super::stops::{Room, StopReason, Stops};
 use super::wait::{Wait, WaitFor};
 
-/// Time for which a worker may wait for a passing fault before another node is tried, milliseconds.
+/// Time for which a worker may wait for a transient fault before another node is tried,
+/// milliseconds.
 const PATIENCE_MS: u64 = 30_000;
 
 /// The failures that one step finds.
 #[derive(Default)]
 struct Failed {
-    /// Fences of the replicas that are stopped for them.
+    /// Fences of the failed replicas that are stopped.
     fences: BTreeSet<u64>,
     /// A replica of a first version fails, and is left to its restarts.
     is_first_failing: bool,
@@ -40,7 +41,8 @@ impl Rollout {
         room_for: &mut RoomFor<'_>,
     ) -> Step {
         let mut step = Step::default();
-        // Such a hold only reports the failure: the slots are treated as before it.
+        // This kind of hold only reports the failure, so the slots are treated as if the rollout
+        // were still rolling.
         let keeps_trying = self.keeps_trying();
         if keeps_trying {
             (self.phase, self.failures) = (Phase::Rolling, 0);
@@ -110,7 +112,8 @@ impl Rollout {
         let is_first = self.from.is_none() && self.phase == Phase::Rolling;
         let evidence = LazyCell::new(|| Evidence::of(slots, target));
         for view @ SlotView { slot, replicas } in slots {
-            // What is replaced where nothing is updated has failed by itself: its node avoids it for a while.
+            // A replica that is replaced outside an update has failed on its own, and its node is
+            // avoided for a while.
             let is_update =
                 self.is_updating() || replicas.iter().any(|other| other.version != target);
             let is_awaited = is_update
@@ -151,7 +154,8 @@ impl Rollout {
                     _ if is_of_program && !has_ended && should_move(self) => Blame::Node,
                     Cause::Version => Blame::Version,
                 };
-                // What had failed before somebody resumed is replaced, and counts no more.
+                // A replica that failed before an operator resumed is replaced, and not counted
+                // again.
                 let is_of_phase =
                     keeps_trying || self.memory.phase_since.is_none_or(|at| replica.placed >= at);
                 let is_counted = self.memory.counted.contains(&replica.fence);
@@ -196,7 +200,7 @@ impl Rollout {
         self.memory.unprepared = failed;
     }
 
-    /// Whether a replica that is not healthy has had its time.
+    /// Whether a replica that is not healthy has exceeded its deadline.
     fn is_late(
         &self,
         now: MonoMs,
@@ -211,8 +215,8 @@ impl Rollout {
         }
     }
 
-    /// Judge a node that was lost soon after it got the version. One is chance; from the second on the version may be
-    /// what takes machines down.
+    /// Judge a node that was lost soon after it got the version. One loss counts as chance; from
+    /// the second on, the version may be taking machines down.
     fn cause_of_loss(&mut self, replica: &ReplicaView) -> Cause {
         let first = *self.memory.first_lost.get_or_insert(replica.node);
         if first == replica.node { Cause::Node } else { Cause::Version }
@@ -245,7 +249,7 @@ impl Rollout {
             unplaced += u32::from(!is_stranded(*slot) && !self.memory.unlucky.contains(slot));
         }
         let is_blocked = self.memory.blocked_since.take_if(|since| overdue(since)).is_some();
-        // Without a version to return to, a lack of room is waited out.
+        // Without a version to return to, keep waiting for capacity.
         if self.is_updating() && self.from.is_some() {
             self.failures += unplaced + u32::from(is_blocked);
         }

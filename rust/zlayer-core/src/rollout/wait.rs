@@ -13,11 +13,11 @@ use super::record::HoldReason;
 /// One thing that a rollout waits for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Wait {
-    /// What it is.
+    /// What the rollout waits for.
     pub what: WaitFor,
-    /// Since when.
+    /// When the wait started.
     pub since: MonoMs,
-    /// When it ends in any case; none if only a person, a worker or a new node can end it.
+    /// Deadline of the wait; none if only an operator, a worker or a new node can end it.
     pub deadline: Option<MonoMs>,
 }
 
@@ -33,14 +33,14 @@ pub enum WaitFor {
     Preparation {
         /// Slot of the replica.
         slot: u32,
-        /// Where the old one runs.
+        /// Node of the old replica.
         node: NodeId,
     },
     /// The node with a slot's volumes has to be able to take the new version.
     Volumes {
         /// Slot of the replica.
         slot: u32,
-        /// Where the old one runs.
+        /// Node of the old replica.
         node: NodeId,
     },
     /// The first success of a new replica's probe.
@@ -70,7 +70,7 @@ pub enum WaitFor {
         slot: u32,
         /// Replicas that serve.
         serving: u32,
-        /// How to have it stopped anyway.
+        /// How a user can force the stop.
         insist: Override,
     },
     /// A remaining slot has to serve before a surplus replica may stop.
@@ -92,16 +92,17 @@ pub enum WaitFor {
         /// The node.
         node: NodeId,
     },
-    /// Reports that nothing from before a restore is left, which a singleton needs from all nodes.
+    /// Every node has to report that nothing from before a restore is left, before a singleton may
+    /// start.
     Restore {
         /// One of the nodes that have not reported it.
         node: NodeId,
-        /// Number of the others.
+        /// Number of other such nodes.
         others: usize,
     },
-    /// A person paused the rollout.
+    /// An operator has paused the rollout.
     Resume,
-    /// A person has to decide.
+    /// An operator has to decide.
     Decision(HoldReason),
 }
 
@@ -117,12 +118,12 @@ pub enum Override {
 }
 
 impl Wait {
-    /// Describe the wait for people: `health of web.7 on node w3, 41 s of 300 s`.
+    /// Describe the wait in human-readable form: `health of web.7 on node w3, 41 s of 300 s`.
     pub fn describe(&self, service: &str, names: &NodeNames, now: MonoMs) -> String {
         self.explain(service, names, now).text
     }
 
-    /// The same, with the advice in it as data. `service` is a qualified name.
+    /// Describe the wait, and return its advice as data too. `service` is a qualified name.
     pub fn explain(&self, service: &str, names: &NodeNames, now: MonoMs) -> Explanation {
         let what = Named { service, names, what: &self.what };
         let waited = now.since(self.since) / 1_000;

@@ -12,8 +12,8 @@ use super::observed::Unconfirmed;
 use super::planted_bug::PlanBug;
 use super::slots::Plan;
 
-/// Time beyond its recorded TTL for which a lost node may still hold a lease of the lost servers, milliseconds. Chosen:
-/// several times the default grace period.
+/// Time beyond its recorded TTL for which a lost node may still hold a lease of the lost servers,
+/// milliseconds. This is several times the default grace period.
 const OLD_LEASE_MS: u64 = 60_000;
 
 /// Return what a restored singleton waits for; none if it may start, and for all other services.
@@ -33,7 +33,7 @@ pub(super) fn wait_after_restore(plan: &Plan<'_>) -> Option<Wait> {
         .map(|(node, doubt)| (*node, doubt.since, given_up_at(plan, *node, *doubt)))
         .filter(|(_, _, deadline)| deadline.is_none_or(|at| now < at))
         .collect();
-    // Name one that takes longest, and of those a lost one: it may need an operator.
+    // Name the node with the latest deadline, preferring a lost node, which may need an operator.
     let rank = |(node, _, deadline): &&(NodeId, MonoMs, Option<MonoMs>)| {
         (deadline.is_none(), *deadline, view.lost.contains_key(node))
     };
@@ -41,7 +41,8 @@ pub(super) fn wait_after_restore(plan: &Plan<'_>) -> Option<Wait> {
     Some(Wait { what: WaitFor::Restore { node, others: open.len() - 1 }, since, deadline })
 }
 
-/// When a lost node has stopped the singleton by itself; none if it is not lost, or may never do so.
+/// Return when a lost node's worker will have stopped the singleton on its own; none if the node
+/// is not lost, or may never do so.
 fn given_up_at(plan: &Plan<'_>, node: NodeId, doubt: Unconfirmed) -> Option<MonoMs> {
     let loss = plan.view.lost.get(&node)?;
     let mut times = plan.service.current_specs().map(Spec::given_up_after_ms);

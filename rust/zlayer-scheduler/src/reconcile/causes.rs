@@ -46,7 +46,7 @@ impl Plan<'_> {
         }
     }
 
-    /// Say what the rollout's target changes against this version.
+    /// Return the stop cause that describes how the rollout's target differs from this version.
     fn cause_of_replacement(&self, version: u64, rollout: &Rollout) -> StopCause {
         let (versions, target) = (&self.service.versions, rollout.target());
         match versions.get(&version).zip(versions.get(&target)) {

@@ -1,4 +1,4 @@
-//! What is to be committed and sent.
+//! The changes that reconciliation produces for the log and the workers.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -10,10 +10,11 @@ use zlayer_core::service::{NewReplica, ServiceRecord, ServiceStep, StopCause};
 
 use crate::placement::Fleet;
 
-/// Replicas that one entry starts at most, so that it stays below a megabyte.
+/// Maximum number of replicas that one entry starts, so that the entry stays below a megabyte.
 pub const STARTS_MAX: usize = 5_000;
 
-/// Next change of one service: one entry of the log. What is given up goes first, then stops, then starts.
+/// Next change of one service: one entry of the log. Replicas are forgotten first, then stopped,
+/// then started.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
     /// Replicas to start, each with its place.
@@ -22,25 +23,27 @@ pub struct Change {
     pub later: Vec<NewReplica>,
     /// Fences of replicas to stop.
     pub stop: Vec<u64>,
-    /// Why each of those is stopped, and why replicas are given up that were never asked to stop, by fence.
+    /// Stop causes by fence: for the replicas in `stop`, and for replicas that are given up without
+    /// having been asked to stop.
     pub causes: BTreeMap<u64, StopCause>,
-    /// Fences of replicas to replace by others on other nodes, as somebody asked.
+    /// Fences of replicas to replace by others on other nodes, at a user's request.
     pub leave: Vec<u64>,
     /// Fences of replicas to kill, which have not stopped in time.
     pub kill: Vec<u64>,
     /// Fences of replicas to forget, lost for too long or ended: they are assigned no more.
     pub give_up: Vec<u64>,
-    /// Lost nodes whose replicas are among those, with their epochs: they must still be lost when the log takes it.
+    /// Lost nodes that have replicas in `give_up`, with their epochs. The nodes must still be lost
+    /// when the entry is applied.
     pub lost: BTreeMap<NodeId, u64>,
-    /// Slots that want a replica for which no node has room, or the slot itself has none yet.
+    /// Slots that need a replica, but for which no node, or the slot itself, has room yet.
     pub pending: Vec<u32>,
-    /// The node of each of those that waits only for its own predecessor's room there.
+    /// The node of each pending slot that waits only for its predecessor's resources there.
     pub awaited_homes: Vec<NodeId>,
     /// Nodes on which a replica is stopped that did not become healthy in time, or that keeps exiting.
     pub timed_out: Vec<NodeId>,
     /// Fence of a replica whose failure counts against the version.
     pub culprit: Option<u64>,
-    /// The rollout as it stands then.
+    /// The rollout's state after the change.
     pub rollout: Rollout,
     /// What is waited for.
     pub waits: Vec<Wait>,
@@ -51,9 +54,9 @@ pub struct Change {
 /// The part of a change that concerns the runs of a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JobChange {
-    /// What the log takes of it.
+    /// The part that is written to the log.
     pub step: JobStep,
-    /// Whether that changes anything.
+    /// Whether `step` changes anything.
     pub has_effect: bool,
     /// The runs whose turn it is, each with the number of lanes that it has no room for.
     pub missing: Vec<(u64, u32)>,
@@ -85,8 +88,9 @@ impl Change {
         }
     }
 
-    /// Make the change that goes on with the [`Change::later`] starts of the last one. Places on nodes that no longer take them
-    /// are given back; their slots are left to the next [`reconcile`](super::reconcile).
+    /// Make the change that continues with the [`Change::later`] starts of the last one. Places on
+    /// nodes that no longer take them are released; their slots are left to the next
+    /// [`reconcile`](super::reconcile).
     pub fn continued(service: &ServiceRecord, later: Vec<NewReplica>, fleet: &mut Fleet) -> Self {
         let (mut change, mut later) = (Self::none(service), later.into_iter());
         let versions = service.versions.iter();
@@ -107,8 +111,8 @@ impl Change {
         change
     }
 
-    /// Leave the starts that the entry has no room for to later ones. Each takes whole nodes, so that a worker gets one message
-    /// and sends one report, rather than one for each entry.
+    /// Defer the starts that do not fit into this entry. Each entry covers whole nodes, so that a
+    /// worker gets one message and sends one report, rather than one per entry.
     pub(super) fn split_starts(&mut self) {
         if self.start.len() > STARTS_MAX {
             self.start.sort_by_key(|new| new.grant.node);
@@ -129,7 +133,7 @@ impl Change {
         self.start.iter().chain(&self.later)
     }
 
-    /// Whether the log has nothing to take.
+    /// Whether there is nothing to write to the log.
     pub fn is_empty(&self, service: &ServiceRecord) -> bool {
         let Self { start, stop, leave, kill, give_up, rollout, .. } = self;
         start.is_empty()
@@ -141,7 +145,7 @@ impl Change {
             && rollout.is_same_record(&service.rollout)
     }
 
-    /// Return what the log takes of it at every feature level.
+    /// Return the part of the change that is written to the log at every feature level.
     pub fn to_step(&self, service: &ServiceRecord) -> ServiceStep {
         let is_changed = !self.rollout.is_same_record(&service.rollout);
         ServiceStep {
@@ -158,7 +162,7 @@ impl Change {
         }
     }
 
-    /// Give back what was granted: the change was not committed.
+    /// Release the change's grants, because it was not committed.
     pub fn undo(&self, service: &ServiceRecord, fleet: &mut Fleet) {
         release(service, self.starts(), fleet);
     }

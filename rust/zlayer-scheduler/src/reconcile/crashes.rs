@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use zlayer_core::time::MonoMs;
 
-/// Longest time between two restarts of a crash loop, milliseconds. Chosen: twice the longest default delay of a restart.
+/// Longest time between two restarts of a crash loop, milliseconds. This is twice the longest
+/// default delay of a restart.
 const APART_MS: u64 = 120_000;
 
-/// Time after a restart in a crash loop until the replica counts as recovered, milliseconds. Chosen.
+/// Time after a restart in a crash loop until the replica counts as recovered, milliseconds.
 const RECOVERED_MS: u64 = 10_000;
 
 /// The restarts that this leader has seen.

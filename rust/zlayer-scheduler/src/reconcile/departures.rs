@@ -1,4 +1,4 @@
-//! Which replicas of a service are on their way out.
+//! Finds the replicas of a service that are being stopped or replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use super::change::Change;
 use super::planted_bug::PlanBug;
 use super::slots::Plan;
 
-/// The replicas of a service that are on their way out.
+/// The replicas of a service that are being stopped or replaced.
 #[derive(Default)]
 pub(super) struct Departures<'a> {
     /// What they hold, by slot.
@@ -21,7 +21,8 @@ pub(super) struct Departures<'a> {
 }
 
 impl<'a> Departures<'a> {
-    /// Find them, with the change as it is so far. `renewed` are the slots that are about to get a new replica.
+    /// Find the departures, given the change so far. `renewed` are the slots that are about to get
+    /// a new replica.
     pub(super) fn of(plan: &Plan<'a>, change: &Change, renewed: &[u32]) -> Self {
         let Plan { service, view, .. } = *plan;
         let renewed: BTreeSet<u32> = renewed.iter().copied().collect();
@@ -65,7 +66,7 @@ impl<'a> Departures<'a> {
     }
 }
 
-/// Whether a stopping replica has outlived its time for that.
+/// Whether a stopping replica has exceeded its stop deadline.
 fn is_overdue(plan: &Plan<'_>, replica: &ReplicaRecord) -> bool {
     let Some(Stage::Stopping { since }) =
         plan.view.replicas.get(&replica.fence).map(|seen| seen.stage)

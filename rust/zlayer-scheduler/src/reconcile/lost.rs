@@ -38,7 +38,7 @@ impl<'a> Plan<'a> {
         replica.stopping && self.view.ended.contains(&replica.fence)
     }
 
-    /// Return the fences of such replicas.
+    /// Return the fences of the replicas that were asked to stop, and have ended.
     pub(super) fn stopped(&self) -> Vec<u64> {
         let stopped = self.service.replicas().filter(|(_, replica)| self.has_stopped(replica));
         stopped.map(|(_, replica)| replica.fence).collect()
@@ -67,11 +67,12 @@ impl<'a> Plan<'a> {
     /// When a replica on a lost node is due for replacement; none if its slot waits for the node.
     fn replace_at(&self, slot: u32, replica: &ReplicaRecord, loss: Loss) -> Option<MonoMs> {
         let spec = self.service.spec(replica.version).ok()?;
-        // An operator replaces its data, so what it may still write is given up anyway.
+        // An operator is replacing the replica's data, so anything that it may still write is
+        // discarded anyway.
         if !spec.singleton && (self.view.held.contains(&slot) || self.view.holds_shared(spec)) {
             return Some(loss.since);
         }
-        // No other node has its data, so it may as well run on.
+        // No other node has the replica's data, so it may as well keep running.
         if spec.kind == Kind::Service && self.keeps_volumes(replica) && !replica.stopping {
             return None;
         }
@@ -122,7 +123,7 @@ impl<'a> Plan<'a> {
                     || is_at_quota
                     || self.spec.place.max_per_zone != 0 && zone_of(*new_node) == zone_of(node)
             });
-            // Its worker has stopped it by now.
+            // A singleton's worker has stopped it by now.
             let is_singleton = self.service.spec(replica.version).is_ok_and(|own| own.singleton);
             let reason = match self.reason_to_retire(slot, &view) {
                 _ if collides || is_singleton => StopReason::Duplicate,
@@ -145,8 +146,8 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// Hold back the starts that would push a `due` replica out of its slot, which has room for two. If the slot's other replica is
-/// known not to serve, that makes room instead.
+/// Hold back the starts that would push a `due` replica out of its slot, which has room for two.
+/// If the slot's other replica is known not to serve, stop that replica to make room instead.
 pub(super) fn keep_room_for(
     due: &[(u32, &ReplicaRecord)],
     slots: &[SlotView],

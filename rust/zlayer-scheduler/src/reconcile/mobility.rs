@@ -32,7 +32,7 @@ pub(super) fn note_mobility(plan: &Plan<'_>, slots: &mut [SlotView], fleet: &mut
     failing.retain(|replica| !replica.is_healthy() || replica.exits.is_some_and(|e| e.is_loop()));
     let nodes = view.avoid.keys().copied().chain(failing.iter().map(|replica| replica.node));
     let closed = nodes.map(|node| (node, Avoid { failures: 0, retry_in_ms: 1 })).collect();
-    // They count towards the limit of their zones only until they have left.
+    // The failing replicas count towards the limit of their zones only until they have left.
     let gone = service.replicas_among(failing.iter().map(|replica| &replica.fence));
     let gone = gone.filter(|_| spec.place.max_per_zone != 0).map(|(_, replica)| Outgoing {
         demand: &spec.place,

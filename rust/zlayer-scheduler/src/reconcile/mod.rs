@@ -1,14 +1,16 @@
-//! From what a service wants and what is seen of it to the next change: the one place where services, rollouts and placement
-//! meet.
+//! Computes a service's next change from its desired and observed state. This is the one place
+//! where services, rollouts and placement meet.
 //!
-//! [`reconcile`] is asked whenever something about a service or the nodes changed. What it grants is held in the fleet at
-//! once, so that several services can be asked before anything is committed; [`Change::undo`] gives it back.
-//! A change with more starts than an entry takes is placed once, and committed in parts ([`Change::later`]).
+//! [`reconcile`] is called whenever something about a service or the nodes changed. Its grants are
+//! held in the fleet immediately, so that several services can be reconciled before anything is
+//! committed; [`Change::undo`] releases them. A change with more starts than an entry takes is
+//! placed once, and committed in parts ([`Change::later`]).
 //!
-//! * Every stop is asked of [`zlayer_core::rollout::Stops`], which keeps the service up.
+//! * Every stop is requested from [`zlayer_core::rollout::Stops`], which keeps the service up.
 //! * A replica on a lost node is replaced `lost_after` after the lease has ended; a singleton only once its worker has certainly
 //!   stopped it.
-//! * What serves on a draining node is replaced in the order and at the pace of an update; what does not serve stops at once.
+//! * A serving replica on a draining node is replaced in the order and at the pace of an update. A
+//!   replica that does not serve stops immediately.
 //! * A successor goes where a fresh placement would put it. If it needs what its predecessor holds there, the predecessor stops first.
 //! * A replica whose program fails only on its node goes to another one.
 //! * Nothing else that runs is moved.

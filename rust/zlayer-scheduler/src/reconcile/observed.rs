@@ -1,4 +1,4 @@
-//! What the leader sees.
+//! The leader's view of nodes and replicas.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,15 +17,16 @@ use super::crashes::Crashes;
 use super::planted_bug::PlantedBug;
 use super::reservations::Reservations;
 
-/// Least time for which a replica has to be healthy before its earlier exits are forgotten, milliseconds.
+/// Minimum time for which a replica has to be healthy before its earlier exits are forgotten,
+/// milliseconds.
 const GOOD_RUN_MS: u64 = 10_000;
 
 /// What the leader has seen of a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Observed {
-    /// When it was placed, or since when this leader leads.
+    /// When the replica was placed, or when this leader took over.
     pub placed: MonoMs,
-    /// Where it is in its life.
+    /// Lifecycle stage of the replica.
     pub stage: Stage,
 }
 
@@ -52,25 +53,27 @@ pub struct Unconfirmed {
 /// Stands for the node of replicas that must not start on any. No node has this id.
 const NOWHERE: NodeId = 0;
 
-/// What holds for the shared volumes of the service that is being decided on, by their names.
+/// State of the shared volumes of the service that is being decided on, by name.
 #[derive(Debug, Clone, Default)]
 pub struct SharedView {
-    /// Those whose users stop, and stay stopped, while they are copied.
+    /// Volumes whose users stop, and stay stopped, while they are copied.
     pub held: BTreeSet<String>,
-    /// Those that have no record, each with the node that is chosen for it; none if it must not be made now.
+    /// Volumes that have no record, each with the node that is chosen for it; none if it must not
+    /// be made now.
     pub new: BTreeMap<String, Option<NodeId>>,
 }
 
 /// What the leader sees of the fleet.
 #[derive(Debug, Clone, Default)]
 pub struct View {
-    /// Replicas by their fences. One that was not heard of starts.
+    /// Replicas by fence. A replica without a report counts as starting.
     pub replicas: BTreeMap<u64, Observed>,
     /// Fences of replicas of which no process is left, and none will be started.
     pub ended: BTreeSet<u64>,
     /// Replicas that do not run through no fault of their version, by fence.
     pub causes: BTreeMap<u64, Cause>,
-    /// Exits of replicas that were not followed by a good run, by fence. That may have come since: see [`View::exits_of`].
+    /// Exits of replicas that were not followed by a good run, by fence. A good run may have
+    /// happened since: see [`View::exits_of`].
     pub exits: BTreeMap<u64, Exits>,
     /// Fences of replicas that are being fetched or installed without a fault: their time to become healthy has not begun.
     pub preparing: BTreeSet<u64>,
@@ -82,13 +85,13 @@ pub struct View {
     pub crashes: Crashes,
     /// Nodes whose replicas can't be counted on.
     pub not_ready: BTreeSet<NodeId>,
-    /// Nodes without a lease, since it ended. The brake on expiries holds these back as well.
+    /// Nodes whose lease has ended. The mass-expiry brake delays these entries too.
     pub lost: BTreeMap<NodeId, Loss>,
     /// Nodes that an operator drains.
     pub draining: BTreeSet<NodeId>,
-    /// Nodes of these whose replicas stop at once.
+    /// Draining nodes whose replicas stop immediately.
     pub forced: BTreeSet<NodeId>,
-    /// Nodes of these whose drain waits for replicas that have no other place: `--keep-serving`.
+    /// Draining nodes that wait for replicas that have no other place: `--keep-serving`.
     pub keep_serving: BTreeSet<NodeId>,
     /// Nodes whose workers are shutting down.
     pub shutting_down: BTreeSet<NodeId>,
@@ -100,9 +103,9 @@ pub struct View {
     pub held: BTreeSet<u32>,
     /// Slots of the service that must not make new volumes: their data may be on some node already.
     pub withheld: BTreeSet<u32>,
-    /// What holds for the service's shared volumes.
+    /// State of the service's shared volumes.
     pub shared: SharedView,
-    /// Nodes on which this version of the service failed lately.
+    /// Nodes on which this version of the service failed recently.
     pub avoid: BTreeMap<NodeId, Avoid>,
     /// [`zlayer_core::state::State::first_service_since_restore`].
     pub first_service_since_restore: ServiceId,
@@ -110,13 +113,14 @@ pub struct View {
     pub unconfirmed: BTreeMap<NodeId, Unconfirmed>,
     /// Outcomes that were reported and may not be recorded yet, by the fence of their lane, in order of sequence numbers.
     pub outcomes: BTreeMap<u64, Vec<TaskOutcome>>,
-    /// Every server reads the histories of runs.
+    /// Whether every server can read the histories of runs.
     pub keeps_history: bool,
-    /// Every server reads the fields of [`zlayer_core::job::OWNERS_LEVEL`].
+    /// Whether every server can read the fields of [`zlayer_core::job::OWNERS_LEVEL`].
     pub has_owners_level: bool,
-    /// Every server reads the causes of stops, and [`zlayer_core::rollout::Rollout::forbids_gap`].
+    /// Whether every server can read the causes of stops, and
+    /// [`zlayer_core::rollout::Rollout::forbids_gap`].
     pub records_stops: bool,
-    /// Room that is kept for those that wait.
+    /// Capacity that is reserved for waiting runs and services.
     pub reservations: Reservations,
     /// What projects hold and may hold.
     pub quotas: Quotas,
@@ -165,8 +169,8 @@ impl View {
         self.shared.held.iter().any(|name| spec.shares(name))
     }
 
-    /// Whether a replica has to stop because a shared volume is being copied, or is on another node. In mode `static`, two parts
-    /// of a cut network may each have chosen one.
+    /// Whether a replica has to stop because a shared volume is being copied, or is on another
+    /// node. In mode `static`, two network partitions may each have chosen a node.
     pub(super) fn evicts(&self, service: &ServiceRecord, version: u64, node: NodeId) -> bool {
         service.spec(version).is_ok_and(|spec| {
             let mut recorded = self.volumes.shared(&service.name, spec.shared_volumes());

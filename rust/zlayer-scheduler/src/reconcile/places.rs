@@ -82,8 +82,8 @@ impl<'a> Places<'a> {
         self.make_room(&demand, &left, &succession);
     }
 
-    /// Whether a slot with a published port stays on its node, by whose address visitors know that. A failure there does not
-    /// move it while its predecessor serves them.
+    /// Whether a slot with a published port stays on its node, because clients reach the port at
+    /// that node's address. A failure there does not move the slot while its predecessor serves.
     fn keeps_port(
         &mut self,
         home: NodeId,
@@ -272,7 +272,7 @@ impl<'a> Places<'a> {
     /// Ask to stop a slot's replica so that its successor has room.
     fn stop_predecessor(&mut self, seeker: &Seeker<'_>) {
         let Plan { view, now, .. } = *self.plan;
-        // A paused rollout interrupts nothing that it had not begun.
+        // A paused rollout interrupts no slot whose update had not begun.
         if !self.change.rollout.is_begun(seeker.slot) || view.planted.is(PlanBug::PredecessorKept) {
             return;
         }
@@ -327,8 +327,8 @@ impl<'a> Places<'a> {
     }
 }
 
-/// The node that a slot belongs to, if it is bound to one. An empty slot without volumes is free once its node is removed or suits
-/// no more.
+/// The node that a slot belongs to, if it is bound to one. An empty slot without volumes is free
+/// once its node is removed or no longer suits it.
 pub(crate) fn node_of(
     service: &ServiceRecord,
     slot: u32,

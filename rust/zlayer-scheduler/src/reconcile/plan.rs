@@ -19,12 +19,14 @@ use super::places::Places;
 use super::slots::Plan;
 use super::vacant::set_aside_vacant;
 
-/// Decide the next change of a service. It is asked again once the change is in the state, or was undone.
+/// Decide the next change of a service. This is called again once the change is in the state, or
+/// was undone.
 pub fn reconcile(service: &ServiceRecord, fleet: &mut Fleet, view: &View, now: MonoMs) -> Change {
     decide(service, fleet, view, now, true)
 }
 
-/// As [`reconcile`], while some workers have yet to report: only what is right whatever they report.
+/// As [`reconcile`], while some workers have yet to report: make only changes that are correct
+/// whatever they report.
 ///
 /// Empty slots are filled unless an update is under way. The rollout stays where it is.
 pub fn reconcile_unheard(
@@ -75,7 +77,7 @@ fn decide(
             slot.replicas.retain(|replica| !fences.contains(&replica.fence));
         }
         let mut rest = service.without(&fences);
-        // If these find no place, the version is not to blame.
+        // If the lost slots find no place, the version is not to blame.
         for (slot, _) in due.iter().filter(|(slot, _)| !rest.slots.contains_key(slot)) {
             rest.rollout.postpone(*slot);
         }
@@ -86,7 +88,8 @@ fn decide(
         plan.forget_replaced(due, fleet, &mut stops, &mut change);
     }
 
-    // What has ended by itself needs no stop. A singleton gets one: its worker may lose its memory, and start it again.
+    // A replica that has already ended needs no stop. A singleton still gets one, because its
+    // worker may lose its state and start it again.
     let is_singleton = service.versions.values().any(|known| known.spec.singleton);
     let needs_none = |fence: &&u64| !is_singleton && view.ended.contains(fence);
     let (ended, stop) = change.stop.iter().partition(needs_none);
@@ -162,7 +165,8 @@ fn advance(
     for (slot, version) in starts {
         wanted.entry(version).or_default().push(slot);
     }
-    // The target first: room that a predecessor has left is its successor's.
+    // Place the target first, because capacity that a predecessor has freed belongs to its
+    // successor.
     let target = wanted.remove_entry(&change.rollout.target());
     for (version, slots) in target.into_iter().chain(wanted) {
         Places { plan, fleet, stops, change }.find(version, &slots);
@@ -188,7 +192,8 @@ fn has_one_version(service: &ServiceRecord) -> bool {
     }
 }
 
-/// Return the declared policy, with the order and the time to stop that hold for the present replicas.
+/// Return the declared policy, with the order and the time to stop that apply to the present
+/// replicas.
 fn update_policy(plan: &Plan<'_>) -> UpdatePolicy {
     let stopping = plan.service.replicas().filter(|(_, replica)| replica.stopping);
     let stop_within_ms = stopping.map(|(_, replica)| stop_within_ms(plan, replica)).max();

@@ -36,7 +36,7 @@ pub enum PlanBug {
     FoundVolumeIgnored,
     /// The log never learns that a volume was made.
     MadeVolumeForgotten,
-    /// A job is not looked at when a back-off ends.
+    /// A job is not reconciled when a back-off ends.
     BackOffUnwatched,
     /// Runs and versions start without waiting for their needs.
     NeedsIgnored,

@@ -22,7 +22,7 @@ pub fn rebalance(
     if spec.kind != Kind::Service || demand.affinity != Affinity::Spread || spec.is_pinned() {
         return Vec::new();
     }
-    // Those of other versions are replaced anyway.
+    // Replicas of other versions are replaced anyway.
     let may_move = |replica: &&ReplicaRecord| {
         !replica.stopping && !replica.leaving && replica.version == service.rollout.target()
     };

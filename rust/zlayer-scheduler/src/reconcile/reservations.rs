@@ -1,4 +1,4 @@
-//! Room and quota that are kept for runs and services that wait.
+//! Capacity and quota that are reserved for waiting runs and services.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,8 +9,8 @@ use zlayer_core::resources::ServiceId;
 use zlayer_core::service::ServiceRecord;
 use zlayer_core::time::UnixMs;
 
-/// A position in the queue for room; the lowest comes first. Services come before all runs, and those go by priority, then by their
-/// turn in the last reservations, then by age.
+/// A position in the queue for room; the lowest comes first. Services come before all runs, and
+/// runs are ordered by priority, then by their turn in the last reservations, then by age.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct QueuePosition {
     priority: Option<Reverse<i32>>,
@@ -46,18 +46,20 @@ pub(crate) struct Claim {
     pub(crate) turn: usize,
     /// Number of lanes that it may start.
     pub(crate) lanes: u32,
-    /// The node of each of them that does not wait for quota.
+    /// The node of each of those lanes that does not wait for quota.
     pub(crate) nodes: Vec<NodeId>,
-    /// Those of `nodes` where another lane still has the room, while what is free there belongs to a larger run.
+    /// The entries of `nodes` where another lane still holds the capacity, while the free capacity
+    /// there is reserved for a larger run.
     pub(crate) occupied: Vec<NodeId>,
 }
 
-/// What those that wait will get, once the lanes that come later in the queue have finished their tasks.
+/// What waiting runs and services will get, once the lanes that come later in the queue have
+/// finished their tasks.
 #[derive(Debug, Clone, Default)]
 pub struct Reservations {
-    /// For each node with room that somebody waits for, the first who does, and its name.
+    /// For each node with reserved capacity: the queue position and name of the first waiter.
     pub holders: BTreeMap<NodeId, (QueuePosition, String)>,
-    /// The same for the quota of each project.
+    /// For each project with reserved quota: the queue position and name of the first waiter.
     pub(crate) quota_holders: BTreeMap<String, (QueuePosition, String)>,
     /// By job and run.
     pub(crate) claims: BTreeMap<(ServiceId, u64), Claim>,
@@ -68,14 +70,16 @@ pub struct Reservations {
 }
 
 impl Reservations {
-    /// Return the nodes that are reserved for somebody ahead of this position, each with that one's name.
+    /// Return the nodes that are reserved for a waiter ahead of this position, each with the
+    /// waiter's name.
     pub fn ahead_of(&self, position: QueuePosition) -> impl Iterator<Item = (NodeId, &str)> {
         let position = self.with_turn(position);
         let holders = self.holders.iter().filter(move |(_, (holder, _))| *holder < position);
         holders.map(|(node, (_, name))| (*node, name.as_str()))
     }
 
-    /// Return the name of one ahead of this position for whom quota is kept in the project of the job `name`.
+    /// Return the name of a waiter ahead of this position that has reserved quota in the project of
+    /// the job `name`.
     pub(crate) fn ahead_for_quota(&self, name: &str, position: QueuePosition) -> Option<&str> {
         let (holder, name) = self.quota_holders.get(project_of(name))?;
         (*holder < self.with_turn(position)).then_some(name)
@@ -117,7 +121,7 @@ impl Reservations {
         self.with_turn(position)
     }
 
-    /// Reserve more lanes for one that has had its turn, and these nodes for them.
+    /// Reserve more lanes, and these nodes for them, for a waiter that has had its turn.
     pub(crate) fn add(
         &mut self,
         position: QueuePosition,

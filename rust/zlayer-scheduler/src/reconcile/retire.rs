@@ -24,7 +24,8 @@ impl Plan<'_> {
     pub(super) fn stop_policy(&self, replicas: u32) -> StopPolicy {
         let Plan { service, spec, view, .. } = *self;
         let parallel = spec.update.parallel.max(1);
-        // A release lowers the number in an entry of its own, and a `per_node` service has none: the slots show the former one.
+        // A release lowers the replica count in a separate entry, and a `per_node` service has no
+        // count, so infer the former count from the slots.
         let mut live = service
             .slots
             .iter()
@@ -93,7 +94,8 @@ impl Plan<'_> {
         is_useless.then_some(StopReason::Superseded)
     }
 
-    /// Ask to stop the replicas for which `reason` returns one, and mark those that do stop.
+    /// Request a stop for each replica for which `reason` returns one, and mark the replicas whose
+    /// stop is granted.
     pub(super) fn retire(
         &self,
         slots: &mut [SlotView],

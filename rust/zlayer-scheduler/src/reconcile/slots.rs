@@ -16,10 +16,10 @@ use super::change::Change;
 use super::observed::View;
 use super::planted_bug::PlanBug;
 
-/// What one decision about a service is made from.
+/// The inputs of one decision about a service.
 pub(super) struct Plan<'a> {
     pub(super) service: &'a ServiceRecord,
-    /// Of the version that slots are brought to.
+    /// Spec of the rollout's target version.
     pub(super) spec: &'a Spec,
     pub(super) view: &'a View,
     pub(super) now: MonoMs,
@@ -118,8 +118,9 @@ impl Plan<'_> {
         Some(exits).filter(|_| !self.view.planted.is(PlanBug::ExitsIgnored))
     }
 
-    /// How far a replica's worker has prepared the target. There is nothing to wait for if the replica does not serve, or if
-    /// its successor goes to another node. One with volumes serves on until its node would take the successor.
+    /// How far a replica's worker has prepared the target. There is nothing to wait for if the
+    /// replica does not serve, or if its successor goes to another node. A replica with volumes
+    /// keeps serving until its node would take the successor.
     fn successor_of(&self, replica: &ReplicaRecord, fleet: &Fleet) -> Preparation {
         let is_barred = self.keeps_volumes(replica)
             && replica.version != self.service.rollout.target()
@@ -160,7 +161,7 @@ impl Plan<'_> {
             && fleet.suits(node, &self.view.demand(self.service, self.spec))
     }
 
-    /// Name the volumes as the reason of a wait, where they are.
+    /// Report a wait as caused by volumes, where they are the cause.
     pub(super) fn explained(&self, wait: Wait, fleet: &Fleet) -> Wait {
         match wait.what {
             WaitFor::Preparation { slot, node }
@@ -177,7 +178,7 @@ impl Plan<'_> {
     pub(super) fn leaves(&self, replica: &ReplicaRecord) -> bool {
         let node = &replica.grant.node;
         let is_unwanted = if self.keeps_volumes(replica) {
-            // It could only stop, so it holds up an ordinary drain.
+            // A replica with volumes cannot move, only stop, so it blocks an ordinary drain.
             self.view.forced.contains(node) || self.view.shutting_down.contains(node)
         } else {
             replica.leaving || self.view.draining.contains(node) && !self.is_restarting(replica)

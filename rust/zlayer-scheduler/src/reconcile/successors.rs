@@ -1,4 +1,4 @@
-//! Where the successor of a replica could start once that has stopped.
+//! Where the successor of a replica could start once the replica has stopped.
 //!
 //! A cordon or a drain keeps new slots away. A slot that the cluster itself stops for a version, a secret or a copy is not new,
 //! nor is a slot that went down with its node: such a slot may start on its node again if it has no other place.
@@ -66,7 +66,7 @@ impl Plan<'_> {
         }
     }
 
-    /// Whether a node is closed to new slots, and would take one of its own back.
+    /// Whether a node is closed to new slots, but would take back a slot that ran there.
     pub(super) fn takes_back(&self, node: NodeId, fleet: &Fleet) -> bool {
         self.view.records_stops
             && match fleet.availability(node) {

@@ -42,7 +42,7 @@ pub(super) fn set_aside_vacant(
         };
         vacant.extend(empty.iter().copied().filter(waits));
         empty.retain(|slot| !vacant.contains(slot));
-        // Room that ending replicas leave is first for the slots that have no others.
+        // Capacity that ending replicas free goes first to the slots that have no other replica.
         let Departures { outgoing, .. } = Departures::of(plan, change, &[]);
         let is_ending = |(slot, own): (&u32, &Vec<Outgoing<'_>>)| {
             *slot < service.wanted

@@ -11,11 +11,11 @@ use super::health::HealthState::{Degraded, Down, Failed, Stopped, Unknown, Updat
 use super::health::{HealthState, Verdict};
 use crate::scheduling::{FleetState, Planner, ReplicaCause};
 
-/// Time for which a replica has to be healthy outside an update, milliseconds. Chosen: most programs that can't start fail
-/// within it.
+/// Time for which a replica has to be healthy outside an update, milliseconds. Most programs that
+/// can't start fail within it.
 const FIRST_RUN_MS: u64 = 2_000;
 
-/// The same after a restart. Chosen.
+/// Time for which a replica has to be healthy after it was restarted, in milliseconds.
 const RESTARTED_MS: u64 = 10_000;
 
 /// A replica that a reason can name.
@@ -32,9 +32,9 @@ pub struct ReplicaRef {
 /// What the leader knows of a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServiceFacts {
-    /// Whether it is to run.
+    /// Whether the service should run.
     pub intent: Intent,
-    /// Where its rollout is.
+    /// Phase of the rollout.
     pub phase: Phase,
     /// An operator has paused its rollout.
     pub paused: bool,
@@ -44,11 +44,12 @@ pub struct ServiceFacts {
     pub waiting: Option<(Box<WaitingVersion>, bool)>,
     /// Slots that an update may take away at a time.
     pub parallel: usize,
-    /// Slots that it shall have.
+    /// Desired number of slots.
     pub wanted: usize,
     /// Wanted slots with a replica that is known to be healthy, and does not keep crashing.
     pub serving: usize,
-    /// Slots beyond the wanted ones that serve: after scaling down, they stay until a wanted one does.
+    /// Slots beyond the wanted ones that serve: after scaling down, they stay until a wanted slot
+    /// serves.
     pub surplus: usize,
     /// Other slots with a replica whose worker is out of contact.
     pub unsure: usize,
@@ -74,14 +75,14 @@ pub struct ServiceFacts {
     pub done_in_ms: Option<u64>,
 }
 
-/// What a replica does for its slot. Best first.
+/// What a replica contributes to its slot. Best first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Standing {
     Serving,
     Unsure,
     Failing,
     Lost,
-    /// It is stopping, starts anew, or is late with its start.
+    /// The replica is stopping, restarting, or late with its start.
     Absent,
     Starting,
 }
@@ -120,7 +121,7 @@ impl ServiceFacts {
         let start_ms = spec.map_or(0, |spec| spec.update.healthy_within_ms);
         facts.count_slots(fleet, service, is_counted, (now, start_ms));
         if memory.is_none() {
-            // Nobody has looked for room yet.
+            // The planner has not tried to place this service yet.
             let filled = service.slots.range(..service.wanted).count();
             let empty = if is_counted { wanted - filled } else { usize::from(wanted == 0) };
             facts.unsure += empty;
@@ -131,7 +132,8 @@ impl ServiceFacts {
         facts
     }
 
-    /// Hold no rollback against a service that has only returned with its application: the release has failed, and says so.
+    /// Do not count a rollback against a service that was only rolled back with its application.
+    /// The release already reports that failure.
     pub fn excuse_return(&mut self, state: &State, service: &ServiceRecord) {
         if self.phase == Phase::RolledBack
             && state.application_of(service).is_some_and(|app| app.took_back(service))
@@ -140,7 +142,8 @@ impl ServiceFacts {
         }
     }
 
-    /// Find out whether it can ever fit. That may look at every node, and changes only the reason.
+    /// Determine whether the service can ever fit. This may scan every node, and affects only the
+    /// verdict's reason.
     pub fn check_fit(&mut self, fleet: &FleetState, service: &ServiceRecord) {
         let Ok(spec) = service.spec(service.rollout.target()) else { return };
         let needed = if spec.kind == Kind::Service { service.wanted } else { 1 };
@@ -148,7 +151,8 @@ impl ServiceFacts {
             && !fleet.fleet.could_ever_hold(&fleet.view.demand(service, spec), needed);
     }
 
-    /// Count the wanted slots by the best that their replicas do. `start_ms` is the time that a start may take.
+    /// Count the wanted slots by the best standing of their replicas. `start_ms` is the time that a
+    /// start may take.
     fn count_slots(
         &mut self,
         fleet: &FleetState,
@@ -233,7 +237,7 @@ impl ServiceFacts {
                     _ if fleet.serving(replica, now) == Serving::Unknown => {}
                     Some(Stage::Healthy { since }) => {
                         is_ready = true;
-                        // Without a probe it is healthy until it crashes.
+                        // Without a probe, a replica counts as healthy until it crashes.
                         let is_first = restarts(fleet, replica) == 0;
                         let needed = if is_first { FIRST_RUN_MS } else { RESTARTED_MS };
                         left_ms = left_ms.max(needed.saturating_sub(now.since(since)));
@@ -243,7 +247,8 @@ impl ServiceFacts {
             }
             ready += usize::from(is_ready);
         }
-        // Without waits, all have been healthy for `update.healthy_for`, however short that is.
+        // Without waits, all replicas have been healthy for `update.healthy_for`, however short
+        // that is.
         (ready >= self.wanted).then_some(if has_waits { left_ms } else { 0 })
     }
 
@@ -258,7 +263,7 @@ impl ServiceFacts {
         let waiting = self.waiting.as_ref().map(|(one, first)| (one.needs.failure(), *first));
         let (health, alarm) = match (self.health(), waiting) {
             (_, Some((Some(_), true))) => (Down, true),
-            // As after a rollback, the version before it serves in full.
+            // As after a rollback, the previous version is fully serving.
             ((_, false), Some((Some(_), false))) => (Failed, false),
             ((_, false), Some((None, _))) | (_, Some((None, true))) => (Updating, false),
             (own, _) => own,
@@ -305,7 +310,7 @@ impl ServiceFacts {
         } else if is_updating || missing > 0 {
             (Updating, false)
         } else if self.phase == Phase::RolledBack {
-            // It serves in full, and an operator may have asked for it.
+            // The service is fully serving, and an operator may have requested the rollback.
             (Failed, false)
         } else {
             (HealthState::Ok, false)
@@ -327,7 +332,7 @@ impl ServiceFacts {
         parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
     }
 
-    /// Say in a few words, which follow its name, why it is an alarm.
+    /// Return a few words, to follow the service's name, that say why it is an alarm.
     pub(super) fn headline(&self, health: HealthState) -> String {
         match health {
             Down => format!("is down ({})", self.figures()),

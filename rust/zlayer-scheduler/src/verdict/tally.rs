@@ -1,4 +1,5 @@
-//! The counts of each service, kept until something of it changes: a listing then costs its services, not their replicas.
+//! A cache of each service's replica counts, so that the cost of a listing depends on the number
+//! of services, not of replicas.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use zlayer_core::time::MonoMs;
 use super::service::ServiceFacts;
 use crate::scheduling::{FleetState, Planner};
 
-/// Tallies of removed services that may be kept beyond as many as there are services.
+/// The cache is pruned once it has this many more entries than twice the number of services.
 const REMOVED_MAX: usize = 100;
 
 /// All that a listing needs of a service's replicas.
@@ -35,7 +36,7 @@ impl Tally {
         }
     }
 
-    /// Whether time alone can't change it.
+    /// Whether the tally can be cached, because time alone can't change it.
     fn lasts(&self, fleet: &FleetState, service: &ServiceRecord, now: MonoMs) -> bool {
         let may_change = |one: &ReplicaRecord| {
             stage(fleet, one) == Stage::Starting || fleet.view.crashes.is_looping(one.fence, now)

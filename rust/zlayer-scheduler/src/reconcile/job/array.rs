@@ -13,14 +13,15 @@ use crate::reconcile::planted_bug::PlanBug;
 use super::lanes::RunPlan;
 use super::ready::{Alternatives, Ready};
 
-/// Work that a lane gets ahead, microseconds. Chosen: several reports of its worker, and little to take back.
+/// Amount of work that is prefetched to a lane, in microseconds. It covers several reports of the
+/// worker, and is little to take back.
 const AHEAD_MICROS: u64 = 500_000;
 
 /// Time between two replacements of busy lanes for the sake of retries, milliseconds for each former lane of the run. It grows,
 /// because a run can find the output of only so many lanes.
 const REPLACE_EVERY_MS: u64 = 1_000;
 
-/// Most searches of one decision that find no room for a retry.
+/// Maximum number of searches of one decision that find no room for a retry.
 const SEARCHES_MAX: usize = 16;
 
 /// A lane that may get more tasks.
@@ -30,7 +31,7 @@ struct OpenLane<'a> {
     /// None for one that this change starts.
     replica: Option<&'a ReplicaRecord>,
     tasks: u32,
-    /// Tasks that it has ahead, and that an idle lane could take over.
+    /// Number of prefetched tasks that an idle lane could take over.
     movable: u32,
     can_recall: bool,
 }
@@ -95,7 +96,8 @@ impl<'a> RunPlan<'a> {
             && !self.fleet.is_passed_over(node, self.demand)
     }
 
-    /// Wind down the lanes that must get no further task. Return the others, and the number of those that still have tasks.
+    /// Wind down the lanes that must get no further task. Return the lanes that stay open, and the
+    /// number of closing lanes that still have tasks.
     fn sort_lanes(
         &mut self,
         alternatives: &Alternatives,
@@ -138,7 +140,7 @@ impl<'a> RunPlan<'a> {
             && !view.planted.is(PlanBug::UnusedLanesYield)
     }
 
-    /// Stop a lane if it is idle, and else have it give back what it has not started.
+    /// Stop a lane if it is idle; otherwise recall the tasks that it has not started.
     fn close(&mut self, lane: &OpenLane<'_>) {
         match lane.replica {
             Some(replica) if lane.tasks == 0 => self.stop_idle(replica),
@@ -182,7 +184,7 @@ impl<'a> RunPlan<'a> {
                 at += 1;
                 continue;
             }
-            // If the first one gets a lane on another node, the others wait for that.
+            // If the first task gets a lane on another node, the other tasks wait for that lane.
             let most = if retry.would_wait && !waits { 1 } else { limit - open.len() as u32 };
             let grants = self.place(retry.tasks.count.min(most), &failed_on, waits);
             match (grants.is_empty(), waits) {
@@ -200,8 +202,8 @@ impl<'a> RunPlan<'a> {
         ready.retries.retain(|retry| retry.tasks.count > 0);
     }
 
-    /// Close one lane if a retry fits none of them, so that a lane with a higher fence can follow. Return whether a place has to
-    /// stay free for that one.
+    /// Close one lane if a retry fits none of them, so that a lane with a higher fence can follow.
+    /// Return whether a place has to stay free for the new lane.
     fn replace_a_lane(
         &mut self,
         open: &mut Vec<OpenLane<'a>>,
@@ -224,7 +226,7 @@ impl<'a> RunPlan<'a> {
         let age_ms = seen.map_or(0, |seen| self.around.now.since(seen.placed));
         let former = self.run.traces.len().saturating_sub(lanes().count()) as u64;
         let allowed = open.iter().enumerate().filter(|(_, lane)| retry.allows(lane.node));
-        // Each decision picks the same one, until its task has ended.
+        // Each decision picks the same lane, until that lane's task has ended.
         match allowed.min_by_key(|(_, lane)| (lane.tasks > 0, lane.place().1)) {
             Some((at, _)) if age_ms >= former * REPLACE_EVERY_MS => {
                 let mut lane = open.remove(at);
@@ -237,7 +239,8 @@ impl<'a> RunPlan<'a> {
         }
     }
 
-    /// Stop the idle lanes that could run a retry but for their fence; return their number.
+    /// Stop the idle lanes that could run a retry except that their fence is too low; return their
+    /// number.
     fn replace_idle_lanes(&mut self, open: &mut Vec<OpenLane<'a>>, ready: &Ready) -> u32 {
         let (most, mut stopped) = (ready.retry_count(), 0);
         open.retain(|lane| {
@@ -259,9 +262,10 @@ impl<'a> RunPlan<'a> {
         let full = 1 + ahead.clamp(1, u64::from(LANE_TASKS_MAX - 1)) as u32;
         let left = ready.retry_count() + ready.other_count();
         let share = left.checked_div(open.len() as u32).unwrap_or(0);
-        // An entry that is made anyway fills up all of them.
+        // If an entry is written anyway, fill up all lanes.
         let is_free = !self.step.outcomes.is_empty();
-        // A node on which everything fails at once would otherwise take most tasks before it can be blamed.
+        // A node on which everything fails immediately would otherwise take most tasks before it
+        // can be blamed.
         let history = self.history();
         let has_trouble = |node| history.is_some_and(|one| one.troubles.contains_key(&node));
         let is_any_sound = open.iter().any(|lane| !has_trouble(lane.node));
@@ -277,7 +281,8 @@ impl<'a> RunPlan<'a> {
         }
     }
 
-    /// Find work for idle lanes among what others have not started, and stop those for which there is none.
+    /// Recall unstarted tasks from other lanes for the idle lanes, and stop the idle lanes for
+    /// which there is no work.
     fn balance(&mut self, open: &[OpenLane<'_>]) {
         let idle = open.iter().filter(|lane| lane.tasks == 0);
         if idle.clone().next().is_none() {

@@ -10,7 +10,8 @@ use zlayer_core::names::qualified::{DEFAULT, project_of};
 use zlayer_core::service::ServiceRecord;
 use zlayer_core::time::UnixMs;
 
-/// Owners whose last run is kept whatever its age, the most recent first. It bounds a job that ever new tokens run.
+/// Maximum number of owners, the most recent first, whose last run is kept whatever its age. This
+/// bounds a job that is run by ever more tokens.
 const OWNERS_MAX: usize = 100;
 
 /// The newer runs of one owner.
@@ -20,7 +21,8 @@ struct Newer {
     failed: u32,
 }
 
-/// Note in the step what is too old to keep; return when the next thing will be. `newest` is what the newest version declares.
+/// Add the expired runs to the step, and return when the next run expires. `newest` is the job
+/// spec of the newest version.
 pub(super) fn expire<'a>(
     service: &'a ServiceRecord,
     job: &'a JobRecord,
@@ -36,7 +38,8 @@ pub(super) fn expire<'a>(
         let plain = UnixMs(run.ended_ms?.0.saturating_add(spec_of(run).keep_for_ms));
         Some(plain).max(service.results_kept_until(run))
     };
-    // A one-off command goes with its last run, unless it has taken the name of a colleague's lasting job.
+    // A one-off command is removed with its last run, unless it has taken the name of a colleague's
+    // permanent job.
     let is_lasting = |number: &u64| {
         let run = &job.runs[number];
         !spec_of(run).temporary && service.owner_of(run) != service.target_owner()

@@ -12,7 +12,8 @@ use crate::reconcile::planted_bug::PlanBug;
 use super::lanes::RunPlan;
 
 impl RunPlan<'_> {
-    /// Decide about the run; return the number of lanes that it waits for. Between two attempts it keeps its claim to them.
+    /// Decide about the run; return the number of lanes that it waits for. Between two attempts the
+    /// gang keeps its claim to those lanes.
     pub(super) fn plan_gang(&mut self) -> u32 {
         let (service, run, planted) = (self.service, self.run, self.around.view.planted);
         let lanes: Vec<_> = service.lanes_of(self.number).collect();

@@ -16,7 +16,7 @@ use crate::reconcile::observed::View;
 use crate::reconcile::planted_bug::PlanBug;
 use crate::reconcile::reservations::QueuePosition;
 
-/// What a decision about a job needs beside the job and the fleet.
+/// What a decision about a job needs besides the job and the fleet.
 #[derive(Clone, Copy)]
 pub struct Surroundings<'a> {
     /// What was seen of nodes and lanes.
@@ -25,7 +25,7 @@ pub struct Surroundings<'a> {
     pub now: MonoMs,
     /// The cluster's time.
     pub time: UnixMs,
-    /// Whether the servers have yet to agree on it.
+    /// Whether the servers have yet to agree on the time.
     pub is_time_open: bool,
     /// Whether the job's schedule must start no runs.
     pub is_suspended: bool,
@@ -33,7 +33,7 @@ pub struct Surroundings<'a> {
     pub records: &'a BTreeMap<ServiceId, Arc<ServiceRecord>>,
     /// Returns the IP address of a node.
     pub address_of: &'a dyn Fn(NodeId) -> String,
-    /// Returns what the worker said last of the lane with a fence.
+    /// Returns the worker's latest detail for the lane with a fence.
     pub detail_of: &'a dyn Fn(u64) -> String,
 }
 
@@ -121,7 +121,7 @@ impl<'a> RunPlan<'a> {
         allowed.min(claimed.saturating_sub(started as u32))
     }
 
-    /// Start a lane in the lowest free slot, and return that.
+    /// Start a lane in the lowest free slot, and return the slot.
     pub(super) fn start(&mut self, grant: Allocation, gang: Option<GangMember>) -> u32 {
         let from = self.change.start.last().map_or(0, |last| last.slot + 1);
         let slot = (from..u32::MAX).find(|slot| !self.service.slots.contains_key(slot));
@@ -131,7 +131,7 @@ impl<'a> RunPlan<'a> {
         slot
     }
 
-    /// Stop a lane, unless it was told so already.
+    /// Stop a lane, unless it was already told to stop.
     pub(super) fn stop(&mut self, replica: &ReplicaRecord, cause: StopCause) {
         if !replica.stopping {
             self.change.add_stop(replica.fence, cause);

@@ -4,9 +4,9 @@
 //! * While a lane is idle and nothing is left to hand out, the others give back what they have not started.
 //! * A lane closes when its node drains, or when a run that is ahead in the queue needs its room. Its task is not stopped,
 //!   unless it is preempted.
-//! * A task that starts again goes to a lane with a higher fence, and to another node if it has failed. If no lane will do, one is
-//!   replaced.
-//! * A node on which a run only fails gets no more of it, unless it is the last.
+//! * A task that starts again goes to a lane with a higher fence, and to another node if it has
+//!   failed. If no lane qualifies, one is replaced.
+//! * A node on which a run's tasks only fail gets no more of them, unless it is the last node.
 //! * A gang is placed whole or not at all.
 
 mod array;

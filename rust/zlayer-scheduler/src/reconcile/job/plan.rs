@@ -17,7 +17,8 @@ use super::lanes::{RunPlan, Surroundings};
 use super::ready::end_of_wait;
 use super::{calendar, expiry};
 
-/// Outcomes from which on further lanes wait for the next change. Chosen: an entry of the log stays below a megabyte.
+/// Number of outcomes at which the remaining lanes wait for the next change, so that a log entry
+/// stays below a megabyte.
 const OUTCOMES_MAX: usize = 2_000;
 
 /// Decide the next change of a job. It follows the order in which [`ServiceRecord::take_step`] applies it, on a copy.
@@ -166,7 +167,7 @@ fn collect_outcomes(
         }
     }
     for fence in &change.give_up {
-        // It was just listed, so it is there.
+        // The lane was just listed, so this cannot fail.
         let _ = after.ended(*fence);
     }
 }

@@ -16,9 +16,9 @@ pub(super) struct Retry {
     /// Fence of their last attempt.
     fence: u64,
     pub(super) failed_on: Vec<NodeId>,
-    /// They would still wait for a lane on another node.
+    /// The tasks are still within the time in which they wait for a lane on another node.
     pub(super) would_wait: bool,
-    /// The run has such a lane, so they don't go to those nodes yet.
+    /// The run has a lane on another node, so the tasks do not go to the nodes in `failed_on` yet.
     pub(super) waits_for_others: bool,
 }
 
@@ -48,7 +48,7 @@ impl Alternatives {
         self.time < end_of_wait(past) && (self.frees_room || self.nodes.iter().any(is_untried))
     }
 
-    /// Return how many of the tasks that a lane has ahead could go to any new lane.
+    /// Return how many of the tasks prefetched by a lane could go to any new lane.
     pub(super) fn movable(&self, lane: &Lane, pasts: &Pasts) -> u32 {
         let running = lane.tasks.first().map(|range| range.first);
         let ranges = lane.tasks.iter().flat_map(|range| pasts.split(range.tasks()));
@@ -114,7 +114,7 @@ impl Ready {
         Some(taken)
     }
 
-    /// Take up to `most` consecutive tasks of the others.
+    /// Take up to `most` consecutive tasks that are not retries.
     pub(super) fn take_others(&mut self, most: u32) -> Option<Tasks> {
         let taken = self.others.front_mut()?.take(most);
         if self.others[0].count == 0 {
