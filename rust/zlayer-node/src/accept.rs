@@ -18,10 +18,10 @@ use crate::error::NodeError;
 use crate::inherited::ForkEntry;
 use crate::port_metrics::PortMetrics;
 
-/// Connections that the kernel holds before they are accepted. Chosen: a fleet that reconnects at once.
+/// Connections that the kernel queues before they are accepted: enough for a fleet that reconnects all at once.
 const BACKLOG: i32 = 4096;
 
-/// Pause after the system ran out of descriptors or memory. Chosen: long enough for some to be closed.
+/// Pause after the system ran out of descriptors or memory, long enough for some to be freed.
 const SHORTAGE_PAUSE: Duration = Duration::from_millis(100);
 
 /// Bound sockets that listen, one for each address, before they are registered with a runtime. A forked child closes them.
@@ -31,19 +31,20 @@ pub(crate) struct BoundListener {
     address: SocketAddr,
 }
 
-/// Reason of a refusal for want of descriptors.
+/// The metric label for a connection that is rejected for lack of descriptors.
 const NO_DESCRIPTORS: &str = "no_descriptors";
 
 /// Listening sockets that survive a shortage of descriptors.
 pub(crate) struct Listener {
     /// Each fork entry is dropped before its socket is.
     sockets: Vec<(ForkEntry, tokio::net::TcpListener)>,
-    /// Closed for a moment when descriptors run out, so that a waiting connection is closed and does not hang.
+    /// A spare descriptor. It is closed briefly when descriptors run out, so that a waiting connection can be accepted
+    /// and closed instead of hanging.
     reserve: Option<File>,
 }
 
-/// Bind and listen on `host:port`: on all addresses of a name that this machine has. With port 0 on the first one alone, whose
-/// port the others may not have free.
+/// Bind and listen on `host:port`: on all addresses of a name that this machine has. With port 0, only the first
+/// address is bound, since the chosen port may not be free on the others.
 ///
 /// # Errors
 /// [`NodeError::Option`] for a name that can't be resolved, [`NodeError::Io`] when an address can't be bound.
@@ -92,7 +93,7 @@ fn is_absent(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::ADDRNOTAVAIL | Errno::AFNOSUPPORT))
 }
 
-/// Register a socket with a runtime, which says from then on when it is ready. It may be used on any other.
+/// Register a socket with a runtime, which then reports its readiness. The socket may be used on any other runtime.
 ///
 /// # Errors
 /// The operating system's error.
@@ -124,7 +125,7 @@ impl Listener {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<(tokio::net::TcpStream, SocketAddr)>> {
-        // Another one is asked first each time: a busy one does not keep the others waiting.
+        // Rotate the sockets, so that a busy one does not starve the others.
         self.sockets.rotate_left(1);
         let mut polled = self.sockets.iter().map(|(_, socket)| socket.poll_accept(cx));
         polled.find(Poll::is_ready).unwrap_or(Poll::Pending)
@@ -134,7 +135,7 @@ impl Listener {
     /// that would take one of the reserved descriptors; both are counted in `metrics`.
     pub(crate) async fn accept(&mut self, metrics: &PortMetrics) -> (TcpStream, SocketAddr) {
         loop {
-            // Taken off this runtime again: the socket will be served on another thread.
+            // Deregister the socket from this runtime: it will be served on another thread.
             let accepted = match poll_fn(|cx| self.poll_accept(cx)).await {
                 Ok((stream, address)) => stream.into_std().map(|stream| (stream, address)),
                 Err(error) => Err(error),

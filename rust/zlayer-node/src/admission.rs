@@ -1,7 +1,7 @@
-//! Admission of connections that have not shown who they are, on a port that anybody can reach.
+//! Admission control for unauthenticated connections on a public port.
 //!
-//! A new connection is admitted always. At a limit, the oldest other one is closed in its favour: whoever is honest is
-//! through within milliseconds, so those who only hold places are the ones that go.
+//! A new connection is always admitted. At a limit, the oldest connection is closed instead. An honest peer finishes
+//! within milliseconds, so this evicts the peers that only occupy slots.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
@@ -9,9 +9,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::oneshot;
 
-/// Reason of a close: the connection's source had as many as one source may have.
+/// Reason for an eviction: the connection's source has reached the limit per source.
 pub(crate) const SOURCE_LIMIT: &str = "source_limit";
-/// Reason of a close: the port had as many as it may have, and the connection's source the most of them.
+/// Reason for an eviction: the port has reached its limit, and the connection's source has the most connections.
 pub(crate) const PORT_LIMIT: &str = "port_limit";
 
 /// Return the address by which connections are counted: an IPv6 host has any number of addresses in its /64.
@@ -24,7 +24,7 @@ pub(crate) fn source_of(address: IpAddr) -> IpAddr {
     }
 }
 
-/// Places for connections of one kind, in all and per source.
+/// Slots for connections of one kind, limited in total and per source.
 #[derive(Debug)]
 pub(crate) struct Admission {
     total_max: usize,
@@ -40,7 +40,7 @@ struct Open {
     by_source: HashMap<IpAddr, BTreeMap<u64, oneshot::Sender<&'static str>>>,
 }
 
-/// The place of one connection; dropping it frees the place.
+/// The slot of one connection; dropping it frees the slot.
 #[derive(Debug)]
 pub(crate) struct Place {
     admission: Arc<Admission>,
@@ -50,12 +50,12 @@ pub(crate) struct Place {
 }
 
 impl Admission {
-    /// Places for `total_max` connections in all, and for `source_max` of one source.
+    /// Create slots for `total_max` connections in total, and for `source_max` per source.
     pub(crate) fn new(total_max: usize, source_max: usize) -> Arc<Self> {
         Arc::new(Self { total_max, source_max, open: Mutex::default() })
     }
 
-    /// Admit a connection from `address`, if need be in the place of another one.
+    /// Admit a connection from `address`, evicting another one if necessary.
     pub(crate) fn admit(self: &Arc<Self>, address: IpAddr) -> Place {
         let source = source_of(address);
         let (close, closed) = oneshot::channel();
@@ -86,7 +86,7 @@ impl Admission {
 }
 
 impl Open {
-    /// Return the source with the most connections; of several, the one with the oldest.
+    /// Return the source with the most connections; on a tie, the one with the oldest connection.
     fn greediest(&self) -> Option<IpAddr> {
         let rank = |open: &BTreeMap<u64, _>| {
             let oldest = open.first_key_value().map_or(0, |(id, _)| *id);
@@ -100,7 +100,7 @@ impl Open {
         if let Some(id) = oldest.map(|(id, _)| *id)
             && let Some(close) = self.remove(source, id)
         {
-            // The other end is gone when the connection is ending by itself.
+            // The receiver is gone if the connection is already ending.
             let _ = close.send(reason);
         }
     }
@@ -117,11 +117,11 @@ impl Open {
 }
 
 impl Place {
-    /// Wait until the connection has to be closed in favour of another one; return the reason.
+    /// Wait until the connection is evicted; return the reason.
     pub(crate) async fn closed(&mut self) -> &'static str {
         match (&mut self.closed).await {
             Ok(reason) => reason,
-            // The sender is dropped by this place alone.
+            // Only this slot's own drop discards the sender without a reason.
             Err(_) => std::future::pending().await,
         }
     }

@@ -1,7 +1,7 @@
-//! Puts calls of one kind into one message while several are in flight.
+//! Batches calls of one kind into one message while several are in flight.
 //!
-//! A call costs both ends more than the small write that it carries. With few in flight each goes at once and alone, so
-//! that nobody waits for company.
+//! A call costs both ends more than the small write that it carries. With few calls in flight, each item is sent
+//! immediately and alone, so that batching adds no latency.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -10,16 +10,18 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
-/// Items of one batch at most, on both ends of the wire.
+/// Maximum number of items in one batch, on both ends of the wire.
 pub(crate) const ITEMS_MAX: usize = 128;
 
-/// Bytes of the items of one batch at most. Chosen: a quarter of the smallest limit of a message.
+/// Maximum bytes of the items in one batch: a quarter of the smallest message size limit.
 pub(crate) const BYTES_MAX: usize = 64 * 1024;
 
-/// Calls in flight before further ones wait, and go together. Chosen: one is written while one is committed and one is read.
+/// Number of calls in flight above which further items are batched: one being written, one being committed, and one
+/// being read.
 const CALLS_MAX: usize = 3;
 
-/// Longest wait of a batch for an earlier call: one that hangs holds up no others. Chosen: several commits.
+/// Maximum time that a batch waits for an earlier call, so that a hung call blocks no others. It covers several
+/// commits.
 const WAIT_MAX: Duration = Duration::from_millis(5);
 
 /// An item, and where its answer goes; `None` says that it was not carried out.
@@ -36,16 +38,16 @@ struct OpenBatch<T, A> {
 pub(crate) struct Batcher<T, A> {
     calls: Arc<Semaphore>,
     open: Mutex<Option<OpenBatch<T, A>>>,
-    /// Number of the last connection whose server knows no batches.
+    /// Number of the last connection whose server does not support batches.
     unsupported: AtomicU64,
 }
 
-/// What became of an item.
+/// The result of submitting an item.
 #[derive(Debug)]
 pub(crate) enum Batched<A> {
-    /// Nothing was done: the caller makes a call of its own, and keeps the permit for as long.
+    /// The item was not sent: the caller makes its own call, and holds the permit during it.
     Alone(Option<OwnedSemaphorePermit>),
-    /// It went with others.
+    /// The item was sent in a batch, and this is its response.
     Answered(A),
     /// The task of its batch ended without an answer; it may have been sent.
     Lost,
@@ -62,10 +64,12 @@ impl<T, A> Default for Batcher<T, A> {
 }
 
 impl<T: Clone + Send + 'static, A: Send + 'static> Batcher<T, A> {
-    /// Send an item of so many bytes with others, if enough calls are in flight. `connection` is the number of the present one.
+    /// Send an item of `bytes` bytes in a batch, if enough calls are in flight. `connection` is the number of the
+    /// current connection.
     ///
-    /// `send` is used if the item begins a batch. It returns an answer for each item, in their order: `None` for one that was
-    /// certainly not carried out. It runs on a task of its own, so that a caller who gives up takes no others with it.
+    /// `send` is used if the item begins a batch. It returns an answer for each item, in their order: `None` for one
+    /// that was certainly not carried out. It runs on a task of its own, so that cancelling one caller does not cancel
+    /// the others.
     pub(crate) async fn submit<F>(
         &self,
         item: &T,
@@ -105,13 +109,13 @@ impl<T: Clone + Send + 'static, A: Send + 'static> Batcher<T, A> {
         }
     }
 
-    /// Make no more batches for this connection, whose server is of a version without them. It refuses one before it has read
-    /// it, and HTTP/2 ends a connection on which that happens often.
+    /// Stop batching on this connection, whose server is too old for batches. Such a server rejects a batch unread, and
+    /// HTTP/2 closes a connection on which that happens often.
     pub(crate) fn note_unsupported(&self, connection: u64) {
         self.unsupported.store(connection, Ordering::Relaxed);
     }
 
-    /// Whether the server of this connection may know batches.
+    /// Whether the server of this connection may support batches.
     pub(crate) fn is_supported(&self, connection: u64) -> bool {
         self.unsupported.load(Ordering::Relaxed) != connection
     }
@@ -132,7 +136,7 @@ impl<T: Clone + Send + 'static, A: Send + 'static> Batcher<T, A> {
             waiting = batch.queue.send(waiting).err()?.0;
         }
         let (queue, receiver) = mpsc::unbounded_channel();
-        // The receiver is right here.
+        // This can't fail: the receiver is still in scope.
         let _ = queue.send(waiting);
         *open = Some(OpenBatch { queue, items: count, bytes });
         Some(receiver)
@@ -158,7 +162,7 @@ async fn send_batch<T, A, F: Future<Output = Vec<Option<A>>>>(
     };
     let answers = tokio::select! {
         biased;
-        // What waits for a connection is not sent once its callers have given up.
+        // Don't send a batch that is waiting for a connection once all its callers have given up.
         () = all_gone => return,
         answers = send(items) => answers,
     };

@@ -62,7 +62,7 @@ pub(crate) fn of_error(error: &AdminError) -> Status {
             ProposeError::NotLeader { .. } | ProposeError::NoLeader => {
                 ("no_leader", Code::Unavailable)
             }
-            // A log that stops may have taken the command.
+            // A stopping log may have accepted the command.
             ProposeError::Unknown { .. } | ProposeError::Stopped { .. } => {
                 ("outcome_unknown", Code::Unavailable)
             }
@@ -76,8 +76,8 @@ pub(crate) fn of_error(error: &AdminError) -> Status {
     refusal::status(name, code, error.to_string(), retry_after_ms, HashMap::new())
 }
 
-/// Return what a call answered, read from the status with which it failed; the status itself if nothing was done and a repeat
-/// may succeed, also with another server.
+/// Convert the status of a failed call into the call's result. Returns an error instead if nothing was done and a retry
+/// may succeed, possibly on another server.
 ///
 /// # Errors
 /// Why the call may be repeated.
@@ -93,7 +93,7 @@ pub(crate) fn read(status: &Status) -> Result<Result<AdminResponse, AdminError>,
         | "replaced"
         | "certificate_expired"
         | "too_many_connections" => Err(text),
-        // The caller itself, whose id the status does not name.
+        // The missing node is the caller itself, whose id the status does not name.
         "node_removed" | "unknown_node" => {
             Ok(Ok(Outcome::Refused { refusal: Refusal::NodeNotFound { node_id: 0 } }.into()))
         }

@@ -1,7 +1,8 @@
 //! Checks a client's certificate during the handshake: that the cluster's CA signed it, and that it is what the cluster
 //! issues to the role.
 //!
-//! Done within the handshake, a refusal reaches the client as a TLS alert; after it, there would only be an end.
+//! Within the handshake, a refusal reaches the client as a TLS alert. After it, the client would only see the
+//! connection close.
 
 use std::io;
 use std::sync::Arc;

@@ -28,12 +28,13 @@ impl Default for Clock {
 }
 
 impl Clock {
-    /// Make a clock that stands still while the machine is suspended: a server judges nobody by time in which it heard nothing.
+    /// Make a clock that pauses while the machine is suspended, so that a server expires no lease for time in which it
+    /// could not listen.
     pub fn new() -> Self {
         Self(Source::Runtime(Instant::now()))
     }
 
-    /// Make a clock that goes on while the machine is suspended, as a worker's lease does on the servers.
+    /// Make a clock that keeps running while the machine is suspended, as a worker's lease does on the servers.
     pub fn counting_suspends() -> Self {
         Self::reading(since_boot)
     }
@@ -68,7 +69,7 @@ impl Clock {
         Duration::from_millis(at.0).saturating_sub(self.elapsed())
     }
 
-    /// Return the wall clock's time. Only for people and for the validity of certificates.
+    /// Return the wall clock's time. Only for display and for the validity of certificates.
     pub fn unix() -> UnixMs {
         // A clock before 1970 reads as 0: every certificate is then "not yet valid", which is safe.
         UnixMs(SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as u64))

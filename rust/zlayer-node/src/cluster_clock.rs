@@ -18,18 +18,19 @@ use zlayer_core::time::{MonoMs, UnixMs};
 use crate::answers::status::{ClusterTime, ServerClock};
 use crate::clock::Clock;
 
-/// Largest difference of two clocks that agree, milliseconds. Chosen: well below what certificates are backdated by.
+/// Largest difference of two clocks that agree, milliseconds. It is well below the time by which certificates are
+/// backdated.
 pub(crate) const TOLERANCE_MS: u64 = 5_000;
 
-/// Time for which a majority must agree on another time before the cluster's time steps to it, milliseconds. Chosen: the
-/// clock that jumps and jumps back at once moves nothing.
+/// Time for which a majority must agree on another time before the cluster's time steps to it, milliseconds. A clock
+/// that jumps and immediately jumps back then has no effect.
 const HOLD_MS: u64 = 2_000;
 
-/// Age from which on a reading of another server's clock is not used, milliseconds. Chosen: three samples.
+/// Age at which a reading of another server's clock is no longer used, in milliseconds: three samples.
 pub(crate) const FRESH_MS: u64 = 15_000;
 
-/// Time after the start from which on the earlier ones of the known clocks are used where no majority agrees,
-/// milliseconds.
+/// Time after the start, in milliseconds, at which the server stops waiting for a majority to agree and uses the lower
+/// median of the known clocks.
 const UNDECIDED_MS: u64 = 10_000;
 
 /// Largest step from the newest stamp at the start before a majority has agreed, milliseconds.
@@ -38,7 +39,7 @@ const START_STEP_MS: u64 = 3_600_000;
 /// A clock before 2025 was never set, and is not used.
 const EARLIEST_MS: u64 = 1_735_689_600_000;
 
-/// Later times are cut to this one, so that sums do not overflow.
+/// Later times are clamped to this one, so that sums do not overflow.
 const LATEST_MS: u64 = 1 << 53;
 
 /// A change that operators should know of.
@@ -46,7 +47,7 @@ const LATEST_MS: u64 = 1 << 53;
 pub(crate) enum ClockChange {
     /// The cluster's time has made a step, milliseconds.
     Stepped(i64),
-    /// A server's clock is wrong by so many milliseconds.
+    /// A server's clock is wrong by this many milliseconds.
     Wrong(NodeId, i64),
     /// A server's clock is right again.
     Right(NodeId),
@@ -94,7 +95,7 @@ impl ClusterClock {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Return the monotonic clock that it goes by.
+    /// Return the underlying monotonic clock.
     pub(crate) fn monotonic(&self) -> Clock {
         self.clock
     }
@@ -138,7 +139,7 @@ impl ClusterClock {
         inner.evaluate(now, voters)
     }
 
-    /// The cluster's time and the servers' differences from it, for people.
+    /// The cluster's time and the servers' differences from it, for display.
     pub(crate) fn document(&self) -> ClusterTime {
         let (now, wall) = (self.clock.now(), Clock::unix());
         let inner = self.inner();
@@ -215,7 +216,7 @@ impl Inner {
             .map(|(_, reading)| reading.offset)
             .collect();
         offsets.sort_unstable();
-        // Of an even number the earlier one: a time that is behind does less harm than one that is ahead.
+        // With an even number, take the earlier median: a time that is behind does less harm than one that is ahead.
         let median = offsets.get(offsets.len().saturating_sub(1) / 2).copied();
         let agreed = median.filter(|median| {
             let agreeing =

@@ -1,4 +1,5 @@
-//! The first release (2d6d296) on the wire. Its workers are served under its names; its servers can't be, and are reported.
+//! Wire compatibility with the first release (2d6d296). Its workers are served under the old names. Its servers are not
+//! supported, and are reported.
 //!
 //! Its messages have the field numbers and types of today's, so a call is renamed and then takes the usual path. What differs
 //! is the name of the service and some reasons of refusals.
@@ -41,7 +42,7 @@ pub(crate) const OLD_SERVER: &str =
 const MIXED_SERVERS: &str = "servers of release 2d6d296 can't run together with later ones: stop all servers, upgrade them, \
                              then start them again";
 
-/// Time between two warnings about the same server. Chosen: it is asked several times a second.
+/// Time between two warnings about the same server. That server is called several times a second.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Marks a request that came under a name of the first release.
@@ -92,7 +93,7 @@ fn rename_refusal(headers: &mut HeaderMap) {
     headers.remove(Status::GRPC_STATUS_DETAILS);
 }
 
-/// Return all that a watch of the first release is sent: its workers run no replicas.
+/// Return the only response that a watch of the first release gets: its workers run no replicas.
 pub(crate) fn no_assignments() -> WatchAssignmentsResponse {
     let kind = Some(Kind::Snapshot(AssignmentSnapshot::default()));
     WatchAssignmentsResponse { kind, ..WatchAssignmentsResponse::default() }

@@ -143,7 +143,7 @@ impl Drop for PendingCompletion {
 }
 
 impl PendingWrites {
-    /// Split off the first `count` requests, to be answered by themselves.
+    /// Split off the first `count` requests, to be answered separately.
     pub(crate) fn take_first(&mut self, count: usize) -> Self {
         let tickets = self.tickets.drain(..count.min(self.tickets.len())).collect();
         Self { completions: Arc::clone(&self.completions), tickets, results: Vec::new() }

@@ -1,11 +1,12 @@
-//! The budget of file descriptors: what connections may take, and what is kept for the log and the program's own files.
+//! The budget of file descriptors: how many connections may use, and how many are reserved for the log and the
+//! program's own files.
 
 use std::os::fd::RawFd;
 
 /// Descriptors that no accepted connection takes: the log's next segment and the program's own files need some.
 const RESERVED: u64 = 64;
 
-/// Connections of a kind that are admitted however few descriptors the process may have.
+/// Minimum number of connections of a kind that are admitted, however low the descriptor limit is.
 const SHARE_MIN: usize = 16;
 
 /// Return the process's limit of open files; `None` if there is none.

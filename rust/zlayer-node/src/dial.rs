@@ -12,13 +12,13 @@ use futures_util::stream::FuturesUnordered;
 use tokio::net::lookup_host;
 use tokio::time::sleep;
 
-/// Time until the next address is dialled beside the one before. Chosen: most handshakes are done by then, and some
-/// addresses fit into a dial of a second.
+/// Delay before the next address is dialled in parallel. Most handshakes are done by then, and several addresses fit
+/// into a one-second dial.
 const NEXT_ADDRESS: Duration = Duration::from_millis(300);
 
-/// Look the hosts of these `host:port` up, all at the same time, and open a connection to one of their addresses: in
-/// their order, the next one [`NEXT_ADDRESS`] after the one before or as soon as that has failed. The first that opens
-/// counts; the others are dropped.
+/// Resolve these `host:port` names concurrently, and connect to one of their addresses. The addresses are dialled in
+/// order, each [`NEXT_ADDRESS`] after the previous one or as soon as that has failed. The first connection wins; the
+/// other dials are dropped.
 ///
 /// # Errors
 /// What was wrong with each name and each address, as one line.
@@ -70,7 +70,7 @@ async fn first_open<T, E: Display, F: Future<Output = Result<T, E>>>(
             return Err(failures.join("; "));
         }
         let next = async {
-            // After the last address there is nothing to begin.
+            // After the last address there is no further dial to start.
             if waiting.len() == 0 { pending::<()>().await } else { sleep(NEXT_ADDRESS).await }
         };
         tokio::select! {

@@ -56,12 +56,12 @@ pub fn guard_spec(
         network,
         route,
         reachable_route,
-        // The cluster's.
+        // Handled by the cluster.
         kind: _,
         singleton: _,
         needs: _,
         note: _,
-        // Python's.
+        // Handled by the worker's Python.
         run: _,
         env: _,
         workdir: _,
@@ -151,7 +151,7 @@ fn hard_limits(place: &Demand) -> Value {
     })
 }
 
-/// Return the name that the guard knows a port by. It makes a variable of it, and so accepts no dot.
+/// Return the name that the guard knows a port by. The guard uses the name in a variable, and so accepts no dot.
 fn port_name(declared: &str) -> String {
     declared.replace('.', "_")
 }

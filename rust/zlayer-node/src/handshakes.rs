@@ -1,4 +1,4 @@
-//! Deadlines and places of connections whose TLS handshake is not finished.
+//! Deadlines and admission slots of connections whose TLS handshake is not finished.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use crate::admission::{Admission, Place};
 use crate::descriptors;
 
-/// Time for a peer to take an alert and to close. Chosen: some round trips.
+/// Time for a peer to receive an alert and close: a few round trips.
 const LINGER: Duration = Duration::from_secs(1);
 
 /// Bytes of a refused peer that are read at most, so that the kernel does not answer them with a reset.
@@ -23,9 +23,9 @@ const DESCRIPTORS_SHARE: u64 = 8;
 /// Limits of the handshakes on one port.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct HandshakeLimits {
-    /// Connections without a whole hello, and as many again that have sent one.
+    /// Maximum connections without a complete hello; as many again may have sent one.
     pub(crate) total_max: usize,
-    /// The same for one source.
+    /// The same limit per source.
     pub(crate) source_max: usize,
     /// From accept to the first byte.
     pub(crate) first_byte: Duration,
@@ -75,7 +75,7 @@ impl HandshakeError {
 impl Handshakes {
     pub(crate) fn new(limits: HandshakeLimits) -> Self {
         let total_max = descriptors::at_most_a_share(limits.total_max, DESCRIPTORS_SHARE);
-        // Where few descriptors shrink the total, one source still leaves room for others.
+        // If a low descriptor limit shrinks the total, one source must still leave slots for others.
         let source_max = if total_max < limits.total_max {
             limits.source_max.min(total_max * 3 / 4)
         } else {
@@ -85,7 +85,7 @@ impl Handshakes {
         Self { limits, opening: admission(), greeted: admission() }
     }
 
-    /// Admit a connection that was accepted now, if need be in the place of another one.
+    /// Admit a newly accepted connection, evicting another one if necessary.
     pub(crate) fn admit(&self, address: IpAddr) -> Handshake {
         let now = Instant::now();
         Handshake {
@@ -138,7 +138,7 @@ impl Handshake {
         }
     }
 
-    /// Take a place among those who have sent a whole hello with a name of this cluster.
+    /// Move to the class of connections that have sent a complete hello with a name of this cluster.
     pub(crate) fn greet(&mut self) {
         self.place = self.greeted.admit(self.address);
     }

@@ -8,12 +8,13 @@
 use std::os::fd::RawFd;
 use std::sync::atomic::{AtomicI32, Ordering};
 
-/// Sockets that can be registered. Chosen: a process has one session, two sockets while it changes over, and a few that
-/// listen; a swarm of thousands does not fork.
+/// Maximum number of registered sockets. A process has one session, which has two sockets during a handover, and a few
+/// listeners. A swarm of thousands of sessions does not fork.
 const SLOTS: usize = 64;
 const FREE: i32 = -1;
 
-/// Registered sockets. Without a lock: another thread could hold it at the fork, and for ever in the child.
+/// Registered sockets. There is no lock: if another thread held one at the fork, it would stay locked for ever in the
+/// child.
 static SOCKETS: [AtomicI32; SLOTS] = [const { AtomicI32::new(FREE) }; SLOTS];
 
 /// Take the registered sockets of this process. For a forked child, before anything else runs in it.

@@ -1,4 +1,4 @@
-//! ACTS: sockets, TLS, sessions and the clock of a server; a worker's session client.
+//! Sockets, TLS, sessions and the clock of a server; a worker's session client.
 //!
 //! ```text
 //! accept ─ sni ─┬─ join.<cluster>   → splice → unix socket of the Enrollment service

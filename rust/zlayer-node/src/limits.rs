@@ -123,7 +123,7 @@ pub(crate) struct SharedRate {
 }
 
 impl SharedRate {
-    /// Take one; false when none is left of a burst of `burst`.
+    /// Take one token; false when the burst of `burst` is used up.
     pub(crate) fn take(&self, now: MonoMs, per_second: u32, burst: u32) -> bool {
         let Some(step_us) = 1_000_000_u64.checked_div(u64::from(per_second)) else { return true };
         let now_us = now.0.saturating_mul(1_000);
@@ -136,7 +136,7 @@ impl SharedRate {
             .is_ok()
     }
 
-    /// Undo the taking of `count`. The burst does not grow by it.
+    /// Refund `count` tokens. This does not enlarge the burst.
     pub(crate) fn give_back(&self, count: usize, per_second: u32) {
         let Some(step_us) = 1_000_000_u64.checked_div(u64::from(per_second)) else { return };
         let earlier = |due_us: u64| Some(due_us.saturating_sub(step_us * count as u64));
@@ -165,7 +165,7 @@ struct Buckets {
     by_source: HashMap<IpAddr, TokenBucket>,
 }
 
-/// Most sources that are remembered; beyond it, those whose bucket is full again are dropped. Chosen: 64 bytes each.
+/// Maximum number of tracked sources, at 64 bytes each. Beyond it, sources whose bucket is full again are dropped.
 const SOURCES_MAX: usize = 4096;
 
 impl RateLimits {

@@ -50,7 +50,7 @@ pub struct ServerOptions {
     /// `ip:port` at which it answers DNS queries for services, over UDP and TCP. Absent: it answers none.
     #[serde(default)]
     pub dns: Option<String>,
-    /// Name of this server, for people. Empty keeps the recorded one.
+    /// Name of this server, for display. Empty keeps the recorded one.
     #[serde(default)]
     pub name: String,
     /// Commit that this server's software was built from; empty if it is not known.
@@ -59,7 +59,8 @@ pub struct ServerOptions {
     /// Time after which the leader removes a worker that is gone, milliseconds; 0 for never.
     #[serde(default)]
     pub node_retention_ms: u64,
-    /// Highest feature level that it speaks, for tests of servers of several versions. Default: that of this version.
+    /// Highest feature level that the server supports, for tests of servers of several versions.
+    /// Default: that of this version.
     #[serde(default = "feature_level_max")]
     pub feature_level_max: FeatureLevel,
 }
@@ -69,7 +70,7 @@ fn feature_level_max() -> FeatureLevel {
 }
 
 impl ServerOptions {
-    /// The feature levels that the server speaks.
+    /// The feature levels that the server supports.
     pub(crate) fn levels(&self) -> LevelRange {
         LevelRange { max: self.feature_level_max, ..LevelRange::OWN }
     }
@@ -101,11 +102,12 @@ impl Default for ArtifactOptions {
 pub struct StaticOptions {
     /// `host:port` of the port for the other nodes.
     pub listen: String,
-    /// Name of this node, for people.
+    /// Name of this node, for display.
     pub name: String,
     /// All nodes, this one included.
     pub peers: Vec<StaticPeerOptions>,
-    /// Hash of what the configuration says of all nodes. It tells the nodes that a change of the list is under way.
+    /// Hash of what the configuration says of all nodes. It tells the nodes that a change of the list
+    /// is in progress.
     pub peers_hash: String,
     /// Time between two probes of a node, milliseconds.
     pub interval_ms: u64,
@@ -180,8 +182,8 @@ pub struct RaftOptions {
     /// `host:port` of this server's HTTP API, for clients that another server redirects to it.
     #[serde(default)]
     pub api_addr: String,
-    /// `host:port` at which workers reach this server; port 0 stands for the worker port's own. The servers tell their
-    /// workers of it. Empty: nobody is told.
+    /// `host:port` at which workers reach this server; port 0 means the worker port's own. The servers
+    /// announce it to their workers. If empty, it is not announced.
     #[serde(default)]
     pub worker_addr: String,
     /// All servers that form the cluster, this one included, the same list on each: the one with the lowest id forms it
@@ -223,7 +225,7 @@ impl RaftOptions {
     }
 }
 
-// By hand, so that the key never gets into a log.
+// Implemented by hand, so that the key never gets into a log.
 impl std::fmt::Debug for ServerOptions {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("ServerOptions")
@@ -267,7 +269,7 @@ pub struct ServerLimits {
     pub connections_per_client_max: usize,
     /// Age at which a worker is asked to connect again, milliseconds, ± 10 %. Default 1 h.
     pub connection_age_ms: u64,
-    /// Concurrent requests on a connection. Default 128: watches are some.
+    /// Concurrent requests on a connection. Default 128; each open watch counts as one.
     pub streams_max: u32,
     /// Bytes of one message. Default 256 KiB.
     pub message_bytes_max: usize,

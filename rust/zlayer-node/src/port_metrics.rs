@@ -1,4 +1,4 @@
-//! Counters of what a port turned away, by reason.
+//! Counters of a port's rejections, by reason.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -27,7 +27,7 @@ impl ByReason {
     }
 }
 
-/// What one port turned away.
+/// The rejections of one port.
 #[derive(Debug, Default)]
 pub(crate) struct PortMetrics {
     /// Connections closed because of a limit, by limit.
@@ -54,7 +54,7 @@ impl PortMetrics {
     }
 }
 
-/// What a port turned away because of a limit, from one log line to the next.
+/// A port's rejections because of a limit, counted between two log lines.
 #[derive(Debug, Default)]
 pub(crate) struct TurnedAway {
     logged: BTreeMap<&'static str, u64>,

@@ -1,7 +1,7 @@
 //! Reasons for which a server ends or refuses a session: a gRPC status, and a stable name that the worker acts on.
 //!
 //! The names are those of the enum `zlayer.cluster.v1.Reason`. A status carries its name twice: in the metadata, and as
-//! `google.rpc.ErrorInfo` in the status details, which gRPC libraries of other languages read by themselves.
+//! `google.rpc.ErrorInfo` in the status details, which gRPC libraries of other languages read automatically.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -20,7 +20,7 @@ pub const RETRY_AFTER_KEY: &str = "zlayer-retry-after-ms";
 /// Domain of the reasons in `google.rpc.ErrorInfo`.
 pub const DOMAIN: &str = "zlayer.cluster.v1";
 
-/// Wait before another attempt where the cause passes by itself, milliseconds. Chosen: about one election.
+/// Delay before retrying after a transient failure, in milliseconds: about one election.
 pub(crate) const RETRY_SOON_MS: u64 = 1_000;
 
 /// Why a session was refused or ended by the server.
@@ -47,19 +47,19 @@ pub enum SessionRefusal {
     Full = 9,
     /// The server stops. Try another one.
     Stopping = 10,
-    /// The connection has reached its age. Connect again at once: the lease goes on.
+    /// The connection has reached its maximum age. Reconnect immediately: the lease continues.
     Aged = 11,
     /// The node opened more connections than one node may have, and this was the oldest.
     TooManyConnections = 12,
-    /// There has been no leader for long. Try another server.
+    /// There has been no leader for a long time. Try another server.
     NoLeader = 13,
     /// A message is larger than the limit. Terminal.
     TooLarge = 14,
     /// A message or a header can't be decoded. Terminal.
     Malformed = 15,
-    /// The leader counts another session of the same process. Go on with that one, or open a new one.
+    /// The leader counts another session of the same process. Continue with that one, or open a new one.
     Replaced = 16,
-    /// Another machine is this node. Terminal.
+    /// Another machine holds this node's identity. Terminal.
     Copied = 17,
     /// The node may still run on another machine. Try again.
     InDoubt = 18,
@@ -156,7 +156,7 @@ impl SessionRefusal {
     /// Return the time after which another attempt makes sense, milliseconds; `None` if it would be refused again.
     pub const fn retry_after_ms(self) -> Option<u64> {
         match self {
-            // There is something to do first, and no reason to wait.
+            // The worker has to act first, and need not wait.
             Self::CertificateExpired | Self::Aged | Self::Replaced => Some(0),
             Self::Protocol
             | Self::TooFast

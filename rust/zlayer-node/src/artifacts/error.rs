@@ -55,7 +55,7 @@ impl ArtifactError {
         Self::new(Reason::Unavailable, "the transfer was cancelled")
     }
 
-    /// Join the failures of several servers, each with the server's name; the most telling reason counts.
+    /// Join the failures of several servers, each with the server's name; the most informative reason wins.
     pub(crate) fn of_all(summary: &str, failures: &[(String, Self)]) -> Self {
         let reason = failures.iter().map(|(_, error)| error.reason).max();
         let each = failures.iter().map(|(server, error)| format!("{server}: {error}"));

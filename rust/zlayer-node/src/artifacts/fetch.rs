@@ -19,10 +19,10 @@ use crate::wake_fd::WakeFd;
 /// Name of the threads of transfers.
 pub(crate) const THREAD_NAME: &str = "zlayer-artifact";
 
-/// Pause after the first round that failed; it doubles up to [`PAUSE_MAX`]. Chosen: a server that lags has caught up by then.
+/// Pause after the first round that failed; it doubles up to [`PAUSE_MAX`]. A lagging server has caught up by then.
 const PAUSE_FIRST: Duration = Duration::from_millis(50);
 
-/// Longest pause between two rounds. Chosen: a thousand waiting workers cost a server a few hundred handshakes a second.
+/// Longest pause between two rounds. A thousand waiting workers then cost a server a few hundred handshakes a second.
 const PAUSE_MAX: Duration = Duration::from_secs(4);
 
 /// What to fetch, and where to put it.
@@ -69,7 +69,7 @@ pub(crate) fn fetch(
         }
     };
     let (mut progressed, mut furthest) = (Instant::now(), partial.received());
-    // What an earlier process left may be damaged, so the first mismatch may not be a server's fault.
+    // A partial file from an earlier process may be damaged, so the first mismatch may not be a server's fault.
     let mut may_start_over = furthest > 0;
     loop {
         let mut failures = Vec::new();
@@ -111,7 +111,7 @@ fn fetch_from(
     };
     drop(link);
     if result.as_ref().is_err_and(|error| error.reason == Reason::Corrupt) {
-        // The next try shows what came of it.
+        // Ask the server to verify its copy. The result shows in the next attempt.
         let _ = Link::ask(source, wanted.sha256, Verb::Check);
     }
     result

@@ -1,7 +1,7 @@
 //! The connection of one transfer, and its messages.
 //!
-//! A message is JSON after its length in two bytes. The server speaks first: an [`Answer`] says whether it has room for
-//! the caller. Then the caller sends one [`Request`], and the connection ends with it.
+//! A message is JSON after its length in two bytes. The server sends first: an [`Answer`] says whether it has capacity
+//! for the caller. Then the caller sends one [`Request`], and the connection ends with it.
 
 use std::fs::File;
 use std::io::{self, BufReader, IoSlice, Read, Seek, SeekFrom, Write};
@@ -20,16 +20,16 @@ use super::error::{ArtifactError, Reason};
 use crate::peer_identity;
 use crate::tls::ARTIFACT_ALPN;
 
-/// Bytes that are read or written at once. Chosen: system calls cost little at this size.
+/// Bytes that are read or written at once. System calls cost little at this size.
 pub(crate) const CHUNK_BYTES: usize = 256 << 10;
 
-/// Time limit for a connection, and for each step of its handshake. Chosen: as for a session's dial.
+/// Timeout for connecting, and for each step of the handshake. The same as for a session's dial.
 const DIAL_LIMIT: Duration = Duration::from_secs(5);
 
-/// Time without a byte after which a transfer has failed. Chosen: the other end may be waiting for its disk.
+/// Time without a byte after which a transfer has failed. The other end may be waiting for its disk.
 const SILENCE_LIMIT: Duration = Duration::from_secs(20);
 
-/// Slowest copying between servers that a worker waits for, bytes a second.
+/// The slowest replication between servers that a worker waits for, in bytes per second.
 const COPY_RATE_MIN: u64 = 5 << 20;
 
 /// An incoming connection after its handshake.
@@ -42,7 +42,7 @@ pub(crate) struct Request {
     pub(crate) verb: Verb,
 }
 
-/// What is asked about an artifact. Workers may only use `Get`, `Check` and `Keep`.
+/// The operation on an artifact. Workers may only use `Get`, `Check` and `Keep`.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Verb {
@@ -69,7 +69,7 @@ pub(crate) struct Source {
     pub(crate) label: String,
     /// `host:port`, in the order in which they are tried.
     pub(crate) addresses: Vec<String>,
-    /// The cluster and the id that its certificate must have; any server will do without.
+    /// The cluster and the id that the server's certificate must have; `None` accepts any server.
     pub(crate) expected: Option<(String, u64)>,
     pub(crate) name: rustls::pki_types::ServerName<'static>,
     pub(crate) tls: Arc<rustls::ClientConfig>,
@@ -205,7 +205,7 @@ impl Link {
         self.0.read_exact(buffer).map_err(|error| ArtifactError::network(&error))
     }
 
-    /// Receive the answer to a file of this size, which the server copies to the others first.
+    /// Receive the response to an upload of this size. It may be late, since the server first replicates the file.
     pub(crate) fn receive_late(&mut self, size: u64) -> Answer {
         let until = Instant::now() + SILENCE_LIMIT + Duration::from_secs(size / COPY_RATE_MIN);
         loop {

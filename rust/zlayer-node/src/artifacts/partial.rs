@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::error::{ArtifactError, Reason};
 use super::link::CHUNK_BYTES;
 
-/// Bytes between two syncs. Chosen: a sync of the control log on the same disk never waits behind more than this.
+/// Bytes between two syncs. A sync of the control log on the same disk never waits behind more than this.
 const SYNC_BYTES: u64 = 32 << 20;
 
 /// The files that this process is receiving. Each has one writer.
@@ -71,7 +71,7 @@ impl Partial {
         self.received
     }
 
-    /// Read the rest with `fill`, verify the whole, and give the file its name.
+    /// Read the rest with `fill`, verify the hash, and rename the file to its final name.
     ///
     /// # Errors
     /// After [`Reason::Corrupt`] and [`Reason::Disk`] the file is empty again; any other failure keeps what has arrived.
@@ -138,7 +138,8 @@ impl Drop for Partial {
             // An empty file that stays does no harm.
             let _ = fs::remove_file(&self.part);
         } else if self.received < self.size {
-            // Gives back the space that was set aside for the rest; if this fails, it comes back with the file's collection.
+            // Release the space that was reserved for the rest. If this fails, garbage collection of the file releases
+            // it.
             let _ = self.file.set_len(self.received);
         }
     }
@@ -158,7 +159,7 @@ pub(crate) fn reserve(path: &Path, size: u64, spare_bytes: u64) -> Result<File, 
     check_room(path, size.saturating_sub(taken), spare_bytes)?;
     let opened = File::options().read(true).append(true).create(true).mode(0o600).open(path);
     let file = opened.map_err(|error| ArtifactError::disk(path, &error))?;
-    // On a file system that can't do this, the check above is all that there is.
+    // If the file system does not support this, only the check above applies.
     let _ = fallocate(&file, FallocateFlags::KEEP_SIZE, 0, size);
     Ok(file)
 }

@@ -1,4 +1,4 @@
-//! One call with everything around it: waits for a connection, repeats what was certainly not done, and gives up in time.
+//! Runs one call: waits for a connection, retries what was certainly not executed, and times out.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use crate::call_refusal;
 use crate::requests::{AdminError, AdminResponse};
 use crate::session::channel::{Channel, Client, ConnectionNumber};
 
-/// Time to try a call. Chosen: several elections, as on a server.
+/// Time for which a call is retried. It covers several elections, as on a server.
 const CALL_LIMIT: Duration = Duration::from_secs(10);
 
-/// Time for the answer to a write. Derived: a server waits up to 5 s for a leader, and 12 s for that one's answer.
+/// Timeout for the response to a write. A server waits up to 5 s for a leader, and 12 s for the leader's response.
 const WRITE_LIMIT: Duration = Duration::from_secs(20);
 
 /// Time between two tries.
@@ -26,20 +26,20 @@ pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// Time without an answer after which the server is asked whether it answers at all. Doubles from then on.
 const PROBE_AFTER: Duration = Duration::from_secs(1);
 
-/// Time limit of that question, which needs no leader.
+/// Timeout of that probe, which needs no leader.
 const PROBE_LIMIT: Duration = Duration::from_secs(1);
 
 /// Why a call has no response: a refusal of the cluster, or a failure.
 pub(super) type Failed = Result<AdminResponse, AdminError>;
 
-/// Whether a call may be made again when it is not known what became of it.
+/// Whether a call may be retried when its outcome is unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Repeat {
-    /// Its effect and answer are those of one call.
+    /// Repeating the call has the same effect and response as making it once.
     Idempotent,
     /// As `Idempotent`, but the server holds its answer back until there is news. So its silence says nothing.
     LongPoll,
-    /// It could be done twice.
+    /// A retry could execute the call twice.
     Never,
 }
 
@@ -47,7 +47,7 @@ pub(super) enum Repeat {
 #[derive(Clone)]
 pub(super) struct Calls {
     pub(super) channel: Channel,
-    /// Groups of transactions that wait to go together.
+    /// Groups of transactions that wait to be sent in one batch.
     pub(super) transactions: Arc<Batcher<Vec<TransactRequest>, Vec<Option<Failed>>>>,
 }
 
@@ -61,7 +61,7 @@ impl Calls {
         Self { channel, transactions: Arc::default() }
     }
 
-    /// Make a call, again where it was certainly not done.
+    /// Make a call, and retry it when it was certainly not executed.
     ///
     /// # Errors
     /// [`Failed`].
@@ -133,8 +133,8 @@ impl Calls {
         }
     }
 
-    /// Wait for the answer of a call, and find out meanwhile whether its server answers at all. `None`: it does not, and the
-    /// call may be made again.
+    /// Wait for a call's response, and meanwhile probe whether the server responds at all. `None` if it does not and
+    /// the call may be retried.
     async fn wait<T>(
         &self,
         number: ConnectionNumber,
@@ -170,7 +170,7 @@ impl Calls {
     }
 }
 
-/// Whether a server gave the status, and not the connection, which has no reason.
+/// Whether the status came from a server. A status from a broken connection has no reason.
 pub(super) fn is_of_server(status: &Status) -> bool {
     status.metadata().contains_key(crate::refusal::KEY)
 }

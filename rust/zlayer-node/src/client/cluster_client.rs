@@ -27,7 +27,7 @@ use crate::session::channel::{Channel, channel_slot};
 use crate::session::{Identity, Jitter, Servers, Trust, WorkerSession, check_caller, parse_server};
 use crate::wake_fd::WakeFd;
 
-/// Requests that wait for their answer at most. Chosen: as on a server.
+/// Maximum number of pending requests, as on a server.
 const REQUESTS_MAX: usize = 4_096;
 
 /// Options of a client with a connection of its own. As JSON.
@@ -39,7 +39,8 @@ pub struct ClientOptions {
     pub cluster_id: String,
     /// `host:port` of each server.
     pub servers: Vec<String>,
-    /// As [`ClusterClient::next_servers`] told in an earlier run: dialled besides `servers`.
+    /// Servers that [`ClusterClient::next_servers`] returned in an earlier run, dialled in addition to
+    /// `servers`.
     #[serde(default)]
     pub learned: Vec<String>,
     /// Id of the client, as in its certificate.
@@ -66,7 +67,8 @@ struct Own {
     process: u32,
 }
 
-/// Asks the cluster for locks, values and nodes. Dropping it ends what it holds with its TTL.
+/// Asks the cluster for locks, values and nodes. After it is dropped, its locks expire with their
+/// TTL.
 pub struct ClusterClient {
     runtime: Handle,
     calls: Calls,
@@ -180,7 +182,8 @@ impl ClusterClient {
         Ok(Self { runtime, calls, lock_client, watches, completions, wake, stopping, own: None })
     }
 
-    /// Run work whose answer goes into the completions; without one, when the client is stopped before.
+    /// Spawn work whose result goes into the completions. The work is cancelled if the client stops
+    /// first.
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.runtime.spawn(self.stopping.clone().run_until_cancelled_owned(work));
     }
@@ -205,7 +208,7 @@ impl ClusterClient {
     /// Wait for the next part of a watch, which has a number that the caller chose. Answered as a request is.
     pub fn next(&self, ticket: u64, watch: u64, watched: Watched) {
         let pending = self.completions.begin_uncounted(ticket);
-        // Taken here: it may be closed before the task runs.
+        // Get the watch here, because it may be closed before the task runs.
         let (calls, watch) = (self.calls.clone(), self.watches.get(watch));
         self.spawn(async move {
             if let Some(answer) = watch.next(&calls, watched).await {
@@ -214,8 +217,8 @@ impl ClusterClient {
         });
     }
 
-    /// Wait until the cluster tells of other servers than `known`. Answered by a document, the list of them. Never answered to a
-    /// worker's client: its session tells of them.
+    /// Wait until the cluster announces other servers than `known`. The response is a document with
+    /// their list. A worker's client never gets a response: its session reports the servers.
     pub fn next_servers(&self, ticket: u64, known: Vec<String>) {
         let Some(mut learned) = self.own.as_ref().map(|own| own.learned.clone()) else { return };
         let pending = self.completions.begin_uncounted(ticket);
@@ -226,8 +229,9 @@ impl ClusterClient {
         });
     }
 
-    /// Wait until the cluster asks for a new certificate. Answered by a document, the time for that in milliseconds. Never
-    /// answered to a worker's client: its session is asked.
+    /// Wait until the cluster asks for a new certificate. The response is a document with the time
+    /// allowed, in milliseconds. A worker's client never gets a response: its session is asked
+    /// instead.
     pub fn next_renewal(&self, ticket: u64) {
         let Some(renewals) = self.own.as_ref().map(|own| Arc::clone(&own.renewals)) else { return };
         let pending = self.completions.begin_uncounted(ticket);
@@ -281,7 +285,8 @@ impl ClusterClient {
         taken
     }
 
-    /// Why the last server could not be reached; empty if all could. Of a client with its own connection.
+    /// Why the last server could not be reached; empty if all could. Only for a client with its own
+    /// connection.
     pub fn last_error(&self) -> String {
         self.own.as_ref().map(|own| own.error.borrow().clone()).unwrap_or_default()
     }
@@ -289,7 +294,8 @@ impl ClusterClient {
     /// Use a new certificate from now on. Calls in progress end on the old connection.
     ///
     /// # Errors
-    /// [`NodeError::Identity`] when it can't be used, or is of somebody else; the old one goes on.
+    /// [`NodeError::Identity`] when the certificate can't be used, or belongs to another identity; the
+    /// old one stays in use.
     pub fn set_identity(
         &self,
         certificate_pem: &str,
@@ -315,7 +321,7 @@ impl ClusterClient {
         Ok(())
     }
 
-    /// End the client: every request is answered as stopped, and what it holds ends with its TTL.
+    /// End the client: every request is answered as stopped, and its locks expire with their TTL.
     pub fn stop(&self) {
         self.stopping.cancel();
     }

@@ -1,4 +1,4 @@
-//! A client's own connection: opened when a call needs one, closed by the server when there was none for long.
+//! A client's own connection: opened when a call needs it, and closed by the server when it is idle.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -19,19 +19,19 @@ const DIAL_LIMIT: Duration = Duration::from_secs(5);
 /// Upper end of the wait after the first failed dial of all servers, milliseconds. Doubles with each further round.
 const BACKOFF_MS: u64 = 100;
 
-/// Longest wait after failed dials, milliseconds. Chosen: a user waits for the answer.
+/// Maximum wait after failed dials, in milliseconds. It is short, since a user is waiting.
 const BACKOFF_MAX_MS: u64 = 2_000;
 
-/// Time for calls on a connection that is replaced to end. Chosen: as long as a commit may take.
+/// Time for the calls on a replaced connection to finish: as long as a commit may take.
 const REPLACED_LIMIT: Duration = Duration::from_secs(12);
 
 /// Time after which the kernel gives up the connection of a silent server.
 const USER_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// Time between the first two questions where the servers are. Chosen: a cluster that was just formed tells of all soon.
+/// Interval between the first two requests for the server list. A newly formed cluster soon announces all its servers.
 const ASK_FIRST: Duration = Duration::from_secs(1);
 
-/// Time between two later ones. Chosen: a rotation of the CA waits this long for a client to hear of it.
+/// Interval between later requests for the server list. A CA rotation waits this long for a client to learn of it.
 const ASK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Keeps one connection to one of the servers.
@@ -41,14 +41,14 @@ pub(super) struct Connector {
     pub(super) configured: watch::Receiver<Vec<String>>,
     /// Asks the server of each new connection for the others.
     pub(super) calls: Calls,
-    /// Servers that the cluster told of, for whoever keeps them for the next start.
+    /// The servers that the cluster has announced, for the owner to store for the next start.
     pub(super) learned: watch::Sender<Vec<String>>,
     /// The time within which the cluster wants a new certificate, milliseconds. Changes once for each connection.
     pub(super) renewal: watch::Sender<u64>,
     pub(super) identity: watch::Receiver<(Trust, Identity)>,
     pub(super) slot: ChannelSlot,
     pub(super) jitter: Jitter,
-    /// Why there is no connection, for people.
+    /// Why there is no connection, as a human-readable message.
     pub(super) error: watch::Sender<String>,
 }
 
@@ -58,7 +58,7 @@ impl Connector {
         loop {
             tokio::select! {
                 () = self.slot.wanted() => {}
-                // A rotation of the CA waits until the new certificate was shown.
+                // Connect right away: a CA rotation waits until the new certificate has been presented.
                 Ok(()) = self.identity.changed() => {}
             }
             while self.keep_connection().await {}

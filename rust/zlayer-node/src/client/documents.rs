@@ -23,7 +23,8 @@ pub(super) fn values(found: impl IntoIterator<Item = v1::Value>) -> AdminRespons
     ValueAnswer::Found(found.into_iter().map(stored).collect()).into()
 }
 
-/// Convert a part of a watch of values. `reopened`: it does not go on with the part before, whose stream has ended.
+/// Convert a part of a watch of values. `reopened` means that the previous part's stream has ended, so this part does
+/// not continue it.
 pub(super) fn value_changes(news: v1::WatchValuesResponse, reopened: bool) -> AdminResponse {
     let v1::WatchValuesResponse { changes, revision, reset, more, .. } = news;
     let changes = changes.into_iter().filter_map(|change| {

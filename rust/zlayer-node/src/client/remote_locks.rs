@@ -13,16 +13,16 @@ use zlayer_wire::v1;
 use super::calls::{Calls, Repeat};
 use crate::locks::{Answer, LOCKS_PER_CALL, LockRequest, LockService};
 
-/// Longest wait of one call for the turn of waiters. Chosen: well below the time after which a silent connection is closed.
+/// Maximum wait of one long poll for locks. It is well below the idle timeout of a connection.
 const AWAIT_MS: u64 = 30_000;
 
-/// Time for others to join a call that is about to be made. Chosen.
+/// Time for other waiters to join a call that is about to be made.
 const GATHER: Duration = Duration::from_millis(2);
 
 /// Time between two tries.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Those who wait for their turn: one call asks for all.
+/// The waiters for locks. One call polls for all of them.
 #[derive(Default)]
 struct Waiters {
     waiting: Mutex<HashMap<HeldLock, oneshot::Sender<bool>>>,
@@ -43,7 +43,7 @@ impl Waiters {
     /// Tell a waiter whether it holds its lock.
     fn tell(&self, lock: &HeldLock, is_held: bool) {
         if let Some(waiter) = self.waiting().remove(lock) {
-            // It may have given up.
+            // The waiter may have given up.
             let _ = waiter.send(is_held);
         }
     }
@@ -61,7 +61,7 @@ impl Waiters {
                 self.changed.notified().await;
                 continue;
             }
-            // What there is to tell now is told first: new waiters end only the wait for more.
+            // Poll without waiting first, so that new waiters can interrupt only the long poll, and delay no result.
             let answered = match self.ask(&calls, &locks, 0).await {
                 Some(false) => tokio::select! {
                     () = self.changed.notified() => continue,
@@ -170,7 +170,7 @@ impl LockService for RemoteLocks {
         let (sender, turn) = oneshot::channel();
         self.waiters.waiting().insert(lock.clone(), sender);
         self.waiters.changed.notify_one();
-        // An error is the end of the client.
+        // An error means that the client has stopped.
         turn.await.unwrap_or(false)
     }
 }

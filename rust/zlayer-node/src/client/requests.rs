@@ -70,17 +70,18 @@ pub enum ClientRequest {
 pub enum WantedMaterial {
     /// The value of the secret with this name.
     Secret(String),
-    /// The same of the version that will replace the replica, which the worker installs ahead.
+    /// As `Secret`, for the version that will replace the replica, which the worker installs ahead.
     SuccessorSecret(String),
     /// A new identity for the replica.
     Identity,
-    /// What it gets from its needs, without this many outputs at the start.
+    /// The outputs that the replica gets from its needs, skipping this many.
     Needs(u32),
     /// The folders that projects may use, after this one.
     AllowedPaths(String),
     /// The checkpoint of the lane's task with this sequence number.
     Checkpoint(u64),
-    /// A page of the node's network map, after so many bytes of the map with this digest. The fence is ignored.
+    /// A page of the node's network map, given the map's digest and a byte offset. The fence is
+    /// ignored.
     NetworkMap(u64, u32),
 }
 

@@ -120,16 +120,16 @@ async fn send_batch(
         Ok(Some((connection, results))) => {
             let answers = results.into_iter().map(|one| call_refusal::read_result(one).ok());
             let mut answers: Vec<_> = answers.collect();
-            // One that the server has left out may have been done.
+            // A transaction that the server left out of its response may have been executed.
             answers.resize_with(count, || Some(unanswered()));
             if answers.iter().any(Option::is_none) {
                 calls.channel.report_useless(connection);
-                // Their repeats are to take the next connection.
+                // Wait for the next connection, which the retries should use.
                 drop(timeout(RETRY_INTERVAL, calls.channel.replaced(connection)).await);
             }
             answers
         }
-        // A refusal of the whole says nothing about its parts.
+        // A refusal of the whole batch says nothing about its transactions.
         Ok(None) | Err(Ok(_)) => vec![None; count],
         Err(failed) => vec![Some(failed); count],
     }

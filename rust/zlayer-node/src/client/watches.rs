@@ -1,4 +1,4 @@
-//! Watches that a program reads piece by piece: the stream of a server, and where to go on when it ends.
+//! Watches that a program reads part by part: a server's stream, and where to resume when it ends.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -37,7 +37,7 @@ pub enum Watched {
         /// Revision up to which all events are known.
         after: u64,
     },
-    /// Services with their replicas, from the begin after each break.
+    /// Services with their replicas. The watch restarts from the beginning after each interruption.
     Services {
         /// Names of the services; none for all.
         names: Vec<String>,
@@ -106,8 +106,8 @@ impl Watch {
         self.closed.run_until_cancelled(self.next_part(calls, watched)).await
     }
 
-    /// Wait for the next part of a watch. The stream stays open between two calls; where it ended, it is opened again from
-    /// what `watched` names on.
+    /// Wait for the next part of a watch. The stream stays open between two calls; if it has ended, it
+    /// is reopened at the position in `watched`.
     async fn next_part(
         &self,
         calls: &Calls,
@@ -168,7 +168,7 @@ impl Watch {
     }
 }
 
-/// Return the answer of the cluster, if the status is one and a repeat would meet it again.
+/// Return the cluster's response, if the status is one and a retry would get it again.
 fn refusal(calls: &Calls, status: &Status) -> Option<Failed> {
     if !is_of_server(status) {
         return None;

@@ -3,14 +3,14 @@
 /// Bytes of a frame before its payload.
 pub(super) const HEADER_BYTES: usize = 5;
 
-/// Largest piece of a request or response in one frame, bytes. Chosen: one TLS record, so that an ack soon gets its turn.
+/// Largest piece of a request or response in one frame, bytes. It is one TLS record, so that an ack soon gets its turn.
 pub(crate) const PART_BYTES: usize = 16 * 1024;
 
 /// Bytes that one credit confirms.
 pub(crate) const CREDIT_BYTES: usize = 32 * 1024;
 
-/// Unconfirmed bytes at which their sender waits. It bounds the time that a heartbeat spends behind them on a
-/// slow network. Chosen: the window of an HTTP/2 stream.
+/// Unconfirmed bytes at which the sender waits, equal to the window of an HTTP/2 stream. It bounds the time that a
+/// heartbeat queues behind them on a slow network.
 pub(crate) const WINDOW_BYTES: usize = 2 * CREDIT_BYTES;
 
 /// What a frame carries. The numbers are part of the protocol.
@@ -50,7 +50,7 @@ pub(crate) enum FrameKind {
     ResponseEnd = 15,
     /// From the caller: it has read another [`CREDIT_BYTES`] of one response.
     ResponseCredit = 16,
-    /// From the caller: it has given a call up.
+    /// From the caller: it has cancelled a call.
     Cancel = 17,
     /// From the server: how many calls may be open.
     CallLimit = 18,

@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::kind::{FrameKind, PART_BYTES};
 use super::writer::FrameWriter;
 
-/// Bytes that HTTP/2 may write before they are put into a frame. Chosen: more than its largest frame.
+/// Bytes that HTTP/2 may write before they are put into a frame. It exceeds the largest HTTP/2 frame.
 const WRITTEN_MAX: usize = 2 * PART_BYTES;
 
 /// Both ends of the pipe: HTTP/2 has one clone as its socket, and the owner of the real socket has another.

@@ -59,8 +59,8 @@ impl FrameReader {
         self.bytes.len() - self.at
     }
 
-    /// Take the next frame, if it is complete. One above `limit` is returned as soon as its header is there, without its
-    /// payload. Frames of unknown kinds are passed over.
+    /// Take the next frame, if it is complete. A frame above `limit` is returned without its payload as soon as its
+    /// header has arrived. Frames of unknown kinds are skipped.
     pub(crate) fn next(&mut self, limit: usize) -> Option<Frame<'_>> {
         loop {
             let skipped = self.skip.min(self.len());

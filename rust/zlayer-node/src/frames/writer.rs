@@ -36,7 +36,7 @@ impl FrameWriter {
     /// Queue a frame with a message.
     pub(crate) fn message(&mut self, kind: FrameKind, message: &impl Message) {
         self.header(kind, message.encoded_len());
-        // A vector never lacks room.
+        // Encoding into a vector can't fail.
         let _ = message.encode(&mut self.0);
     }
 
@@ -45,7 +45,8 @@ impl FrameWriter {
         self.0.len()
     }
 
-    /// Whether assignments and calls may add to what waits. They are held back, so that no heartbeat waits behind many of them.
+    /// Whether more assignments and calls may be queued. They are held back so that no heartbeat waits behind many of
+    /// them.
     pub(crate) fn takes_bulk(&self) -> bool {
         self.0.len() < PART_BYTES
     }
@@ -55,7 +56,7 @@ impl FrameWriter {
         self.0
     }
 
-    /// Write all frames. Wakes the task if that makes room for what was held back.
+    /// Write all frames. Wakes the task if that lets held-back frames be queued.
     pub(crate) fn poll_flush(
         &mut self,
         cx: &mut Context<'_>,

@@ -1,4 +1,4 @@
-//! The clock of lock holders: it goes on while the machine is suspended, when the cluster's leader counts on, too.
+//! The clock of lock holders. It keeps running while the machine is suspended, as the leader's clock does.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,11 +9,10 @@ use tokio::time::{Instant, sleep};
 
 use crate::clock::since_boot;
 
-/// Time between two checks whether the machine was suspended, while a lock is held. Chosen: a share of the margin of the
-/// shortest TTL, after the machine wakes.
+/// Interval for detecting a suspend while a lock is held. It is a fraction of the shortest TTL's safety margin.
 const SUSPEND_CHECK: Duration = Duration::from_millis(50);
 
-/// A smaller difference of the two clocks is none.
+/// A smaller difference between the two clocks does not count as a suspend.
 const SUSPEND_MIN: Duration = Duration::from_millis(20);
 
 /// A clock that counts suspended time, and what wakes its waiters after a suspend.
@@ -27,7 +26,7 @@ pub(crate) struct HoldClock {
     held: Notify,
 }
 
-/// A holder; while there is one, suspends are looked for.
+/// A registered lock holder. The clock checks for suspends while there is one.
 pub(crate) struct Holder<'a>(&'a HoldClock);
 
 impl Drop for Holder<'_> {

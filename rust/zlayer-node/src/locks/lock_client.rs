@@ -19,16 +19,16 @@ use crate::answers::coordination::LockEnd;
 use crate::completions::PendingCompletion;
 use crate::requests::AdminResponse;
 
-/// Time between two tries to renew. Chosen: several fit into what is left of a lease.
+/// Time between two tries to renew. Several fit into the rest of a lease.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A lease is renewed after the TTL divided by this.
 const RENEW_SHARE: u32 = 3;
 
-/// The holder gives up its lock earlier than the TTL by the TTL divided by this, for clocks of different speed.
+/// The holder gives up its lock early by the TTL divided by this, to allow for clock drift.
 const MARGIN_SHARE: u32 = 10;
 
-/// Grants that come too late, in a row, before an acquisition fails.
+/// Number of consecutive grants that arrive too late before an acquisition fails.
 const LATE_MAX: u32 = 3;
 
 /// The locks that this process holds, and the requests that wait for one.
@@ -39,7 +39,7 @@ pub(crate) struct LockClient {
     /// Cancelled when the caller gives up waiting, by ticket.
     waiting: Mutex<HashMap<u64, CancellationToken>>,
     renewals: LockRenewals,
-    /// Times of leases are in it.
+    /// The clock that lease times refer to.
     clock: Arc<HoldClock>,
 }
 
@@ -54,7 +54,7 @@ struct Lease {
 }
 
 impl Lease {
-    /// The lease that a request gave which was sent at `sent`.
+    /// The lease that was granted to a request sent at `sent`.
     fn new(lock: HeldLock, ttl: Duration, sent: Duration) -> Self {
         let mut lease = Self { lock, ttl, ends: sent, next: sent };
         lease.renewed(sent);
@@ -71,11 +71,11 @@ impl Lease {
 enum Asked {
     Granted(Lease),
     Queued(Lease),
-    /// The cluster has no queue for it yet.
+    /// The lock is held, and the cluster's feature level has no queues yet.
     Busy,
 }
 
-/// When a lease ends for its holder that was requested at `sent`.
+/// When a lease that was requested at `sent` ends for its holder.
 fn end_of(sent: Duration, ttl: Duration) -> Duration {
     (sent + ttl).saturating_sub(ttl / MARGIN_SHARE)
 }
@@ -186,11 +186,12 @@ impl LockClient {
                     };
                     match is_held {
                         Some(true) if self.clock.now() < lease.ends => return Ok(lease),
-                        // While it may still have its place, another request would be given the same one.
+                        // Release first: the request may still have its place in the queue, and a new request would get
+                        // the same place.
                         Some(_) => drop(self.release(lock).await.map_err(Err)?),
                         None => {
                             self.release(lock).await.map_err(Err)?;
-                            // The last answer says who has the lock.
+                            // Ask once more without queueing, so that the final response says who holds the lock.
                             queue = false;
                         }
                     }
@@ -206,7 +207,7 @@ impl LockClient {
         }
     }
 
-    /// Ask for a lock once; again where it was granted too late to be of use, after it was released.
+    /// Ask for a lock. If it is granted too late to be of use, release it and ask again.
     async fn ask(&self, request: &LockRequest, queue: bool) -> Result<Asked, Answer> {
         let ttl = Duration::from_millis(request.ttl_ms);
         for _ in 0..LATE_MAX {

@@ -1,4 +1,4 @@
-//! Renews the leases of locks, many in one request: what comes while a request is in flight goes with the next one.
+//! Renews the leases of locks in batches: renewals that arrive while a request is in flight go with the next one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,8 +9,8 @@ use zlayer_core::command::HeldLock;
 
 use super::lock_service::{LOCKS_PER_CALL, LockService};
 
-/// Longest wait for the answer to one request; the locks are then tried again with the next one. Chosen: several elections, and
-/// longer than a client takes to find out that its server is silent.
+/// Timeout of one request; its locks are then retried with the next one. It covers several elections, and the time that
+/// a client needs to detect a silent server.
 const ANSWER_LIMIT: Duration = Duration::from_millis(2_500);
 
 /// Whether the lock is still held, or why that is not known.

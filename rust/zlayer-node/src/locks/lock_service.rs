@@ -1,11 +1,11 @@
-//! What a holder of locks asks of the cluster, whichever way it reaches it.
+//! The lock operations of the cluster, independent of how a holder reaches it.
 
 use zlayer_core::command::HeldLock;
 
 use super::lock_request::LockRequest;
 use crate::requests::{AdminError, AdminResponse};
 
-/// Most locks of one request to renew or to await. Chosen: some 100 KiB.
+/// Maximum number of locks in one request to renew or to await, which is then about 100 KiB.
 pub(crate) const LOCKS_PER_CALL: usize = 1_000;
 
 /// The answer to a command about locks.
@@ -23,10 +23,9 @@ pub(crate) trait LockService: Send + Sync + 'static {
     /// Renew leases; return the locks that are neither held nor waited for any more.
     ///
     /// # Errors
-    /// Why that is not known, for people.
+    /// A human-readable reason why the result is unknown.
     async fn renew(&self, locks: Vec<HeldLock>) -> Result<Vec<HeldLock>, String>;
 
-    /// Wait until a lock that is waited for is held; false once it is not waited for any more. Waits for as long as it takes
-    /// to find out.
+    /// Wait, without a timeout, until a queued lock request is granted; false if the request has left the queue.
     async fn is_granted(&self, lock: &HeldLock) -> bool;
 }

@@ -1,5 +1,5 @@
-//! Addresses at which a server may be found besides the one in the membership: the one that it told itself, and the one
-//! that the configuration names. A wrong one does no harm: the certificate behind it must be that server's.
+//! Addresses at which a server may be found besides the one in the membership: the one that the server announced, and
+//! the one that the configuration names. A wrong one does no harm: the certificate behind it must be that server's.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
@@ -7,7 +7,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::admission::source_of;
 
-/// Hosts that are kept of one server; the oldest is forgotten first. Chosen: several interfaces, before and after a move.
+/// Maximum number of hosts kept per server; the oldest is forgotten first. Enough for several interfaces, before and
+/// after a move.
 const HOSTS_MAX: usize = 8;
 
 /// Addresses of one server.
@@ -15,7 +16,7 @@ const HOSTS_MAX: usize = 8;
 struct Known {
     announced: Option<String>,
     configured: Option<String>,
-    /// Where this server dials it, and where it dialled from with its certificate.
+    /// The hosts at which this server dials it, and those from which it has connected with its certificate.
     hosts: VecDeque<IpAddr>,
 }
 
@@ -33,7 +34,7 @@ impl AddressBook {
         self.known().entry(id).or_default().configured = Some(addr);
     }
 
-    /// Note the address that the server itself has told. Returns whether it is a new one.
+    /// Record the address that the server itself has announced. Returns whether it is new.
     pub(crate) fn announce(&self, id: u64, addr: &str) -> bool {
         let mut known = self.known();
         let announced = &mut known.entry(id).or_default().announced;
@@ -59,7 +60,7 @@ impl AddressBook {
         self.known().values().any(|known| known.hosts.contains(&host))
     }
 
-    /// The addresses to dial, in order: what the server said itself, what the membership says, what is configured.
+    /// The addresses to dial, in order: the one that the server announced, the membership's, and the configured one.
     pub(crate) fn candidates(&self, id: u64, member_addr: &str) -> Vec<String> {
         let known = self.known().get(&id).cloned().unwrap_or_default();
         let mut candidates = Vec::new();

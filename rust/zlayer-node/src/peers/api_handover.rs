@@ -17,7 +17,7 @@ use tokio::time::sleep;
 
 use super::public_health::TLS_HANDSHAKE;
 
-/// Bytes that are peeked at. Chosen: a node's hello has less than 2 KiB, so a longer one is a client's.
+/// Bytes that are peeked at. A node's hello has less than 2 KiB, so a longer one is a client's.
 const PEEK_BYTES: usize = 4096;
 
 /// First and longest pause before an incomplete beginning is peeked at again: the socket stays readable meanwhile.
@@ -62,7 +62,7 @@ fn judge(mut first: &[u8], server_name: &str, is_loopback: bool) -> Option<bool>
         Ok(hello) => hello.map(|hello| {
             !hello.client_hello().server_name().is_some_and(|n| n.eq_ignore_ascii_case(server_name))
         }),
-        // The port's own handshake refuses it, and counts that.
+        // The port's own handshake rejects this hello, and counts the failure.
         Err(_) => Some(false),
     }
 }

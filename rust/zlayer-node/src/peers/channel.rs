@@ -27,17 +27,17 @@ use crate::dial::dial_any;
 use crate::peer_identity;
 use crate::session::{H2Client, WholeRequests};
 
-/// Time limit from the first packet to HTTP/2. Chosen: a handshake on a busy machine.
+/// Timeout from the first packet until HTTP/2 is running: enough for a handshake on a busy machine.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Wait after the first failed dial; doubles up to [`BACKOFF_MAX`]. Chosen: well below an election timeout.
+/// Wait after the first failed dial; doubles up to [`BACKOFF_MAX`]. It is well below an election timeout.
 const BACKOFF_FIRST: Duration = Duration::from_millis(25);
 
-/// Longest wait after failed dials. Chosen: a server that comes back is found at once.
+/// Maximum wait after failed dials. It is short, so that a server that comes back is found quickly.
 const BACKOFF_MAX: Duration = Duration::from_millis(400);
 
-/// Time between HTTP/2 keepalive pings. Chosen: with [`KEEPALIVE_TIMEOUT`], a path that was cut and is back is found by a
-/// new dial within about two seconds, and not when TCP tries again.
+/// Interval between HTTP/2 keepalive pings. With [`KEEPALIVE_TIMEOUT`], a path that was cut and restored is redialled
+/// within about two seconds, without waiting for TCP's retransmission.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(700);
 
 /// Time limit for the answer to a keepalive ping; without one the connection is closed.
@@ -46,10 +46,10 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_millis(1_300);
 /// Time after which the kernel gives up a connection with unacknowledged data.
 pub(super) const USER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// HTTP/2 flow-control window of a stream and of a connection, in bytes. Chosen: the largest common message, and more.
+/// HTTP/2 flow-control window of a stream and of a connection, in bytes. It exceeds the largest common message.
 pub(super) const WINDOW_BYTES: u32 = 4 << 20;
 
-/// Largest message in bytes: an entry with its envelope, or a chunk of a snapshot, and more.
+/// Maximum message size in bytes. It exceeds an entry with its envelope, and a chunk of a snapshot.
 pub(super) const MESSAGE_BYTES_MAX: usize = 8 << 20;
 
 /// A dial that failed.
@@ -62,7 +62,7 @@ struct DialFailure {
 type Dialled = Result<H2Client, DialFailure>;
 type Dial = Shared<Pin<Box<dyn Future<Output = Dialled> + Send>>>;
 
-/// A connection to one server for one purpose. Dials by itself.
+/// A connection to one server for one purpose. It dials automatically.
 pub(super) struct PeerChannel {
     target: Target,
     /// Thread that dials.
@@ -101,8 +101,8 @@ impl PeerChannel {
         Self { target, dialling, serving, credentials, addresses, is_pinged, state, commands }
     }
 
-    /// Return a client on the connection, once there is one. A caller that waits may be dropped: the dial goes on for the
-    /// next one.
+    /// Return a client on the connection, once there is one. A caller that waits may be dropped: the dial continues for
+    /// the next one.
     ///
     /// # Errors
     /// [`TransportError::Unreachable`] with the cause of the last failed dial.

@@ -130,7 +130,8 @@ impl PeerListener {
         let _ = serving.await;
     }
 
-    /// Do the handshake of a server; nothing for a stranger whose request was answered without one, or handed over.
+    /// Perform the handshake with another server. `None` if the request was answered without TLS, or handed over to the
+    /// API.
     async fn handshake(
         &self,
         socket: TcpStream,

@@ -46,14 +46,14 @@ use credentials::Credentials;
 use listen::{PeerListener, TransferHandler};
 use threads::{Threads, start_threads};
 
-/// Connections that are admitted in any case. Chosen: seven servers, four channels, each dialled many times before the old
-/// end is noticed.
+/// Minimum limit on connections: enough for seven servers with four channels, each redialled many times before the old
+/// connection's end is noticed.
 const CONNECTIONS_MIN: usize = 512;
 
-/// Connections for each node of a cluster without a vote. Chosen: it has two, and dials new ones.
+/// Connections allowed for each node of a cluster without a vote. A node has two, and dials their replacements.
 const CONNECTIONS_PER_NODE: usize = 4;
 
-/// Time for the port to close. Chosen: far more than it takes.
+/// Timeout for the port to close, far more than it needs.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The port, the connections and their threads. Dropping it closes them.
@@ -152,7 +152,7 @@ impl PeerNet {
         self.local_addr
     }
 
-    /// Return the counters of what the port turned away.
+    /// Return the counters of the port's rejections.
     pub(crate) fn metrics(&self) -> Arc<PortMetrics> {
         Arc::clone(&self.metrics)
     }
@@ -162,7 +162,7 @@ impl PeerNet {
         &self.threads
     }
 
-    /// Return the task that accepts connections, for the one who supervises it; `None` from the second call on.
+    /// Return the task that accepts connections, for its supervisor; `None` from the second call on.
     pub(crate) fn take_accepting(&self) -> Option<JoinHandle<io::Result<()>>> {
         self.accepting.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
@@ -183,7 +183,7 @@ impl PeerNet {
     /// Close the port and every connection.
     pub(crate) fn close(&self) {
         self.closing.cancel();
-        // Until then the next start could not listen on the same port. A disconnected channel says that it has closed.
+        // Wait for the port to close, or the next start could not bind it. The channel disconnects when it has closed.
         let closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
         if closed.recv_timeout(CLOSE_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
             tracing::warn!("the raft port is still open");

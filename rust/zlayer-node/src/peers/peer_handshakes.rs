@@ -1,4 +1,5 @@
-//! Places of unfinished handshakes on the servers' port: the hosts of known servers do not compete with strangers.
+//! Admission slots for unfinished handshakes on the servers' port: the hosts of known servers do not compete with
+//! strangers.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -7,7 +8,7 @@ use std::time::Duration;
 use super::address_book::AddressBook;
 use crate::handshakes::{Handshake, HandshakeLimits, Handshakes};
 
-/// Limits of strangers. Chosen: a silent connection costs some KiB.
+/// Limits for unknown hosts. A silent connection costs a few KiB.
 const STRANGERS: HandshakeLimits = HandshakeLimits {
     total_max: 512,
     source_max: 128,
@@ -15,7 +16,7 @@ const STRANGERS: HandshakeLimits = HandshakeLimits {
     whole: Duration::from_secs(5),
 };
 
-/// Limits of the hosts of known servers. Chosen: seven servers that dial four channels each, some times at once.
+/// Limits for the hosts of known servers: enough for seven servers that each dial four channels several times at once.
 const SERVERS: HandshakeLimits = HandshakeLimits { total_max: 256, ..STRANGERS };
 
 /// The unfinished handshakes of the port, in two classes by source.
@@ -31,7 +32,7 @@ impl PeerHandshakes {
         Self { addresses, servers, strangers }
     }
 
-    /// Admit a connection that was accepted now, if need be in the place of another one of its class.
+    /// Admit a newly accepted connection, evicting another one of its class if necessary.
     pub(super) fn admit(&self, address: IpAddr) -> Handshake {
         let is_server = self.addresses.is_host(address);
         let class = if is_server { &self.servers } else { &self.strangers };

@@ -1,4 +1,5 @@
-//! `GET /health` without TLS: what load balancers and people may know. The other nodes ask over their own connections.
+//! `GET /health` without TLS, with only what load balancers and users may know. Other nodes ask over their own
+//! connections.
 
 use std::convert::Infallible;
 use std::future::ready;

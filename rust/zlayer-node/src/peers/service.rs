@@ -83,7 +83,7 @@ pub(crate) trait RequestHandler: Send + Sync + 'static {
 /// The service as the server at the other end of one connection sees it.
 pub(super) struct CallerService {
     from: u64,
-    /// Thread of what may take long.
+    /// The runtime for work that may take long.
     others: Handle,
     handler: Arc<OnceLock<Arc<dyn RequestHandler>>>,
 }
@@ -127,7 +127,7 @@ impl PeerService for CallerService {
     ) -> Result<Response<ForwardBatchResponse>, Status> {
         let (handler, from) = (Arc::clone(self.handler()?), self.from);
         let commands = request.into_inner().bodies;
-        // On a task of its own: what was begun is finished also if its caller goes away.
+        // Spawn a task, so that a started batch is finished even if its caller disconnects.
         let answers =
             self.others.spawn(async move { handler.forward_batch(from, commands)?.await });
         let bodies = answers.await.map_err(|error| Status::internal(error.to_string()))??;
@@ -140,7 +140,7 @@ impl PeerService for CallerService {
         &self,
         request: Request<Streaming<AppendEntriesRequest>>,
     ) -> Result<Response<Self::AppendEntriesStream>, Status> {
-        // A stream that breaks off ends: nothing after the break reaches the engine.
+        // End the stream at its first error, so that nothing after the gap reaches the engine.
         let requests = futures_util::stream::unfold(request.into_inner(), async |mut stream| {
             let entries = stream.message().await.ok().flatten()?;
             Some((entries.body, stream))
@@ -162,7 +162,7 @@ impl PeerService for CallerService {
     }
 }
 
-/// What a server gets at the other end of one connection: the RPCs, and `/health`.
+/// The HTTP service for the server at the other end of one connection: the RPCs, and `/health`.
 pub(super) struct HyperService {
     from: u64,
     rpcs: PeerServiceServer<CallerService>,

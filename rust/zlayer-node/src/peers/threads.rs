@@ -7,13 +7,13 @@ use crate::error::NodeError;
 /// Handles of the threads.
 #[derive(Debug, Clone)]
 pub(crate) struct Threads {
-    /// Of the consensus engine, and of the connections that it waits for. Nothing on it may take long.
+    /// The thread of the consensus engine and of the connections that it waits for. Nothing on it may take long.
     pub(crate) raft: Handle,
-    /// Of everything else: two, as one may wait for the planner or be busy with a snapshot.
+    /// The threads for everything else. There are two, as one may wait for the planner or be busy with a snapshot.
     pub(crate) others: Handle,
 }
 
-/// Start a runtime of so many threads, which runs by itself.
+/// Start a runtime with `count` worker threads.
 pub(super) fn start_threads(name: &str, count: usize) -> Result<Runtime, NodeError> {
     let started =
         Builder::new_multi_thread().worker_threads(count).thread_name(name).enable_all().build();

@@ -37,13 +37,13 @@ use crate::batcher::Batched;
 use crate::compat::OldPeers;
 use crate::session::H2Client;
 
-/// Time limit for the leader's answer to a command. The control log gives up earlier by itself.
+/// Time limit for the leader's answer to a command. The control log's own timeout is shorter.
 pub(crate) const COMMAND_LIMIT: Duration = Duration::from_secs(12);
 
-/// Largest health document, bytes. Chosen: the ids of a thousand nodes, and more.
+/// Maximum size of a health document, in bytes: more than the ids of a thousand nodes need.
 const HEALTH_BYTES_MAX: usize = 64 << 10;
 
-/// Time limit for a host's answer that nobody listens there. Chosen: an election goes on without it soon.
+/// Timeout for a host to refuse a connection. It is short, since an election waits for the result.
 const REFUSAL_LIMIT: Duration = Duration::from_millis(100);
 
 /// What a channel is for. Each kind has a connection of its own, so that none waits for another.
@@ -53,7 +53,7 @@ enum ChannelKind {
     Raft(Lane),
     /// Sessions of workers, and what is forwarded to the leader.
     Sessions,
-    /// Probes of a node's health, which find out by themselves that a path was cut.
+    /// Health probes, which detect a broken path on their own.
     Probes,
 }
 
@@ -199,7 +199,8 @@ impl PeerTransport {
     }
 }
 
-/// The engine's stream of entries, and who waits for the next one. Empty once the engine wants no more answers.
+/// The engine's stream of entries, and the waker that waits for the next one. Empty once the engine has dropped the
+/// responses.
 #[derive(Default)]
 struct EntrySource {
     entries: Option<Entries>,
@@ -208,8 +209,8 @@ struct EntrySource {
 
 type SharedSource = Arc<Mutex<EntrySource>>;
 
-/// The engine's stream of entries, as messages. HTTP/2 keeps it for as long as the connection takes no more of it, while the
-/// engine may have begun another one: it ends with the answers.
+/// The engine's stream of entries, as messages. HTTP/2 keeps a blocked stream alive even after the engine has started
+/// another, so this stream ends when its responses are dropped.
 struct EntryMessages(SharedSource);
 
 /// Ends the stream of entries when it is dropped.
@@ -289,7 +290,7 @@ impl Transport for PeerTransport {
         let kind = ChannelKind::Raft(kind.lane());
         let channel = self.channel(target, kind);
         if is_hello {
-            // It asks whether the server answers now, which an earlier dial can't tell.
+            // A Hello asks whether the server responds now, which an earlier failed dial can't tell.
             channel.end_backoff();
         }
         let call = async move {
@@ -335,7 +336,7 @@ impl Transport for PeerTransport {
             let refused = join_all(addresses.into_iter().map(refuses)).await;
             !refused.is_empty() && refused.into_iter().all(|refused| refused)
         }));
-        // A pre-vote waits for this, also where names are looked up slowly.
+        // A pre-vote waits for this, so the timeout also covers slow name resolution.
         Box::pin(async move { matches!(timeout(REFUSAL_LIMIT, looking).await, Ok(Ok(true))) })
     }
 }
