@@ -1,4 +1,4 @@
-//! The two kinds of time, monotonic for deadlines and wall clock for people. They never mix.
+//! The two kinds of time, monotonic for deadlines and wall clock for display. They never mix.
 
 use serde::{Deserialize, Serialize};
 

@@ -51,7 +51,8 @@ pub struct ApplicationRecord {
     /// Previous state of each member that the current release, or a release that it superseded, has
     /// changed; none for a member that they created.
     pub before: BTreeMap<String, Option<Before>>,
-    /// Highest number that a release may have had before a restore; 0 without one. Of feature level 7.
+    /// Highest number that a release may have had before a restore; 0 without one. Requires feature
+    /// level 7.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub lost_up_to: u64,
 }

@@ -74,7 +74,7 @@ pub enum Command {
         /// Keys that a worker may set, as [`crate::record::TokenRecord::labels_allowed`].
         #[serde(default)]
         labels_allowed: Vec<String>,
-        /// Grants of every identity of this token. Of feature level 3.
+        /// Grants of every identity of this token. Requires feature level 3.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         grants: Vec<Grant>,
     },
@@ -83,7 +83,8 @@ pub enum Command {
         /// Token id.
         jti: String,
     },
-    /// Counts one use of a token, once for each (token, key), and allots a node id. Answers `Redeemed`.
+    /// Counts one use of a token, once for each (token, key), and allots a node id.
+    /// Returns`Redeemed`.
     Redeem {
         /// Token id.
         jti: String,
@@ -99,8 +100,8 @@ pub enum Command {
         /// The certificate that will be signed once this is committed.
         certificate: CertificateRecord,
     },
-    /// Records the successor of a certificate. Answers `Done`, or `IdentityCopied` if it has one with another key.
-    /// Idempotent for the same pair of keys.
+    /// Records the successor of a certificate. Returns`Done`, or `IdentityCopied` if it has one
+    /// with another key. Idempotent for the same pair of keys.
     RenewCertificate {
         /// Id of the node.
         node_id: NodeId,
@@ -117,7 +118,7 @@ pub enum Command {
         /// The certificate. It has to expire later than those that are recorded.
         certificate: CertificateRecord,
     },
-    /// Liveness changes that the leader decided, in order. Answers `Transitioned`.
+    /// Liveness changes that the leader decided, in order. Returns`Transitioned`.
     Transition {
         /// Each is applied only where `epoch` still holds.
         items: Vec<Transition>,
@@ -128,22 +129,25 @@ pub enum Command {
         node_id: NodeId,
         /// Whether the node is to drain.
         draining: bool,
-        /// Stop its replicas at once, before their successors run elsewhere. Of feature level 2.
+        /// Stop its replicas at once, before their successors run elsewhere. Requires feature
+        /// level 2.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         force: bool,
-        /// Wait for replicas that have no other place, instead of stopping them. Of feature level 7.
+        /// Wait for replicas that have no other place, instead of stopping them. Requires feature
+        /// level 7.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         keep_serving: bool,
-        /// Human-readable reason; may be empty. Of feature level 2.
+        /// Human-readable reason; may be empty. Requires feature level 2.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         reason: String,
     },
-    /// Removes a node permanently: the id is not reused and its certificates are refused. Answers
-    /// `Done`.
+    /// Removes a node permanently: the id is not reused and its certificates are refused.
+    /// Returns`Done`.
     RemoveNode {
         /// Id of the node.
         node_id: NodeId,
-        /// Remove it even if it has named volumes, or has a lease and runs a singleton. Of feature level 4.
+        /// Remove it even if it has named volumes, or has a lease and runs a singleton. Requires
+        /// feature level 4.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         force: bool,
     },
@@ -154,13 +158,14 @@ pub enum Command {
         /// Total number of leases.
         leases: u64,
     },
-    /// Records that the nodes of a cluster in mode `static` follow several leaders. Answers `Done`.
-    /// Of feature level 2.
+    /// Records that the nodes of a cluster in mode `static` follow several leaders. Returns `Done`.
+    /// Requires feature level 2.
     NoteLeaders {
         /// Ids of the leaders, the lowest first.
         leaders: Vec<NodeId>,
     },
-    /// Counts one use of a token for servers, once for each (token, key), and records a server. Answers `Redeemed`.
+    /// Counts one use of a token for servers, once for each (token, key), and records a server.
+    /// Returns`Redeemed`.
     RedeemServer {
         /// Token id.
         jti: String,
@@ -192,14 +197,14 @@ pub enum Command {
         #[serde(default)]
         levels: Option<LevelRange>,
     },
-    /// Changes the name of a server. Answers `Done`. Of feature level 5.
+    /// Changes the name of a server. Returns `Done`. Requires feature level 5.
     NameServer {
         /// Id of the server.
         id: NodeId,
         /// The new display name.
         name: String,
     },
-    /// Records which software a worker runs now. Answers `Done`. Of feature level 5.
+    /// Records which software a worker runs now. Returns `Done`. Requires feature level 5.
     NoteSoftware {
         /// Id of the worker.
         node_id: NodeId,
@@ -208,7 +213,7 @@ pub enum Command {
         /// Commit that it was built from; may be empty.
         commit: String,
     },
-    /// Records at which address workers reach a server. Answers `Done`.
+    /// Records at which address workers reach a server. Returns`Done`.
     NoteWorkerAddress {
         /// Id of the server.
         id: NodeId,
@@ -221,7 +226,7 @@ pub enum Command {
         /// Id of the server.
         id: NodeId,
     },
-    /// Adds the node of a server that is a node itself, or changes its name. Answers `Done`.
+    /// Adds the node of a server that is a node itself, or changes its name. Returns`Done`.
     JoinPeer {
         /// 1..=999.
         id: NodeId,
@@ -252,7 +257,7 @@ pub enum Command {
         /// The items.
         items: Vec<DesiredState>,
     },
-    /// Puts a value. Answers `Written`.
+    /// Puts a value. Returns`Written`.
     Put {
         /// The key.
         key: String,
@@ -262,7 +267,7 @@ pub enum Command {
         #[serde(default)]
         if_revision: Option<u64>,
     },
-    /// Deletes a key. Answers `Written` with the revision that it had, 0 where there was none.
+    /// Deletes a key. Returns`Written` with the revision that it had, 0 where there was none.
     Delete {
         /// The key.
         key: String,
@@ -270,7 +275,7 @@ pub enum Command {
         #[serde(default)]
         if_revision: Option<u64>,
     },
-    /// Writes several keys, or none, if all conditions hold. Answers `Written`.
+    /// Writes several keys, or none, if all conditions hold. Returns`Written`.
     Transact {
         /// Revisions that keys must have.
         #[serde(default)]
@@ -278,36 +283,37 @@ pub enum Command {
         /// What to write, each key once.
         writes: Vec<Write>,
     },
-    /// Applies writes of values in order, each as if it had an entry of its own: with its own index and outcome. Answers
-    /// `Batch`. Of feature level 4.
+    /// Applies writes of values in order, each as if it had an entry of its own: with its own index
+    /// and outcome. Returns `Batch`. Requires feature level 4.
     #[cfg_attr(feature = "schema", schemars(skip))]
     Batch {
         /// `Put`, `Delete` and `Transact`; 1 to [`crate::command::batch::BATCH_WRITES_MAX`].
         writes: Vec<Command>,
     },
-    /// Acquires a lock that is free, or waits in its queue. Answers `Locked` or `Queued`; idempotent for the same holder.
+    /// Acquires a lock that is free, or waits in its queue. Returns`Locked` or `Queued`; idempotent
+    /// for the same holder.
     AcquireLock {
         /// Name of the lock.
         name: String,
         /// Random id of this acquisition, 32 lower-case hex digits.
         holder: String,
-        /// Description of the holder, for people.
+        /// Human-readable description of the holder.
         #[serde(default)]
         owner: String,
         /// Time without a renewal after which the lock is released, milliseconds.
         ttl_ms: u64,
-        /// Wait in the queue while another holder has the lock. Of feature level 3.
+        /// Wait in the queue while another holder has the lock. Requires feature level 3.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         queue: bool,
     },
-    /// Releases locks that are still held under these fences, and takes waiters with these fences out of their queues.
-    /// Answers `Released`.
+    /// Releases locks that are still held under these fences, and takes waiters with these fences
+    /// out of their queues. Returns`Released`.
     ReleaseLocks {
         /// The locks.
         items: Vec<HeldLock>,
     },
     /// Sets the cluster's time back, after entries were stamped by a clock that was ahead. Times
-    /// that were recorded meanwhile are clamped to the new time. Answers `Done`; does nothing where
+    /// that were recorded meanwhile are clamped to the new time. Returns`Done`; does nothing where
     /// the cluster's time is not ahead of `to_ms`.
     CorrectClock {
         /// The right time, by the clocks of a majority of the servers.
@@ -321,13 +327,13 @@ pub enum Command {
         /// The command; not another `By`.
         command: Box<Command>,
     },
-    /// Raises the active feature level, once every server has announced support for it. Answers
-    /// `Done`; does nothing where the level is as high already.
+    /// Raises the active feature level, once every server has announced support for it.
+    /// Returns`Done`; does nothing where the level is as high already.
     RaiseFeatureLevel {
         /// The new level.
         to: FeatureLevel,
     },
-    /// Holds the active feature level where it is, or releases it. Answers `Done`.
+    /// Holds the active feature level where it is, or releases it. Returns`Done`.
     HoldFeatureLevel {
         /// Whether the level is held.
         held: bool,
@@ -340,7 +346,7 @@ pub enum Command {
         /// Whether the node is cordoned.
         cordoned: bool,
     },
-    /// Changes labels of a node. Answers `Done`.
+    /// Changes labels of a node. Returns`Done`.
     SetLabels {
         /// Id of the node.
         node_id: NodeId,
@@ -351,14 +357,14 @@ pub enum Command {
         #[serde(default)]
         unset: Vec<String>,
     },
-    /// Changes the name of a worker or a client. Answers `Done`.
+    /// Changes the name of a worker or a client. Returns`Done`.
     SetName {
         /// Id of the worker or client.
         node_id: NodeId,
         /// The new display name, which need not be unique.
         name: String,
     },
-    /// Changes what a worker or a client may ask the cluster for. Answers `Done`.
+    /// Changes what a worker or a client may ask the cluster for. Returns`Done`.
     SetGrants {
         /// Id of the worker or client.
         node_id: NodeId,
@@ -369,7 +375,7 @@ pub enum Command {
         #[serde(default)]
         remove: Vec<Grant>,
     },
-    /// Creates a project, or replaces its settings. Answers `Done`.
+    /// Creates a project, or replaces its settings. Returns`Done`.
     PutProject {
         /// The settings.
         project: Box<ProjectRecord>,
@@ -377,19 +383,19 @@ pub enum Command {
         #[serde(default)]
         if_revision: Option<u64>,
     },
-    /// Removes a project that has nothing in it. Answers `Done`.
+    /// Removes a project that has nothing in it. Returns`Done`.
     RemoveProject {
         /// Name of the project.
         name: String,
     },
-    /// Records that a project has uploaded an artifact, and so may use it. Answers `Done`.
+    /// Records that a project has uploaded an artifact, and so may use it. Returns`Done`.
     NoteUpload {
         /// Name of the project.
         project: String,
         /// SHA-256 of the artifact.
         sha256: String,
     },
-    /// Makes an API token. Answers `Done`, also to a repeat.
+    /// Makes an API token. Returns `Done`, also for a retry.
     CreateApiToken {
         /// Name; must be new.
         name: String,
@@ -398,16 +404,16 @@ pub enum Command {
         /// Additional permissions.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         grants: Vec<Grant>,
-        /// The project that it is limited to. Of feature level 5.
+        /// The project that it is limited to. Requires feature level 5.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         project: Option<String>,
-        /// The account that its work runs as, in place of its project's. Of feature level 6.
+        /// The account that its work runs as, in place of its project's. Requires feature level 6.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         user: Option<String>,
         /// Hash and expiry time of the token's secret.
         secret: ApiSecret,
     },
-    /// Gives an API token another secret. Answers `Done`, also to a repeat.
+    /// Gives an API token another secret. Returns `Done`, also for a retry.
     RotateApiToken {
         /// Name of the token.
         name: String,
@@ -416,26 +422,28 @@ pub enum Command {
         /// Time until which the previous secret remains valid.
         keep_until_ms: UnixMs,
     },
-    /// Revokes an API token: its secret is refused from then on, and its name is free. Answers `Done`.
+    /// Revokes an API token: its secret is refused from then on, and its name is free.
+    /// Returns`Done`.
     RevokeApiToken {
         /// Name of the token.
         name: String,
     },
-    /// Sets a secret, and restarts the services that use another value of it. Answers `SecretWritten`.
+    /// Sets a secret, and restarts the services that use another value of it.
+    /// Returns`SecretWritten`.
     PutSecret {
         /// Name of the secret.
         name: String,
         /// Its value, encrypted.
         value: SealedSecret,
     },
-    /// Sets several secrets of one project, or none of them. Each service that uses other values gets one new version. Answers
-    /// `SecretsWritten`. Of feature level 6.
+    /// Sets several secrets of one project, or none of them. Each service that uses other values
+    /// gets one new version. Returns `SecretsWritten`. Requires feature level 6.
     PutSecrets {
         /// Their values, encrypted, by name.
         values: std::collections::BTreeMap<String, SealedSecret>,
     },
-    /// Switches the volumes of several held slots to copies on one node, or none of them. Answers `Done`, also to a repeat. Of
-    /// feature level 6.
+    /// Switches the volumes of several held slots to copies on one node, or none of them. Returns
+    /// `Done`, also for a retry. Requires feature level 6.
     SwitchVolumes {
         /// The node that has the copies.
         node_id: NodeId,
@@ -452,7 +460,8 @@ pub enum Command {
         /// Its name in the declaration.
         name: String,
     },
-    /// Takes a step of a move, an import or an adoption of a slot's volumes. Answers `Done`, also to a repeat. Of feature level 6.
+    /// Takes a step of a move, an import or an adoption of a slot's volumes. Returns `Done`, also
+    /// for a retry. Requires feature level 6.
     ChangeVolumes {
         /// Qualified name of their service.
         service: String,
@@ -469,26 +478,28 @@ pub enum Command {
         /// What each of these nodes has.
         disks: Vec<DiskNote>,
     },
-    /// Removes a secret that no service uses. Answers `Done`.
+    /// Removes a secret that no service uses. Returns`Done`.
     RemoveSecret {
         /// Name of the secret.
         name: String,
     },
-    /// Records that a caller has entered a replica, as an event. Answers `Done`.
+    /// Records that a caller has entered a replica, as an event. Returns`Done`.
     NoteAccess {
         /// Id of the replica's node.
         node_id: NodeId,
         /// The kind of stream and the replica, such as `exec web.0`.
         detail: String,
     },
-    /// Records an incident of a worker as an event, unless that would repeat the last one. Answers `Done`.
+    /// Records an incident of a worker as an event, unless that would repeat the last one.
+    /// Returns`Done`.
     NoteIncident {
         /// Id of the worker's node.
         node_id: NodeId,
         /// What has happened.
         incident: Incident,
     },
-    /// Records which machine is a node, unless the node has changed since that was decided. Answers `Done` in both cases.
+    /// Records which machine is a node, unless the node has changed since that was decided.
+    /// Returns`Done` in both cases.
     ClaimNode {
         /// Id of the node.
         node_id: NodeId,
@@ -508,14 +519,15 @@ pub enum Command {
         /// Its IP address.
         address: String,
     },
-    /// Settles which of two machines is a node. Answers `Done`.
+    /// Settles which of two machines is a node. Returns`Done`.
     ChooseMachine {
         /// Id of the node.
         node_id: NodeId,
         /// The machine that is the node from now on.
         choice: MachineChoice,
     },
-    /// Renews a certificate that expired long ago, for one use of a token. Answers as `RenewCertificate`.
+    /// Renews a certificate that expired long ago, for one use of a token. Returns the same outcome
+    /// as `RenewCertificate`.
     Readmit {
         /// Id of the token.
         jti: String,
@@ -526,14 +538,14 @@ pub enum Command {
         /// The new certificate.
         certificate: CertificateRecord,
     },
-    /// Records the admin secret of a server's machine, which every server accepts. Answers `Done`.
+    /// Records the admin secret of a server's machine, which every server accepts. Returns`Done`.
     NoteServerSecret {
         /// Id of the server.
         id: NodeId,
         /// Its hash, as in [`ApiSecret`]; empty for none.
         hash: String,
     },
-    /// Begins a rotation of the CA. Answers `Done`, also to a repeat.
+    /// Begins a rotation of the CA. Returns `Done`, also for a retry.
     StartCaRotation {
         /// Certificate of the present CA, PEM.
         previous: String,
@@ -544,14 +556,15 @@ pub enum Command {
         /// Members renew their certificates at random times within this, milliseconds.
         spread_ms: u64,
     },
-    /// Ends a stage of a rotation of the CA: the next one begins, or the rotation ends. Answers `Done`.
+    /// Ends a stage of a rotation of the CA: the next one begins, or the rotation ends.
+    /// Returns`Done`.
     AdvanceCaRotation {
         /// The stage that ends.
         stage: CaStage,
     },
-    /// Ends a rotation of the CA whose next CA has signed nothing yet. Answers `Done`.
+    /// Ends a rotation of the CA whose next CA has signed nothing yet. Returns`Done`.
     CancelCaRotation {},
-    /// Records that a server has applied a stage of a rotation of the CA. Answers `Done`.
+    /// Records that a server has applied a stage of a rotation of the CA. Returns`Done`.
     NoteServerCa {
         /// Id of the server.
         id: NodeId,
@@ -559,7 +572,7 @@ pub enum Command {
         stage: CaStage,
     },
     /// Records that nodes and clients have connected with their newest certificates, for a rotation
-    /// of the CA. Answers `Done`.
+    /// of the CA. Returns`Done`.
     ConfirmCertificates {
         /// Their ids.
         node_ids: Vec<NodeId>,
@@ -571,7 +584,8 @@ pub enum Command {
         /// The worker's resources; none for a worker that runs no services.
         inventory: Option<Inventory>,
     },
-    /// Begins or ends a release of an application, or removes it. Answers `Written`. Of feature level 6.
+    /// Begins or ends a release of an application, or removes it. Returns `Written`. Requires
+    /// feature level 6.
     #[cfg_attr(feature = "schema", schemars(skip))]
     ChangeApplication {
         /// Qualified name of the application.
@@ -581,7 +595,7 @@ pub enum Command {
         /// The change.
         change: Box<ApplicationChange>,
     },
-    /// Changes a service: a user's request, and the resulting replica changes. Answers `Written`
+    /// Changes a service: a user's request, and the resulting replica changes. Returns`Written`
     /// with the service's new revision.
     ChangeService {
         /// Name of the service.
@@ -658,7 +672,7 @@ pub struct Transition {
     /// Changes since the last one of this node that were not proposed, because they came too fast.
     #[serde(default)]
     pub folded: u32,
-    /// The node's own end has closed or reset its connection. Of feature level 6.
+    /// The node's own end has closed or reset its connection. Requires feature level 6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub closed_by_peer: bool,
 }

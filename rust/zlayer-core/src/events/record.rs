@@ -267,7 +267,7 @@ pub struct EventRecord {
     /// events.
     #[serde(default)]
     pub folded: u32,
-    /// The second word of `detail` is the qualified name of a secret. Of feature level 6.
+    /// The second word of `detail` is the qualified name of a secret. Requires feature level 6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub names_secret: bool,
 }

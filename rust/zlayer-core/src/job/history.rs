@@ -154,7 +154,7 @@ impl History {
         let is_broken = |trouble: &Trouble| match (trouble.is_unstarted(), trouble.tasks.len()) {
             (false, count) => count >= BLAMING_TASKS && has_succeeded,
             (true, BLAMING_TASKS..) => may_search || has_succeeded || runs_elsewhere,
-            // It may have been a transient fault: the node gets another chance once these tasks
+            // The fault may have been transient, so the node gets another chance once these tasks
             // have succeeded.
             (true, _) => {
                 may_search && trouble.tasks.iter().any(|task| self.pasts.get(*task).is_some())

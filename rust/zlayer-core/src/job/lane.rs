@@ -25,7 +25,7 @@ pub struct Lane {
     pub recall_below: u64,
     /// Its place in a gang.
     pub gang: Option<GangMember>,
-    /// Its task is killed at once, even if it is already stopping. Of feature level 7.
+    /// Its task is killed at once, even if it is already stopping. Requires feature level 7.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub kill: bool,
 }
@@ -43,8 +43,8 @@ pub struct TaskRange {
     pub count: u32,
     /// Number of the attempt, from 1.
     pub attempt: u32,
-    /// Number of times that each task was restarted without using a retry; absent if never. Of
-    /// feature level 7.
+    /// Number of times that each task was restarted without using a retry; absent if never.
+    /// Requires feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restarts: Option<u32>,
 }

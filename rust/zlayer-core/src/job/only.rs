@@ -16,7 +16,7 @@ use crate::time::UnixMs;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Only {
-    /// Those that did not succeed in the newest run.
+    /// The tasks that did not succeed in the newest run.
     Failed,
     /// These ranges, each with its first and last index.
     Tasks(Vec<[u32; 2]>),

@@ -118,7 +118,7 @@ pub struct LanePlace {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Halt {
-    /// It was cancelled.
+    /// The run was cancelled.
     Cancelled,
     /// Too many attempts in a row could not start; the last for this reason.
     CannotStart(String),
@@ -135,13 +135,13 @@ pub enum RunState {
     Queued,
     /// The run has started.
     Running,
-    /// It was cancelled, and tasks are being stopped.
+    /// The run was cancelled, and tasks are being stopped.
     Cancelling,
     /// All tasks succeeded.
     Succeeded,
-    /// It ended with tasks that failed.
+    /// The run ended with failed tasks.
     Failed,
-    /// It was cancelled before it had ended.
+    /// The run was cancelled before it finished.
     Cancelled,
 }
 
@@ -175,7 +175,7 @@ pub struct LaneTrace {
     pub node: NodeId,
     /// The lowest and the highest index that it was handed.
     pub span: (u32, u32),
-    /// Why it was stopped or given up; none if it just ran out of tasks. Of feature level 7.
+    /// Why it was stopped or given up; none if it just ran out of tasks. Requires feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_cause: Option<StopCause>,
 }

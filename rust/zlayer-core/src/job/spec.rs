@@ -117,7 +117,7 @@ pub struct JobSpec {
 pub enum NeededEnd {
     /// In any way.
     Any,
-    /// It has to fail or be cancelled.
+    /// The run has to fail or be cancelled.
     Failure,
 }
 

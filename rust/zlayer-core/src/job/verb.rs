@@ -43,7 +43,7 @@ pub enum JobVerb {
         #[serde(default)]
         run: Option<u64>,
     },
-    /// Cancel some tasks of a run; the others go on.
+    /// Cancel some tasks of a run; the others continue.
     CancelTasks {
         /// Number of the run; none for the newest.
         #[serde(default)]

@@ -18,8 +18,9 @@
 //!   drained first; after a pause longer than the grace every node has the reconnect window to
 //!   reconnect.
 //! * Too many expiries at once are held back and reported, once.
-//! * Loaded nodes get the longest TTL that was handed out, plus grace, and a window to reconnect before they are
-//!   Suspect. One that reconnects, or whose session is announced with its last grant, has an ordinary lease again.
+//! * Loaded nodes get the longest TTL that was handed out, plus grace, and a window to reconnect
+//!   before they are Suspect. A node that reconnects, or whose session is announced with its last
+//!   grant, has an ordinary lease again.
 //! * An enrolled node's first lease begins at its enrolment: one that never connects becomes Unreachable.
 //! * A node's changes are proposed at most once a second, in bursts of up to five after a quiet
 //!   period. The others are only counted.

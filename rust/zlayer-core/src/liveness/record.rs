@@ -33,8 +33,8 @@ impl LivenessEngine {
         }
     }
 
-    /// Begin the first lease of a node that has enrolled: as long as one that a beat renews, and at least the reconnect
-    /// window, since many may have enrolled at once and connect one after the other.
+    /// Begin the first lease of a node that has enrolled: as long as a renewed lease, and at least
+    /// the reconnect window, since many may have enrolled at once and connect one after the other.
     pub(super) fn enrol(&mut self, now: MonoMs, node: NodeId, liveness: State, epoch: u64) {
         if self.nodes.contains_key(&node) {
             return;

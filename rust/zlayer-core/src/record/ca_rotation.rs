@@ -13,7 +13,7 @@ use crate::time::UnixMs;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum CaStage {
-    /// The old CA signs. Whoever gets a certificate is told to trust the next one, too.
+    /// The old CA signs. Each member that gets a certificate is told to trust the next CA, too.
     Trust,
     /// The next CA signs. Certificates from the old CA are accepted until they are replaced.
     Sign,

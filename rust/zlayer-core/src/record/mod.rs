@@ -60,7 +60,7 @@ pub enum Reason {
     LeaseExpired,
     /// The node did not reconnect within the reconnect window after a server restart or failover.
     NotReconnected,
-    /// It reported `leaving`.
+    /// The node reported `leaving`.
     Leaving,
     /// An operator removed it.
     Removed,
@@ -201,10 +201,11 @@ pub struct NodeRecord {
     pub liveness: Liveness,
     /// Reason of the liveness.
     pub reason: Reason,
-    /// Human-readable details of the reason; may be empty. Of feature level 3.
+    /// Human-readable details of the reason; may be empty. Requires feature level 3.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub detail: String,
-    /// The node is suspect because its side closed or reset the connection. Of feature level 6.
+    /// The node is suspect because its side closed or reset the connection. Requires feature
+    /// level 6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub closed_by_peer: bool,
     /// Time since which the node has this liveness.
@@ -243,7 +244,8 @@ pub struct NodeRecord {
     /// Permissions of the node beyond its own session.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub grants: Vec<Grant>,
-    /// The machine that is this node; none until its worker has named one. Of feature level 7, as the next two.
+    /// The machine that is this node; none until its worker has named one. Requires feature level
+    /// 7, as do the next two fields.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub machine: Option<Machine>,
     /// Another machine that has claimed it.
@@ -252,8 +254,8 @@ pub struct NodeRecord {
     /// The node was readmitted with a token, so it may have used more than one token.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub readmitted: bool,
-    /// The highest fence in the cluster when its worker process first connected. That process has seen the whole life of every
-    /// later replica. Of feature level 8.
+    /// The highest fence in the cluster when its worker process first connected. That process has
+    /// seen the whole life of every later replica. Requires feature level 8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fence_at_start: Option<u64>,
 }
@@ -440,7 +442,7 @@ pub struct LockRecord {
     pub name: String,
     /// Random id of the acquisition, 32 hex digits.
     pub holder: String,
-    /// Description of the holder, for people.
+    /// Human-readable description of the holder.
     pub owner: String,
     /// Time without a renewal after which the lock is released, milliseconds.
     pub ttl_ms: u64,
@@ -461,7 +463,7 @@ pub struct LockRecord {
 pub struct LockWaiter {
     /// Random id of the acquisition, 32 hex digits.
     pub holder: String,
-    /// Description of the holder, for people.
+    /// Human-readable description of the holder.
     pub owner: String,
     /// Time without a renewal after which it leaves the queue, or the lock is free again, milliseconds.
     pub ttl_ms: u64,

@@ -60,9 +60,9 @@ pub struct Demand {
     pub affinity: Affinity,
     /// Key of the label that tells zones apart; empty: all nodes are one zone. Nodes without it are a zone together.
     pub over: String,
-    /// Most replicas of the service on one node; 0 for any number.
+    /// Maximum number of replicas of the service on one node; 0 for any number.
     pub max_per_node: u32,
-    /// Most replicas of the service in one zone; 0 for any number.
+    /// Maximum number of replicas of the service in one zone; 0 for any number.
     pub max_per_zone: u32,
     /// Id of the only node that it may be placed on.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -27,7 +27,8 @@ pub struct Rollout {
     pub paused: bool,
     /// Failures in this phase. In a hold they are 0, except where [`Rollout::keeps_trying`].
     pub failures: u32,
-    /// The service has had more replicas than `parallel` since this update or rollback began. Of feature level 7.
+    /// The service has had more replicas than `parallel` since this update or rollback began.
+    /// Requires feature level 7.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub forbids_gap: bool,
     /// State that only the leader keeps. A new leader restarts all waits.

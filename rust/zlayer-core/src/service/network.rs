@@ -51,7 +51,7 @@ pub struct PublishedPort {
     pub port: u16,
     /// Port of the replicas.
     pub target: u16,
-    /// It is for UDP instead of TCP.
+    /// Whether the port is UDP instead of TCP.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub udp: bool,
 }

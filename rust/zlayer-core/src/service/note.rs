@@ -17,10 +17,12 @@ pub struct VersionNote {
     pub message: String,
     /// The git commit of its file, with `-dirty` if there were uncommitted changes; may be empty.
     pub commit: String,
-    /// Only in a request: `FOLDER/FILE`, which stands for the file that declares the service. Of feature level 6.
+    /// Only in a request: `FOLDER/FILE`, which stands for the file that declares the service.
+    /// Requires feature level 6.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub source: String,
-    /// Only in a request: the application for whose release the declaration is checked. Of feature level 6.
+    /// Only in a request: the application for whose release the declaration is checked. Requires
+    /// feature level 6.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub application: String,
 }

@@ -10,7 +10,7 @@ use super::error::{ServiceError, invalid};
 /// Highest number of a signal.
 const SIGNAL_MAX: u8 = 64;
 
-/// Least size of a log file, bytes: what a worker accepts.
+/// Minimum size of a log file that a worker accepts, in bytes.
 const LOG_BYTES_MIN: u64 = 128 << 10;
 
 /// Maximum number of files of a replica's log.
@@ -113,7 +113,7 @@ pub enum Scheme {
     Tcp,
     /// As [`Probe::Http`].
     Http,
-    /// The same over TLS. The certificate is not checked.
+    /// An HTTP request over TLS. The certificate is not checked.
     Https,
 }
 

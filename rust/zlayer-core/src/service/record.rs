@@ -57,7 +57,8 @@ pub struct ServiceRecord {
     pub versions: BTreeMap<u64, Arc<VersionRecord>>,
     /// The rollout to the newest version.
     pub rollout: Rollout,
-    /// [`ServiceRecord::proven_versions`] as of the last entry. Of feature level 6; empty for a job.
+    /// [`ServiceRecord::proven_versions`] as of the last entry. Requires feature level 6; empty for
+    /// a job.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub history: Vec<u64>,
     /// The version that waits for its needs. The rollout stays with the one before it, if there is any.
@@ -76,10 +77,11 @@ pub struct ServiceRecord {
     /// Runs and schedule, if it is a job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<JobRecord>,
-    /// The file that it was last applied from, as in [`VersionNote::source`]; empty if that is unknown. Of feature level 6.
+    /// The file that it was last applied from, as in [`VersionNote::source`]; empty if that is
+    /// unknown. Requires feature level 6.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub source: String,
-    /// Its stable address in private networks. Of feature level 7.
+    /// Its stable address in private networks. Requires feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_number: Option<HostNumber>,
 }
@@ -136,13 +138,13 @@ pub struct ReplicaRecord {
     pub grant: Allocation,
     /// The replica is to be stopped. Its resources are freed only after it has ended.
     pub stopping: bool,
-    /// Why it is to be stopped. Of feature level 7.
+    /// Why it is to be stopped. Requires feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_cause: Option<StopCause>,
     /// The replica is moving: it is stopped once a replica on another node has replaced it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leaving: bool,
-    /// Its address in private networks. Of feature level 7.
+    /// Its address in private networks. Requires feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_number: Option<HostNumber>,
     /// Its tasks, if it is a job's. Boxed: it is larger than all the rest, and most replicas have none.
@@ -162,7 +164,7 @@ pub struct FormerReplica {
     pub version: u64,
     /// Node that it ran on.
     pub node: NodeId,
-    /// Why it was stopped or given up. Of feature level 7.
+    /// Why it was stopped or given up. Requires feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_cause: Option<StopCause>,
 }

@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::error::{ServiceError, invalid};
 
-/// Most entries of a list, and most bytes of an entry or a path. Chosen: more belong in a file.
+/// Maximum number of entries in a list, and maximum length of an entry or a path in bytes. Longer
+/// lists belong in a file.
 const ENTRIES_MAX: usize = 100;
 const BYTES_MAX: usize = 300;
 

@@ -1,7 +1,8 @@
 //! The target of a rollback that names no version.
 //!
-//! It undoes the last change of settings, and only returns to a version that has been rolled out in full. A restart or a new
-//! secret makes a version with the same settings, so such versions count as one. A second rollback changes nothing.
+//! Such a rollback undoes the last change of settings, and only returns to a version that has been
+//! rolled out in full. A restart or a new secret makes a version with the same settings, so such
+//! versions count as one. A second rollback changes nothing.
 
 use crate::rollout::Phase;
 
@@ -15,11 +16,11 @@ pub(crate) const VERSION_HISTORY_LEVEL: u32 = 6;
 /// What a rollback that names no version does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rollback {
-    /// It drops the version that waits for its needs, and keeps this one.
+    /// Drop the version that waits for its needs, and keep this version.
     Keeps(u64),
-    /// It reverses the last rollout, which began at this version.
+    /// Reverse the last rollout, which began at this version.
     Reverses(u64),
-    /// It returns to this version, the latest one with different settings.
+    /// Return to this version, the latest one with different settings.
     Returns(u64),
     /// Nothing: the last change was a rollback.
     MadeAlready,

@@ -14,7 +14,7 @@ const MIDDLEWARES_MAX: usize = 16;
 /// Feature level of [`Route::middlewares`].
 pub(crate) const MIDDLEWARES_LEVEL: FeatureLevel = 6;
 
-/// Most bytes of a host, by RFC 1035, of a path, and of a middleware.
+/// Maximum length in bytes of a host (by RFC 1035), a path and a middleware.
 const TEXT_MAX: usize = 253;
 
 /// The requests that a proxy sends to a service. Its texts have no character that is special in a proxy's rules.

@@ -129,7 +129,8 @@ impl ServiceRecord {
         Ok(())
     }
 
-    /// Record why a replica is about to be stopped or forgotten. One that is stopping already keeps its cause.
+    /// Record why a replica is about to be stopped or forgotten. A replica that is stopping already
+    /// keeps its cause.
     pub fn note_cause(&mut self, slot: u32, fence: u64, cause: StopCause) {
         let Some(replica) = self.replica_mut(slot, fence).ok().filter(|replica| !replica.stopping)
         else {

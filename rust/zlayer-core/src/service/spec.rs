@@ -59,7 +59,7 @@ pub struct Spec {
     /// Whether the resources that are granted are limits.
     #[serde(default)]
     pub limit: Limit,
-    /// Most processes and threads of a replica; none for no limit.
+    /// Maximum number of processes and threads of a replica; none for no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pids: Option<u32>,
     /// How a replica's health is checked; without a check, a running replica is healthy.

@@ -29,7 +29,8 @@ pub struct ServiceStep {
     pub forget: Vec<u64>,
     /// Fences of replicas to stop.
     pub stop: Vec<u64>,
-    /// The causes for `stop` and then `forget`, run-length encoded: a large step usually has one. Of feature level 7.
+    /// The causes for `stop` and then `forget`, run-length encoded: a large step usually has one.
+    /// Requires feature level 7.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub causes: Vec<(Option<StopCause>, u32)>,
     /// Fences of replicas to replace by others on other nodes.
@@ -42,7 +43,7 @@ pub struct ServiceStep {
     /// What happens to the runs and tasks of a job.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job: Option<JobStep>,
-    /// Identities of its named volumes to record, after the starts. Of feature level 6.
+    /// Identities of its named volumes to record, after the starts. Requires feature level 6.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<VolumeNote>,
 }

@@ -11,7 +11,7 @@ use crate::level_range::FeatureLevel;
 use crate::record::NodeId;
 use crate::time::UnixMs;
 
-/// Level from which on volumes have identities, and workers report those on their disks.
+/// Level from which volumes have identities, and workers report those on their disks.
 pub const VOLUME_IDENTITY_LEVEL: FeatureLevel = 6;
 
 /// Time after which a hold that is not renewed ends, milliseconds. This covers several renewals
@@ -45,7 +45,8 @@ pub struct Hold {
 }
 
 impl Hold {
-    /// Whether it was renewed lately, by the cluster's time. No data depends on this: a hold that is taken over can't switch.
+    /// Whether it was renewed recently, by the cluster's time. No data depends on this: a hold that
+    /// is taken over can't switch.
     pub fn is_fresh(&self, now: UnixMs) -> bool {
         now.0.abs_diff(self.renewed_ms.0) < HOLD_MS
     }
@@ -85,7 +86,7 @@ pub struct VolumeNote {
     pub node: NodeId,
     /// Which copy of the data belongs to the volume.
     pub identity: VolumeIdentity,
-    /// It is the shared volume of this name, not one of the slot's own.
+    /// Whether this is the shared volume of this name, rather than one of the slot's own.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shared: bool,
 }
@@ -121,7 +122,7 @@ pub struct DiskVolume {
     /// If it is the source of a move: the slot's number of failed moves at that time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub superseded_at: Option<u32>,
-    /// It was received by a move or an import, and has not been put to use.
+    /// The copy was received by a move or an import, and has not been put to use.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_staged: bool,
 }

@@ -26,7 +26,8 @@ pub struct Volume {
     /// An existing path on the node; none for a named volume, which the worker makes for the slot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
-    /// It is one folder of the project, for all services and jobs that name it. Of feature level 6.
+    /// It is one folder of the project, for all services and jobs that name it. Requires feature
+    /// level 6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shared: bool,
     /// A container may not write to it.
@@ -48,7 +49,8 @@ pub struct SlotVolumes {
     pub node: NodeId,
     /// When each was first given to a replica, by name.
     pub names: BTreeMap<String, UnixMs>,
-    /// The identities of those that have one, by name. Of feature level 6, as those below.
+    /// The identities of those that have one, by name. Requires feature level 6, as do the fields
+    /// below.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub identities: BTreeMap<String, VolumeIdentity>,
     /// What keeps the slot without a replica.

@@ -229,8 +229,9 @@ enum StateSnapshotError {
 impl State {
     /// Return a copy that is only fit to be serialised. It shares its records with this state.
     ///
-    /// It lacks the assignments, which a reader derives from the services. If it shared them too, this state would copy those of
-    /// each node that changes while the snapshot is being saved.
+    /// The copy omits the assignments, which a reader derives from the services. If it shared them
+    /// too, this state would copy those of each node that changes while the snapshot is being
+    /// saved.
     #[must_use]
     pub fn copy_to_save(&self) -> Self {
         let (index, revisions) = (self.applied_index, self.assignments.revisions());

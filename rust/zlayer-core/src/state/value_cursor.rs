@@ -60,8 +60,8 @@ pub struct ValueCursor {
 impl ValueCursor {
     /// Begin a watch for a reader that knows all changes up to `revision`, with the `mark` that it got there, or 0.
     ///
-    /// It begins with all values if `revision` is 0, too long ago, or of another history. `state` must have everything that was
-    /// committed when the reader asked.
+    /// The watch starts with a full listing if `revision` is 0, too old, or from another history.
+    /// `state` must have everything that was committed when the reader asked.
     pub fn new(state: &State, prefix: String, revision: u64, mark: u64) -> Self {
         let changes = VecDeque::new();
         let mut cursor = Self { prefix, revision, mark, reset: false, listing: None, changes };

@@ -30,7 +30,7 @@ const HOURLY_MS: u64 = 2 * DAY_MS;
 /// Periods of an account. An hour or a day takes two at most, so they cover 100 days or more.
 const PERIODS_MAX: usize = 300;
 
-/// Accounts beyond which the one that has been idle longest is forgotten.
+/// Number of accounts beyond which the longest-idle account is forgotten.
 const ACCOUNTS_MAX: usize = 2_000;
 
 /// What each account has reserved, and for how long.

@@ -27,7 +27,7 @@ pub enum StopCause {
     ServiceStopped,
     /// The service or job is removed.
     Removed,
-    /// It has failed, or has not become healthy in time.
+    /// The replica has failed, or has not become healthy in time.
     Failed,
     /// Its node is drained.
     Drain,
@@ -55,7 +55,7 @@ pub enum StopCause {
     Preempted,
     /// Another member of its gang has failed, or was stopped or lost.
     GangBroken,
-    /// It is a job's replica that has finished its tasks, and gets no more.
+    /// A job's replica has finished its tasks, and gets no more.
     Idle,
     /// A user requested that the replica's task start again.
     Requeued,

@@ -27,7 +27,7 @@ impl Fleet {
     ///
     /// # Arguments
     /// * `pinned` - the node that the replica's slot belongs to.
-    /// * `avoid` - nodes on which the service failed lately.
+    /// * `avoid` - nodes on which the service failed recently.
     pub fn explain(
         &self,
         service: ServiceId,

@@ -4,7 +4,7 @@
 //! them. It is changed node by node and grant by grant, so the cost of a change is proportional to
 //! its size. [`Fleet::place`] takes nodes in this order:
 //!
-//! 1. nodes on which the service has not failed lately; then, for `auto`, nodes without devices,
+//! 1. nodes on which the service has not failed recently; then, for `auto`, nodes without devices,
 //! 2. `spread`: the zone with the fewest replicas of the service, then the node with the fewest,
 //! 3. the node of the replica that is replaced,
 //! 4. `spread`: the least loaded node; `pack`: the most loaded one; `auto` with devices: the one with the fewest free devices,

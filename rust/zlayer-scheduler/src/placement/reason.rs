@@ -78,7 +78,7 @@ pub enum PlacementReason {
     },
     /// The declaration excludes the node, or lists only others.
     Excluded,
-    /// Replicas of the service failed here lately.
+    /// Replicas of the service failed here recently.
     RecentlyFailed {
         /// Number of recent failures.
         failures: u32,

@@ -28,7 +28,7 @@ impl Fleet {
     /// Grant places for up to `wanted` more replicas of a service, as many as there is room for.
     ///
     /// # Arguments
-    /// * `avoid` - nodes on which the service failed lately.
+    /// * `avoid` - nodes on which the service failed recently.
     pub fn place(
         &mut self,
         service: ServiceId,

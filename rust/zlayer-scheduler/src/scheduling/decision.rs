@@ -39,7 +39,7 @@ pub struct ServiceRequest {
     /// Change it only if it has this revision; 0: only if there is no such service.
     #[serde(default)]
     pub if_revision: Option<u64>,
-    /// The apply that the request belongs to. Of feature level 8.
+    /// The apply that the request belongs to. Requires feature level 8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub submission: Option<Submission>,
 }
@@ -63,7 +63,8 @@ pub struct Draft {
     pub(super) request: Option<ServiceRequest>,
     /// What its needs have changed in `service`.
     pub(super) needs: Vec<NeedsStep>,
-    /// It has a schedule that must start no runs, because its version is outdated: see [`zlayer_core::state::State::outdated`].
+    /// The job has a schedule that must start no runs, because its version is outdated: see
+    /// [`zlayer_core::state::State::outdated`].
     pub(super) is_suspended: bool,
     /// Where its new shared volumes could go.
     pub(super) choices: Vec<Choice>,

@@ -68,9 +68,9 @@ pub struct StrandedReplica {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum StrandedReason {
-    /// It has a volume there.
+    /// The replica has a volume on the node.
     Volume,
-    /// It has `place.affinity: pin`.
+    /// The replica has `place.affinity: pin`.
     Pinned,
     /// No other node suits it and has room.
     NoPlace,
@@ -102,7 +102,7 @@ struct Displaced<'a> {
     spec: &'a Spec,
     /// Each with its node, and its replica unless that has ended.
     slots: Vec<(u32, NodeId, Option<&'a ReplicaRecord>)>,
-    /// They were kept after scaling down, and so get no successors.
+    /// The slots were kept after scaling down, and so get no successors.
     is_surplus: bool,
 }
 
@@ -225,7 +225,7 @@ impl Planner {
         if *is_surplus || spec.is_pinned() {
             return 0;
         }
-        // They count towards the limits of their zones only until they have left.
+        // The displaced replicas count towards the limits of their zones only until they have left.
         for replica in slots.iter().filter_map(|(.., replica)| *replica) {
             if let Ok(own) = service.spec(replica.version) {
                 trial.release(service.id, &own.place, &replica.grant);

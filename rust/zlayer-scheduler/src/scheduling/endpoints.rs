@@ -37,7 +37,7 @@ struct Reach {
     /// [`zlayer_core::record::Inventory::address_in_doubt`].
     is_in_doubt: bool,
     liveness: Liveness,
-    /// It is Suspect, and its own end did not close the connection: the network may be at fault.
+    /// The node is Suspect, and its side did not close the connection: the network may be at fault.
     is_silent: bool,
     /// Its worker has announced a restart, and is not back yet.
     is_restarting: bool,
@@ -167,8 +167,9 @@ impl Reachability {
 
     /// Choose among healthy replicas, given by fence and node.
     ///
-    /// Those of a node that lost its connection without notice are left out after its grace, if any, unless fewer than half would remain: then the
-    /// fault is more likely between the workers and the servers than in the workers.
+    /// Replicas on a node that lost its connection without notice are left out after its grace
+    /// period, if any, unless fewer than half would remain: then the fault is more likely between
+    /// the workers and the servers than in the workers.
     fn choose(&self, healthy: impl Iterator<Item = (u64, NodeId)>) -> BTreeSet<u64> {
         let (mut sure, mut doubtful) = (BTreeSet::new(), BTreeSet::new());
         for (fence, id) in healthy {

@@ -13,7 +13,7 @@ use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
 
-/// Least time between two rounds of commands, milliseconds.
+/// Minimum time between two rounds of commands, in milliseconds.
 const ROUND_MS: u64 = 1_000;
 
 /// Maximum number of commands per round. Applying one is a pass over the events of its class.
@@ -34,7 +34,7 @@ pub(super) struct Incidents {
     reported_deaths: BTreeMap<NodeId, GuardDeath>,
     /// The deferred deletions in each worker's latest report, and whether each has been seen in the event log.
     reported_deletions: BTreeMap<NodeId, BTreeMap<DeferredDeletion, bool>>,
-    /// The events that were proposed lately, and when.
+    /// The events that were proposed recently, and when.
     proposed: Vec<(NodeId, EventKind, MonoMs)>,
     next_round: MonoMs,
 }

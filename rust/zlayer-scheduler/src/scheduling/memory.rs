@@ -19,7 +19,7 @@ pub struct ServiceMemory {
     pub rollout: Option<Rollout>,
     /// Nodes on which replicas of the version that is rolled out failed.
     pub failures: Failures,
-    /// The newest failure of a replica of that version, for people.
+    /// The newest failure of a replica of that version, as human-readable text.
     pub last_failure: Option<String>,
     /// A decision is in flight.
     pub in_flight: bool,

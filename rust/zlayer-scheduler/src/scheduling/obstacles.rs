@@ -30,7 +30,7 @@ pub struct Wanted<'a> {
     pub slots: &'a [u32],
     /// The number of a job's run.
     pub run: Option<u64>,
-    /// Nodes on which it failed lately.
+    /// Nodes on which it failed recently.
     pub avoid: &'a BTreeMap<NodeId, Avoid>,
 }
 

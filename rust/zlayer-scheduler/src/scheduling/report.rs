@@ -166,7 +166,8 @@ pub enum ReplicaCause {
     CheckpointGone,
     /// The program is missing or not executable: the worker could not start it, or a shell could not.
     NoProgram,
-    /// It runs, but a tunnel or a published port that it needs does not work. Servers read it from feature level 7 on.
+    /// The replica runs, but a tunnel or a published port that it needs does not work. Servers read
+    /// it from feature level 7 on.
     Network,
 }
 

@@ -15,7 +15,7 @@ use zlayer_core::time::MonoMs;
 
 use super::report::NodeReport;
 
-/// Least time between two checks, milliseconds.
+/// Minimum time between two checks, in milliseconds.
 const CHECK_MS: u64 = 1_000;
 
 /// Maximum time between two checks that is counted, in milliseconds. A longer gap may mean that

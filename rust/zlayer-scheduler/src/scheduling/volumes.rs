@@ -84,7 +84,7 @@ impl FleetState {
         self.view.withheld = self.withheld(service, now);
     }
 
-    /// Return the slots of a service or of a shared volume whose holds have been renewed lately.
+    /// Return the slots of a service or of a shared volume whose holds have been renewed recently.
     pub(super) fn held_slots(&mut self, key: &str, now: MonoMs) -> BTreeSet<u32> {
         let before = self.holds.remove(key).unwrap_or_default();
         let holds: BTreeMap<u32, SeenHold> = (self.view.volumes.slots_of(key))

@@ -16,13 +16,13 @@ const NAMED_MAX: usize = 3;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum MemberStanding {
-    /// It has the release's declaration.
+    /// The member has the release's declaration.
     Released,
-    /// It has another declaration.
+    /// The member has another declaration.
     Changed,
-    /// It is not in the release, and was not pruned.
+    /// The member is not in the release, and was not pruned.
     LeftOver,
-    /// It is in the release, and was removed.
+    /// The member is in the release, and was removed.
     Missing,
 }
 
@@ -35,7 +35,7 @@ pub struct MemberFacts {
     pub standing: MemberStanding,
     /// Health of the service or job itself.
     pub verdict: Verdict,
-    /// It is being rolled out, rolled back or removed.
+    /// The member is being rolled out, rolled back or removed.
     pub is_moving: bool,
 }
 

@@ -8,19 +8,19 @@ use zlayer_core::advice::{Advice, Explanation};
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum HealthState {
-    /// It does not work at all.
+    /// Not working at all.
     Down,
     /// Its last update or run has failed.
     Failed,
-    /// It works in part.
+    /// Working only in part.
     Degraded,
     /// The cluster does not know.
     Unknown,
-    /// It is changing as it was asked to.
+    /// Changing as requested.
     Updating,
-    /// It is as it was declared.
+    /// Running as declared.
     Ok,
-    /// It was stopped on purpose.
+    /// Stopped on purpose.
     Stopped,
 }
 

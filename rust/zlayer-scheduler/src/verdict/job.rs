@@ -128,11 +128,11 @@ impl RunFacts {
 /// What the leader knows of a job.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct JobFacts {
-    /// It is being removed.
+    /// The job is being removed.
     pub is_removing: bool,
-    /// It is a one-off command, as of `zlayerd run`.
+    /// The job is a one-off command, such as from `zlayerd run`.
     pub is_temporary: bool,
-    /// It has a schedule.
+    /// The job has a schedule.
     pub is_scheduled: bool,
     /// What is wrong with its schedule.
     pub lapse: Option<&'static str>,

@@ -20,10 +20,10 @@ pub enum Contact {
     NoLeader,
     /// Its last answer is this old, milliseconds; 0 for the leader itself.
     Heard(u64),
-    /// It has not answered this leader. A running server does so within a heartbeat of the
+    /// The server has not answered this leader. A running server does so within a heartbeat of the
     /// election.
     Never,
-    /// It can't be reached, or refuses the leader, for this reason.
+    /// The server can't be reached, or refuses the leader, for this reason.
     Refused(String),
 }
 
@@ -42,7 +42,7 @@ pub struct ServerFacts {
     pub lag: u64,
     /// Its wall clock differs from the cluster's time.
     pub is_clock_wrong: bool,
-    /// It refuses changes, because it can't save a snapshot.
+    /// The server refuses changes, because it can't save a snapshot.
     pub is_log_full: bool,
     /// Its disk; none if it has not reported that.
     pub disk: Option<Disk>,

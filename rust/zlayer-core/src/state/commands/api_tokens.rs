@@ -151,7 +151,7 @@ impl State {
     /// Replace a token by another node's copy, in mode `static`.
     pub(super) fn adopt_api_token(&mut self, name: &str, copy: Option<&ApiTokenRecord>) {
         let Some(token) = copy else {
-            // It may have been made and revoked while this node was away.
+            // The token may have been created and revoked while this node was away.
             let _ = self.revoke_api_token(name);
             return;
         };

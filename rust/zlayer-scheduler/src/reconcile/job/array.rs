@@ -28,7 +28,7 @@ const SEARCHES_MAX: usize = 16;
 struct OpenLane<'a> {
     slot: u32,
     node: NodeId,
-    /// None for one that this change starts.
+    /// None for a lane that this change starts.
     replica: Option<&'a ReplicaRecord>,
     tasks: u32,
     /// Number of prefetched tasks that an idle lane could take over.

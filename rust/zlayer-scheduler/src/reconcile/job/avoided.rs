@@ -8,7 +8,8 @@ use crate::placement::{Availability, Avoid, Fleet};
 
 use super::lanes::Surroundings;
 
-/// Return the nodes that are to blame for the failures of a run; none if the run can't go on without them.
+/// Return the nodes that are to blame for the failures of a run; none if the run can't continue
+/// without them.
 ///
 /// `service` is the job as the fleet holds room for it.
 pub(super) fn avoided_nodes(

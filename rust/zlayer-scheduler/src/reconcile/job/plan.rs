@@ -127,7 +127,8 @@ fn collect_outcomes(
     let view = around.view;
     let given_up: BTreeSet<u64> = std::mem::take(&mut change.give_up).into_iter().collect();
     let mut lanes: Vec<_> = service.lanes().collect();
-    // The members of a gang start together. Of those that are reported together, the one that ran the shortest has failed first.
+    // The members of a gang start together. Of those that are reported together, the member that
+    // ran the shortest has failed first.
     lanes.sort_by_key(|(_, replica, lane)| {
         lane.gang.as_ref().and_then(|_| Some(view.outcomes.get(&replica.fence)?.first()?.busy_ms))
     });

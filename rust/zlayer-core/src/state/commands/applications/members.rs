@@ -120,7 +120,8 @@ impl State {
         Ok(service)
     }
 
-    /// Return a service or scheduled job with an earlier declaration and today's secrets. One that is gone is made again.
+    /// Return a service or scheduled job with an earlier declaration and the current secrets. A
+    /// removed one is recreated.
     pub(super) fn returned(
         &self,
         name: &str,
