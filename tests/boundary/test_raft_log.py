@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import contextlib
 import ctypes
@@ -341,11 +342,13 @@ def test_a_refused_call_changes_nothing(tmp_path: Path) -> None:
         assert (log.read(), log.stats()) == ([(2, b"kept")], before)
 
 
-async def test_a_server_does_not_start_on_a_log_that_was_cut_after_a_clean_stop(
-    tmp_path: Path,
-) -> None:
+def test_a_server_does_not_start_on_a_log_that_was_cut_after_a_clean_stop(tmp_path: Path) -> None:
     (options,) = server_options(tmp_path)
-    await (await Server.start(options)).stop()
+
+    async def start_and_stop() -> None:
+        await (await Server.start(options)).stop()
+
+    asyncio.run(start_and_stop())
     os.truncate(max(Path(options["control_dir"]).glob("*.wal")), 4096)
     with pytest.raises(zl.CoreError, match="when it was closed"):
-        await Server.start(options)
+        asyncio.run(start_and_stop())
