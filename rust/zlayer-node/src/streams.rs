@@ -27,13 +27,13 @@ use crate::artifacts::link::Source;
 use crate::dial::dial_any;
 use crate::tls::STREAM_ALPN;
 
-/// Time in which a worker has to bring a stream, and in which a server has to take it.
+/// Timeout for a worker to open a stream, and for a server to accept it.
 pub(crate) const OPEN_LIMIT: Duration = Duration::from_secs(10);
 
 /// Bytes that are copied at once in each direction: at this size, system calls cost little.
 const CHUNK_BYTES: usize = 128 << 10;
 
-/// Largest buffer that the heap should use again: above a part of a log.
+/// Largest buffer that the allocator should reuse. It is larger than a chunk of a log.
 const REUSED_BYTES: usize = 6 << 20;
 
 /// Time between two probes of a silent connection; the third without an answer ends it.
@@ -46,7 +46,7 @@ pub(crate) struct Ticket {
     pub(crate) server: NodeId,
     /// The number under which that server waits.
     pub(crate) id: u64,
-    /// The worker. A server believes this only of another server; a worker's certificate says who it is.
+    /// The worker. A server trusts this field only from another server; a worker is identified by its certificate.
     pub(crate) node: NodeId,
 }
 

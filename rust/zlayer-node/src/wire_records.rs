@@ -1,4 +1,4 @@
-//! Records of the core and what they are on the wire.
+//! Conversions between the core's records and their wire messages.
 
 use std::net::IpAddr;
 
@@ -69,7 +69,7 @@ pub(crate) fn assignment_to_wire(assignment: &Assignment) -> v1::Assignment {
     }
 }
 
-/// Read an inventory. A port that is none stands for no ports.
+/// Read an inventory. An invalid port number means no ports.
 pub(crate) fn inventory_of(wire: &v1::Inventory) -> Inventory {
     let devices = wire.devices.iter();
     Inventory {
@@ -135,10 +135,11 @@ pub(crate) fn inventory_to_wire(inventory: &Inventory) -> v1::Inventory {
     }
 }
 
-/// Most fences in the short form. A message has room for as many in the long form, in which an older leader needs them.
+/// Maximum number of fences in the short form. That many also fit into a message in the long form, which an older
+/// leader needs.
 const HEALTHY_MAX: usize = 32_768;
 
-/// Read a worker's report; texts are cut, and replicas in a state that is not known are taken as starting.
+/// Read a worker's report; texts are truncated, and replicas in a state that is not known are taken as starting.
 pub(crate) fn report_of(wire: &v1::ReplicaReport) -> NodeReport {
     let replicas = wire.replicas.iter().map(|replica| ReplicaStatus {
         fence: replica.fence,
@@ -202,12 +203,13 @@ fn successor_of(replica: &v1::ReplicaStatus) -> Option<Successor> {
     Some(Successor { version: replica.successor_version, state })
 }
 
-/// A text that is shown on terminals.
+/// Sanitize a text for display on terminals.
 fn shown(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).take(DETAIL_MAX).collect()
 }
 
-/// Bytes of the replicas in a report at most. Chosen: with a hello and outcomes it stays below a server's limit of a message.
+/// Maximum bytes of the replicas in a report. With a hello and outcomes, the report stays below a server's message size
+/// limit.
 const REPORT_BYTES: usize = 192 << 10;
 
 /// Bytes of a replica in a report without its detail, at most for fences below 2^42.
@@ -229,7 +231,7 @@ fn detail_bytes_max(report: &NodeReport, taken: usize) -> usize {
     if lengths.clone().sum::<usize>() <= room { room } else { room / lengths.count() }
 }
 
-/// Return the longest start of a text that has at most so many bytes.
+/// Return the longest prefix of a text that has at most `bytes_max` bytes.
 fn start_of(text: &str, bytes_max: usize) -> &str {
     (0..=bytes_max.min(text.len())).rev().find_map(|end| text.get(..end)).unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! Lanes and the outcomes of their tasks, and what they are on the wire.
+//! Conversions of lanes and task outcomes to and from their wire messages.
 
 use std::collections::BTreeSet;
 
@@ -9,13 +9,13 @@ use zlayer_core::service::is_sha256;
 use zlayer_scheduler::scheduling::DETAIL_MAX;
 use zlayer_wire::{Message, v1};
 
-/// Bytes of the outcomes in a report at most. Chosen: some 1,500 ranges; the others follow once these are recorded.
+/// Maximum bytes of the outcomes in a report: about 1,500 ranges. The others follow once these are recorded.
 pub(crate) const OUTCOMES_BYTES: usize = 32 << 10;
 
-/// Bytes of the left files in a report at most. Chosen: with the replicas and outcomes, it fits into a message.
+/// Maximum bytes of the left files in a report. With the replicas and outcomes, the report fits into a message.
 const LEFT_BYTES: usize = 16 << 10;
 
-/// Bytes that a message in a list has beside its fields.
+/// Encoding overhead of a message in a list, in bytes.
 const ITEM_BYTES: usize = 4;
 
 pub(crate) fn lane_of(wire: v1::Lane) -> Lane {

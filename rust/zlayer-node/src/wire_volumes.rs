@@ -3,7 +3,7 @@
 use zlayer_core::service::{DiskVolume, SlotVolumes};
 use zlayer_wire::{Message, v1};
 
-/// Bytes that a copy takes in a report beside its own.
+/// Encoding overhead of a volume copy in a report, in bytes.
 const FRAMING_BYTES: usize = 4;
 
 /// Write the identities of a slot's volumes.

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep_until};
 #[derive(Debug, Clone)]
 pub(crate) struct CheckClock(Arc<Mutex<Instant>>);
 
-/// A periodic timer whose first time is at once.
+/// A periodic timer whose first tick is immediate.
 #[derive(Debug)]
 pub(crate) struct CheckTimer {
     clock: CheckClock,

@@ -1,4 +1,4 @@
-//! What every part of a server needs: who it is, its clocks, the control log, and how it stops.
+//! The state that every part of a server needs: its identity, its clocks, the control log, and its shutdown signal.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,7 +31,7 @@ pub(crate) struct Common {
     /// When periodic checks are made.
     pub(crate) checks: CheckClock,
     pub(crate) limits: ServerLimits,
-    /// What this server runs, and what each other one said last.
+    /// The software version of this server, and the last one that each other server reported.
     pub(crate) servers_software: Arc<SoftwareTable>,
     pub(crate) log: Arc<dyn ControlLog>,
     pub(crate) state: Arc<StateView>,
@@ -43,7 +43,7 @@ pub(crate) struct Common {
     reach: Arc<Mutex<ServerReach>>,
 }
 
-/// Why the server stopped by itself.
+/// Why the server stopped on its own.
 #[derive(Default)]
 struct Failure {
     reason: OnceLock<String>,
@@ -82,7 +82,7 @@ impl Common {
         }
     }
 
-    /// Stop the server for good with this reason. The first reason stays.
+    /// Stop the server permanently with this reason. The first reason stays.
     pub(crate) fn fail(&self, why: String) {
         tracing::error!(%why, "the server can't continue");
         let _ = self.failure.reason.set(why);
@@ -90,7 +90,7 @@ impl Common {
         self.wake.wake();
     }
 
-    /// Stop the server for good because it was removed from the cluster.
+    /// Stop the server permanently because it was removed from the cluster.
     pub(crate) fn fail_removed(&self) {
         self.failure.removed.store(true, Ordering::Release);
         self.fail(format!(
@@ -105,7 +105,7 @@ impl Common {
         self.failure.removed.load(Ordering::Acquire)
     }
 
-    /// Stop the server for good because another machine runs with its id.
+    /// Stop the server permanently because another machine runs with its id.
     pub(crate) fn fail_copied(&self) {
         self.failure.copied.store(true, Ordering::Release);
         self.fail(format!(
@@ -120,12 +120,12 @@ impl Common {
         self.failure.copied.load(Ordering::Acquire)
     }
 
-    /// Lock what is known of the calls between the servers.
+    /// Lock the record of which servers can reach each other.
     pub(crate) fn reach(&self) -> MutexGuard<'_, ServerReach> {
         self.reach.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Why the server stopped by itself, if it did.
+    /// Why the server stopped on its own, if it did.
     pub(crate) fn failure(&self) -> Option<String> {
         self.failure.reason.get().cloned()
     }

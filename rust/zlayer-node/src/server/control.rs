@@ -22,10 +22,10 @@ use crate::peers::PeerNet;
 use crate::port_metrics::TurnedAway;
 use crate::refusal::SessionRefusal;
 
-/// Time for the last statuses to reach the workers. Chosen: twice what a connection takes to end.
+/// Time for the last statuses to reach the workers: twice what a connection takes to end.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Time between two log lines about connections that were turned away.
+/// Interval between log lines about rejected connections.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Time between two checks whether connections are left.
@@ -82,7 +82,7 @@ fn note_ticker_end(shared: &Shared, ended: Result<(), tokio::task::JoinError>) {
     }
 }
 
-/// Log once a minute what each port turned away since the last time.
+/// Log each port's new rejections once a minute.
 async fn log_turned_away(shared: &Shared) -> Infallible {
     let metrics = &shared.sessions.metrics;
     let mut ports =

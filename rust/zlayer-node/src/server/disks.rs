@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use zlayer_core::record::NodeId;
 use zlayer_scheduler::verdict::Disk;
 
-/// This server's disk, and what the others last said of theirs.
+/// This server's disk usage, and the last usage that each other server reported.
 #[derive(Debug)]
 pub(crate) struct Disks {
     own: NodeId,

@@ -78,7 +78,7 @@ use shared::Shared;
 use start::{RunningControl, ServerParts, Started, start};
 pub use within::Within;
 
-/// Time that `drop` gives to what `shutdown` would do. Chosen.
+/// The shutdown timeout when a server is dropped.
 const DROP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A running server. Dropping it shuts it down.
@@ -203,7 +203,7 @@ impl ServerNode {
         }
     }
 
-    /// Wait until a lock that is waited for is held, or not waited for any more. Answered by a document, as
+    /// Wait until a queued lock request is granted, or has left the queue. Answered by a document, as
     /// [`ServerNode::submit`] is: `{"claim": "held"}`, `waiting` after `limit`, or `gone`.
     pub fn await_lock(&self, ticket: u64, lock: HeldLock, limit: Duration) {
         let pending = self.parts.completions.begin_uncounted(ticket);
@@ -213,7 +213,7 @@ impl ServerNode {
         });
     }
 
-    /// Carry out writes, each by itself, in as few log entries as they fit. Each is answered under its ticket, as
+    /// Carry out writes, each independently, in as few log entries as they fit. Each is answered under its ticket, as
     /// [`ServerNode::submit`] is.
     pub fn write(&self, writes: Vec<(u64, ValueWrite)>) {
         let (pending, writes) = self.parts.completions.begin_all(writes);
@@ -367,12 +367,12 @@ impl ServerNode {
         self.shared().port.streams.expect(node, id)
     }
 
-    /// What this server has to do for the CA: the rotation that is under way, or the certificate that is left.
+    /// What this server has to do for the CA: the rotation that is in progress, or the certificate that is left.
     pub fn ca_json(&self) -> Vec<u8> {
         ca_views::ca(self.admin())
     }
 
-    /// Who keeps the rotation of the CA from its next stage.
+    /// The members that keep the CA rotation from advancing to its next stage.
     pub fn ca_waiting_json(&self) -> Vec<u8> {
         ca_views::ca_waiting(self.admin())
     }
@@ -430,17 +430,17 @@ impl ServerNode {
         self.shared().common.state.with_state(zlayer_core::state::State::revision)
     }
 
-    /// Why the server stopped by itself, for good; `None` while it runs.
+    /// Why the server has stopped on its own, permanently; `None` while it runs.
     pub fn stopped(&self) -> Option<String> {
         self.shared().common.failure()
     }
 
-    /// Whether it stopped by itself because it was removed from the cluster.
+    /// Whether the server stopped because it was removed from the cluster.
     pub fn was_removed(&self) -> bool {
         self.shared().common.was_removed()
     }
 
-    /// Whether it stopped by itself because another machine runs with its id.
+    /// Whether the server stopped because another machine runs with its id.
     pub fn was_copied(&self) -> bool {
         self.shared().common.was_copied()
     }
@@ -460,7 +460,7 @@ impl ServerNode {
         views::metrics(self.admin(), &self.shared().port.gauges())
     }
 
-    /// Use a new identity or CA for new connections; open ones go on.
+    /// Use a new identity or CA for new connections; open connections are unaffected.
     ///
     /// # Errors
     /// [`NodeError::Identity`]; the old identity stays in use then.

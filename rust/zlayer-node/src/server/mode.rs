@@ -1,4 +1,4 @@
-//! The seam between servers with a common log and the nodes of a cluster without a vote.
+//! The trait that hides the difference between servers with a common log and the nodes of a cluster without a vote.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ pub(crate) trait Mode: Send + Sync {
         true
     }
 
-    /// Who decides what runs where.
+    /// A watch of the leader, which decides what runs where.
     fn leadership(&self, common: &Common) -> watch::Receiver<Leadership> {
         common.log.leadership()
     }
@@ -30,7 +30,7 @@ pub(crate) trait Mode: Send + Sync {
         true
     }
 
-    /// The level of the fields that the leader reads. It refuses a whole request for a later one.
+    /// The highest feature level whose fields the leader can read. It rejects a whole request that has a later field.
     fn level_of_leader(&self, common: &Common) -> FeatureLevel {
         common.state.with_state(State::feature_level)
     }
@@ -55,7 +55,7 @@ pub(crate) trait Mode: Send + Sync {
         command
     }
 
-    /// Bring a committed decision to the others; return the ids of those that lack it.
+    /// Replicate a committed decision to the other nodes; return the ids of those that did not get it.
     fn spread<'a>(&'a self, _: &'a Common, _: &'a Command) -> BoxFuture<'a, Vec<NodeId>> {
         Box::pin(async { Vec::new() })
     }
@@ -84,7 +84,7 @@ impl Mode for CommonLog {}
 /// A cluster without a vote, as one of its nodes sees it.
 pub(crate) struct Probed {
     pub(crate) leader: NodeId,
-    /// Whom the others take for the leader, where they differ.
+    /// The nodes that others consider the leader, if they disagree with this node.
     pub(crate) other_leaders: Vec<NodeId>,
     /// Every listed node, this one too.
     pub(crate) nodes: Vec<ProbedNode>,

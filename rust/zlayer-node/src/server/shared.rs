@@ -25,7 +25,7 @@ pub(super) struct Shared {
     pub(super) services: Arc<Services>,
     pub(super) admin: Arc<Admin>,
     pub(super) port: Arc<Port>,
-    /// For the start and the end of its tasks. All others use `sessions.mode`.
+    /// Used only to start and stop the cluster's tasks. All other code uses `sessions.mode`.
     pub(super) static_cluster: Option<Arc<StaticCluster>>,
 }
 

@@ -57,7 +57,7 @@ use crate::tls;
 use crate::wake_fd::WakeFd;
 use crate::{accept, client_verifier};
 
-/// Log size at which a snapshot is taken, bytes. Chosen: a second to replay.
+/// Log size in bytes at which a snapshot is taken. Replaying that much takes about a second.
 const SNAPSHOT_BYTES: u64 = 16 * 1024 * 1024;
 
 /// The same for a replicated log, which keeps the entries of two snapshots in memory. Small entries take half as much again there.
@@ -372,12 +372,12 @@ fn with_worker_port(options: &ServerOptions, port: u16) -> ServerOptions {
     options
 }
 
-/// The limits of the liveness engine. In a cluster without a vote nobody has longer than the threshold to be heard of.
+/// The limits of the liveness engine. In a cluster without a vote, a node must respond within the failure threshold.
 fn liveness_limits(options: &ServerOptions) -> LivenessLimits {
     let mut limits = LivenessLimits::default();
     if let Some(others) = &options.static_cluster {
         limits.reconnect_window_ms = others.threshold_ms;
-        // Each one is asked: that many are silent at once says that many are.
+        // Disable the brake on mass expiry: each node is probed, so many silent nodes really are down.
         limits.brake.leases_min = u64::MAX;
     }
     limits
@@ -408,7 +408,7 @@ fn timers(heartbeat_ms: u64) -> Timers {
     let mut timers = Timers::default();
     if heartbeat_ms != 0 {
         timers.heartbeat = Duration::from_millis(heartbeat_ms);
-        // In the proportions of the defaults: the default written down changes nothing.
+        // Keep the proportions of the defaults, so that configuring the default value changes nothing.
         timers.election_min = timers.heartbeat * 2;
         timers.election_max = timers.heartbeat * 7 / 2;
     }

@@ -1,4 +1,4 @@
-//! A server's part in streams: it joins the connections that workers bring to the callers that wait for them, here or at
+//! A server's part in streams: it joins the connections that workers open to the callers that wait for them, here or at
 //! another server.
 
 use std::collections::HashMap;
@@ -16,7 +16,7 @@ use crate::artifacts::link::Accepted;
 use crate::streams::{Carrier, OPEN_LIMIT, Ticket, allow_stalls, carry, pair};
 use crate::tls::STREAM_ALPN;
 
-/// A caller whose worker has not brought the stream yet.
+/// A caller whose worker has not opened the stream yet.
 struct Waiting {
     node: NodeId,
     since: Instant,

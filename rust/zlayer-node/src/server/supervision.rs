@@ -1,4 +1,4 @@
-//! Background tasks that a server can't do without: one that panics stops the server, which then says why.
+//! Background tasks that a server can't do without: a panic in one stops the server, which reports the reason.
 
 use std::any::Any;
 use std::fmt::Display;
@@ -8,7 +8,7 @@ use tokio::task::JoinHandle;
 
 use super::common::Common;
 
-/// Run a task on `runtime`; if it panics, stop the server for good with a reason that has the task's `name`.
+/// Run a task on `runtime`; if it panics, stop the server permanently with a reason that has the task's `name`.
 pub(crate) fn supervise(
     runtime: &Handle,
     common: &Common,
@@ -22,7 +22,7 @@ pub(crate) fn supervise(
     watch(runtime, common, name, task);
 }
 
-/// Stop the server for good if a task that runs already fails or panics.
+/// Stop the server permanently if an already running task fails or panics.
 pub(crate) fn watch(
     runtime: &Handle,
     common: &Common,

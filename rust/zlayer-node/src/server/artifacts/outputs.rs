@@ -1,7 +1,7 @@
-//! Tells the outputs that no run can name any more, so that they need not wait for `keep_unused`.
+//! Identifies outputs that no run can reference any more, so that their deletion need not wait for `keep_unused`.
 //!
-//! An archive of outputs ends with the fence of its lane (`replicas/preparing/outputs.py`). So no other lane has the same hash,
-//! and once that lane is gone, no outcome with this hash is on its way.
+//! An archive of outputs ends with the fence of its lane (`replicas/preparing/outputs.py`). So no other lane has the
+//! same hash, and once that lane is gone, no outcome with this hash can still arrive.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -17,7 +17,7 @@ const MARK_BYTES: usize = 512;
 #[derive(Default)]
 pub(super) struct OpenLanes {
     present: BTreeSet<u64>,
-    /// This server may not have heard of a lane above this fence yet.
+    /// The newest fence in this server's state. A lane above it may exist without this server knowing yet.
     last_fence: u64,
 }
 

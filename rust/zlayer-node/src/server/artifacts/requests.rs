@@ -19,7 +19,7 @@ use crate::artifacts::partial::{check_room, reserve};
 use crate::requests::artifacts::{ArtifactRequest, ArtifactVerb};
 use crate::requests::{AdminRequest, ServiceRequest};
 
-/// Level from which on every server takes part in transfers.
+/// The feature level from which every server takes part in transfers.
 const ARTIFACTS_FROM: FeatureLevel = 4;
 
 /// Return the artifacts that a release or a rollback needs, by hash: the size of each, and a service or job that has it.

@@ -13,13 +13,14 @@ use crate::artifacts::error::{ArtifactError, Reason};
 use crate::artifacts::link::{Accepted, Answer, Link, Request, Verb};
 use crate::artifacts::partial::{Partial, is_arriving};
 
-/// Open transfers at which a worker has to wait. Chosen: enough to fill a network link; each takes a thread and 1 MiB.
+/// Number of open transfers at which a worker has to wait. They are enough to fill a network link; each takes a thread
+/// and 1 MiB.
 const TRANSFERS_MAX: usize = 16;
 
-/// Open transfers of one worker. Chosen: a single worker can't occupy the server.
+/// Maximum open transfers of one worker, so that a single worker can't occupy the server.
 const PER_WORKER_MAX: usize = 4;
 
-/// Open transfers of another server; workers can't use these up. Chosen: a few uploads at the same time.
+/// Maximum open transfers of another server, enough for a few concurrent uploads. Workers can't use these up.
 const PER_SERVER_MAX: usize = 8;
 
 /// Who opened a transfer, by the certificate and the port.
@@ -41,7 +42,7 @@ impl Drop for Slot {
 }
 
 impl Artifacts {
-    /// Serve a connection on a new thread, or turn it away. Does not block.
+    /// Serve a connection on a new thread, or reject it. Does not block.
     pub(crate) fn serve(self: &Arc<Self>, accepted: Accepted, caller: Caller) {
         let Ok(mut link) = Link::accepted(accepted) else { return };
         match self.admit(caller) {
@@ -130,7 +131,8 @@ impl Artifacts {
         }
     }
 
-    /// Check that a worker has this lane of a job with outputs or a checkpoint, and that the job and its project have room.
+    /// Check that a worker has this lane of a job with outputs or a checkpoint, and that the job and its project have
+    /// enough quota.
     fn admit_output(&self, node: NodeId, fence: u64, size: u64) -> Result<(), ArtifactError> {
         let used = self.common.state.with_state(|state| {
             let lane = state.assignments(node)?.items().find(|item| item.fence == fence)?;

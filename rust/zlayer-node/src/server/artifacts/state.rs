@@ -22,7 +22,7 @@ use crate::options::{ArtifactOptions, ServerOptions, StaticOptions};
 use crate::peers::PeerTransport;
 use crate::server::common::Common;
 
-/// Bytes that artifacts leave free on the disk. Chosen: the control log and its snapshots are usually on the same one.
+/// Bytes that artifacts leave free on the disk, which usually also holds the control log and its snapshots.
 pub(super) const SPARE_BYTES: u64 = 256 << 20;
 
 /// The artifacts of one server.
@@ -37,7 +37,7 @@ pub(crate) struct Artifacts {
     pub(super) transfers: Mutex<BTreeMap<NodeId, usize>>,
     /// Signalled when an artifact turns out to be missing.
     pub(super) missed: Notify,
-    /// Set when a worker or a server has brought a file.
+    /// Set when a worker or a server has uploaded a file.
     pub(super) has_new: AtomicBool,
     /// When the artifacts were last listed, as a backup does before it downloads them.
     pub(super) listed: Mutex<Option<Instant>>,
@@ -45,9 +45,9 @@ pub(crate) struct Artifacts {
 
 /// The servers that store artifacts.
 pub(super) struct Holders {
-    /// All but this one, learners included.
+    /// All servers but this one, learners included.
     pub(super) others: Vec<(NodeId, Source)>,
-    /// Those whose copies count.
+    /// The servers whose copies count toward a majority.
     pub(super) voters: BTreeSet<NodeId>,
     /// In mode `static`, the number of copies that is enough when no majority answers.
     pub(super) act_with: Option<usize>,

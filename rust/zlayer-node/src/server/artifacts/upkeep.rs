@@ -13,29 +13,29 @@ use zlayer_core::state::State;
 use super::outputs::OpenLanes;
 use super::state::{Artifacts, InUse, in_use};
 
-/// Time between two looks at the control state. Chosen: a new server has its copies soon, and a look costs little.
+/// Interval between checks of the control state. A check is cheap, and a new server gets its copies soon.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Part of a core, one in this many, that those looks may take, since each goes through all services and jobs.
+/// Those checks may use at most one part in this many of a core, since each scans all services and jobs.
 const SCAN_SHARE: u32 = 500;
 
-/// Longest time between two rounds. Chosen: collection is not urgent.
+/// Maximum interval between rounds. Garbage collection is not urgent.
 const ROUND_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Time between two rounds while an artifact is missing. Chosen: a server that has it may be back by then.
+/// Time between two rounds while an artifact is missing. A server that has it may be back by then.
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Time for which outputs outlive their run. Chosen: a download that has just been asked for has begun by then.
+/// Time for which outputs outlive their run, so that a download that was just requested can begin.
 const OUTPUTS_GRACE: Duration = Duration::from_secs(5);
 
-/// What one round leaves for the next.
+/// The state that is carried from one round to the next.
 #[derive(Default)]
 struct Memory {
-    /// Since when each file has been unused. A restart begins anew, since the state may lag then.
+    /// Since when each file has been unused. A restart resets these times, since the state may lag then.
     unused: BTreeMap<String, Instant>,
     /// Artifacts that could not be fetched, and have been logged.
     missing: BTreeSet<String>,
-    /// Some outputs are not named, and may be deleted soon.
+    /// Some outputs are unreferenced, and may be deleted soon.
     is_deleting: bool,
 }
 

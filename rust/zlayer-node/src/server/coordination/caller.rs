@@ -22,21 +22,22 @@ use crate::server::session::call::{self, Deadline};
 use crate::server::session::connection::Connection;
 use crate::server::session::state::Sessions;
 
-/// Longest wait for a leader before a read fails. Chosen: several elections, as for writes.
+/// Maximum wait for a leader before a read fails. It covers several elections, as for writes.
 const FRESH_LIMIT: Duration = Duration::from_secs(5);
 
-/// Names of locks that stand for the life of one process begin with this and the id of its worker or client. It needs no grant
-/// for them.
+/// The prefix of locks that represent the life of one process, followed by the id of its worker or client. The caller
+/// needs no grant for them.
 const SESSION_PREFIX: &str = "session";
 
-/// Most fences that a connection remembers. Chosen: locks that expire are never taken out.
+/// Maximum number of fences that a connection remembers. A limit is needed because expired locks are never removed from
+/// the set.
 const ACQUIRED_MAX: usize = 1_024;
 
 /// The identity that makes a call. The connection stays open while this exists.
 pub(super) struct Caller {
     pub(super) sessions: Arc<Sessions>,
     connection: Arc<Connection>,
-    /// When the caller wants no answer any more.
+    /// The caller's deadline for the call.
     deadline: Option<Deadline>,
 }
 
@@ -95,7 +96,7 @@ impl Caller {
         (!name.starts_with(&self.session_prefix())).then(|| Grant::of_lock(name))
     }
 
-    /// Return what the names of the locks of the caller's own session begin with.
+    /// Return the name prefix of the caller's own session locks.
     pub(super) fn session_prefix(&self) -> String {
         match self.replica() {
             Some(fence) => format!("{SESSION_PREFIX}/{}-{fence}/", self.node_id()),
@@ -155,7 +156,7 @@ impl Caller {
         Ok(())
     }
 
-    /// Check by what this server has applied.
+    /// Check a grant against the state that this server has applied so far.
     ///
     /// # Errors
     /// The refusal, which names the grant; or that there is no such identity.
@@ -187,7 +188,8 @@ impl Caller {
         confirmed.map_err(|_| call_refusal::of_error(&ProposeError::NoLeader.into()))
     }
 
-    /// Wait until the connection has room for so many transactions of a batch; it is theirs until the result is dropped.
+    /// Wait until the connection has capacity for this many transactions of a batch. The permit reserves it until
+    /// dropped.
     pub(super) async fn make_room(&self, transactions: usize) -> Option<SemaphorePermit<'_>> {
         // The semaphore is never closed.
         self.connection.extras().batched.acquire_many(transactions as u32).await.ok()
@@ -205,7 +207,7 @@ impl Caller {
     pub(super) async fn until_end<T>(&self, work: impl Future<Output = T>) -> Result<T, Status> {
         let mut work = pin!(work);
         let mut deadline = self.deadline.map(Deadline::sleep);
-        // An end wakes the task of the connection, which polls this.
+        // The connection's end wakes its task, which polls this future.
         poll_fn(|cx| {
             if let Some(status) = self.ending() {
                 return Poll::Ready(Err(status));

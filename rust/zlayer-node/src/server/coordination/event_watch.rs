@@ -14,14 +14,14 @@ use super::message_budget::MessageBudget;
 use super::nodes;
 use super::watching::Cursor;
 
-/// Most events of one response.
+/// Maximum number of events in one response.
 const EVENTS_MAX: usize = 200;
 
 /// Position of a watch.
 pub(super) struct EventCursor {
     after: u64,
     classes: Vec<EventClass>,
-    /// The mark that the caller has of `after`, if it knows of marks.
+    /// The caller's mark for `after`, if the caller supports marks.
     asked_mark: Option<u64>,
     /// The caller's position has yet to be compared with this log.
     is_new: bool,
@@ -38,7 +38,7 @@ fn mark_of(state: &State, revision: u64) -> u64 {
 /// Check whether a caller may see all events, or only those of nodes.
 ///
 /// # Errors
-/// It may see none.
+/// The caller may see no events.
 pub(super) fn sees_all(caller: &Caller) -> Result<bool, Status> {
     if caller.check_now(Grant::ReadEvents).is_ok() {
         return Ok(true);
@@ -88,7 +88,7 @@ impl EventCursor {
                 event.service = local_name(&event.service).into();
             }
             if !room.takes(&event) {
-                // The next response begins with it.
+                // The next response begins with this event.
                 self.after = event.revision - 1;
                 break;
             }
@@ -129,7 +129,8 @@ impl Cursor for EventCursor {
     }
 }
 
-/// Convert the core's record of an event. What operators said and who they are is for those who see all events.
+/// Convert the core's record of an event. The detail and the actor are included only for callers that may see all
+/// events.
 fn message(state: &State, event: &EventRecord, all: bool) -> v1::Event {
     let EventRecord { revision, at_ms, kind, node_id, node_name, service, reason, .. } =
         event.clone();

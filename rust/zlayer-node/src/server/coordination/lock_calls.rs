@@ -1,4 +1,4 @@
-//! Locks as a server's own process asks for them.
+//! Lock operations for a server's own process.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +26,7 @@ impl ServerLocks {
 /// Renew leases on the leader; return the locks that are neither held nor waited for any more.
 ///
 /// # Errors
-/// Why that is not known, for people.
+/// A human-readable reason why the result is unknown.
 pub(crate) async fn renew(
     forwarder: &Forwarder,
     items: Vec<HeldLock>,
@@ -41,7 +41,7 @@ pub(crate) async fn renew(
     }
 }
 
-/// Return what this server knows of a holder or waiter; it may not have applied yet that it asked.
+/// Return this server's view of a holder or waiter. A request that this server has not applied yet counts as waiting.
 pub(crate) fn claim(common: &Common, lock: &HeldLock) -> Claim {
     common.state.with_state(|state| match state.lock(&lock.name) {
         Some(held) if held.fence == lock.fence => Claim::Held,
@@ -51,7 +51,7 @@ pub(crate) fn claim(common: &Common, lock: &HeldLock) -> Claim {
     })
 }
 
-/// Wait until the claim is another one than waiting, for `limit` at most. Return it as a document.
+/// Wait at most `limit` until the claim is no longer waiting. Return the claim as a document.
 pub(crate) async fn await_claim(
     common: &Common,
     lock: &HeldLock,

@@ -17,10 +17,10 @@ use crate::answers::material::MaterialOrder;
 use crate::call_refusal::{of_error, of_refusal};
 use crate::server::services::state::Services;
 
-/// Outputs in one answer. Derived: with the longest names, it stays below 100 KiB.
+/// Maximum outputs in one response. With the longest names, it stays below 100 KiB.
 const OUTPUTS_PER_PAGE: usize = 500;
 
-/// Allowed paths in one answer. Derived: with the longest ones, it stays below 100 KiB.
+/// Maximum allowed paths in one response. With the longest paths, it stays below 100 KiB.
 const PATHS_PER_PAGE: usize = 64;
 
 /// Answer a worker's request.

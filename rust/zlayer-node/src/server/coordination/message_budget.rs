@@ -5,7 +5,7 @@ use zlayer_core::state::STREAM_PART_BYTES;
 /// Bytes around a record in its response: its tag and length.
 const TAG_BYTES: usize = 6;
 
-/// Most records of one page, and the number where the caller names none.
+/// Maximum number of records in one page, and the default if the caller sets no limit.
 const PAGE_MAX: usize = 500;
 
 /// Counts the bytes of the records in a response.
@@ -24,7 +24,7 @@ impl MessageBudget {
     }
 }
 
-/// Return a page of at most `limit` records, as many as fit; 0 stands for [`PAGE_MAX`].
+/// Return a page of at most `limit` records, as many as fit; 0 means [`PAGE_MAX`].
 pub(super) fn page<T: zlayer_wire::Message>(
     records: impl Iterator<Item = T>,
     limit: u32,

@@ -1,4 +1,4 @@
-//! Gives a worker the map of its private networks, as soon as that differs from the one that it has.
+//! Sends a worker the map of its private networks, as soon as the map differs from the worker's copy.
 
 use std::collections::BTreeSet;
 use std::future::pending;
@@ -19,14 +19,14 @@ use crate::call_refusal;
 use crate::requests::ServiceSelection;
 use crate::server::services::state::Services;
 
-/// Longest wait for a change. Derived: half of a call's time limit.
+/// Maximum wait for a change: half of a call's timeout.
 const WAIT_LIMIT: Duration = Duration::from_secs(5);
 
-/// Bytes of a map in one answer. Derived: below the limit of a message.
+/// Maximum bytes of a map in one response, below the message size limit.
 const PAGE_BYTES: usize = 128 << 10;
 
-/// Part of a core, one in this many, that one node's looks may take; and the shortest and longest rest between two.
-/// The longest is well below the 2 s for which a stopping replica still serves.
+/// Computing one node's map may use one part in `SHARE` of a core. `REST` is the shortest and longest pause between two
+/// computations. The longest is well below the 2 s for which a stopping replica still serves.
 const SHARE: u32 = 100;
 const REST: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(500));
 

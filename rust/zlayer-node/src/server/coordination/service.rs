@@ -35,7 +35,7 @@ use crate::server::session::call;
 use crate::server::session::state::Sessions;
 use crate::{batcher, call_refusal};
 
-/// Most locks with the prefix of one session. Chosen.
+/// Maximum number of locks with the prefix of one session.
 const SESSION_LOCKS_MAX: usize = 256;
 
 /// Longest wait of one `AwaitLocks`.
@@ -97,8 +97,8 @@ impl Coordination {
         Ok((caller, request.into_inner()))
     }
 
-    /// Return those of the locks that the caller may have, and the others: one whose grant was taken away is lost, which is no
-    /// matter of the others.
+    /// Split the locks into those that the caller may hold and the others. A lock whose grant was revoked is lost,
+    /// without affecting the rest.
     async fn split(
         &self,
         caller: &Caller,
@@ -119,7 +119,7 @@ impl Coordination {
         Ok((allowed, refused))
     }
 
-    /// Check that a caller has room for another lock of its own session, which needs no grant.
+    /// Check that a caller is within its limit for another lock of its own session, which needs no grant.
     fn check_session_locks(
         &self,
         caller: &Caller,
@@ -127,7 +127,7 @@ impl Coordination {
     ) -> Result<(), Status> {
         let prefix = caller.session_prefix();
         let held = self.sessions.common.state.with_state(|state| {
-            // A repeat of the call that acquired it has the same answer.
+            // Don't count the lock itself, so that a retry of the call that acquired it gets the same response.
             let others = state.locks().filter(|lock| lock.name != wanted.name);
             others.filter(|lock| lock.name.starts_with(&prefix)).count()
         });
@@ -280,7 +280,7 @@ impl CoordinationService for Coordination {
         request: Request<v1::ReleaseLockRequest>,
     ) -> Result<Response<v1::ReleaseLockResponse>, Status> {
         let (caller, request) = self.begin(request)?;
-        // Whoever has lost a grant may still give up what it took with it.
+        // A caller that has lost a grant may still release the locks that it acquired with it.
         if let Some(lock) = &request.lock
             && !caller.take_acquired(lock.fence)
         {
@@ -375,7 +375,7 @@ impl CoordinationService for Coordination {
         &self,
         mut request: Request<v1::ListServersRequest>,
     ) -> Result<Response<v1::ListServersResponse>, Status> {
-        // No sign that the connection is in use: clients ask by themselves, again and again.
+        // This call does not mark the connection as in use, since clients make it periodically on their own.
         let connection = call::caller(&self.sessions, &mut request)?.connection;
         let addresses = self.sessions.server_list.load().to_vec();
         let due = |state: &State| state.renewal_due(connection.node_id, connection.not_after);

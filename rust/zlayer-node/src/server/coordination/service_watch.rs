@@ -15,10 +15,11 @@ use crate::server::services::feed_reader::{FeedReader, Shown};
 use crate::server::services::state::Services;
 use crate::server::services::table::{Item, ItemChange, TablePage};
 
-/// Most names in one request.
+/// Maximum number of names in one request.
 pub(super) const NAMES_MAX: usize = 100;
 
-/// Changes in one response. Derived: with the longest names, texts and lists of ports below the largest message.
+/// Maximum changes in one response. With the longest names, texts and port lists, it stays below the message size
+/// limit.
 const CHANGES_MAX: usize = 150;
 
 /// Position of a watch.
@@ -28,7 +29,7 @@ pub(super) struct ServiceCursor {
 }
 
 impl ServiceCursor {
-    /// Begin a watch of a project's services with these names; of all without any.
+    /// Begin a watch of a project's services with these names; of all its services if there are no names.
     pub(super) fn new(services: Arc<Services>, project: String, names: &[String]) -> Self {
         let selection = if names.is_empty() {
             ServiceSelection::within(Some(project))

@@ -8,7 +8,7 @@ use zlayer_wire::v1::{EndedLane, FindUnlistedLanesResponse};
 use super::caller::Caller;
 use crate::call_refusal::of_refusal;
 
-/// Most lanes of one request: the control state is locked while they are looked up.
+/// Maximum number of lanes in one request: the control state is locked while they are looked up.
 const LANES_MAX: usize = 1_000;
 
 /// Answer a worker's request.

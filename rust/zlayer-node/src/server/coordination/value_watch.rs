@@ -11,18 +11,18 @@ use super::caller::Caller;
 use super::values::message;
 use super::watching::Cursor;
 
-/// Revisions without a change for a watch after which it is told of them all the same, so that it can go on from there with
-/// another server. Chosen: some of the changes that are kept.
+/// Number of revisions without a matching change after which a watch gets a progress notification, so that it can
+/// resume from there on another server. It is a fraction of the retained changes.
 const PROGRESS_REVISIONS: u64 = 2_000;
 
 /// A caller's watch of values.
 pub(super) struct ValueWatch {
     cursor: ValueCursor,
-    /// Revision that the caller has heard of.
+    /// The last revision that was sent to the caller.
     told: u64,
     /// The caller waits for the mark of the revision that it named.
     wants_mark: bool,
-    /// The cursor has taken over all changes that the state had at the last look.
+    /// The cursor has read all changes that the state had at the last poll.
     has_followed: bool,
     /// Count of the state's other changes at the last check of the caller's grant.
     checked: Option<u64>,
@@ -36,7 +36,7 @@ impl ValueWatch {
         Self { cursor, told: after_revision, wants_mark, has_followed: false, checked: None }
     }
 
-    /// Check that the caller may see all that the cursor has taken over. Writes of values change nobody's grants.
+    /// Check that the caller may see all that the cursor has read. Writes of values change nobody's grants.
     fn check(&mut self, caller: &Caller) -> Result<(), Status> {
         let other_changes = Some(caller.sessions.common.state.other_changes());
         if self.checked != other_changes {
@@ -53,7 +53,7 @@ impl Cursor for ValueWatch {
     fn next(&mut self, caller: &Caller) -> Result<Option<Self::Response>, Status> {
         let wants_mark = mem::take(&mut self.wants_mark);
         if !wants_mark {
-            // It takes over none while earlier news is still to be sent.
+            // The cursor reads no new changes while earlier ones are still unsent.
             self.has_followed = !self.cursor.has_news();
             caller.sessions.common.state.with_state(|state| self.cursor.follow(state));
         }

@@ -13,33 +13,33 @@ use tonic::Status;
 use super::caller::Caller;
 use super::thread_wakeups::on_this_thread;
 
-/// Responses that one server sends to all watches together a second, when all have news all the time. Chosen: some tenth of a
-/// core. Changes that come faster go into one response.
+/// Maximum responses per second that one server sends to all watches together, which takes about a tenth of a core.
+/// Faster changes are merged into one response.
 const RESPONSES_PER_SECOND: u32 = 10_000;
 
-/// Looks that a watch may save up while it has no news. Chosen: changes that come in a short burst are not held back.
+/// Polls that an idle watch may save up, so that a short burst of changes is not delayed.
 const LOOKS_SAVED: u32 = 3;
 
 /// The responses of a watch.
 pub(super) type Responses<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// A position in what a server keeps.
+/// A position in the changes that a server retains.
 pub(super) trait Cursor: Send + 'static {
     type Response: Send + 'static;
 
     /// Return the next response, if there is news.
     ///
     /// # Errors
-    /// The caller may not see it any more.
+    /// The caller is no longer allowed to watch.
     fn next(&mut self, caller: &Caller) -> Result<Option<Self::Response>, Status>;
 
-    /// Whether the last response is known to hold all the news that there was. That saves a look, and the timer for it.
+    /// Whether the last response is known to contain all changes so far. That saves a poll, and its timer.
     fn is_caught_up(&self) -> bool {
         false
     }
 }
 
-/// Return a response for each piece of news. `changes` changes whenever there may be some.
+/// Return a stream with a response for each update. `changes` fires whenever there may be one.
 pub(super) fn watch<C: Cursor>(
     caller: Caller,
     cursor: C,
@@ -52,10 +52,10 @@ pub(super) fn watch<C: Cursor>(
         loop {
             let waiting = async {
                 if is_idle {
-                    // An error says that the server has ended.
+                    // An error means that the server has stopped.
                     changes.changed().await.ok()?;
                 }
-                // Also a look without news counts: it costs as much as an answer.
+                // A poll that finds nothing counts too: it costs as much as a response.
                 if let Some(turn) = pace.next_turn(Instant::now(), watcher.gap()) {
                     sleep_until(turn).await;
                 }
@@ -77,15 +77,15 @@ pub(super) fn watch<C: Cursor>(
     }))
 }
 
-/// Limits how often a watch looks for news, on average.
+/// Limits how often a watch polls for changes, on average.
 #[derive(Default)]
 struct Pace {
-    /// When the looks so far would have ended, had each taken a whole gap.
+    /// When the polls so far would have ended if each had taken a full gap.
     busy_until: Option<Instant>,
 }
 
 impl Pace {
-    /// Count a look. Returns the time to wait for, if it may not be taken now.
+    /// Count a poll. Returns the time to wait for, if the poll is not allowed now.
     fn next_turn(&mut self, now: Instant, gap: Duration) -> Option<Instant> {
         let begin = self.busy_until.map_or(now, |until| until.max(now));
         self.busy_until = Some(begin + gap);

@@ -11,28 +11,29 @@ use zlayer_core::project::DEFAULT;
 
 use super::zone::Zone;
 
-/// Seconds for which an answer may be cached, also a negative one. Chosen: endpoints change with every update.
+/// Seconds for which an answer, also a negative one, may be cached. It is short because endpoints change with every
+/// update.
 const TTL_SECS: u32 = 1;
 
-/// Most bytes of an answer over UDP, whatever the client offers. Chosen: the customary limit of EDNS.
+/// Maximum size of an answer over UDP in bytes, whatever the client offers: the customary limit of EDNS.
 const UDP_BYTES_MAX: u16 = 4_096;
 
 /// Bytes of the smallest record, an A record with a compressed name.
 const RECORD_BYTES_MIN: usize = 16;
 
-/// How a query came.
+/// The transport that a query arrived on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Transport {
     Udp,
     Tcp,
 }
 
-/// Which of the endpoints an answer has.
+/// The subset of the endpoints that an answer contains.
 #[derive(Clone, Copy)]
 struct Window {
-    /// Moves on with each query, so that clients that take the first record spread over all.
+    /// A rotation that advances with each query, so that clients that use the first record spread over all endpoints.
     turn: usize,
-    /// More than fit into the answer.
+    /// An upper bound on the number of records that fit into the answer.
     most: usize,
 }
 
@@ -43,7 +44,7 @@ impl Window {
     }
 }
 
-/// Return the answer to a message with its response code; none to what is no query.
+/// Return the answer to a message with its response code; `None` if the message is not a query.
 ///
 /// # Arguments
 /// * `zone` - none while this server does not know the services.

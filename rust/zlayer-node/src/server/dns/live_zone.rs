@@ -13,10 +13,10 @@ use crate::requests::{ServiceSelection, TablePosition};
 use crate::server::services::feed_reader::{FeedReader, Shown, selected};
 use crate::server::services::state::Services;
 
-/// Changes that are read from the feed under one lock. Chosen.
+/// Maximum number of changes read from the feed under one lock.
 const PAGE_MAX: usize = 1_000;
 
-/// The rest after a scan of the services' names: this many times as long as the scan, and at most so long. Chosen.
+/// The pause after a scan of the services' names, as a multiple of the scan's duration, and its maximum.
 const REST: (u32, Duration) = (100, Duration::from_millis(500));
 
 /// The zone. It is kept while there is no leader.
@@ -58,7 +58,7 @@ impl LiveZone {
             while has_more && let Some(page) = feed.read(&mut reader, &common.state, PAGE_MAX) {
                 has_more = page.more;
                 if page.reset {
-                    // No query may find the first listing without the names.
+                    // Scan immediately, so that no query sees the first listing without the names.
                     next_scan = Instant::now();
                 }
                 if page.reset || !page.changes.is_empty() {

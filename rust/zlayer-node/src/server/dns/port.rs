@@ -32,22 +32,22 @@ use crate::limits::RateLimits;
 use crate::server::services::state::Services;
 use crate::server::supervision::panic_text;
 
-/// Most bytes of a query. Chosen: the longest name with EDNS options and padding fits.
+/// Maximum size of a query in bytes. The longest name fits, with EDNS options and padding.
 const QUERY_BYTES_MAX: usize = 1_232;
 
-/// Queries a second, in all and from one source; further ones get no answer. Chosen: a part of one core.
+/// Maximum queries per second, in total and per source; further ones get no answer. They take a fraction of one core.
 const QUERIES_PER_SECOND: (u32, u32) = (20_000, 2_000);
 
-/// TCP connections, in all and from one source; the oldest one makes room for a new one. Chosen.
+/// Maximum TCP connections, in total and per source; a new one evicts the oldest.
 const CONNECTIONS_MAX: (usize, usize) = (256, 32);
 
-/// Time for a query over TCP to arrive and for its answer to be taken. Chosen, as RFC 7766 suggests.
+/// Timeout for a query over TCP to arrive and for its answer to be sent, as RFC 7766 suggests.
 const IDLE_LIMIT: Duration = Duration::from_secs(10);
 
-/// Time for which a query waits for the endpoints of a service that was not watched. Chosen: resolvers give up after 2 to 5 s.
+/// Time for which a query waits for the endpoints of a service that was not watched. Resolvers give up after 2 to 5 s.
 const ENDPOINTS_WAIT: Duration = Duration::from_millis(1_500);
 
-/// Queries over UDP that wait like that; further ones fail at once. Chosen.
+/// Maximum number of UDP queries that wait for endpoints; further ones fail immediately.
 const WAITING_MAX: usize = 1_024;
 
 /// The sockets, bound and not yet served.
@@ -154,7 +154,7 @@ impl Responder {
         }
     }
 
-    /// Answer a query, unless it `may_wait` for endpoints that are not known yet; none for what is no query.
+    /// Answer a query, unless it `may_wait` for endpoints that are not known yet; `None` if the message is not a query.
     fn respond(&self, query: &[u8], transport: Transport, may_wait: bool) -> Option<Poll<Vec<u8>>> {
         let (common, metrics) = (&self.services.common, &self.services.sessions.metrics);
         // Below that level nodes have no addresses, and every service would seem to have no endpoints.

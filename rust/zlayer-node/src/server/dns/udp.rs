@@ -52,7 +52,7 @@ pub(super) async fn receive(
 ) -> io::Result<(usize, ReturnPath)> {
     let receive = || {
         let mut control = [0; CONTROL_BYTES];
-        // The larger kind of address, as room for either.
+        // Use the larger kind of address, which has space for either.
         let mut source = SockAddr::from(SocketAddr::from(([0_u16; 8], 0)));
         // SAFETY: only the kernel writes to the two buffers, and it writes initialised bytes.
         let (mut buffers, room) =

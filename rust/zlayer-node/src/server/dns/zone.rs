@@ -10,8 +10,8 @@ use zlayer_core::project::{QualifiedName, qualify};
 use crate::requests::ServiceSelection;
 use crate::server::services::table::{Item, NOTICE, TablePage};
 
-/// Services plus replicas that are watched before any query names them, the smallest services first. They can be answered for even
-/// if the first query comes while there is no leader. Chosen: a few megabytes.
+/// Services plus replicas that are watched before any query names them, the smallest services first. They can be
+/// answered for even if the first query comes while there is no leader. They take a few megabytes.
 const PRELOADED_MAX: usize = 5_000;
 
 /// All services, as this server last heard of them.
@@ -30,16 +30,16 @@ pub(super) struct Zone {
 pub(super) struct ServiceEntry {
     items: BTreeMap<u64, Arc<Item>>,
     is_declared: bool,
-    /// It was looked up, and is watched for as long as it exists.
+    /// The service was looked up, and is watched for as long as it exists.
     was_queried: AtomicBool,
-    /// Each address once.
+    /// The endpoints' addresses, without duplicates.
     pub(super) addresses: Vec<IpAddr>,
-    /// By the port's name in lower case. A port of replicas that are no endpoints is there, too.
+    /// The endpoints by the port's name in lower case. A port is listed even if none of its replicas is an endpoint.
     pub(super) ports: BTreeMap<String, Vec<SocketAddr>>,
 }
 
 impl Zone {
-    /// Take over the services of the control state, each with its number of replicas; return those to watch.
+    /// Load the services of the control state, each with its number of replicas; return those to watch.
     pub(super) fn declare(&mut self, mut services: Vec<(usize, Arc<str>)>) -> ServiceSelection {
         self.entries().for_each(|entry| entry.is_declared = false);
         *self.has_new_query.get_mut() = false;
@@ -63,7 +63,7 @@ impl Zone {
         self.has_new_query.load(Ordering::Relaxed)
     }
 
-    /// Take over consecutive pages of the table of services. The name of one that was removed stays until [`Zone::declare`].
+    /// Apply consecutive pages of the table of services. A removed service's name stays until [`Zone::declare`].
     pub(super) fn follow(&mut self, pages: Vec<TablePage>) {
         let mut changed = BTreeSet::new();
         for page in pages {
@@ -113,7 +113,7 @@ impl Zone {
 }
 
 impl ServiceEntry {
-    /// Return it if its endpoints are known.
+    /// Return this entry if its endpoints are known.
     pub(super) fn known(&self) -> Option<&Self> {
         self.items.contains_key(&0).then_some(self)
     }

@@ -16,13 +16,13 @@ use crate::requests::{AdminError, AdminRequest, AdminResponse};
 use crate::server::common::Common;
 use crate::server::control_request::ControlRequest;
 
-/// Time between two samples while the clocks agree. Chosen: a wrong clock is told of within seconds, for nothing.
+/// Sampling interval while the clocks agree. A wrong clock is reported within seconds, at almost no cost.
 const SETTLED_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Time between two samples while they do not, or while a server may be out of another's reach.
 const UNSETTLED_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Longest wait for an answer. Chosen: a slower one says little.
+/// Timeout for a response. A slower one would say little about the clock.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 
 /// The task that samples the other servers' clocks.

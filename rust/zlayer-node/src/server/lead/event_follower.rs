@@ -16,7 +16,7 @@ use crate::server::port::state::Port;
 use crate::server::session::connection::Connection;
 use crate::server::session::state::Sessions;
 
-/// Events read from the control state at once. Chosen.
+/// Maximum number of events read from the control state at once.
 const EVENTS_MAX: usize = 1_000;
 
 /// A position in the events of the control state.
@@ -142,9 +142,10 @@ impl EventFollower {
             EventKind::DrainStopped => self.set_draining(node, false),
             // The worker connects again at once, and its hello is judged by the new record.
             EventKind::MachineChosen => self.have_reconnect(node),
-            // The leader has forgotten how its replicas are. Only a new session makes a worker that hung repeat its report.
+            // The leader has forgotten the state of the node's replicas. Only a new session makes a worker that hung
+            // repeat its report.
             EventKind::Unreachable if self.has_replicas(node) => self.have_reconnect(node),
-            // The leader has recorded the leaving that was reported here.
+            // The leader has recorded the departure that was reported here.
             EventKind::Left if !self.sessions.leases.engine.is_leader() => {
                 self.sessions.registry.each_of(node, Connection::note_left);
             }
@@ -218,9 +219,10 @@ impl EventFollower {
         self.sessions.registry.each_of(node, |c| c.draining.store(draining, Ordering::Relaxed));
     }
 
-    /// Bring every node up to date, because some of the events since the last call are kept no more.
+    /// Bring every node up to date, because some of the events since the last call are no longer retained.
     fn resync_all(&self) {
-        // Only those that this server knows: after a restore, nearly all of the ids below the next one were never given.
+        // Check only the ids that this server knows: after a restore, nearly all ids below the next one were never
+        // assigned.
         let mut removed = self.sessions.leases.engine.nodes();
         removed.extend(self.sessions.registry.nodes_seen());
         let members = self.sessions.common.state.with_state(|state| {

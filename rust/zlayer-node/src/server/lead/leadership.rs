@@ -74,14 +74,14 @@ pub(crate) fn adopt_session(sessions: &Sessions, info: SessionInfo) {
     } else {
         // The session's stream gets a lease of its own with its next report.
         sessions.leases.open_session(node, session, incarnation).map(|(_, ack)| {
-            // All of them came before this grant.
+            // All waiting reports arrived before this grant, so it answers them all.
             for _ in 0..flags.awaited {
                 sessions.local.deliver_ack(session, ack);
             }
         })
     };
     match taken {
-        // Looked up now: the worker may have said so since `info` was read.
+        // Look this up again: the worker may have begun to leave since `info` was read.
         Ok(()) if sessions.local.is_leaving(session) => {
             sessions.leases.engine.handle(Event::Leaving { node, session });
         }

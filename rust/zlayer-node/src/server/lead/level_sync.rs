@@ -1,5 +1,5 @@
-//! Announces the feature levels that this server speaks, and, on the leader, raises the active level once every member
-//! speaks a higher one and nobody holds it.
+//! Announces the feature levels that this server supports. On the leader, raises the active level once every member
+//! supports a higher one and the level is not on hold.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,16 +15,16 @@ use crate::server::common::Common;
 use crate::server::control_request::ControlRequest;
 use crate::server::relay::forward::Forwarder;
 
-/// Time between two checks. Chosen: an operator does not notice it.
+/// Interval between checks, too short for an operator to notice.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The task that keeps the feature level in line with what the servers speak.
+/// The task that keeps the feature level in line with what the servers support.
 pub(crate) struct LevelSync {
     pub(crate) common: Common,
     pub(crate) forwarder: Arc<Forwarder>,
     /// The other servers; `None` on a single server.
     pub(crate) replicated: Option<Arc<Replicated>>,
-    /// Levels that this server speaks.
+    /// Levels that this server supports.
     pub(crate) own: LevelRange,
 }
 
@@ -79,7 +79,7 @@ impl LevelSync {
         }
     }
 
-    /// The command that records what this server speaks, if it is a member whose record says otherwise.
+    /// The command that records this server's supported levels, if it is a member whose record differs.
     fn announcement(&self) -> Option<Command> {
         let members = self.replicated.as_ref()?.members();
         let id = self.common.node_id;
@@ -93,9 +93,9 @@ impl LevelSync {
         })
     }
 
-    /// The level that every server speaks, if it is higher than the active one and may rise.
+    /// The level that every server supports, if it is higher than the active one and may rise.
     fn next_level(&self) -> Option<FeatureLevel> {
-        // Read before the state, under whose lock the log must not be asked.
+        // Read this first: the log must not be called while the state is locked.
         let members = self.replicated.as_ref().map(|replicated| replicated.members().peers);
         self.common.state.with_state(|state| {
             let members = members.iter().flat_map(|peers| peers.keys().copied());

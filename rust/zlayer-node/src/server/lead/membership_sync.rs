@@ -15,14 +15,13 @@ use zlayer_raft::{ControlLog, LogHealth, Members, MembershipError, Replicated, V
 use crate::server::admin::members::is_responsive;
 use crate::server::session::state::Sessions;
 
-/// Time between two checks. Chosen: an operator does not notice it.
+/// Interval between checks, too short for an operator to notice.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Wait after the first failure with a server; doubles up to [`RETRY_MAX`].
 const RETRY_FIRST: Duration = Duration::from_millis(500);
 
-/// Longest wait between two tries with a server. Chosen: one that starts late is found soon, one that never does costs
-/// nothing.
+/// Maximum retry delay for a server. A server that starts late is found soon, and one that never starts costs little.
 const RETRY_MAX: Duration = Duration::from_secs(15);
 
 /// The change of membership that one server needs.
@@ -36,7 +35,7 @@ enum MembershipStep {
     Promote,
     /// Remove a member that was removed from the control state.
     Remove,
-    /// Record that a server was removed: its leader ended before it could.
+    /// Record a removal that the previous leader made but did not get to record.
     Record,
     /// Remove the node of a server that was removed.
     RemoveNode,
@@ -189,8 +188,8 @@ fn is_caught_up(health: &LogHealth, id: NodeId) -> bool {
         .any(|peer| is_responsive(peer) && peer.matched > 0 && peer.lag <= VOTER_LAG_MAX)
 }
 
-/// The nodes of removed servers that can go. One with a singleton stays until that has moved by its `disconnect` policy: the
-/// server may be cut off, and not know of its removal.
+/// The nodes of removed servers that can be removed too. A node with a singleton stays until the singleton has moved by
+/// its `disconnect` policy: the server may be cut off, and not know of its removal.
 fn nodes_of_removed_servers(state: &State) -> Vec<NodeId> {
     let has_singleton = |id: NodeId| {
         state.assignments(id).into_iter().flat_map(|assigned| assigned.items()).any(|item| {

@@ -15,7 +15,7 @@ use crate::server::session::state::Sessions;
 /// Time between two checks, unless the retention is shorter; it is usually hours or days.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The task.
+/// The task that removes workers that have been gone for too long.
 pub(crate) struct NodeRetention {
     pub(crate) sessions: Arc<Sessions>,
     /// How long a worker that is gone is kept; not zero.
@@ -44,7 +44,7 @@ impl NodeRetention {
         }
     }
 
-    /// Remove what is overdue. `logged` has the nodes that the log has named as staying.
+    /// Remove the overdue nodes. `logged` has the nodes that were already logged as not removable.
     async fn remove_overdue(
         &self,
         leader: LeaderId,

@@ -1,5 +1,5 @@
-//! What a server does about its own place among the servers: it tells the others its address while it hears no leader,
-//! has the cluster record where workers reach it and who has followed a rotation of the CA, and ends when it learns that it was
+//! Maintains a server's own membership. The server announces its address while it hears no leader, has the cluster
+//! record its worker address and the nodes that have followed a CA rotation, and stops when it learns that it was
 //! removed.
 
 use std::cell::RefCell;
@@ -18,10 +18,10 @@ use crate::server::control_request::ControlRequest;
 use crate::server::relay::forward::{Forwarder, announce};
 use crate::server::session::state::Sessions;
 
-/// Time between two checks. Chosen: an operator waits that long for a removed server to end.
+/// Interval between checks, and so the time that a removed server takes to stop.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Nodes and clients in one command at most. Chosen: some 10 KiB.
+/// Maximum number of nodes and clients in one command, which is then about 10 KiB.
 const CONFIRMED_MAX: usize = 1_000;
 
 /// The task that watches over this server's own membership.
@@ -30,7 +30,8 @@ pub(crate) struct OwnMembership {
     pub(crate) replicated: Arc<Replicated>,
     pub(crate) transport: Arc<PeerTransport>,
     pub(crate) forwarder: Arc<Forwarder>,
-    /// This server, with the addresses at which the others should dial it; nothing is told where `raft_addr` is empty.
+    /// This server, with the addresses at which the others should dial it; nothing is announced if `raft_addr` is
+    /// empty.
     pub(crate) own: MemberOptions,
     /// Name of this server; empty keeps the recorded one.
     pub(crate) name: String,
@@ -41,7 +42,7 @@ impl OwnMembership {
     pub(crate) async fn run(self) {
         let stopping = self.sessions.common.stopping.clone();
         let mut checks = self.sessions.common.checks.every(CHECK_INTERVAL);
-        // A leader of the time before a restart may dial an address that this server has no longer.
+        // Announce once at the start: a leader from before the restart may still dial this server's old address.
         let mut is_new = true;
         loop {
             tokio::select! {
@@ -106,7 +107,7 @@ impl OwnMembership {
         }
     }
 
-    /// Tell a rotation of the CA who has come to this server with a certificate of its stage.
+    /// Report to a CA rotation the nodes and clients that have connected here with a certificate of its current stage.
     async fn confirm_certificates(&self) {
         let node_ids = self.unconfirmed();
         if node_ids.is_empty() {
@@ -118,7 +119,7 @@ impl OwnMembership {
         }
     }
 
-    /// Return who is connected here with a certificate that a rotation of the CA waits for.
+    /// Return the nodes and clients that are connected here with a certificate that a CA rotation waits for.
     fn unconfirmed(&self) -> Vec<NodeId> {
         if self.sessions.common.state.with_state(|state| state.ca_rotation().is_none()) {
             return Vec::new();

@@ -8,11 +8,11 @@ use zlayer_raft::VOTER_LAG_MAX;
 
 use crate::server::session::state::Sessions;
 
-/// Silence after which a server gets no workers of others, milliseconds. Chosen: some heartbeats.
+/// Silence after which no workers are moved to a server, in milliseconds: a few heartbeats.
 const HEARD_MS: u64 = 1_000;
 
-/// Tell the engine how many servers share the workers. One that is down counts: a worker keeps the reconnect spread of its last
-/// answer for a whole TTL, and all get an answer just after a leader is lost.
+/// Tell the engine how many servers share the workers. A server that is down counts too: a worker keeps the reconnect
+/// spread of its last answer for a whole TTL, and all get an answer just after a leader is lost.
 pub(super) fn note_servers(sessions: &Sessions) {
     let count = sessions.common.state.with_state(|state| {
         state.servers().filter(|server| !server.removed && !server.worker_addr.is_empty()).count()
@@ -20,8 +20,8 @@ pub(super) fn note_servers(sessions: &Sessions) {
     sessions.leases.engine.set_servers(count as u64);
 }
 
-/// Return what should move within the next second: among this server, which leads, and those that answer it, have the log and
-/// can be reached by workers.
+/// Return the moves for the next second. They are between this server, which leads, and the servers that respond, are
+/// caught up, and can be reached by workers.
 pub(super) fn next_moves(sessions: &Sessions) -> Option<SessionMoves> {
     let heard = |silent_ms: Option<u64>| silent_ms.is_some_and(|silent| silent < HEARD_MS);
     let peers = sessions.common.log.health().peers.into_iter();

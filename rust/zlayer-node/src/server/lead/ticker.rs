@@ -30,17 +30,17 @@ use crate::server::session::state::Sessions;
 /// Time between ticks. The default of the engine, whose time bounds are derived from it.
 const TICK: Duration = Duration::from_millis(100);
 
-/// Extra ticks at most, within one, while the engine has work left over. Chosen: enough to decide about twice the
-/// number of nodes that the design is measured with.
+/// Maximum number of extra ticks within one tick while the engine has work left. That is enough for about twice the
+/// number of nodes in the benchmarks.
 const CATCH_UP_MAX: usize = 20;
 
-/// Transitions in one command. Chosen: some 100 KiB of log.
+/// Maximum number of transitions in one command, which is then about 100 KiB of log.
 const BATCH_MAX: usize = 1_000;
 
 /// Ticks between two updates of what changes slowly: the join name, the rate of beats. One second.
 const TICKS_PER_SECOND: u64 = 10;
 
-/// Seconds of a leadership before workers are moved to other servers. Chosen: all have told of their sessions by then.
+/// Seconds of a leadership before workers are moved to other servers. All servers have reported their sessions by then.
 const SETTLED_SECONDS: u64 = 5;
 
 /// The commit of a batch of transitions, in flight.
@@ -60,7 +60,7 @@ pub(crate) struct Ticker {
     in_flight: Option<Commit>,
     awaited_servers: AwaitedServers,
     ticks: u64,
-    /// Number of the tick from which on workers are moved to other servers.
+    /// Number of the tick from which workers are moved to other servers.
     settled_at: u64,
     beats_before: u64,
 }
@@ -72,7 +72,7 @@ impl Ticker {
         let events = EventFollower::new(Arc::clone(&port));
         let mut leadership = sessions.common.log.leadership();
         let own = leadership.borrow_and_update().own;
-        // Of several servers none leads before a quorum has confirmed it.
+        // With several servers, none leads before a quorum has confirmed it.
         let state = match own.filter(|_| sessions.leases.engine.is_leader()) {
             Some(own) => {
                 sessions.leases.locks.begin(sessions.common.clock.now());
@@ -124,7 +124,7 @@ impl Ticker {
                 Ok(()) = self.events.changed() => self.events.follow(),
                 Some(effect) = self.effects.recv() => self.apply_effect(effect),
             }
-            // What one event caused is carried out together, so that it is committed together.
+            // Apply all effects of one event together, so that they are committed together.
             while let Ok(effect) = self.effects.try_recv() {
                 self.apply_effect(effect);
             }
@@ -221,7 +221,8 @@ impl Ticker {
         let Some((ahead_ms, to_ms)) = clocks::stamp_ahead(&self.sessions.common) else { return };
         let correction = Command::CorrectClock { to_ms };
         if self.sessions.common.state.with_state(|state| state.check_level(&correction).is_err()) {
-            // A server of the version before does not know the command; the stamps wait for the feature level.
+            // A server of the previous version does not know the command, so the correction waits for the feature
+            // level.
             return;
         }
         tracing::warn!(
@@ -365,7 +366,7 @@ impl Ticker {
             None => Event::Removed { node },
         });
         if matches!(event, Event::Refreshed { liveness: Liveness::Left, .. }) {
-            // The answer to the proposal was lost, and not the proposal: nothing else tells the worker.
+            // The proposal was committed, but its response was lost. Nothing else would notify the worker.
             self.sessions.registry.each_of(node, Connection::note_left);
         }
         self.sessions.leases.engine.handle(event);

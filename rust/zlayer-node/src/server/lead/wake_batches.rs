@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use zlayer_core::record::NodeId;
 
-/// Nodes from which on a change is large. Fewer are woken within some tens of milliseconds.
+/// Number of nodes at which a change counts as large. Fewer are woken within a few tens of milliseconds.
 const LARGE: usize = 200;
 
 /// Time that the next large batch waits for each node of the last one: about twice what its message and its report cost.
@@ -29,7 +29,7 @@ pub(super) struct WakeBatches {
 }
 
 impl WakeBatches {
-    /// Take the nodes of a change; return those to wake now.
+    /// Add the nodes of a change; return the nodes to wake now.
     pub(super) fn take(&mut self, mut nodes: BTreeSet<NodeId>, now: Instant) -> BTreeSet<NodeId> {
         if nodes.len() >= LARGE {
             self.held.append(&mut nodes);

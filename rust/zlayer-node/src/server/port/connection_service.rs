@@ -1,4 +1,5 @@
-//! What is served on a connection behind the server name: attaches the connection to each request, and finds its service.
+//! The HTTP service of a connection to the server name: attaches the connection to each request, and routes the request
+//! to its gRPC service.
 
 use std::convert::Infallible;
 use std::future::ready;

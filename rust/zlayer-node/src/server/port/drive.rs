@@ -13,15 +13,14 @@ use crate::refusal::SessionRefusal;
 use crate::server::session::connection::Connection;
 use crate::server::session::state::Sessions;
 
-/// Time to flush the last statuses of a connection that ends, before it is closed. Chosen: well below the second in
-/// which a removed node's connection has to be closed.
+/// Time to flush the last statuses of a connection that ends, before it is closed. It is well below the second in which
+/// a removed node's connection has to be closed.
 const LINGER: Duration = Duration::from_millis(250);
 
-/// Time without a call after which a connection that has made some is closed. Chosen: a holder of a lock renews it several
-/// times in that.
+/// Idle timeout of a connection that has made calls. A lock holder renews several times within it.
 const CALLER_IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// Rounds in one poll before the task yields. Chosen: a beat takes two.
+/// Maximum rounds in one poll before the task yields. A heartbeat takes two.
 const ROUNDS_MAX: usize = 16;
 
 /// What the timer is for.

@@ -42,7 +42,7 @@ impl Joins {
         Self { clock, strangers: class(), known: class() }
     }
 
-    /// Admit a connection, if need be in the place of an older one; `None` above the rate.
+    /// Admit a connection, evicting an older one if necessary; `None` above the rate limit.
     pub(crate) fn admit(&self, address: IpAddr, workers: &ConnectionLimit) -> Option<Place> {
         let class = if workers.used_by(address) > 0 { &self.known } else { &self.strangers };
         class.rates.admit(self.clock.now(), address).then(|| class.places.admit(address))

@@ -158,7 +158,7 @@ fn admit(
             connection.socket.budget.raise_for_grants(rate);
             return true;
         }
-        // Before the first call is checked: many large ones may be on their way by then.
+        // Raise the budget now: many large calls may be in flight before the first one is checked.
         if state.identity(identity.node_id).is_some_and(|record| !record.grants.is_empty()) {
             connection
                 .socket

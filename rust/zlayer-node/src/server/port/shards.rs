@@ -30,7 +30,7 @@ struct Shard {
 pub(crate) struct Load(Arc<AtomicUsize>);
 
 impl Load {
-    /// Go on serving the socket in a new task on this thread, so that the memory of the present task is freed.
+    /// Continue serving the socket in a new task on this thread, so that the memory of the present task is freed.
     pub(crate) fn continue_with(self, serve: impl Future<Output = ()> + Send + 'static) {
         // Not an async block, which would hold the future twice.
         tokio::spawn(serve.map(move |()| drop(self)));
@@ -47,7 +47,7 @@ impl Shards {
     /// Start `count` threads.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// The operating system's error.
     pub(crate) fn start(count: usize) -> io::Result<Self> {
         // Made first: if a later thread can't be started, dropping this ends the earlier ones.
         let mut started = Self { shards: Vec::with_capacity(count), end: CancellationToken::new() };

@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 
 use crate::tls;
 
-/// Bytes read from the socket at once. Chosen: a hello with a post-quantum key share has 1.5 to 2 KiB.
+/// Bytes read from the socket at once. A hello with a post-quantum key share has 1.5 to 2 KiB.
 const CHUNK_BYTES: usize = 2048;
 
 /// TLS alert record: fatal, `unrecognized_name` (RFC 6066, section 3).
@@ -140,7 +140,7 @@ fn offers_tls13(hello: &ClientHello<'_>) -> bool {
     hello.cipher_suites().iter().any(|suite| u16::from(*suite) >> 8 == 0x13)
 }
 
-/// Send an alert, if the socket takes it at once: a refused peer is not waited for.
+/// Send an alert if that does not block: the server does not wait for a rejected peer.
 fn send_alert(stream: &TcpStream, alert: &[u8]) {
     let _ = stream.try_write(alert);
 }

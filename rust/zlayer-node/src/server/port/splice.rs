@@ -11,17 +11,17 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::{Instant, sleep_until, timeout};
 
-/// Bytes copied at once. Chosen: a Register call with its TLS records fits.
+/// Bytes copied at once. A Register call with its TLS records fits.
 const CHUNK_BYTES: usize = 8 * 1024;
 
 /// Limits of one splice.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SpliceLimits {
-    /// Bytes in each direction at most.
+    /// Maximum bytes in each direction.
     pub(crate) bytes_max: u64,
-    /// Time without a byte in either direction at most.
+    /// Maximum time without a byte in either direction.
     pub(crate) idle: Duration,
-    /// Total time at most.
+    /// Maximum total time.
     pub(crate) total: Duration,
 }
 
@@ -40,7 +40,7 @@ pub(crate) enum SpliceEnd {
     Idle,
     /// The total time was over.
     Total,
-    /// A newer connection has its place.
+    /// The splice was evicted by a newer connection.
     Limit,
 }
 

@@ -29,8 +29,8 @@ pub(crate) struct Port {
     /// Whether connections to the join name are accepted.
     pub(crate) join_open: AtomicBool,
     handshakes: Handshakes,
-    /// Those of NATs and TCP balancers, from which thousands of workers return at once after the loss of a server. Under the
-    /// limit of one source, they would displace each other's half-finished handshakes.
+    /// The handshakes from NATs and TCP balancers, from which thousands of workers return at once after the loss of a
+    /// server. Under the limit of one source, they would displace each other's half-finished handshakes.
     gateway_handshakes: Handshakes,
     pub(crate) connections: Arc<ConnectionLimit>,
     pub(crate) joins: Joins,

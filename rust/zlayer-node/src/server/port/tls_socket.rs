@@ -22,11 +22,11 @@ const FRAGMENT_BYTES: usize = 16 * 1024;
 const RECORD_BYTES: usize = 5 + FRAGMENT_BYTES + 256;
 /// Bytes of an unfinished handshake message, records and all: a client's certificate has less than 2 KiB.
 const HANDSHAKE_BYTES_MAX: usize = 64 * 1024;
-/// Read at once during the handshake.
+/// Bytes that are read at once during the handshake.
 const CHUNK_BYTES: usize = 4 * 1024;
 
 thread_local! {
-    /// Room for one unfinished record and as much again, shared by the connections of a thread.
+    /// Space for two records, shared by the connections of a thread.
     static SCRATCH: RefCell<Box<[u8]>> = RefCell::new(vec![0; 2 * RECORD_BYTES].into());
 }
 

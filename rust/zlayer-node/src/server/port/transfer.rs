@@ -1,4 +1,5 @@
-//! The handshake of a worker that fetches an artifact or brings a stream. Its connection then leaves the port's threads.
+//! The handshake of a worker that fetches an artifact or delivers a stream. Its connection then leaves the port's
+//! threads.
 
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;

@@ -1,4 +1,4 @@
-//! What the task of a connection needs of the protocol that is spoken on it.
+//! The interface between a connection's task and the protocol on the connection.
 
 use std::task::{Context, Poll};
 
@@ -16,6 +16,6 @@ pub(crate) trait Transport: Unpin {
     /// Read, poll every stream, and write; ready when the connection has ended.
     fn poll(&mut self, cx: &mut Context<'_>, connection: &Connection) -> Poll<()>;
 
-    /// Take no new calls: the connection is about to be closed.
+    /// Accept no new calls: the connection is about to be closed.
     fn shut_down(&mut self);
 }

@@ -1,4 +1,4 @@
-//! What a node of a cluster without a vote knows of the others, and who leads in its view.
+//! A node's view of the other nodes and of the leader, in a cluster without a vote.
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
@@ -22,7 +22,7 @@ use crate::clock::Clock;
 use crate::options::StaticOptions;
 use crate::peers::PeerTransport;
 
-/// Time between two looks whether this node has caught up.
+/// Interval for checking whether this node has caught up.
 const READY_LOOK: Duration = Duration::from_millis(50);
 
 /// What a node of a cluster without a vote knows of the others.
@@ -36,7 +36,7 @@ pub(crate) struct StaticCluster {
     pub(crate) lists: PeerLists,
     pub(crate) secrets: AdminSecrets,
     other_leaders: Mutex<Vec<NodeId>>,
-    /// Connections to the others, from the start on.
+    /// Connections to the other nodes; set at the start.
     pub(super) transport: OnceLock<Arc<PeerTransport>>,
     /// Who leads, and whether this node acts as the leader.
     leadership: watch::Sender<Leadership>,
@@ -46,7 +46,7 @@ pub(crate) struct StaticCluster {
 
 impl StaticCluster {
     pub(crate) fn new(node_id: NodeId, options: StaticOptions) -> Self {
-        // The standard library's keys are random; 0 stands for no process.
+        // The standard library's keys are random; 0 means no process.
         let incarnation = RandomState::new().hash_one(node_id) | 1;
         let ids = options.peers.iter().map(|peer| peer.id);
         let lists = PeerLists::new(node_id, ids.clone().collect(), options.peers_hash.clone());
@@ -74,12 +74,12 @@ impl StaticCluster {
         }
     }
 
-    /// Id of the leader, as this node sees it: the lowest one of the nodes that are alive. This one always is.
+    /// Id of the leader as this node sees it: the lowest id of a live node. This node always counts as alive.
     pub(crate) fn leader(&self, state: &StateView) -> NodeId {
         state.with_state(|state| state.lowest_alive(self.node_id))
     }
 
-    /// Highest feature level that the leader speaks.
+    /// Highest feature level that the leader supports.
     pub(crate) fn leader_level(&self, state: &StateView) -> FeatureLevel {
         let leader = self.leader(state);
         if leader == self.node_id { MAX } else { self.observations.level(leader) }
@@ -90,7 +90,7 @@ impl StaticCluster {
         self.observations.heard_level(id)
     }
 
-    /// Return another node that is not known to speak this feature level, if there is one.
+    /// Return another node that is not known to support this feature level, if there is one.
     pub(crate) fn node_below(&self, level: FeatureLevel) -> Option<NodeId> {
         let mut others = self.options.peers.iter().map(|peer| peer.id);
         others.find(|id| *id != self.node_id && self.observations.level(*id) < level)
@@ -118,7 +118,8 @@ impl StaticCluster {
         ids.filter(|id| *id != self.node_id && view.named_by(*id).is_none()).collect()
     }
 
-    /// How a node sees the others; none if it does not answer, or does not say. This node follows `own_leader`.
+    /// Another node's view of the cluster; `None` if it does not respond, or does not report one. This node follows
+    /// `own_leader`.
     pub(crate) fn sight_of(&self, id: NodeId, own_leader: NodeId) -> Option<MemberSight> {
         if id == self.node_id {
             let misses = self.misses().into_iter().collect();
@@ -131,7 +132,7 @@ impl StaticCluster {
         Some(MemberSight { leader, misses })
     }
 
-    /// The lowest healthy node that takes itself for the leader, apart from this one.
+    /// The lowest healthy node, other than this one, that considers itself the leader.
     pub(crate) fn rival(&self) -> Option<NodeId> {
         let view = self.observations.view();
         view.other_leaders(self.node_id).into_iter().find(|id| view.named_by(*id) == Some(*id))
@@ -162,12 +163,12 @@ impl StaticCluster {
         leader
     }
 
-    /// Ids of the nodes that healthy ones have taken for the leader for a while, and this one has not.
+    /// Ids of the nodes that healthy peers have considered the leader for a while, although this node does not.
     pub(crate) fn other_leaders(&self) -> Vec<NodeId> {
         self.other_leaders.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Note what [`StaticCluster::other_leaders`] returns. Returns whether that is news.
+    /// Set the value of [`StaticCluster::other_leaders`]. Returns whether it has changed.
     pub(super) fn set_other_leaders(&self, ids: &[NodeId]) -> bool {
         let mut known = self.other_leaders.lock().unwrap_or_else(PoisonError::into_inner);
         let is_new = *known != ids;
@@ -176,12 +177,12 @@ impl StaticCluster {
         is_new
     }
 
-    /// Whether this node knows what the others know, and their lists admit it.
+    /// Whether this node has caught up with the others, and their lists admit it.
     pub(crate) fn is_ready(&self, now: MonoMs) -> bool {
         self.lists.is_admitted() && self.observations.view().is_ready(now)
     }
 
-    /// Wait until this node knows what the others know. Its replicas are not told anything before.
+    /// Wait until this node has caught up with the others. Its replicas get no instructions before that.
     pub(crate) async fn caught_up(&self, clock: Clock) {
         while !(self.is_ready(clock.now()) && self.lists.is_listed()) {
             sleep(READY_LOOK).await;

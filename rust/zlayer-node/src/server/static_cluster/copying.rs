@@ -18,10 +18,11 @@ use crate::requests::{AdminError, AdminResponse};
 use crate::server::common::Common;
 use crate::server::control_request::{ControlRequest, decode_answer};
 
-/// Time limit for a node to take over desired state. Chosen: a slow disk; who is later gets it with the next probe.
+/// Timeout for a node to adopt desired state. It allows for a slow disk; a slower node gets the state with the next
+/// probe.
 const COPY_LIMIT: Duration = Duration::from_secs(2);
 
-/// Time limit for the answer to a goodbye. Chosen: who is later notices by its probes.
+/// Timeout for the response to a departure notice. A slower node notices the departure by its probes.
 const LEAVE_LIMIT: Duration = Duration::from_secs(1);
 
 /// Answer of another node, or of this one.
@@ -30,7 +31,7 @@ pub(crate) type Answer = Result<AdminResponse, AdminError>;
 /// Called after desired state was taken over from another node.
 pub(crate) type OnAdopted = Arc<dyn Fn() + Send + Sync>;
 
-/// Whether another node has taken something over.
+/// Whether another node has confirmed the request.
 fn is_done(answer: &Answer) -> bool {
     matches!(answer, Ok(AdminResponse::Outcome(Outcome::Done)))
 }
@@ -42,8 +43,8 @@ impl StaticCluster {
         Command::ByLeader { leader: self.node_id, is_backed, command: Box::new(command) }
     }
 
-    /// Copy all that a command has changed to the others, and return those that lack its main item. That goes last: a replica
-    /// needs the record of its shared volume.
+    /// Copy all that a command has changed to the others, and return those that lack its main item. The main item is
+    /// copied last: a replica needs the record of its shared volume.
     pub(crate) async fn copy_changes(&self, common: &Common, command: &Command) -> Vec<NodeId> {
         for key in further_keys_of(command) {
             self.copy_to_others(common, &key).await;
@@ -69,7 +70,8 @@ impl StaticCluster {
         join_all(copies).await.into_iter().flatten().collect()
     }
 
-    /// Take over what another node knows and this one does not, then give it what it lacks itself, if this node leads.
+    /// Adopt the desired state that another node has and this one lacks. Then, if this node leads, send the other node
+    /// what it lacks.
     ///
     /// # Errors
     /// Why that failed, for operators.
@@ -87,7 +89,7 @@ impl StaticCluster {
             if answer.items.is_empty() {
                 break answer.lineages;
             }
-            // One by one: an entry of the log has a limit, and so has a service.
+            // Propose the items one by one: a single item fits into the size limit of a log entry.
             for item in answer.items {
                 let adopted = common.log.propose(Command::Adopt { items: vec![item] }).await;
                 if !matches!(adopted, Ok(Outcome::Done)) {
@@ -96,7 +98,7 @@ impl StaticCluster {
                     ));
                 }
             }
-            // What was placed is another now.
+            // The placements may have changed.
             on_adopted();
         };
         if self.leader(&common.state) == self.node_id {
@@ -105,7 +107,7 @@ impl StaticCluster {
                 common.state.with_state(|state| state.desired_beyond(&known).collect());
             for item in lacking {
                 let answer = self.ask(with, &ControlRequest::Adopt(vec![item]), COPY_LIMIT).await;
-                // It obeys once it sees this node as the leader; the next probe tries again.
+                // The peer accepts once it sees this node as the leader; the next probe retries.
                 if matches!(answer, Err(AdminError::Log(ProposeError::NotLeader { .. }))) {
                     break;
                 }
@@ -117,8 +119,8 @@ impl StaticCluster {
         Ok(())
     }
 
-    /// Tell all others that this process stops, so that the next node leads at once; from now on this one does not count as
-    /// ready. Return whether one has heard it.
+    /// Tell all others that this process stops, so that the next node leads at once; from now on this one does not
+    /// count as ready. Return whether any node has confirmed it.
     pub(crate) async fn leave(&self) -> bool {
         self.departures.note_own();
         let request = ControlRequest::Leave(self.incarnation);
@@ -149,7 +151,7 @@ impl StaticCluster {
             Ok(Ok(answer)) => {
                 decode_answer(&answer).unwrap_or_else(|why| unknown(format!("node {id}: {why}")))
             }
-            // It was certainly not carried out.
+            // The request was certainly not executed.
             Ok(Err(TransportError::Unreachable(_))) => Err(ProposeError::NoLeader.into()),
             Ok(Err(error)) => unknown(format!("node {id}: {error}")),
             Err(_) => unknown(format!("node {id} did not answer in time")),

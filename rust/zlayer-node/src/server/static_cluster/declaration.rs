@@ -17,7 +17,7 @@ use crate::server::common::Common;
 /// Time between two tries: the feature level of a new cluster rises right after its start.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Longest time between two looks at the leader: one may lead again without an event.
+/// Maximum interval between checks of the leader: a node may become the leader again without an event.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Run until the server stops.
@@ -47,7 +47,8 @@ async fn declare(cluster: &StaticCluster, common: &Common) {
 
 /// The listed nodes, and unlisted ones that may still run replicas.
 ///
-/// Nobody probes those, so they stay for the failure threshold: time for them to learn that they are excluded, and to stop.
+/// Unlisted nodes are not probed, so they stay for the failure threshold. That gives them time to learn that they are
+/// excluded, and to stop.
 fn wanted_nodes(cluster: &StaticCluster, state: &State) -> Vec<DeclaredNode> {
     let mut nodes = BTreeMap::new();
     if state.lowest_alive(cluster.node_id) == cluster.node_id {
@@ -67,7 +68,7 @@ fn wanted_nodes(cluster: &StaticCluster, state: &State) -> Vec<DeclaredNode> {
     nodes.into_iter().map(|(id, labels)| DeclaredNode { id, labels }).collect()
 }
 
-/// Declare the nodes again whenever the wanted ones are others.
+/// Declare the nodes again whenever the wanted set changes.
 async fn drop_unlisted(cluster: &StaticCluster, common: &Common) {
     loop {
         sleep(LOOK_INTERVAL).await;
@@ -111,7 +112,7 @@ async fn share_earlier_state(cluster: &StaticCluster, common: &Common) {
     }
 }
 
-/// Log each change of the leader, and when others go on seeing another one.
+/// Log each change of the leader, and when other nodes keep seeing a different leader.
 async fn watch_leader(cluster: &StaticCluster, common: &Common) {
     let mut events = common.log.watch();
     let (mut leader, mut others, mut since) = (0, Vec::new(), common.clock.now());
@@ -126,7 +127,7 @@ async fn watch_leader(cluster: &StaticCluster, common: &Common) {
         if named != others {
             (others, since) = (named, common.clock.now());
         }
-        // Every node notices a change within three probes; what lasts longer is a network that is cut.
+        // Every node notices a change within three probes, so a longer disagreement means a network partition.
         let lasts = common.clock.now().since(since) > 4 * cluster.options.interval_ms;
         let disagree = if lasts && cluster.lists.is_listed() { others.clone() } else { Vec::new() };
         if cluster.set_other_leaders(&disagree) && !disagree.is_empty() {
@@ -146,7 +147,7 @@ async fn watch_leader(cluster: &StaticCluster, common: &Common) {
             });
         }
         tokio::select! {
-            // An error is the end of the log, and of the server.
+            // An error means that the log has stopped, and the server with it.
             _ = events.changed() => {}
             () = cluster.observations.changed() => {}
             () = sleep(LOOK_INTERVAL) => {}

@@ -1,4 +1,4 @@
-//! Which processes of the nodes have said that they stop.
+//! Tracks the nodes' processes that have announced that they are stopping.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::watch;
 use zlayer_core::record::NodeId;
 
-/// The nodes whose process has said that it stops.
+/// The nodes whose process has announced that it is stopping.
 #[derive(Debug, Default)]
 pub(crate) struct Departures {
-    /// Whether this node has said so.
+    /// Whether this node has announced it.
     own: AtomicBool,
-    /// The process of each other node that has, by its incarnation.
+    /// The incarnation of each other node that has announced it.
     others: watch::Sender<BTreeMap<NodeId, u64>>,
 }
 

@@ -6,7 +6,8 @@ use zlayer_core::state::State;
 
 use crate::requests::{AdminError, AdminResponse};
 
-/// Largest answer, bytes, but for a single item. Chosen: well below a message's limit; who lacks more asks again.
+/// Maximum size of a response in bytes, unless it has a single item. It is well below the message size limit; a node
+/// that lacks more asks again.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 /// Desired state that a node lacks, as far as it fits into an answer, and all lineages of the node that answers.

@@ -12,7 +12,7 @@ use super::peer_lists::{IdRuns, runs_of};
 use crate::clock::Clock;
 use crate::server::common::Common;
 
-/// Version of the health document. A node counts as healthy only where it speaks the same.
+/// Version of the health document. A node counts as healthy only if it uses the same version.
 const PROTOCOL: u32 = 1;
 
 /// The answer to a probe. Fields that a reader does not know are ignored: nodes of two versions probe each other.
@@ -31,14 +31,14 @@ pub(crate) struct HealthDocument {
     pub(super) peer_ids: Option<IdRuns>,
     /// Number of its process, as text: it has 64 bits, and JSON readers keep 53.
     pub(super) incarnation: String,
-    /// Its name, for people.
+    /// The node's name, for display.
     pub(super) name: String,
     /// Version of its software.
     pub(super) version: String,
     /// Commit that its software was built from; empty if unknown.
     #[serde(default)]
     pub(super) commit: String,
-    /// Whether it has looked at all others since it started, and does not stop.
+    /// Whether the node has probed all others since it started, and is not stopping.
     pub(super) ready: bool,
     /// Id of the node that it considers the leader.
     pub(super) leader: NodeId,
@@ -46,9 +46,10 @@ pub(crate) struct HealthDocument {
     pub(super) desired: String,
     /// Unix time by its wall clock, milliseconds.
     pub(super) wall_ms: u64,
-    /// What it has for replicas; none if it runs none. It has no feature level, which older nodes would refuse.
+    /// The resources that the node offers to replicas; `None` if it runs none. The feature level is left out, since
+    /// older nodes would reject it.
     pub(super) inventory: Option<Inventory>,
-    /// Highest feature level that it speaks; none before level 4.
+    /// Highest feature level that it supports; none before level 4.
     #[serde(default)]
     pub(super) feature_level: Option<FeatureLevel>,
     /// IP address of its replicas; empty if it runs none, and before level 4.
@@ -60,7 +61,7 @@ pub(crate) struct HealthDocument {
     /// Hash of the admin secret of its machine; empty for none.
     #[serde(default)]
     pub(super) secret_hash: String,
-    /// Ids of the nodes that did not answer its last probe, for people; none before level 4.
+    /// Ids of the nodes that did not answer its last probe, for display; none before level 4.
     #[serde(default)]
     pub(super) misses: Option<IdRuns>,
     /// The disk of its data folder; none before level 5.

@@ -5,8 +5,8 @@
 //!   └─ a good answer is a beat of that node ──> engine: leases, TTL ──> control state of this node ──> leader
 //! ```
 //!
-//! Each node has a control state of its own, and decides by itself who is alive. Nodes that see the same have the same
-//! leader.
+//! Each node has its own control state, and decides independently which nodes are alive. Nodes with the same view have
+//! the same leader.
 
 mod admin_secrets;
 pub(super) mod cluster;

@@ -1,4 +1,4 @@
-//! What the rest of a server asks of a cluster without a vote.
+//! The implementation of `Mode` for a cluster without a vote.
 
 use std::collections::BTreeSet;
 
@@ -35,7 +35,8 @@ impl Mode for StaticCluster {
         self.answers(self.leader(&common.state)) && self.leader_level(&common.state) < level
     }
 
-    /// This node, and those that it has heard of lately. A wrong clock would give a node a certificate that no other one takes.
+    /// This node, and the nodes that it has heard from recently. A wrong clock would give a node a certificate that no
+    /// other node accepts.
     fn clock_voters(&self, common: &Common) -> BTreeSet<NodeId> {
         let (now, within) = (common.clock.now(), self.options.threshold_ms.min(FRESH_MS));
         let view = self.observations.view();

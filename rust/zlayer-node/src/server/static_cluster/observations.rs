@@ -1,4 +1,4 @@
-//! Guards what this node has found out about the others, and tells who waits for news of it.
+//! Holds this node's observations of the others behind a lock, and notifies a waiter of changes.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -15,9 +15,9 @@ use super::peer_lists::IdRuns;
 #[derive(Debug)]
 pub(super) struct Observations {
     view: Mutex<PeerView>,
-    /// Highest feature level that each of them speaks.
+    /// The highest feature level that each node supports.
     levels: Mutex<BTreeMap<NodeId, FeatureLevel>>,
-    /// The nodes that each of them says it does not reach.
+    /// For each node, the nodes that it reports as unreachable.
     misses: Mutex<BTreeMap<NodeId, Option<IdRuns>>>,
     notify: Notify,
 }
@@ -38,7 +38,7 @@ impl Observations {
         levels.insert(id, level.unwrap_or(UNANNOUNCED_WORKER));
     }
 
-    /// Return the highest feature level that another node is known to speak.
+    /// Return the highest feature level that another node is known to support.
     pub(super) fn level(&self, id: NodeId) -> FeatureLevel {
         self.heard_level(id).unwrap_or(UNANNOUNCED_WORKER)
     }

@@ -15,7 +15,7 @@ use zlayer_core::record::{LAST_SERVER_ID, NodeId};
 
 use crate::answers::members::PeerListsView;
 
-/// Ids as runs of consecutive ones, first and last: every probe carries them.
+/// Ids as ranges of first and last id. They are compact, since every probe carries them.
 pub(super) type IdRuns = Vec<(NodeId, NodeId)>;
 
 /// Write ids as runs.
@@ -33,11 +33,11 @@ pub(super) fn runs_of(ids: &BTreeSet<NodeId>) -> IdRuns {
 /// How the list of another node differs from this node's.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Difference {
-    /// In anything, also in an address or a label.
+    /// The lists differ in anything, including an address or a label.
     differs: bool,
-    /// By more than one node, or by an unknown number.
+    /// The lists differ by more than one node, or by an unknown number.
     is_far: bool,
-    /// It lacks this node.
+    /// The other list does not include this node.
     pub(super) lacks_own: bool,
     /// Hash of the list, if the node is of a release that counts only nodes with the same hash.
     required_hash: Option<String>,
@@ -67,7 +67,8 @@ impl PeerLists {
         runs_of(&self.ids)
     }
 
-    /// The hash to answer a node's probe with. A node that requires its own gets that, or it would take this one for dead.
+    /// The hash to answer a node's probe with. A node that requires its own hash gets that one, or it would consider
+    /// this node dead.
     pub(super) fn hash_for(&self, asker: NodeId) -> String {
         let required = self.seen().get(&asker).and_then(|seen| seen.required_hash.clone());
         required.unwrap_or_else(|| self.hash.clone())
@@ -91,7 +92,7 @@ impl PeerLists {
         }
     }
 
-    /// Note what a probe found; `None` if the node did not answer. Return whether that is news.
+    /// Note what a probe found; `None` if the node did not answer. Return whether that is a change.
     ///
     /// A list that lacks this node is remembered: a removed node must not take over when it loses sight of the others.
     pub(super) fn note(&self, id: NodeId, found: Option<Difference>) -> bool {
@@ -117,7 +118,7 @@ impl PeerLists {
         seen.len() + 1 >= self.ids.len() && !seen.values().any(excludes)
     }
 
-    /// Whether every list that this node knows of has it.
+    /// Whether every list that this node knows of includes this node.
     pub(super) fn is_listed(&self) -> bool {
         !self.seen().values().any(|seen| seen.lacks_own)
     }

@@ -22,15 +22,15 @@ use crate::peers::PeerTransport;
 use crate::server::leases::engine::EngineLease;
 use crate::server::session::state::Sessions;
 
-/// Time between two probes of a node that has not answered yet, right after the start. Chosen: a cluster whose nodes are
-/// started together is complete within a second.
+/// Time between two probes of a node that has not answered yet, right after the start. A cluster whose nodes are
+/// started together is then complete within a second.
 const FIRST_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Least time between two probes of a node while a request waits for a leader. Chosen: the former leader's last decision is
+/// Minimum time between two probes of a node while a request waits for a leader. The former leader's last decision is
 /// committed by then.
 const HURRIED_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Why a node does not count that has not caught up yet.
+/// The reason that is given for a node that has not caught up yet.
 const STARTING: &str = "it is starting or stopping";
 
 /// The probes of one other node.
@@ -110,7 +110,7 @@ impl PeerProbe {
                     // A probe that was late is not made up for.
                     next = (next + interval).max(Instant::now());
                 }
-                // An error is the end of the server.
+                // An error means that the server has stopped.
                 _ = departures.changed() => {
                     let left = departures.borrow_and_update().get(&self.target.id).copied();
                     self.note_departure(left);
@@ -134,13 +134,14 @@ impl PeerProbe {
                 self.cluster.secrets.note(id, &health.secret_hash);
                 let list =
                     self.cluster.lists.compare(&health.peers_hash, health.peer_ids.as_deref());
-                // A node takes no requests from one that it does not list.
+                // A node accepts no requests from a node that it does not list.
                 let reconciled =
                     if list.lacks_own { Ok(()) } else { self.reconcile(&health).await };
-                // Only now: a node that was excluded catches up before it takes part.
+                // Record the list only after reconciling, so that a node that was excluded catches up before it takes
+                // part.
                 self.note_list(Some(list));
                 if !health.ready {
-                    // It was ready when its session began.
+                    // A node that was ready when its session began, and is not now, is stopping.
                     self.note_departure(Some(incarnation));
                 }
                 let is_ready = || health.ready.then_some(()).ok_or_else(|| STARTING.to_owned());
@@ -191,7 +192,7 @@ impl PeerProbe {
         }
     }
 
-    /// Ask for the node's health: once more, on a new connection, where that fails at once.
+    /// Ask for the node's health. If that fails immediately, retry once on a new connection.
     async fn ask(&self) -> Result<bytes::Bytes, String> {
         let limit_ms = self.cluster.observations.view().rules().answer_limit_ms();
         let limit = Duration::from_millis(limit_ms);
@@ -206,7 +207,7 @@ impl PeerProbe {
         asked.unwrap_or(Err(TransportError::TimedOut)).map_err(|error| error.to_string())
     }
 
-    /// Whether a good answer to the probe sent at this time counts: at once, but for a node that had failed.
+    /// Whether a good response to the probe sent at `sent` counts. It counts immediately, unless the node had failed.
     fn may_count(&self, sent: MonoMs) -> bool {
         self.session.is_some()
             || !self.has_failed()
@@ -252,8 +253,8 @@ impl PeerProbe {
         }
     }
 
-    /// Take over the node's desired state where it differs: as the leader that the node sees, or before this node counts as
-    /// ready itself.
+    /// Adopt the other node's desired state if it differs, when that node sees this one as the leader or this node is
+    /// not ready yet.
     async fn reconcile(&self, health: &HealthDocument) -> Result<(), String> {
         let (cluster, sessions) = (&self.cluster, &self.sessions);
         let own = sessions.common.state.with_state(State::desired_digest).to_string();
@@ -265,7 +266,7 @@ impl PeerProbe {
         Ok(())
     }
 
-    /// Record what a node says of itself: its name, and what it has for replicas.
+    /// Record a node's self-reported details: its name and its inventory.
     async fn note_profile(&self, health: &HealthDocument) {
         let id: NodeId = self.target.id;
         let HealthDocument { name, inventory, feature_level, .. } = health;

@@ -39,7 +39,7 @@ enum Stage {
 }
 
 impl FramedCalls {
-    /// Take a frame of a caller. One for a call that has ended meanwhile is dropped.
+    /// Handle a frame from a caller. Frames for a call that has ended meanwhile are dropped.
     ///
     /// # Errors
     /// The frame breaks the protocol.
@@ -72,7 +72,7 @@ impl FramedCalls {
             },
         };
         self.confirm(part.len(), limits, out);
-        // The service refuses a message that is too large by its prefix, so its end is not kept.
+        // The service rejects an oversized message by its length prefix, so the rest need not be kept.
         let room = request_bytes_max(limits) + HEAD_BYTES_MAX - request.len();
         request.extend_from_slice(&part[..part.len().min(room)]);
         let stage = match frame.kind {
@@ -123,7 +123,7 @@ impl Stage {
         out: &mut FrameWriter,
         full: usize,
     ) -> Poll<HeaderMap> {
-        // Also without room: other connections may wait for what a method holds.
+        // Poll the method even without space in `out`: other connections may wait for something that it holds.
         if let Self::Waiting(answer) = self {
             let Ok(response) = ready!(Pin::new(answer).poll(cx));
             let (head, body) = response.into_parts();

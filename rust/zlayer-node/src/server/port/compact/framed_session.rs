@@ -54,7 +54,7 @@ impl FramedSession {
         )
     }
 
-    /// Take a report. One that arrives after the session's end is dropped.
+    /// Queue a report. A report that arrives after the session's end is dropped.
     pub(super) fn receive(&mut self, frame: &Frame<'_>) {
         let inbox = self.0.as_mut().map(|stream| &mut stream.inbound);
         let Some(inbox) = inbox.filter(|inbox| inbox.failed.is_none()) else { return };

@@ -18,15 +18,15 @@ use crate::server::session::connection::Connection;
 use crate::server::session::state::Sessions;
 use crate::tls::CALLS_ALPN;
 
-/// Bytes that wait in one direction when the socket is no longer read. Chosen: twice what assignments and calls can queue, so
-/// that only a peer that does not wait for answers reaches it.
+/// Queued bytes in either direction at which reading from the socket stops. It is twice what assignments and calls can
+/// queue, so only a peer that does not wait for responses reaches it.
 const BACKLOG_BYTES: usize = 128 * 1024;
 
-/// Reads of the socket before the streams are polled. Chosen: a beat takes two, the second without a system call.
+/// Maximum socket reads before the streams are polled. A heartbeat takes two, the second without a system call.
 const READS_MAX: usize = 4;
 
-/// Watches and HTTP/2 connections that a peer may open each second, with a burst of `streams_max`. Chosen: each costs the server
-/// far more than its five bytes, and a worker needs one now and then.
+/// Watches and HTTP/2 connections that a peer may open each second, with a burst of `streams_max`. Each costs the
+/// server far more than its five bytes, and a worker needs one now and then.
 const OPENINGS_PER_SECOND: u32 = 10;
 
 /// The compact transport on a worker's socket.
@@ -76,7 +76,7 @@ impl Compact {
     fn round(&mut self, cx: &mut Context<'_>, connection: &Connection) -> io::Result<()> {
         let is_all_read = self.read(cx)?;
         self.session.poll(cx, &mut self.outgoing);
-        // Looked at once, so that neither the watch nor the calls take all room.
+        // Evaluate this once, so that neither the watch nor the calls use up all the space.
         let takes_bulk = self.outgoing.takes_bulk();
         self.watch.poll(cx, &mut self.outgoing);
         if let Some(calls) = &mut self.calls {
