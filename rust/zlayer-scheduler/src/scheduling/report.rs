@@ -7,7 +7,7 @@ use zlayer_core::level_range::FeatureLevel;
 use zlayer_core::rollout::Preparation;
 use zlayer_core::service::DiskVolume;
 
-/// Maximum size in bytes of a replica's detail that are kept.
+/// Maximum stored length of a replica's detail, in bytes.
 pub const DETAIL_MAX: usize = 256;
 
 /// Level from which a leader reads [`NodeReport::healthy`].
