@@ -158,12 +158,12 @@ impl LoadedState {
     }
 }
 
-/// Begins a term durably; a single voter asks nobody. Returns the index of the record.
+/// Durably begins a new term; a single voter needs no election. Returns the index of the record.
 fn elect(wal: &Wal, term: u64) -> Result<u64, OpenError> {
     let (elected, result) = mpsc::channel();
     let record = encode_election(term).map_err(|why| OpenError::Record { why })?;
     let appended = wal.append(record, move |result| {
-        // The receiver below waits until it is answered.
+        // The receiver below waits for this result, so the send does not fail.
         let _ = elected.send(result);
     });
     let failure = || wal.failure().unwrap_or(WalError::ShutDown);

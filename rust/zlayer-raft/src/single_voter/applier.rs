@@ -17,10 +17,10 @@ use crate::error::ProposeError;
 use crate::pace::pause;
 use crate::state_view::StateView;
 
-/// Bytes of log that an entry takes beside its own bytes. Derived: its length field, and a share of its batch's head.
+/// Overhead of an entry in the log, in bytes: its length field, and a share of its batch's header.
 const ENTRY_OVERHEAD: u64 = 32;
 
-/// The state of a log, with what applying keeps beside it.
+/// The applied state of a log, with the bookkeeping for snapshots.
 pub(crate) struct Applier {
     pub(crate) state: Arc<StateView>,
     pub(crate) revision: watch::Sender<u64>,
@@ -62,7 +62,7 @@ impl Applier {
     /// Applies a durable entry, whose record had `bytes` bytes, and calls `answer` with the outcome.
     ///
     /// # Panics
-    /// If applying panics, after that is noted and answered: it ends the log.
+    /// If applying panics. The failure is recorded and reported to the proposer first, and the panic stops the log.
     pub(crate) fn apply_and_answer(
         &self,
         index: u64,
@@ -114,8 +114,8 @@ impl Applier {
         self.is_saving.load(Ordering::Acquire)
     }
 
-    /// Called between two pieces of a snapshot that is being saved, with the time that the last one took: leaves the disk to
-    /// the log for a while.
+    /// Pauses between two chunks of a snapshot, given the time that the last chunk took. This leaves the disk to the
+    /// log.
     ///
     /// # Errors
     /// If the applier was closed: nobody waits for the snapshot any more.

@@ -1,4 +1,4 @@
-//! The thread that saves snapshots, beside the log's thread.
+//! The background thread that saves snapshots.
 
 use std::io;
 use std::sync::Arc;
