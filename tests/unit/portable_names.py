@@ -11,7 +11,8 @@ EVERYWHERE = {
         O_NONBLOCK O_PATH O_RDONLY O_RDWR O_TRUNC O_WRONLY P_ALL PathLike R_OK SEEK_CUR SEEK_SET
         ST_NOEXEC WEXITED WNOHANG WNOWAIT W_OK X_OK _exit access chdir chmod chown chroot close
         cpu_count defpath devnull dup dup2 environ error execve execvpe fchmod fchown fdatasync
-        fdopen fork fsdecode fsencode fspath fstat fstatvfs fsync get_exec_path get_terminal_size
+        fdopen fork fsdecode fsencode fspath fstat fstatvfs fsync ftruncate get_exec_path
+        get_terminal_size
         getcwd getegid geteuid getgid getgrouplist getgroups getloadavg getpid getppid getuid isatty
         kill killpg lchown link listdir lseek lstat major makedirs minor mkdir mkfifo name open
         openpty pardir path pathsep pipe posix_spawn pwrite read readlink register_at_fork rename
