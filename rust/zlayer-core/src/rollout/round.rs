@@ -295,10 +295,18 @@ impl<'a> Round<'a> {
         let former = self.rollout.from;
         // If the successor can't run beside the other replica, it is better to free that one's node.
         let keeps_leaver = self.policy.order == Order::StopFirst;
+        // A replica that has only just started, or started again, may be about to exit.
+        let is_steady = |other: &ReplicaView| match other.stage {
+            Stage::Healthy { since } => {
+                (self.now.since(since) >= self.policy.healthy_for_ms, other.exits.is_none())
+            }
+            _ => (false, false),
+        };
         let best = parts.others.iter().copied().max_by_key(|other| {
             (
                 other.serving(),
                 other.leaves == keeps_leaver,
+                is_steady(other),
                 Some(other.version) == former,
                 Reverse(other.fence),
             )

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Allocation, Demand, ServiceId};
 
+use super::avoid::Avoid;
 use super::candidates::Scratch;
 use super::class::{Class, ClassKey};
 use super::filter::Filters;
@@ -113,6 +114,11 @@ impl Fleet {
         } else {
             self.stalled.remove(&id);
         }
+    }
+
+    /// Exclude the stalled nodes from a search, even if no other node suits.
+    pub(crate) fn exclude_stalled(&self, avoid: &mut BTreeMap<NodeId, Avoid>) {
+        avoid.extend(self.stalled.iter().map(|id| (*id, Avoid { failures: 0, retry_in_ms: 1 })));
     }
 
     /// Whether a node is stalled, and this demand can do without it.

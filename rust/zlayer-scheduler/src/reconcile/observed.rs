@@ -95,6 +95,8 @@ pub struct View {
     pub keep_serving: BTreeSet<NodeId>,
     /// Nodes whose workers are shutting down.
     pub shutting_down: BTreeSet<NodeId>,
+    /// Those of them that no operator drains. They are expected back.
+    pub rebooting: BTreeSet<NodeId>,
     /// [`zlayer_core::state::State::volumes`].
     pub volumes: Volumes,
     /// Number of replicas that the service had before the request that is being decided.

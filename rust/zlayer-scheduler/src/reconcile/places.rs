@@ -38,6 +38,7 @@ impl<'a> Places<'a> {
         let service = self.plan.service;
         let Ok(spec) = service.spec(version) else { return };
         let gone: BTreeSet<u64> = self.change.give_up.iter().copied().collect();
+        self.pause_deadlines();
         // A stopping replica fills its slot until its end.
         let (slots, full): (Vec<u32>, Vec<u32>) = slots.iter().partition(|slot| {
             service.has_room(**slot, spec, &gone) && !self.plan.view.bars(**slot, spec)
@@ -64,6 +65,15 @@ impl<'a> Places<'a> {
                     self.change.awaited_homes.extend(home);
                     self.change.rollout.defer(slot, self.plan.now);
                 }
+                None if self.needs_closed_node(slot, version, &gone) => {
+                    if service.slots.contains_key(&slot) {
+                        // The node has room again in the next decision.
+                        self.change.pending.push(slot);
+                        self.change.rollout.defer(slot, self.plan.now);
+                    } else if !self.start_again(&seeker, version, &demand, &avoid) {
+                        seekers.push(seeker);
+                    }
+                }
                 None => seekers.push(seeker),
             }
         }
@@ -80,6 +90,37 @@ impl<'a> Places<'a> {
         let mut left = self.hand_out(version, seekers, std::mem::take(&mut succession.grants));
         left.retain(|seeker| !self.start_again(seeker, version, &demand, &avoid));
         self.make_room(&demand, &left, &succession);
+    }
+
+    /// Restart the time for finding a place of the slots whose replicas are in doubt. The place may depend on a stop that has to wait
+    /// for their workers, which is no fault of the version.
+    fn pause_deadlines(&mut self) {
+        let Plan { service, view, now, .. } = *self.plan;
+        for (slot, _) in service.replicas_among(&view.in_doubt) {
+            self.change.rollout.defer(slot, now);
+        }
+    }
+
+    /// Whether a slot that is empty after this change should stay on its cordoned or draining node. It should if no open node with a
+    /// working worker has room for `version`, or for the version that a failure would bring back: a slot that leaves can't return.
+    fn needs_closed_node(&mut self, slot: u32, version: u64, gone: &BTreeSet<u64>) -> bool {
+        let Plan { service, view, .. } = *self.plan;
+        let may_return = match service.slots.get(&slot) {
+            Some(record) => record.replicas.iter().all(|replica| {
+                gone.contains(&replica.fence)
+                    && self.plan.takes_back(replica.grant.node, self.fleet)
+            }),
+            None => self.plan.way_back(slot, self.fleet).is_some(),
+        };
+        if !may_return {
+            return false;
+        }
+        let mut avoid = BTreeMap::new();
+        self.fleet.exclude_stalled(&mut avoid);
+        let versions = [version].into_iter().chain(self.change.rollout.fallback());
+        versions.filter_map(|version| service.spec(version).ok()).any(|spec| {
+            self.fleet.room_after(service.id, &view.demand(service, spec), 1, &avoid, &[]) == 0
+        })
     }
 
     /// Whether a slot with a published port stays on its node, because clients reach the port at

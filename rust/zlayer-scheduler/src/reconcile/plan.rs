@@ -111,7 +111,9 @@ fn replicas_wanted(plan: &Plan<'_>, slots: &[SlotView], fleet: &Fleet) -> u32 {
             let nodes = nodes.chain(service.former.iter().map(|former| former.node));
             let suited: BTreeSet<NodeId> =
                 nodes.filter(|node| fleet.suits(*node, &spec.place)).collect();
-            let staying = suited.difference(&view.draining).count() as u32;
+            let stays =
+                |node: &&NodeId| !view.draining.contains(node) || view.rebooting.contains(node);
+            let staying = suited.iter().filter(stays).count() as u32;
             staying.max((!slots.is_empty() || !suited.is_empty()).into())
         }
     }

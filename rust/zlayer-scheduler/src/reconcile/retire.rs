@@ -3,7 +3,7 @@
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::Affinity;
 use zlayer_core::rollout::{
-    Order, Phase, ReplicaView, Serving, SlotView, Stage, StopPolicy, StopReason, Stops,
+    Eviction, Order, Phase, ReplicaView, Serving, SlotView, Stage, StopPolicy, StopReason, Stops,
 };
 use zlayer_core::service::{Intent, Kind, Spec};
 
@@ -87,7 +87,12 @@ impl Plan<'_> {
             || spec.has_named_volumes()
             || spec.has_shared_volumes() && had_shared();
         if is_pinned {
-            return Some(StopReason::Pinned);
+            // If the drain can wait, the rollout chooses between two replicas of a slot: the newer one may be untried.
+            let has_two = service.slots.get(&slot).is_some_and(|record| {
+                record.replicas.iter().filter(|other| !other.stopping).count() > 1
+            });
+            let can_wait = has_two && replica.serves() && replica.eviction == Eviction::Waits;
+            return (!can_wait).then_some(StopReason::Pinned);
         }
         let is_useless =
             replica.serving() == Serving::No && !view.planted.is(PlanBug::UnhealthyMoveAwaited);
@@ -115,7 +120,8 @@ impl Plan<'_> {
     }
 
     /// Whether the `remaining` slots keep the service up by themselves: a replica serves that does not have to stop first, or more
-    /// slots serve than may stop together. A new version counts once it has settled. A singleton has a gap in any case.
+    /// slots serve than may stop together. A new version, or a replica that has just been restarted, counts once it has settled.
+    /// A singleton has a gap in any case.
     pub(super) fn stays_up(&self, remaining: &[SlotView], order: Order) -> bool {
         let (rollout, target) = (&self.service.rollout, self.service.rollout.target());
         let is_on_trial =
@@ -123,7 +129,8 @@ impl Plan<'_> {
         let is_reliable = |replica: &&ReplicaView| {
             let is_new = matches!(replica.stage, Stage::Healthy { since }
                 if self.now.since(since) < self.spec.update.healthy_for_ms);
-            replica.serves() && !(is_on_trial && replica.version == target && is_new)
+            let is_unproven = is_on_trial && replica.version == target || replica.exits.is_some();
+            replica.serves() && !(is_unproven && is_new)
         };
         let stops_first = |replica: &ReplicaView| {
             order == Order::StopFirst

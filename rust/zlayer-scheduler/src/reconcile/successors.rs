@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use zlayer_core::record::NodeId;
-use zlayer_core::rollout::{Room, Stage};
+use zlayer_core::rollout::{Phase, Room, Stage};
 use zlayer_core::service::{FormerReplica, Kind, ReplicaRecord, StopCause};
 use zlayer_core::usage::Holder;
 
@@ -40,8 +40,11 @@ impl Plan<'_> {
         if view.bars(slot, spec) || quota.places(Holder::of(service, version, 0), &demand) == 0 {
             return Room::Nowhere;
         }
-        let no_failures = BTreeMap::new();
-        let avoid = if version == service.rollout.target() { &view.avoid } else { &no_failures };
+        let is_target = version == service.rollout.target();
+        let mut avoid = if is_target { view.avoid.clone() } else { BTreeMap::new() };
+        // A stalled worker would not start the successor.
+        fleet.exclude_stalled(&mut avoid);
+        let avoid = &avoid;
         let fits_on =
             |fleet: &mut Fleet, node| fleet.fits_after(service.id, &demand, node, avoid, &freed);
         let bound_to = node_of(service, slot, spec, fleet, view);
@@ -95,12 +98,12 @@ impl Plan<'_> {
         if service.slots.contains_key(&slot) {
             return None;
         }
-        let went_down_with_node = service.former.iter().filter(|former| {
-            matches!(former.stop_cause, Some(StopCause::WorkerShutdown | StopCause::Replaced))
-        });
-        let former =
-            self.interrupted().chain(went_down_with_node).find(|former| former.slot == slot)?;
-        let node = node_of(service, slot, spec, fleet, view).unwrap_or(former.node);
+        let former = self.returning().find(|former| former.slot == slot)?;
+        // A rollback also finds the node that the slot left to try the new version elsewhere.
+        let first_node = service.rollout.home(slot, service.rollout.target());
+        let node = node_of(service, slot, spec, fleet, view)
+            .or(first_node.filter(|node| self.takes_back(*node, fleet)))
+            .unwrap_or(former.node);
         self.takes_back(node, fleet).then_some(node)
     }
 
@@ -122,11 +125,22 @@ impl Plan<'_> {
             }
             _ => false,
         };
-        service.rollout.is_updating()
-            && service.rollout.from.is_some()
+        let rollout = &service.rollout;
+        // A held rollback still fills its empty slots.
+        let is_rollback_held = rollout.goes_back && matches!(rollout.phase, Phase::Held(_));
+        (rollout.is_updating() || is_rollback_held)
+            && rollout.from.is_some()
             && !is_settled
             && self.holds_up_drain(node)
-            && self.interrupted().any(follows)
+            && self.returning().any(follows)
+    }
+
+    /// Return the former replicas whose slots are not new to their nodes: the interrupted ones, and those that went down with a node.
+    fn returning(&self) -> impl Iterator<Item = &FormerReplica> {
+        let went_down_with_node = self.service.former.iter().filter(|former| {
+            matches!(former.stop_cause, Some(StopCause::WorkerShutdown | StopCause::Replaced))
+        });
+        self.interrupted().chain(went_down_with_node)
     }
 
     /// Return the former replicas that the cluster stopped for a version, a secret or a copy.
@@ -140,7 +154,10 @@ impl Plan<'_> {
                 | StopCause::Secret
                 | StopCause::VolumeCopy,
             ) => true,
-            Some(StopCause::Failed) => rollout.is_updating() || former.version != rollout.target(),
+            Some(StopCause::Failed) => {
+                !matches!(rollout.phase, Phase::Done | Phase::RolledBack)
+                    || former.version != rollout.target()
+            }
             _ => false,
         })
     }

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Allocation, Demand, DeviceDemand, ServiceId, WHOLE_DEVICE};
 use zlayer_core::rollout::{Phase, Rollout};
-use zlayer_core::service::{Intent, Kind, ServiceRecord, StopCause};
+use zlayer_core::service::{Intent, Kind, ServiceRecord, Spec, StopCause};
 
 use crate::placement::{Availability, Fleet};
 
@@ -54,11 +54,14 @@ pub(crate) fn reserve(
         return;
     }
     let fallback = rollout.fallback();
+    // A slot with a volume has no other place, whatever has stopped its replica.
+    let has_volumes = service.spec(rollout.target()).is_ok_and(Spec::has_named_volumes);
     // How many slots need a place on another node than their own, by version.
     let mut homeless: BTreeMap<u64, u32> = BTreeMap::new();
     for (slot, slot_use) in changing_slots(service, rollout, change) {
         let awaits_successor = slot_use.running.is_empty()
             && (fallback.is_some()
+                || has_volumes
                 || slot_use.stopped.is_some_and(|(_, cause)| has_successor(cause)));
         let successor = awaits_successor.then(|| rollout.target());
         let fallback = fallback
@@ -91,7 +94,13 @@ pub(crate) fn reserve(
             if is_usable && fleet.reserve(service.id, excess.clone(), node) {
                 view.quotas.reserve(service, version, &excess);
                 reserved.push((node, excess));
-            } else if bound_to.is_none() {
+                continue;
+            }
+            // The slot may find no other place before its node is back.
+            if matches!(slot_use.stopped, Some((_, Some(StopCause::WorkerShutdown)))) {
+                fleet.reserve(service.id, excess, node);
+            }
+            if bound_to.is_none() {
                 *homeless.entry(version).or_default() += 1;
             }
         }

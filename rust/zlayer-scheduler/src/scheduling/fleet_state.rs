@@ -276,6 +276,7 @@ impl FleetState {
             self.view.forced.remove(&id);
             self.view.keep_serving.remove(&id);
             self.view.shutting_down.remove(&id);
+            self.view.rebooting.remove(&id);
             self.awaited.remove(&id);
             self.carried_out.remove(&id);
             self.suspect.remove(&id);
@@ -299,6 +300,11 @@ impl FleetState {
             self.view.draining.insert(id);
         } else {
             self.view.draining.remove(&id);
+        }
+        if drains && !record.draining {
+            self.view.rebooting.insert(id);
+        } else {
+            self.view.rebooting.remove(&id);
         }
         if record.drain.as_ref().is_some_and(|drain| drain.force) {
             self.view.forced.insert(id);
@@ -437,7 +443,10 @@ impl FleetState {
         self.write_off(service, now);
         self.view.in_doubt.clear();
         for (_, replica) in service.replicas() {
-            if self.is_replica_in_doubt(replica) || self.has_just_returned(replica, now) {
+            if self.is_replica_in_doubt(replica)
+                || self.has_just_returned(replica, now)
+                || self.is_trial_unwatched(service, replica)
+            {
                 self.view.in_doubt.insert(replica.fence);
             }
             let stage =

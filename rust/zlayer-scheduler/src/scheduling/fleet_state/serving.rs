@@ -1,7 +1,7 @@
 //! Gathers the facts from which [`Serving::judge`] decides whether a replica serves.
 
 use zlayer_core::rollout::{Serving, Stage};
-use zlayer_core::service::ReplicaRecord;
+use zlayer_core::service::{ReplicaRecord, ServiceRecord};
 use zlayer_core::time::MonoMs;
 
 use super::{FleetState, HEAR_MS};
@@ -42,6 +42,30 @@ impl FleetState {
             && !replica.stopping
             && self.view.replicas.get(fence).is_none_or(|seen| seen.stage == Stage::Starting)
             && (!self.statuses.contains_key(fence) || self.view.causes.contains_key(fence))
+    }
+
+    /// Whether a new version's replica had not been healthy for `update.healthy_for` when its worker went away. Even if the worker has
+    /// announced a restart, only its next report shows whether the replica has passed.
+    pub(super) fn is_trial_unwatched(
+        &self,
+        service: &ServiceRecord,
+        replica: &ReplicaRecord,
+    ) -> bool {
+        let Some(away_since) = self.stale.get(&replica.grant.node) else { return false };
+        let rollout = &service.rollout;
+        let is_on_trial = self.suspect.contains(&replica.grant.node)
+            && rollout.is_updating()
+            && rollout.from.is_some()
+            && replica.version == rollout.target();
+        match (
+            self.view.replicas.get(&replica.fence).map(|seen| seen.stage),
+            service.spec(replica.version),
+        ) {
+            (Some(Stage::Healthy { since }), Ok(spec)) => {
+                is_on_trial && since.plus(spec.update.healthy_for_ms) > *away_since
+            }
+            _ => false,
+        }
     }
 
     /// Whether a replica's worker has reconnected, and has not reported since. Stops wait for that report, because they can't be
