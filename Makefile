@@ -27,8 +27,8 @@ RUST_LONG_TESTS := replicated::tests:: state::tests::limits:: histories:: any_hi
 # The programs in the crates' tests/ folders.
 RUST_GATE_PROGRAMS := durability guard server session
 RUST_MORE_PROGRAMS := descriptors load memory models peer_load servers
-# Simulations of the second tier: the searches for planted bugs, and the largest fleets.
-SIM_MORE_TESTS := is_detected hundred_mixed ten_thousand
+# Simulations of the second tier: the searches for planted bugs, the largest fleets, and further histories.
+SIM_MORE_TESTS := is_detected hundred_mixed ten_thousand wider_search
 PROTOS_BASELINE := proto/baseline.binpb
 unexport PYTHONDONTWRITEBYTECODE # Set in many images; each process of a test would compile its modules again.
 RUST_SOURCES := Cargo.toml Cargo.lock $(shell find rust benches/load -name tests -prune -o \( -name '*.rs' -o -name Cargo.toml \) -print)

@@ -86,7 +86,7 @@ _SIMULATIONS = {
     "sim-jobs": ("--jobs --seeds 1..1000", "--shared --seeds 1..500"),
     "sim-placement": ("--tight --seeds 1..10000", "--uneven --seeds 1..10000"),
     "sim-volumes": ("--volumes --seeds 1..10000",),
-    "sim-histories": ("--exhaustive --depth 3",),
+    "sim-histories": ("--exhaustive --depth 2", "--exhaustive --depth 3 --shapes 1on1,1on2,2on2"),
 }
 _PLATFORMS = ("manylinux-x86_64", "manylinux-aarch64", "musllinux-x86_64", "musllinux-aarch64")
 

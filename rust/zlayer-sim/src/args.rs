@@ -18,7 +18,7 @@ usage: zlayer-sim [--seed N | --seeds A..B] [--workers N] [--hours N | --minutes
        zlayer-sim --volumes [--seed N | --seeds A..B]
        zlayer-sim --shared [--seed N | --seeds A..B]
        zlayer-sim --fleet [--seed N | --seeds A..B] [--workers N] [--servers N]
-       zlayer-sim --exhaustive [--shapes LIST] [--depth N | --replay STEPS]
+       zlayer-sim --exhaustive [--shapes LIST] [--depth N | --seeds A..B | --replay STEPS]
 
 Runs one simulated world for each seed and prints a line for it. Exit code 0: every invariant held; 1: one was
 broken, and the report says which, when, and how to reproduce it; 2: the arguments are wrong.
@@ -40,7 +40,7 @@ broken, and the report says which, when, and how to reproduce it; 2: the argumen
   --shared         fair share, quotas, preemption and needs among projects, through failovers
   --fleet          up to 100000 workers with services on several servers, through failovers
   --servers N      of --fleet: 3 to 7 (default 7)
-  --exhaustive     every history of one service on up to three nodes, against the promises about stopping
+  --exhaustive     every short history of a service on up to three nodes, checked for outages; with --seeds, random longer ones
   --shapes LIST    kinds of service, sizes or both, such as port,2on3,volume/1on2 (default all)
   --depth N        actions and faults in a history: 1 to 4 (default 2)
   --replay STEPS   prints the trace of one history, such as off:a,wait,scale:1";
@@ -141,7 +141,7 @@ impl Args {
                     let seed = number(u64::MAX)?;
                     read.seeds = seed..=seed;
                 }
-                "--seeds" => read.seeds = seeds(&value)?,
+                "--seeds" => read.seeds = parse_seeds(&value)?,
                 "--workers" => read.workers = number(NODES_MAX as u64)?.max(1) as u32,
                 "--servers" => read.servers = servers(&value)?,
                 "--hours" => read.length_ms = number(MINUTES_MAX / 60)?.max(1) * 3_600_000,
@@ -181,7 +181,7 @@ fn servers(value: &str) -> Result<u32, BadArgs> {
     servers.ok_or_else(|| BadArgs(format!("--servers is {least} to {most}, not {value:?}")))
 }
 
-fn seeds(value: &str) -> Result<RangeInclusive<u64>, BadArgs> {
+pub(crate) fn parse_seeds(value: &str) -> Result<RangeInclusive<u64>, BadArgs> {
     let parse = || {
         let (first, last) = value.split_once("..")?;
         let (first, last) = (first.parse().ok()?, last.trim_start_matches('=').parse().ok()?);

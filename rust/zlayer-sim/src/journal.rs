@@ -214,7 +214,8 @@ pub(crate) fn transition(state: &State, node_id: NodeId, to: Liveness) -> Option
     let reason = match to {
         Liveness::Ready => Reason::SessionOpened,
         Liveness::Suspect => Reason::ConnectionLost,
-        _ => Reason::LeaseExpired,
+        Liveness::Left => Reason::Leaving,
+        Liveness::Unreachable => Reason::LeaseExpired,
     };
     let item = Transition {
         node_id,

@@ -18,7 +18,7 @@
 //! [`ServiceWorld`] is a world of another kind: services on a few workers, with jobs or without. See `services/mod.rs`. [`StaticWorld`] has the
 //! nodes of mode `static`, which have no vote. [`FleetWorld`] has up to 100,000 workers with services on several servers.
 //! [`StallWorld`] has the election timeouts of three servers on a host that stalls. [`Findings::search`] has no seed: it tries every
-//! short history of one service. See `exhaustive/mod.rs`.
+//! short history of a service and its rivals, and [`Findings::sample`] draws longer ones. See `exhaustive/mod.rs`.
 //!
 //! # Invariants and their bounds
 //!

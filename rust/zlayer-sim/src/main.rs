@@ -52,7 +52,7 @@ fn refuse(error: impl Display) -> ExitCode {
     ExitCode::from(2)
 }
 
-/// Search all short histories, or replay one.
+/// Search all short histories, run random longer ones, or replay one.
 fn search(args: &SearchArgs) -> ExitCode {
     if let Some(history) = &args.replay {
         let result = replay(args.shapes[0], history);
@@ -62,8 +62,13 @@ fn search(args: &SearchArgs) -> ExitCode {
     }
     let mut findings = Findings::default();
     for shape in &args.shapes {
-        let states = findings.search(*shape, args.depth);
-        print_line(format_args!("{shape}, depth {}: {states} states", args.depth));
+        if let Some(seeds) = &args.seeds {
+            findings.sample(*shape, seeds.clone());
+            print_line(format_args!("{shape}, seeds {}..{}", seeds.start(), seeds.end()));
+        } else {
+            let states = findings.search(*shape, args.depth);
+            print_line(format_args!("{shape}, depth {}: {states} states", args.depth));
+        }
     }
     print_line(&findings);
     ExitCode::from(u8::from(!findings.is_clean()))

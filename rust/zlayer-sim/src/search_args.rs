@@ -1,6 +1,10 @@
 //! Parser of the arguments that follow `--exhaustive`.
 
+use std::ops::RangeInclusive;
+
 use zlayer_sim::{History, Shape};
+
+use crate::args::parse_seeds;
 
 /// Most actions and faults in a history. Each further one takes about thirty times the time and the memory.
 const DEPTH_MAX: u32 = 4;
@@ -9,17 +13,22 @@ const DEPTH_MAX: u32 = 4;
 pub(crate) struct SearchArgs {
     pub(crate) shapes: Vec<Shape>,
     pub(crate) depth: u32,
+    /// Seeds of the random histories that are run instead of the search.
+    pub(crate) seeds: Option<RangeInclusive<u64>>,
     pub(crate) replay: Option<History>,
 }
 
 impl SearchArgs {
     pub(crate) fn read(mut words: impl Iterator<Item = String>) -> Result<Self, String> {
-        let mut args = Self { shapes: Shape::all().collect(), depth: 2, replay: None };
+        let mut args = Self { shapes: Shape::all().collect(), depth: 2, seeds: None, replay: None };
         while let Some(option) = words.next() {
             let value = words.next().ok_or_else(|| format!("{option} needs a value"));
             match option.as_str() {
                 "--shapes" => args.shapes = select(&value?)?,
                 "--replay" => args.replay = Some(value?.parse()?),
+                "--seeds" => {
+                    args.seeds = Some(parse_seeds(&value?).map_err(|error| error.to_string())?);
+                }
                 "--depth" => {
                     let depth = value?.parse().ok().filter(|depth| (1..=DEPTH_MAX).contains(depth));
                     args.depth = depth.ok_or(format!("--depth takes 1 to {DEPTH_MAX}"))?;

@@ -2,20 +2,23 @@
 
 use zlayer_core::command::Command;
 use zlayer_core::feature_level;
+use zlayer_core::job::{JobSpec, JobVerb};
 use zlayer_core::record::secret::SealedSecret;
 use zlayer_core::record::{Inventory, NodeId, Value};
-use zlayer_core::rollout::Phase;
-use zlayer_core::service::{ServiceVerb, VolumeChange};
-use zlayer_core::time::{MonoMs, UnixMs};
-use zlayer_scheduler::scheduling::{NodeReport, Planner, ServiceRequest, Undecided};
+use zlayer_core::service::{Run, ServiceRecord, ServiceVerb, Spec, VolumeChange};
+use zlayer_core::time::UnixMs;
+use zlayer_scheduler::scheduling::Undecided;
+use zlayer_scheduler::verdict::HealthState;
 
 use super::breach::{Breach, Checked, require};
 use super::copy::{SLOT, VolumeCopy};
-use super::fingerprint;
-use super::machine::{Admission, Life, Link, Machine, RESTART_MS};
-use super::shape::{MEMORY_BYTES, Quality, SECRET, SERVICE, Setting, Shape};
-use super::step::{NodeStep, Step};
-use super::stops::{Gap, Past};
+use super::leader::Leader;
+use super::machine::{Admission, Machine, Worker};
+use super::process::{Life, Process};
+use super::promises::{Gap, Observations, Requests};
+use super::release::{LARGE_GIB, MACHINE_GIB, OVERSIZED_GIB, Program, Release, SMALL_GIB};
+use super::shape::{SECRET, SERVICE, Setting, Shape};
+use super::step::{NodeStep, Rival, Step};
 use super::world::World;
 use crate::Ms;
 use crate::journal::{EPOCH_MS, Journal};
@@ -33,23 +36,31 @@ impl World {
         journal.apply(0, put_secret(1));
         let machines = (1..=shape.nodes).filter_map(|key| enrol(&mut journal, key)).collect();
         let replicas = (!shape.has(Setting::PerNode)).then_some(shape.replicas.into());
-        let verb = Some(ServiceVerb::Apply { replicas, spec: shape.spec(1, Quality::Good).into() });
-        let (name, step) = (SERVICE.to_owned(), Box::default());
-        let outcome = journal.apply(0, Command::ChangeService { name, if_revision: 0, verb, step });
-        let service = journal.state().service(SERVICE).cloned();
+        let spec = shape.spec(shape.first_release()).into();
+        let mut leader = Leader::new(journal.state().clone());
+        leader.append(
+            0,
+            Command::ChangeService {
+                name: SERVICE.to_owned(),
+                if_revision: 0,
+                verb: Some(ServiceVerb::Apply { replicas, spec }),
+                step: Box::default(),
+            },
+        )?;
         let mut world = Self {
             shape,
             now: 0,
-            state: journal.state().clone(),
-            service: service
-                .ok_or_else(|| Breach(format!("the service is refused: {outcome:?}")))?,
-            planner: Planner::default(),
+            declared: leader.declared()?,
+            status: leader.status(0)?,
+            leader,
             machines,
             copy: None,
-            past: Past::default(),
+            data_format: 0,
+            requests: Requests::default(),
+            observations: Observations::default(),
             is_at_rest: false,
             is_leader_new: false,
-            was_resumed: false,
+            recent_states: Vec::new(),
             trace: None,
         };
         world.react()?;
@@ -62,9 +73,8 @@ impl World {
 
     /// Return the steps to try. Of machines that are alike, only the first gets any.
     pub(super) fn steps(&self) -> impl Iterator<Item = Step> {
-        let hash =
-            |machine| fingerprint::of_machine(self.facts(), &self.planner, self.copy, machine);
-        let hashes: Vec<u64> = self.machines.iter().map(hash).collect();
+        let hashes: Vec<u64> =
+            self.machines.iter().map(|machine| self.machine_fingerprint(machine)).collect();
         Step::all().filter(|step| self.allows(*step)).filter(move |step| match *step {
             Step::On(index, _) => {
                 !hashes[..usize::from(index)].contains(&hashes[usize::from(index)])
@@ -73,94 +83,136 @@ impl World {
         })
     }
 
-    /// Return the next step that brings a cluster at rest back to normal.
+    /// Return the next step with which an operator brings a cluster at rest back to normal.
     pub(super) fn repair(&self) -> Option<Step> {
-        [Step::Heal, Step::Reopen, Step::Resume].into_iter().find(|step| self.allows(*step))
+        let new_version = self.scene().is_version_obsolete().then_some(Step::Apply(Program::Good));
+        let repairs = [Step::Heal, Step::Reopen, Step::RemoveRivals].into_iter();
+        repairs.chain(new_version).chain([Step::Resume]).find(|step| self.allows(*step))
     }
 
     /// Whether a step is possible, and differs from the others.
     pub(super) fn allows(&self, step: Step) -> bool {
-        let count =
-            |test: fn(&Machine) -> bool| self.machines.iter().filter(|own| test(own)).count();
-        let scales = !self.shape.has(Setting::PerNode) && !self.shape.has(Setting::Singleton);
+        let Self { shape, declared, requests, machines, .. } = self;
+        let is_crowded = shape.has(Setting::Crowded);
         match step {
-            Step::Wait | Step::Apply(_) | Step::Secret | Step::NewLeader => true,
-            Step::ApplySingle | Step::Rebalance => self.service.wanted > 1,
-            Step::Rollback => self.service.newest() > 1,
-            Step::Scale(replicas) => scales && self.service.wanted != u32::from(replicas),
+            Step::Wait | Step::Apply(_) | Step::ApplyOversized | Step::Secret | Step::NewLeader => {
+                true
+            }
+            Step::ApplySmall(_) => is_crowded,
+            Step::ApplySingle | Step::Rebalance => declared.replicas > 1,
+            Step::Rollback => self.newest_version() > 1,
+            // Several small replicas could share a machine, and then have no way back to a large version.
+            Step::Scale(replicas) if is_crowded => u32::from(replicas) < declared.replicas,
+            Step::Scale(replicas) => {
+                let is_fixed = shape.has(Setting::PerNode) || shape.has(Setting::Singleton);
+                !is_fixed && u32::from(replicas) != declared.replicas
+            }
             Step::Resume => {
-                matches!(self.service.rollout.phase, Phase::Held(_)) && !self.was_resumed
+                let may_be_held = self.is_at_rest || self.status.health == HealthState::Failed;
+                self.status.is_alarm && may_be_held && !requests.has_just_resumed
             }
             Step::Export => self.copy_source().is_some(),
             Step::AbortCopy => self.copy.is_some(),
-            Step::CutAll => count(Machine::is_connected) > 1,
-            Step::Heal => count(Machine::has_fault) > 0,
-            Step::Reopen => count(|machine| machine.admission != Admission::Open) > 0,
-            Step::On(index, step) => self.machines.get(usize::from(index)).is_some_and(|machine| {
-                let is_open = machine.admission == Admission::Open;
-                match step {
-                    NodeStep::Cordon => is_open,
-                    NodeStep::Drain => machine.admission != Admission::Drained,
-                    NodeStep::DrainKeepServing => {
-                        is_open && (self.shape.stops_first() || self.shape.has(Setting::Pinned))
-                    }
-                    NodeStep::MoveTo => {
-                        let is_other = self.copy_source().is_some_and(|node| node != machine.node);
-                        is_other && is_open && machine.is_connected()
-                    }
-                    NodeStep::Cut => machine.is_connected(),
-                    NodeStep::PowerOff => machine.is_connected() && !machine.processes.is_empty(),
-                    NodeStep::Restart => machine.link == Link::Up && machine.has(Life::Healthy),
-                    NodeStep::Unhealthy => {
-                        machine.link == Link::Up && machine.serving().count() > 0
-                    }
-                    NodeStep::Back => machine.has_fault() && count(Machine::has_fault) > 1,
-                }
-            }),
+            Step::Submit(rival) => is_crowded && !requests.rivals.contains_key(&rival),
+            Step::RemoveRivals => requests.has_rivals(),
+            Step::CutAll => machines.iter().filter(|machine| machine.is_working()).count() > 1,
+            Step::Heal => machines.iter().any(Machine::has_fault),
+            Step::Reopen => machines.iter().any(|machine| machine.admission != Admission::Open),
+            Step::On(index, step) => {
+                machines.get(usize::from(index)).is_some_and(|own| self.allows_on(own, step))
+            }
+        }
+    }
+
+    fn allows_on(&self, machine: &Machine, step: NodeStep) -> bool {
+        let is_open = machine.admission == Admission::Open;
+        let is_up = machine.worker == Worker::Up;
+        match step {
+            NodeStep::Cordon => is_open,
+            NodeStep::Drain => machine.admission != Admission::Drained,
+            NodeStep::DrainKeepServing => {
+                is_open && (self.shape.stops_first() || self.shape.has(Setting::Pinned))
+            }
+            NodeStep::MoveTo => {
+                let is_other = self.copy_source().is_some_and(|node| node != machine.node);
+                let is_empty = machine.used_gib() == 0 && machine.disk.is_empty();
+                let has_room = is_empty || !self.shape.has(Setting::Crowded);
+                is_other && is_open && machine.is_working() && has_room
+            }
+            NodeStep::Cut => machine.is_working(),
+            NodeStep::PowerOff => machine.is_working() && !machine.processes.is_empty(),
+            NodeStep::ShutDown => is_up && !machine.processes.is_empty(),
+            // A model replica would stop crashing while its worker is away.
+            NodeStep::Restart => {
+                let is_looping = |process: &Process| {
+                    process.life == Life::UpBriefly && !process.seems_to_serve()
+                };
+                is_up && machine.has(Life::Healthy) && !machine.processes.iter().any(is_looping)
+            }
+            NodeStep::Unhealthy | NodeStep::CrashLoop => {
+                is_up && machine.processes.iter().any(is_healthy)
+            }
+            // Until the stall is noticed, a flaky replica would pass for a good one.
+            NodeStep::Stall => is_up && !machine.has(Life::UpBriefly),
+            NodeStep::Back => {
+                let faulty = self.machines.iter().filter(|other| other.has_fault());
+                machine.has_fault() && faulty.count() > 1
+            }
         }
     }
 
     /// Take a step, and check what follows from it at once.
     pub(super) fn take(&mut self, step: Step) -> Checked {
-        if step != Step::Wait {
+        let result = if step == Step::Wait {
+            self.wait()
+        } else {
             self.note(|_| step.to_string());
-            (self.is_at_rest, self.was_resumed) = (false, step == Step::Resume);
-        }
-        let result = self.carry_out(step);
+            self.recent_states.clear();
+            (self.is_at_rest, self.requests.has_just_resumed) = (false, step == Step::Resume);
+            self.carry_out(step).and_then(|()| self.react())
+        };
         self.note(Self::describe);
         result
     }
 
     fn carry_out(&mut self, step: Step) -> Checked {
-        let (shape, now, version) = (self.shape, self.now, self.service.newest() + 1);
-        let apply = |replicas, quality| ServiceVerb::Apply {
-            replicas,
-            spec: shape.spec(version, quality).into(),
-        };
+        let (now, usual_gib) = (self.now, self.shape.first_release().memory_gib);
         match step {
-            Step::Wait => return self.wait(),
-            Step::Apply(quality) => self.ask(apply(None, quality))?,
-            Step::ApplySingle => self.ask(apply(Some(1), Quality::Good))?,
-            Step::Rollback => self.ask(ServiceVerb::RollBack { to: None })?,
-            Step::Secret => self.apply(put_secret(version))?,
-            Step::Scale(replicas) => self.ask(ServiceVerb::Scale { replicas: replicas.into() })?,
-            Step::Rebalance => self.ask(ServiceVerb::Rebalance { max_moves: 3 })?,
-            Step::Resume => self.ask(ServiceVerb::Resume)?,
+            Step::Wait => {}
+            Step::Apply(program) => self.apply(program, usual_gib, None)?,
+            Step::ApplySmall(program) => self.apply(program, SMALL_GIB, None)?,
+            Step::ApplyOversized => self.apply(Program::Good, OVERSIZED_GIB, None)?,
+            Step::ApplySingle => {
+                self.requests.has_scaled_down = true;
+                self.apply(Program::Good, usual_gib, Some(1))?;
+            }
+            Step::Rollback => self.request(SERVICE, &ServiceVerb::RollBack { to: None })?,
+            Step::Secret => self.append(put_secret(self.newest_version() + 1))?,
+            Step::Scale(replicas) => {
+                self.requests.has_scaled_down |= u32::from(replicas) < self.declared.replicas;
+                self.request(SERVICE, &ServiceVerb::Scale { replicas: replicas.into() })?;
+            }
+            Step::Rebalance => {
+                self.requests.has_rebalanced = true;
+                self.request(SERVICE, &ServiceVerb::Rebalance { max_moves: 3 })?;
+            }
+            Step::Resume => self.request(SERVICE, &ServiceVerb::Resume)?,
             Step::Export => self.begin_copy(None)?,
-            Step::AbortCopy => self.copy = None,
+            Step::AbortCopy => (self.copy, self.requests.is_copying) = (None, false),
+            Step::Submit(rival) => self.submit(rival)?,
+            Step::RemoveRivals => self.remove_rivals()?,
             Step::NewLeader => {
-                (self.planner, self.is_leader_new) = (Planner::default(), true);
+                (self.leader, self.is_leader_new) = (Leader::new(self.leader.state.clone()), true);
                 for machine in &mut self.machines {
-                    machine.reported = None;
-                    if machine.is_connected() {
-                        machine.connect(now);
+                    machine.has_reported = false;
+                    if machine.is_working() {
+                        machine.enter(Worker::Connecting, now);
                     }
                 }
             }
             Step::CutAll => {
-                let connected = self.machines.iter_mut().filter(|machine| machine.is_connected());
-                connected.for_each(|machine| machine.cut(now));
-                self.past.gaps.clear();
+                let working = self.machines.iter_mut().filter(|machine| machine.is_working());
+                working.for_each(|machine| machine.enter(Worker::Silent, now));
             }
             Step::Heal => self.machines.iter_mut().for_each(|machine| machine.heal(now)),
             Step::Reopen => {
@@ -169,89 +221,106 @@ impl World {
             }
             Step::On(index, step) => self.carry_out_on(index.into(), step)?,
         }
-        self.react().map(|()| self.rest_if_idle())
+        Ok(())
     }
 
     fn carry_out_on(&mut self, index: usize, step: NodeStep) -> Checked {
         let (now, node) = (self.now, self.machines[index].node);
         let machine = &mut self.machines[index];
         match step {
-            NodeStep::Cordon => self.admit(index, Admission::Cordoned)?,
-            NodeStep::Drain => self.admit(index, Admission::Drained)?,
-            NodeStep::DrainKeepServing => self.admit(index, Admission::KeptServing)?,
-            NodeStep::MoveTo => self.begin_copy(Some(node))?,
-            NodeStep::Cut => machine.cut(now),
-            NodeStep::PowerOff => {
-                machine.cut(now);
-                machine.processes.clear();
-            }
+            NodeStep::Cordon => return self.admit(index, Admission::Cordoned),
+            NodeStep::Drain => return self.admit(index, Admission::Drained),
+            NodeStep::DrainKeepServing => return self.admit(index, Admission::DrainedKeepServing),
+            NodeStep::MoveTo => return self.begin_copy(Some(node)),
             NodeStep::Restart => {
-                (machine.link, machine.link_due) = (Link::Restarting, now + RESTART_MS);
-                let report =
-                    NodeReport { restarting: true, ..machine.reported.clone().unwrap_or_default() };
-                self.planner.take_reports(&self.state, MonoMs(now), &[(node, report)]);
+                machine.enter(Worker::Restarting, now);
+                return self.leader.take_reports(now, &[(node, machine.restart_notice())]);
             }
-            NodeStep::Unhealthy => machine.change_all(Life::Healthy, Life::Unhealthy),
+            NodeStep::Cut => machine.enter(Worker::Silent, now),
+            NodeStep::PowerOff => {
+                machine.enter(Worker::Silent, now);
+                machine.processes.iter_mut().for_each(Process::vanish);
+            }
+            NodeStep::ShutDown => machine.enter(Worker::ShuttingDown, now),
+            NodeStep::Stall => machine.enter(Worker::Stalling, now),
+            NodeStep::Unhealthy => {
+                let healthy = machine.processes.iter_mut().filter(|process| is_healthy(process));
+                healthy.for_each(|process| process.life = Life::Unhealthy);
+            }
+            NodeStep::CrashLoop => {
+                if let Some(process) = machine.processes.iter_mut().find(|own| is_healthy(own)) {
+                    process.is_damaged = true;
+                    process.exit(now);
+                }
+            }
             NodeStep::Back => machine.heal(now),
         }
-        self.past.has_failed |= !self.shape.stops_first()
-            && self.shape.is_tight()
-            && matches!(step, NodeStep::PowerOff | NodeStep::Unhealthy);
-        if matches!(step, NodeStep::Cut | NodeStep::PowerOff | NodeStep::Drain)
-            || step == NodeStep::DrainKeepServing && self.shape.has(Setting::PerNode)
-        {
-            // A slot that stays down may do so for this reason now.
-            self.past.gaps.clear();
-        }
+        machine.has_failed |= !matches!(step, NodeStep::Cut | NodeStep::Back);
         Ok(())
     }
 
     fn admit(&mut self, index: usize, admission: Admission) -> Checked {
         let node_id = self.machines[index].node;
         let before = std::mem::replace(&mut self.machines[index].admission, admission);
-        if before.max(admission) > Admission::Cordoned {
-            let draining = admission > Admission::Cordoned;
-            self.apply(Command::SetDraining {
+        if before.is_drain() || admission.is_drain() {
+            self.append(Command::SetDraining {
                 node_id,
-                draining,
+                draining: admission.is_drain(),
                 force: false,
-                keep_serving: admission == Admission::KeptServing,
+                keep_serving: admission == Admission::DrainedKeepServing,
                 reason: String::new(),
             })?;
         }
         if [before, admission].contains(&Admission::Cordoned) {
-            self.apply(Command::SetCordoned {
-                node_id,
-                cordoned: admission == Admission::Cordoned,
-            })?;
+            let cordoned = admission == Admission::Cordoned;
+            self.append(Command::SetCordoned { node_id, cordoned })?;
         }
         Ok(())
     }
 
-    /// Send a request to the leader. One that is refused changes nothing.
-    fn ask(&mut self, verb: ServiceVerb) -> Checked {
-        let request = ServiceRequest {
-            name: SERVICE.to_owned(),
-            verb,
-            actor: String::new(),
-            user: None,
-            is_admin: false,
-            force: false,
-            dry_run: false,
-            if_revision: None,
-            submission: None,
-        };
+    fn newest_version(&self) -> u64 {
+        self.leader.service().map_or(0, ServiceRecord::newest)
+    }
+
+    /// Apply a new build of the service under test.
+    fn apply(&mut self, program: Program, memory_gib: u64, replicas: Option<u32>) -> Checked {
+        let release = Release { program, build: self.newest_version() + 1, memory_gib };
+        let spec = self.shape.spec(release).into();
+        self.request(SERVICE, &ServiceVerb::Apply { replicas, spec })
+    }
+
+    /// Submit a rival with one large replica or task for each machine.
+    fn submit(&mut self, rival: Rival) -> Checked {
+        let count = self.shape.nodes.into();
+        let mut spec = Spec::new(Run::Exec(vec![rival.name().to_owned()]));
+        spec.place.memory_bytes = LARGE_GIB << 30;
+        spec.update.healthy_for_ms = 0;
+        spec.job = (rival == Rival::Job).then(|| JobSpec { count, ..JobSpec::default() }.into());
+        let replicas = (rival == Rival::Service).then_some(count);
+        self.requests.rivals.insert(rival, true);
+        self.request(rival.name(), &ServiceVerb::Apply { replicas, spec: spec.into() })
+    }
+
+    fn remove_rivals(&mut self) -> Checked {
+        for (rival, verb) in
+            [(Rival::Service, ServiceVerb::Remove), (Rival::Job, ServiceVerb::Job(JobVerb::Remove))]
+        {
+            if self.requests.is_wanted(rival) {
+                self.requests.rivals.insert(rival, false);
+                self.request(rival.name(), &verb)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Send a request to the leader. Only a rollback may be refused, and then changes nothing.
+    fn request(&mut self, name: &str, verb: &ServiceVerb) -> Checked {
         for _ in 0..3 {
-            let now = MonoMs(self.now);
-            self.planner.follow(&self.state, now);
-            match self.planner.draft(&self.state, &request, now) {
-                Ok(draft) => {
-                    let decision = self.planner.decide(draft, now);
-                    return decision.map_or(Ok(()), |decision| self.commit(&decision));
-                }
+            match self.leader.decide_request(self.now, name, verb.clone()) {
+                Ok(decision) => return decision.map_or(Ok(()), |decision| self.commit(&decision)),
                 Err(Undecided::Refused(refusal)) => {
                     self.note(|_| format!("    refused: {refusal:?}"));
-                    let may_refuse = matches!(request.verb, ServiceVerb::RollBack { .. });
+                    let may_refuse = matches!(verb, ServiceVerb::RollBack { .. });
                     return require(may_refuse, "the leader refuses a valid request");
                 }
                 Err(Undecided::Busy) => self.now += RETRY_MS,
@@ -263,23 +332,28 @@ impl World {
 
     /// Return the node whose volume could be copied now.
     fn copy_source(&self) -> Option<NodeId> {
-        let volumes = self.state.volumes().of_slot(SERVICE, SLOT)?;
+        let volumes = self.leader.state.volumes().of_slot(SERVICE, SLOT)?;
         let is_busy = volumes.hold.is_some_and(|hold| hold.is_fresh(UnixMs(EPOCH_MS + self.now)));
         let source = self.machines.iter().find(|machine| machine.node == volumes.node)?;
-        (!is_busy && source.is_connected()).then_some(source.node)
+        (!is_busy && source.is_working()).then_some(source.node)
     }
 
     fn begin_copy(&mut self, target: Option<NodeId>) -> Checked {
         let Some(source) = self.copy_source() else { return Ok(()) };
-        let (token, due) = (self.state.applied_index(), self.now + VolumeCopy::LENGTH_MS);
+        let (token, due) = (self.leader.state.applied_index(), self.now + VolumeCopy::LENGTH_MS);
         let copy = VolumeCopy { token, source, target: target.unwrap_or(source), due };
-        self.copy = Some(copy);
-        self.past.gaps.insert(SLOT, Gap::Copy);
+        (self.copy, self.requests.is_copying) = (Some(copy), true);
         for process in self.machines.iter_mut().flat_map(|machine| &mut machine.processes) {
-            process.may_stop |= process.slot == SLOT;
+            if process.slot == SLOT && !std::mem::replace(&mut process.may_stop, true) {
+                self.observations.open_gap(SLOT, source, Gap::Copy);
+            }
         }
-        self.apply(copy.command(VolumeChange::Hold))
+        self.append(copy.command(VolumeChange::Hold))
     }
+}
+
+fn is_healthy(process: &Process) -> bool {
+    process.serves() && process.life == Life::Healthy
 }
 
 fn enrol(journal: &mut Journal, key: u8) -> Option<Machine> {
@@ -287,7 +361,7 @@ fn enrol(journal: &mut Journal, key: u8) -> Option<Machine> {
     journal.apply(0, token);
     let node_id = journal.enrol(0, &jti, key.into())?;
     let inventory = Some(Inventory {
-        memory_bytes: MEMORY_BYTES,
+        memory_bytes: MACHINE_GIB << 30,
         feature_level: Some(feature_level::MAX),
         address: format!("192.0.2.{key}"),
         ..Inventory::default()

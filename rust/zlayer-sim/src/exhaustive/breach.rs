@@ -3,11 +3,11 @@
 use std::fmt;
 
 /// A value, or the promise that was broken on the way to it.
-pub(super) type Checked<T = ()> = Result<T, Breach>;
+pub(crate) type Checked<T = ()> = Result<T, Breach>;
 
 /// A kind of breach. The search keeps the shortest history of each.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Breach(pub(super) String);
+pub(crate) struct Breach(pub(super) String);
 
 impl fmt::Display for Breach {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

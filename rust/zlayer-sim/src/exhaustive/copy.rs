@@ -5,7 +5,8 @@ use zlayer_core::record::NodeId;
 use zlayer_core::service::VolumeChange;
 use zlayer_core::state::{State, VolumeUse};
 
-use super::machine::{Machine, WORK_MS};
+use super::machine::Machine;
+use super::process::WORK_MS;
 use super::shape::{SERVICE, VOLUME};
 use crate::Ms;
 
@@ -37,10 +38,10 @@ impl VolumeCopy {
         }
     }
 
-    /// Move the data if that is asked for and possible; return what the log has to take.
+    /// Move the data if that is asked for and possible; return the changes for the log.
     pub(super) fn finish(self, state: &State, machines: &mut [Machine]) -> Vec<VolumeChange> {
         let is_missing = |machine: &Machine| {
-            [self.source, self.target].contains(&machine.node) && !machine.is_connected()
+            [self.source, self.target].contains(&machine.node) && !machine.is_working()
         };
         if self.source == self.target
             || machines.iter().any(is_missing)

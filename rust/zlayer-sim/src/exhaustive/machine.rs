@@ -1,94 +1,88 @@
-//! A machine with its worker: what really runs.
+//! A machine with its worker.
 //!
-//! Unlike the workers of the seeded worlds, it draws no random numbers and knows when it will change next, so time can jump.
+//! Unlike the workers of the other simulations, it draws no random numbers and knows when it will change next, so time can jump.
+//! Programs start and exit only while the worker is at work, so a report is never wrong when it is sent.
 
 use std::collections::BTreeMap;
 
-use zlayer_core::assignment::Assignment;
 use zlayer_core::record::{Liveness, NodeId};
-use zlayer_core::rollout::Preparation;
 use zlayer_core::service::DiskVolume;
 use zlayer_core::state::State;
-use zlayer_scheduler::scheduling::{
-    NodeReport, ReplicaCause, ReplicaState, ReplicaStatus, Successor,
-};
+use zlayer_scheduler::scheduling::{NodeReport, ReplicaStatus};
 
-use super::shape::{Quality, SERVICE, VOLUME};
+use super::process::{Life, Order, Process, WORK_MS};
+use super::release::LARGE_GIB;
+use super::shape::{SERVICE, VOLUME};
+use super::step::Rival;
 use crate::Ms;
 
-/// Time that a worker takes to start, stop or fetch something, or to report over a new connection.
-pub(super) const WORK_MS: Ms = 1_000;
 /// Time from the loss of a connection to the end of the lease. It is longer than a new leader waits for reports.
-pub(super) const LEASE_MS: Ms = 20_000;
+const LEASE_MS: Ms = 20_000;
 /// Time for which a restarting daemon is away.
-pub(super) const RESTART_MS: Ms = 15_000;
+const RESTART_MS: Ms = 15_000;
+/// Time until a stall is reported.
+const STALL_MS: Ms = 30_000;
+/// Time that a worker which shuts down gives the cluster to move its replicas.
+const SHUTDOWN_MS: Ms = 10_000;
 
-/// A worker's connection to the leader.
+/// What a machine's worker is doing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Link {
+pub(super) enum Worker {
     Up,
     /// It is connected, and has yet to get its assignments and to report.
     Connecting,
+    /// It has announced a restart, and has left its replicas running.
     Restarting,
+    /// It does no work, and nobody knows yet.
+    Stalling,
+    /// It does no work, and has reported that.
+    Stalled,
+    /// It waits for its replicas to be moved.
+    ShuttingDown,
+    /// It has stopped the remaining replicas, and reports that.
+    Exiting,
+    /// It has shut down.
+    Left,
+    /// Its connection is broken, and its lease is still valid.
     Silent,
+    /// Its lease has ended.
     Lost,
 }
 
 /// What an operator has decided for a node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Admission {
     Open,
     Cordoned,
     /// It is drained with `--keep-serving`.
-    KeptServing,
+    DrainedKeepServing,
     Drained,
 }
 
-/// Where a process is in its life.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Life {
-    /// It waits for its volume, or for the end of an earlier replica.
-    Blocked,
-    Starting,
-    Healthy,
-    Unhealthy,
-    Crashing,
-    Stopping,
-    Ended,
-}
-
-/// A replica on its machine.
-#[derive(Debug, Clone)]
-pub(super) struct Process {
-    pub(super) fence: u64,
-    pub(super) slot: u32,
-    pub(super) version: u64,
-    pub(super) life: Life,
-    /// The log assigns it, and has not told it to stop. Its worker may not know yet.
-    pub(super) is_wanted: bool,
-    /// The promises allow its stop.
-    pub(super) may_stop: bool,
-    pub(super) successor: Option<Successor>,
-    restarts: u32,
-    /// When it starts, exits or ends next.
-    due: Ms,
-    prepared_at: Ms,
-    /// Time after the end of the lease at which its guard kills it.
-    killed_after: Option<Ms>,
+impl Admission {
+    pub(super) fn is_drain(self) -> bool {
+        matches!(self, Self::DrainedKeepServing | Self::Drained)
+    }
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct Machine {
+pub(crate) struct Machine {
     pub(super) node: NodeId,
     pub(super) admission: Admission,
-    pub(super) link: Link,
-    /// When the link changes by itself; if it is lost, when the lease ended.
-    pub(super) link_due: Ms,
+    pub(super) worker: Worker,
+    /// When `worker` changes by itself; if it is lost, when the lease ended.
+    worker_due: Ms,
+    /// The replicas of the service under test that are assigned to it, or still run.
     pub(super) processes: Vec<Process>,
+    /// The replicas and tasks of rivals that it is to run, by fence. They start and stop at once, and never fail.
+    pub(super) rivals: BTreeMap<u64, Rival>,
     /// Ids of the volumes, by slot.
     pub(super) disk: BTreeMap<u32, u64>,
-    /// Its last report to this leader.
-    pub(super) reported: Option<NodeReport>,
+    /// A fault has hit a replica here, so other machines are better places for a while.
+    pub(super) has_failed: bool,
+    last_report: NodeReport,
+    /// The leader has got `last_report` over the present connection.
+    pub(super) has_reported: bool,
 }
 
 impl Machine {
@@ -96,158 +90,218 @@ impl Machine {
         Self {
             node,
             admission: Admission::Open,
-            link: Link::Up,
-            link_due: 0,
+            worker: Worker::Up,
+            worker_due: 0,
             processes: Vec::new(),
+            rivals: BTreeMap::new(),
             disk: BTreeMap::new(),
-            reported: None,
+            has_failed: false,
+            last_report: NodeReport::default(),
+            has_reported: false,
         }
     }
 
     pub(super) fn liveness(&self) -> Liveness {
-        match self.link {
-            Link::Up | Link::Connecting => Liveness::Ready,
-            Link::Restarting | Link::Silent => Liveness::Suspect,
-            Link::Lost => Liveness::Unreachable,
+        match self.worker {
+            Worker::Restarting | Worker::Silent => Liveness::Suspect,
+            Worker::Lost => Liveness::Unreachable,
+            Worker::Left => Liveness::Left,
+            _ => Liveness::Ready,
         }
     }
 
-    pub(super) fn is_connected(&self) -> bool {
-        self.liveness() == Liveness::Ready
+    /// Whether its worker carries out assignments, or is just about to.
+    pub(super) fn is_working(&self) -> bool {
+        matches!(self.worker, Worker::Up | Worker::Connecting)
     }
 
-    pub(super) fn is_cut_off(&self) -> bool {
-        matches!(self.link, Link::Silent | Link::Lost)
+    /// Whether nobody can tell what runs on it, and the cluster knows that.
+    pub(super) fn is_out_of_contact(&self) -> bool {
+        matches!(self.worker, Worker::Silent | Worker::Lost | Worker::Stalled)
+    }
+
+    pub(super) fn is_shutting_down(&self) -> bool {
+        matches!(self.worker, Worker::ShuttingDown | Worker::Exiting)
+    }
+
+    /// Whether its worker has a fault that lasts until it is healed.
+    pub(super) fn is_out_of_order(&self) -> bool {
+        !self.is_working() && self.worker != Worker::Restarting
+    }
+
+    pub(super) fn has_fault(&self) -> bool {
+        self.is_out_of_order() || self.processes.iter().any(Process::has_fault)
     }
 
     pub(super) fn has(&self, life: Life) -> bool {
         self.processes.iter().any(|process| process.life == life)
     }
 
-    pub(super) fn has_fault(&self) -> bool {
-        self.is_cut_off() || self.has(Life::Unhealthy)
+    /// Return the processes that clients can count on reaching.
+    pub(super) fn reachable(&self) -> impl Iterator<Item = &Process> {
+        self.processes.iter().filter(|_| !self.is_out_of_contact())
     }
 
-    /// Return the replicas that answer requests, and are not about to stop.
-    pub(super) fn serving(&self) -> impl Iterator<Item = &Process> {
-        let serves = |process: &&Process| process.life == Life::Healthy && process.is_wanted;
-        self.processes.iter().filter(serves).filter(|_| !self.is_cut_off())
+    /// Return the replicas that are assigned to it, including those that are to stop.
+    pub(super) fn assigned(&self) -> impl Iterator<Item = &Process> {
+        self.processes.iter().filter(|process| process.order != Order::Unassigned)
     }
 
-    pub(super) fn change_all(&mut self, from: Life, to: Life) {
-        for process in self.processes.iter_mut().filter(|process| process.life == from) {
-            process.life = to;
+    /// Return the memory that is assigned to the service under test, GiB.
+    pub(super) fn service_gib(&self) -> u64 {
+        self.assigned().map(|process| process.release.memory_gib).sum()
+    }
+
+    /// Return the memory that is assigned to all workloads, GiB.
+    pub(super) fn used_gib(&self) -> u64 {
+        self.service_gib() + LARGE_GIB * self.rivals.len() as u64
+    }
+
+    /// Put the worker into a state, which ends by itself if it is a passing one.
+    pub(super) fn enter(&mut self, worker: Worker, now: Ms) {
+        let length_ms = match worker {
+            Worker::Connecting | Worker::Exiting => WORK_MS,
+            Worker::Restarting => RESTART_MS,
+            Worker::Stalling => STALL_MS,
+            Worker::ShuttingDown => SHUTDOWN_MS,
+            Worker::Silent => LEASE_MS,
+            Worker::Up | Worker::Stalled | Worker::Left | Worker::Lost => 0,
+        };
+        (self.worker, self.worker_due) = (worker, now + length_ms);
+        match worker {
+            Worker::Up => self.has_reported = false,
+            Worker::Exiting => self.processes.iter_mut().for_each(|own| own.life = Life::Ended),
+            Worker::Left => self.processes.iter_mut().for_each(Process::vanish),
+            _ => {}
         }
     }
 
-    pub(super) fn connect(&mut self, now: Ms) {
-        (self.link, self.link_due) = (Link::Connecting, now + WORK_MS);
+    /// Return the report with which the worker announces a restart.
+    pub(super) fn restart_notice(&self) -> NodeReport {
+        NodeReport { restarting: true, ..self.last_report.clone() }
     }
 
-    pub(super) fn cut(&mut self, now: Ms) {
-        (self.link, self.link_due) = (Link::Silent, now + LEASE_MS);
-    }
-
+    /// End its faults. A shutdown is cut short by a reboot.
     pub(super) fn heal(&mut self, now: Ms) {
-        self.change_all(Life::Unhealthy, Life::Healthy);
-        if self.is_cut_off() {
-            self.connect(now);
+        if self.is_shutting_down() {
+            self.processes.iter_mut().for_each(Process::vanish);
+        }
+        self.processes.iter_mut().for_each(|process| process.heal(now));
+        if self.is_out_of_order() {
+            self.enter(Worker::Connecting, now);
         }
     }
 
     /// Return when something happens next without the leader.
     pub(super) fn next_change(&self, now: Ms) -> Option<Ms> {
-        let times = self.processes.iter().flat_map(|process| {
-            [process.due, process.prepared_at, self.killed_at(process).unwrap_or(0)]
-        });
-        times.chain([self.link_due]).filter(|at| *at > now).min()
+        let timers = self.processes.iter().flat_map(Process::timers);
+        let kills = self.processes.iter().filter_map(|process| self.killed_at(process));
+        timers.chain(kills).chain([self.worker_due]).filter(|at| *at > now).min()
     }
 
     fn killed_at(&self, process: &Process) -> Option<Ms> {
-        process.killed_after.filter(|_| self.link == Link::Lost).map(|after| self.link_due + after)
+        let after = process.killed_after.filter(|_| self.worker == Worker::Lost)?;
+        Some(self.worker_due + after)
     }
 
     /// Do what needs no connection.
     pub(super) fn pass_time(&mut self, now: Ms) {
-        match self.link {
-            _ if now < self.link_due => {}
-            Link::Connecting | Link::Restarting => (self.link, self.reported) = (Link::Up, None),
-            Link::Silent => self.link = Link::Lost,
-            Link::Up | Link::Lost => {}
+        match self.worker {
+            _ if now < self.worker_due => {}
+            Worker::Connecting | Worker::Restarting => self.enter(Worker::Up, now),
+            Worker::Stalling => self.enter(Worker::Stalled, now),
+            Worker::ShuttingDown => self.enter(Worker::Exiting, now),
+            Worker::Exiting => self.enter(Worker::Left, now),
+            Worker::Silent => self.enter(Worker::Lost, now),
+            Worker::Up | Worker::Stalled | Worker::Left | Worker::Lost => {}
         }
         for index in 0..self.processes.len() {
-            let process = &self.processes[index];
-            if process.life == Life::Stopping && now >= process.due
-                || self.killed_at(process).is_some_and(|at| now >= at)
-            {
-                self.processes[index].life = Life::Ended;
+            let is_killed = self.killed_at(&self.processes[index]).is_some_and(|at| now >= at);
+            let process = &mut self.processes[index];
+            if is_killed && process.is_alive() {
+                process.life = Life::Ended;
+            } else if process.life == Life::Stopping {
+                process.advance(now);
             }
         }
     }
 
-    /// Carry out what is assigned; return the report if it is new.
-    pub(super) fn work(&mut self, now: Ms, state: &State) -> Option<NodeReport> {
-        let assigned = state.assignments(self.node);
-        for process in self.processes.iter_mut().filter(|process| !process.is_wanted) {
-            process.successor = None;
-            if !matches!(process.life, Life::Stopping | Life::Ended) {
-                process.life = if process.is_alive() { Life::Stopping } else { Life::Ended };
-                process.due = now + WORK_MS;
+    /// Take note of its assignments, which the worker may hear of only later. Return the positions in `processes` of the replicas
+    /// that were to run, and no longer are.
+    pub(super) fn read_assignments(&mut self, state: &State) -> Vec<usize> {
+        let Some(assignments) = state.assignments(self.node) else { return Vec::new() };
+        let mut withdrawn = Vec::new();
+        for (position, process) in self.processes.iter_mut().enumerate() {
+            let order = match assignments.get(process.fence) {
+                Some(assignment) if assignment.stopping => Order::Stop,
+                Some(_) => Order::Run,
+                None => Order::Unassigned,
+            };
+            if std::mem::replace(&mut process.order, order) == Order::Run && order != Order::Run {
+                withdrawn.push(position);
             }
         }
-        self.processes.retain(|process| process.is_wanted || process.is_alive());
-        for item in assigned.iter().flat_map(|all| all.items()).filter(|item| !item.stopping) {
-            self.run(now, state, item);
+        self.rivals.clear();
+        for assignment in assignments.items().filter(|assignment| !assignment.stopping) {
+            let Some(service) = state.service_by_id(assignment.service) else { continue };
+            if service.name != SERVICE {
+                let rival = if assignment.lane.is_some() { Rival::Job } else { Rival::Service };
+                self.rivals.insert(assignment.fence, rival);
+            } else if self.processes.iter().all(|process| process.fence != assignment.fence) {
+                let spec = service.spec(assignment.version).ok();
+                self.processes.extend(spec.map(|spec| Process::new(assignment, spec)));
+            }
         }
-        let volumes = self.disk.iter().map(|(&slot, &id)| {
-            let (service, name) = (SERVICE.to_owned(), VOLUME.to_owned());
-            DiskVolume { service, slot, name, id, superseded_at: None, is_staged: false }
-        });
-        let report = NodeReport {
-            revision: assigned.map_or(0, |all| all.revision()),
-            replicas: self.processes.iter().map(Process::status).collect(),
-            volumes: volumes.collect(),
-            ..NodeReport::default()
+        withdrawn
+    }
+
+    /// Let the worker act; return its report if that is new. The data is in the format of the build `data_format`.
+    pub(super) fn work(&mut self, now: Ms, state: &State, data_format: u64) -> Option<NodeReport> {
+        let report = match self.worker {
+            Worker::Up | Worker::ShuttingDown | Worker::Exiting => {
+                self.carry_out_assignments(now, state, data_format);
+                self.report(state)
+            }
+            Worker::Stalling => self.last_report.clone(),
+            Worker::Stalled => NodeReport { guard_silent: true, ..self.last_report.clone() },
+            _ => return None,
         };
-        (self.reported.as_ref() != Some(&report)).then(|| self.reported.insert(report).clone())
+        if !std::mem::replace(&mut self.has_reported, true) {
+            self.processes.iter_mut().for_each(|process| process.watched_restarts = 0);
+        } else if report == self.last_report {
+            return None;
+        }
+        self.last_report = report.clone();
+        Some(report)
     }
 
-    fn run(&mut self, now: Ms, state: &State, item: &Assignment) {
-        let Some(service) = state.service_by_id(item.service) else { return };
-        let Ok(spec) = service.spec(item.version) else { return };
-        let is_stray =
-            |other: &Process| other.slot == item.slot && service.replica(other.fence).is_none();
-        let may_start = !self.processes.iter().any(is_stray) && self.claim_volume(state, item.slot);
-        let known = self.processes.iter().position(|process| process.fence == item.fence);
-        let index = known.unwrap_or_else(|| {
-            self.processes.push(Process::new(item, spec.fencing().map(|times| times.kill_ms)));
-            self.processes.len() - 1
-        });
-        let process = &mut self.processes[index];
-        match process.life {
-            Life::Blocked if may_start => {
-                let crashes = Quality::of(spec) == Quality::Crashing;
-                process.life = if crashes { Life::Crashing } else { Life::Starting };
-                process.due = now + WORK_MS;
-            }
-            Life::Starting if now >= process.due => process.life = Life::Healthy,
-            Life::Crashing if now >= process.due => {
-                process.restarts += 1;
-                process.due = now + (WORK_MS << (process.restarts + 1).min(5));
-            }
-            _ => {}
+    fn carry_out_assignments(&mut self, now: Ms, state: &State, data_format: u64) {
+        for process in self.processes.iter_mut().filter(|process| process.order != Order::Run) {
+            process.stop(now);
         }
-        if item.successor.is_some() && item.successor != process.successor.map(|next| next.version)
-        {
-            process.prepared_at = now + WORK_MS;
+        self.processes.retain(|process| process.order == Order::Run || process.is_alive());
+        for index in 0..self.processes.len() {
+            let Process { fence, slot, order, life, .. } = self.processes[index];
+            if order != Order::Run {
+                continue;
+            }
+            let may_start = life == Life::Waiting && self.may_start(state, slot);
+            let process = &mut self.processes[index];
+            if may_start {
+                process.start(now, data_format);
+            }
+            process.advance(now);
+            let assignment = state.assignments(self.node).and_then(|all| all.get(fence));
+            process.prepare(now, assignment.and_then(|assignment| assignment.successor));
         }
-        let state =
-            if now >= process.prepared_at { Preparation::Ready } else { Preparation::UnderWay };
-        process.successor = item.successor.map(|version| Successor { version, state });
     }
 
-    /// Make a slot's volume if it is new; return whether a replica may start.
-    fn claim_volume(&mut self, state: &State, slot: u32) -> bool {
+    /// Whether a slot's replica can start now. Makes the slot's volume if that is new.
+    fn may_start(&mut self, state: &State, slot: u32) -> bool {
+        let is_stray = |other: &Process| other.slot == slot && other.order == Order::Unassigned;
+        if self.worker == Worker::Exiting || self.processes.iter().any(is_stray) {
+            return false;
+        }
         let Some(volumes) = state.volumes().of_slot(SERVICE, slot) else { return true };
         let Some(identity) = volumes.identities.get(VOLUME) else { return false };
         if !identity.made {
@@ -255,39 +309,20 @@ impl Machine {
         }
         identity.made && self.disk.get(&slot) == Some(&identity.id)
     }
-}
 
-impl Process {
-    fn new(item: &Assignment, killed_after: Option<Ms>) -> Self {
-        Self {
-            fence: item.fence,
-            slot: item.slot,
-            version: item.version,
-            life: Life::Blocked,
-            is_wanted: true,
-            may_stop: false,
-            successor: None,
-            restarts: 0,
-            due: 0,
-            prepared_at: 0,
-            killed_after,
+    fn report(&self, state: &State) -> NodeReport {
+        let volumes = self.disk.iter().map(|(&slot, &id)| {
+            let (service, name) = (SERVICE.to_owned(), VOLUME.to_owned());
+            DiskVolume { service, slot, name, id, superseded_at: None, is_staged: false }
+        });
+        let rivals = self.rivals.keys().filter(|_| self.worker != Worker::Exiting);
+        let rivals = rivals.map(|fence| ReplicaStatus::healthy(*fence));
+        NodeReport {
+            revision: state.assignments(self.node).map_or(0, |all| all.revision()),
+            replicas: self.processes.iter().map(Process::status).chain(rivals).collect(),
+            volumes: volumes.collect(),
+            draining: self.is_shutting_down(),
+            ..NodeReport::default()
         }
-    }
-
-    pub(super) fn is_alive(&self) -> bool {
-        !matches!(self.life, Life::Blocked | Life::Ended)
-    }
-
-    fn status(&self) -> ReplicaStatus {
-        let (state, detail, cause) = match self.life {
-            Life::Blocked | Life::Starting => (ReplicaState::Starting, "", None),
-            Life::Healthy => (ReplicaState::Healthy, "", None),
-            Life::Unhealthy => (ReplicaState::Unhealthy, "", None),
-            Life::Crashing => (ReplicaState::Unhealthy, "exit code 1", Some(ReplicaCause::Version)),
-            Life::Stopping => (ReplicaState::Stopping, "", None),
-            Life::Ended => (ReplicaState::Ended, "the lease ended", Some(ReplicaCause::Node)),
-        };
-        let Self { fence, restarts, successor, .. } = *self;
-        ReplicaStatus { fence, state, restarts, detail: detail.to_owned(), cause, successor }
     }
 }

@@ -1,30 +1,41 @@
-//! Checks every short history of one service on a small cluster against the promises about stopping.
+//! Checks the histories of a small cluster for outages that nobody asked for.
 //!
 //! ```text
-//!   shape ──> world ── step ──> world ── wait ──> world ── wait ──> at rest ── faults end ──> whole?
+//!   shape ──> world ── step ──> world ── wait ──> world ── wait ──> at rest ── repairs ──> recovered?
 //!                                 └─ step ──> …     └─ step ──> …      └─ step ──> …
 //! ```
 //!
-//! A world has the core's `Planner` and `State`, and model machines that know what really runs. A step is an operator's action or a
-//! fault. Every step is tried after every visible change, so also in the middle of an update. Waiting does not count as a step.
+//! A world has the real planner and control state (`leader`), and model machines that know what really runs (`machine`, `process`).
+//! One service is under test. A second service and a job, the *rivals*, can compete with it for memory.
 //!
-//! `stops` and `rest` have the promises. They use the shape and the machines, never the planner's view or its reasons.
+//! A step is an operator's action or a fault. `search` tries every step after every visible change, so also in the middle of an
+//! update, and `seeded` draws longer histories at random. Waiting does not count as a step.
+//!
+//! `promises` judges a world by what a client sees: the processes on the machines, the operator's own requests, and the output of
+//! `service ls` (`status`). It has no access to the planner or to the log.
 //!
 //! The search is exhaustive within its model. Each duration has one value, entries commit at once, and a broken connection is noticed
-//! at once; the seeded worlds vary those. `fingerprint` says which states count as equal.
+//! at once; the other simulations vary those. `fingerprint` says which states count as equal.
 
 mod actions;
 mod breach;
 mod copy;
+mod findings;
 mod fingerprint;
+mod leader;
 mod machine;
-mod rest;
+mod process;
+mod promises;
+mod release;
+mod replay;
 mod search;
+mod seeded;
 mod shape;
+mod status;
 mod step;
-mod stops;
 mod world;
 
-pub use search::{Findings, replay};
+pub use findings::Findings;
+pub use replay::replay;
 pub use shape::Shape;
 pub use step::History;

@@ -4,19 +4,23 @@ use std::fmt;
 
 use zlayer_core::resources::{Affinity, PortDemand};
 use zlayer_core::rollout::Order;
-use zlayer_core::service::{Artifact, Kind, Run, Spec, Volume};
+use zlayer_core::service::{Health, Kind, Probe, Spec, Volume};
 
+use super::release::{LARGE_GIB, Program, Release};
 use crate::Ms;
 
+/// Name of the service under test.
 pub(super) const SERVICE: &str = "web";
 pub(super) const VOLUME: &str = "data";
 pub(super) const SECRET: &str = "key";
 /// Most nodes, and most replicas.
 pub(super) const SIZE_MAX: u8 = 3;
-/// Memory of each machine.
-pub(super) const MEMORY_BYTES: u64 = 16 << 30;
-/// The longest deadline of the service. As with the defaults, a lost node is replaced sooner.
-pub(super) const HEALTHY_WITHIN_MS: Ms = 40_000;
+/// `update.healthy_for`.
+pub(super) const HEALTHY_FOR_MS: Ms = 3_000;
+/// `update.healthy_within`. As with the defaults, a lost node is replaced sooner.
+const HEALTHY_WITHIN_MS: Ms = 40_000;
+/// `health.start_within`, the longest deadline of the service.
+pub(super) const START_WITHIN_MS: Ms = 60_000;
 
 /// A setting that differs from the default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,10 +37,14 @@ pub(super) enum Setting {
     Pinned,
     /// `update.parallel: 2`.
     TwoAtOnce,
+    /// The first version is slow to start.
+    Slow,
+    /// A replica takes more than half of a machine's memory, and rivals may ask for the same.
+    Crowded,
 }
 
 /// The kinds of service. A singleton and a volume stop first in either order.
-const SERVICES: [(&str, &[Setting]); 13] = [
+const SERVICES: [(&str, &[Setting]); 19] = [
     ("start-first", &[]),
     ("stop-first", &[Setting::StopFirst]),
     ("singleton", &[Setting::Singleton]),
@@ -50,27 +58,13 @@ const SERVICES: [(&str, &[Setting]); 13] = [
     ("per-node-stop-first", &[Setting::PerNode, Setting::StopFirst]),
     ("pinned", &[Setting::Pinned]),
     ("parallel", &[Setting::StopFirst, Setting::TwoAtOnce]),
+    ("slow", &[Setting::Slow]),
+    ("slow-singleton", &[Setting::Slow, Setting::Singleton]),
+    ("slow-stop-first", &[Setting::Slow, Setting::StopFirst]),
+    ("crowded", &[Setting::Crowded]),
+    ("crowded-stop-first", &[Setting::Crowded, Setting::StopFirst]),
+    ("crowded-volume", &[Setting::Crowded, Setting::Volume]),
 ];
-
-/// How a version behaves.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Quality {
-    Good,
-    /// It exits before it is healthy, again and again.
-    Crashing,
-    /// It asks for more memory than any machine has.
-    Unfitting,
-}
-
-impl Quality {
-    pub(super) fn of(spec: &Spec) -> Self {
-        match &spec.run {
-            _ if spec.place.memory_bytes > MEMORY_BYTES => Self::Unfitting,
-            Run::Exec(words) if words[0] == "crash" => Self::Crashing,
-            _ => Self::Good,
-        }
-    }
-}
 
 /// A kind of service with its numbers of replicas and nodes, written as `volume/2on3`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -114,9 +108,19 @@ impl Shape {
         settings.into_iter().any(|setting| self.has(setting))
     }
 
-    /// Whether a machine has room for only one replica.
-    pub(super) fn is_tight(self) -> bool {
+    /// Whether a replica has to end before its successor starts, even on another machine.
+    pub(super) fn moves_stop_first(self) -> bool {
+        self.has(Setting::StopFirst) || self.has(Setting::Singleton)
+    }
+
+    /// Whether a machine takes only one replica, however little memory that needs.
+    pub(super) fn is_one_per_machine(self) -> bool {
         self.has(Setting::FixedPort) || self.has(Setting::OnePerNode)
+    }
+
+    /// Whether a machine may have no room for a second replica.
+    pub(super) fn is_tight(self) -> bool {
+        self.is_one_per_machine() || self.has(Setting::Crowded)
     }
 
     /// Whether a slot can't go to another node by itself.
@@ -137,15 +141,28 @@ impl Shape {
         1 + u32::from(self.has(Setting::TwoAtOnce))
     }
 
-    /// Declare a version. Each has its own artifact, which a worker has to fetch.
-    pub(super) fn spec(self, version: u64, quality: Quality) -> Spec {
-        let program = if quality == Quality::Crashing { "crash" } else { "serve" };
-        let mut spec = Spec::new(Run::Exec(vec![program.to_owned()]));
-        let (sha256, name) = (format!("{version:064x}"), "web.tar".to_owned());
-        spec.artifact = Some(Artifact { sha256, size: 1, name, url: None });
+    /// Return the release that serves when a history begins.
+    pub(super) fn first_release(self) -> Release {
+        Release {
+            program: if self.has(Setting::Slow) { Program::Slow } else { Program::Good },
+            build: 1,
+            memory_gib: if self.has(Setting::Crowded) { LARGE_GIB } else { 1 },
+        }
+    }
+
+    /// Declare a release with the settings of this shape.
+    pub(super) fn spec(self, release: Release) -> Spec {
+        let mut spec = release.to_spec();
         spec.env_from_secret.insert("KEY".to_owned(), SECRET.to_owned());
-        spec.place.memory_bytes = if quality == Quality::Unfitting { 1 << 40 } else { 1 << 30 };
-        spec.update.healthy_for_ms = 2_000;
+        spec.health = Some(Health {
+            probe: Probe::Exec(vec!["probe".to_owned()]),
+            every_ms: 1_000,
+            timeout_ms: 1_000,
+            start_within_ms: START_WITHIN_MS,
+            failures: 1,
+            headers: [].into(),
+        });
+        spec.update.healthy_for_ms = HEALTHY_FOR_MS;
         spec.update.healthy_within_ms = HEALTHY_WITHIN_MS;
         spec.update.stop_within_ms = 5_000;
         spec.disconnect.lost_after_ms = 10_000;
@@ -162,6 +179,7 @@ impl Shape {
                 Setting::PerNode => spec.kind = Kind::PerNode,
                 Setting::Pinned => spec.place.affinity = Affinity::Pin,
                 Setting::TwoAtOnce => spec.update.parallel = self.parallel(),
+                Setting::Slow | Setting::Crowded => {}
             }
         }
         spec

@@ -3,17 +3,25 @@
 use std::fmt;
 use std::str::FromStr;
 
-use super::shape::{Quality, SIZE_MAX};
+use super::release::Program;
+use super::shape::SIZE_MAX;
 
 /// One thing that happens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
     /// Time passes until something changes, or until it is clear that nothing will.
     Wait,
-    Apply(Quality),
+    /// A new version is applied that asks for as much memory as the first.
+    Apply(Program),
+    /// The same with less memory, so that a rival would fit beside it.
+    ApplySmall(Program),
+    /// A good version is applied that asks for more memory than any machine has.
+    ApplyOversized,
     /// A good version is applied together with `replicas: 1`.
     ApplySingle,
+    /// `service rollback`.
     Rollback,
+    /// A secret of the service changes, which restarts its replicas.
     Secret,
     Scale(u8),
     Rebalance,
@@ -23,6 +31,10 @@ pub(super) enum Step {
     Export,
     /// The server that exports or moves a volume dies.
     AbortCopy,
+    /// A rival asks for a large share of every machine.
+    Submit(Rival),
+    /// The rivals are removed.
+    RemoveRivals,
     NewLeader,
     /// All machines lose their connections.
     CutAll,
@@ -32,6 +44,24 @@ pub(super) enum Step {
     Reopen,
     /// Something happens to the machine with this index.
     On(u8, NodeStep),
+}
+
+/// A workload that competes with the service under test.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum Rival {
+    Service,
+    /// Its tasks never end.
+    Job,
+}
+
+impl Rival {
+    /// Return its name. Both sort before the service under test, so they win ties.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Service => "api",
+            Self::Job => "report",
+        }
+    }
 }
 
 /// One thing that happens to a machine.
@@ -50,15 +80,26 @@ pub(super) enum NodeStep {
     Restart,
     /// The probes of its healthy replicas begin to fail.
     Unhealthy,
+    /// Its first serving replica exits, and again shortly after each restart.
+    CrashLoop,
+    /// Its worker keeps its lease, and does nothing else.
+    Stall,
+    /// Its worker asks for its replicas to be moved, stops those that are left, and leaves.
+    ShutDown,
     /// Its faults end, while those of another machine go on.
     Back,
 }
 
-const STEPS: [(&str, Step); 18] = [
+const STEPS: [(&str, Step); 26] = [
     ("wait", Step::Wait),
-    ("good", Step::Apply(Quality::Good)),
-    ("crashing", Step::Apply(Quality::Crashing)),
-    ("unfitting", Step::Apply(Quality::Unfitting)),
+    ("good", Step::Apply(Program::Good)),
+    ("slow", Step::Apply(Program::Slow)),
+    ("crashing", Step::Apply(Program::Crashing)),
+    ("flaky", Step::Apply(Program::Flaky)),
+    ("migrating", Step::Apply(Program::Migrating)),
+    ("small", Step::ApplySmall(Program::Good)),
+    ("small-crashing", Step::ApplySmall(Program::Crashing)),
+    ("oversized", Step::ApplyOversized),
     ("rollback", Step::Rollback),
     ("secret", Step::Secret),
     ("scale:1", Step::Scale(1)),
@@ -69,13 +110,16 @@ const STEPS: [(&str, Step); 18] = [
     ("resume", Step::Resume),
     ("export", Step::Export),
     ("abort-copy", Step::AbortCopy),
+    ("second-service", Step::Submit(Rival::Service)),
+    ("job", Step::Submit(Rival::Job)),
+    ("remove-rivals", Step::RemoveRivals),
     ("new-leader", Step::NewLeader),
     ("cut-all", Step::CutAll),
     ("heal", Step::Heal),
     ("reopen", Step::Reopen),
 ];
 
-const NODE_STEPS: [(&str, NodeStep); 9] = [
+const NODE_STEPS: [(&str, NodeStep); 12] = [
     ("cordon", NodeStep::Cordon),
     ("drain", NodeStep::Drain),
     ("keep-serving", NodeStep::DrainKeepServing),
@@ -84,6 +128,9 @@ const NODE_STEPS: [(&str, NodeStep); 9] = [
     ("off", NodeStep::PowerOff),
     ("restart", NodeStep::Restart),
     ("unhealthy", NodeStep::Unhealthy),
+    ("crash-loop", NodeStep::CrashLoop),
+    ("stall", NodeStep::Stall),
+    ("shut-down", NodeStep::ShutDown),
     ("back", NodeStep::Back),
 ];
 

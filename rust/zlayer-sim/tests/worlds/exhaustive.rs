@@ -1,4 +1,6 @@
-//! Every short history keeps the promises about stopping. `make release-check` searches deeper.
+//! No history causes an outage that nobody asked for. `make release-check` searches deeper.
+
+use std::ops::RangeInclusive;
 
 use zlayer_sim::{Findings, Shape, replay};
 
@@ -9,31 +11,175 @@ fn search(shapes: impl Iterator<Item = Shape>, depth: u32) {
     assert!(fewest > Some(8_usize.pow(depth)), "a search ended after {fewest:?} states");
 }
 
+fn sample(seeds: RangeInclusive<u64>) {
+    let mut findings = Findings::default();
+    Shape::all().for_each(|shape| findings.sample(shape, seeds.clone()));
+    assert!(findings.is_clean(), "{findings}");
+}
+
+fn named(names: &[&str]) -> impl Iterator<Item = Shape> {
+    Shape::all().filter(|shape| names.contains(&shape.to_string().as_str()))
+}
+
+/// Run one history, and return its trace.
+fn run(shape: &str, history: &str) -> Result<String, String> {
+    let shape = named(&[shape]).next().ok_or_else(|| format!("there is no shape {shape}"))?;
+    replay(shape, &history.parse()?)
+}
+
+#[track_caller]
+fn assert_holds(shape: &str, history: &str) -> String {
+    run(shape, history).unwrap_or_else(|trace| panic!("{shape}, {history}:\n{trace}"))
+}
+
+/// Return the shapes with these numbers of replicas and nodes.
+fn sized(sizes: &[&str]) -> impl Iterator<Item = Shape> {
+    Shape::all().filter(|shape| sizes.iter().any(|size| shape.to_string().ends_with(size)))
+}
+
 #[test]
 fn no_two_steps_break_a_promise() {
-    search(Shape::all(), 2);
+    search(sized(&["1on1", "1on2", "2on2"]), 2);
 }
 
 #[test]
-fn no_three_steps_break_a_promise_on_one_node() {
-    let names = ["start-first/1on1", "port/1on1", "singleton-volume/1on1"];
-    search(Shape::all().filter(|shape| names.contains(&shape.to_string().as_str())), 3);
+fn no_random_history_breaks_a_promise() {
+    sample(1..=20);
 }
 
 #[test]
-fn after_an_election_freed_room_goes_to_the_slot_that_freed_it() -> Result<(), String> {
-    let shape = Shape::all().find(|shape| shape.to_string() == "max-per-node/3on3");
-    let history = "secret,wait,wait,wait,off:b,wait,wait,new-leader".parse()?;
-    replay(shape.ok_or("no shape")?, &history).map(drop)
+fn no_two_steps_break_a_promise_in_a_wider_search() {
+    search(
+        sized(&["2on1", "1on3"]).chain(named(&[
+            "max-per-node/2on3",
+            "stop-first/2on3",
+            "parallel/3on2",
+        ])),
+        2,
+    );
 }
 
 #[test]
-fn a_replay_shows_the_entries_and_refuses_a_step_that_is_not_possible() -> Result<(), String> {
-    let shape = Shape::all().next().ok_or("no shape")?;
-    let trace = replay(shape, &"good,wait,cut:a".parse()?)?;
-    assert!(trace.contains("entry: v2 rolling; start slot 0 v2 on a"), "{trace}");
+fn no_three_steps_break_a_promise_in_a_wider_search() {
+    search(named(&["start-first/1on1", "port/1on1", "singleton-volume/1on1"]), 3);
+}
+
+#[test]
+fn no_random_history_breaks_a_promise_in_a_wider_search() {
+    sample(21..=50);
+}
+
+#[test]
+fn a_rollback_finds_its_room_although_a_rival_waits_for_it() {
+    assert_holds("crowded-volume/1on1", "job,small-crashing");
+    assert_holds("crowded-volume/1on1", "second-service,small-crashing");
+}
+
+#[test]
+fn a_crashing_replica_does_not_count_as_the_other_one() {
+    for history in ["crash-loop:a,wait,wait,scale:1", "crash-loop:a,scale:1"] {
+        let trace = assert_holds("volume/2on1", history);
+        let (during_fault, _) = trace.split_once(" heal\n").unwrap_or((&trace, ""));
+        assert!(!during_fault.contains("ScaleDown"), "{trace}");
+    }
+}
+
+#[test]
+fn a_rollback_does_not_trust_a_version_that_no_longer_runs() {
+    assert_holds("start-first/1on1", "migrating,wait,wait,rollback");
+    assert_holds("start-first/3on1", &format!("migrating,{}rollback", "wait,".repeat(12)));
+}
+
+#[test]
+fn a_moved_singleton_gets_as_long_to_start_as_the_first_one() {
+    assert_holds("slow-singleton/1on2", "keep-serving:a");
+}
+
+#[test]
+fn a_database_is_back_after_a_reboot_under_a_cordon() {
+    assert_holds("volume/1on1", "cordon:a,shut-down:a");
+}
+
+#[test]
+fn a_replica_on_a_stalled_node_is_not_stopped() {
+    assert_holds("volume/1on1", "stall:a,wait,secret");
+}
+
+#[test]
+fn a_stalled_node_is_no_place_for_the_successor_of_a_serving_replica() {
+    assert_holds("singleton/1on2", "stall:b,wait,keep-serving:a");
+    let trace = assert_holds("singleton/1on2", "stall:b,wait,cordon:a,secret");
+    assert!(trace.contains("start slot 0 v2 on a"), "{trace}");
+}
+
+#[test]
+fn a_new_version_does_not_pass_its_trial_while_its_worker_restarts() {
+    assert_holds("start-first/1on1", "flaky,wait,restart:a");
+}
+
+#[test]
+fn a_rival_does_not_take_the_room_of_a_replica_whose_node_reboots() {
+    assert_holds("crowded/1on1", "second-service,shut-down:a");
+}
+
+#[test]
+fn the_last_replica_of_a_per_node_service_stays_while_another_node_reboots() {
+    assert_holds("per-node-stop-first/2on2", "shut-down:a,good");
+}
+
+#[test]
+fn a_drain_that_waits_keeps_a_pinned_replica_and_not_its_untried_successor() {
+    assert_holds("pinned/1on1", "flaky,wait,keep-serving:a");
+}
+
+#[test]
+fn a_slot_stays_on_its_cordoned_node_if_a_rollback_would_fit_nowhere_else() {
+    assert_holds("crowded-stop-first/3on3", "cordon:a,small-crashing");
+}
+
+#[test]
+fn a_rollback_does_not_fail_while_it_waits_for_a_stalled_worker() {
+    assert_holds("max-per-node/2on2", "crashing,wait,wait,stall:a");
+}
+
+#[test]
+fn a_drain_that_waits_does_not_stop_the_replica_that_a_rollback_has_just_started() {
+    for (shape, history) in [
+        ("parallel/2on1", "flaky,wait,drain:a,shut-down:a"),
+        ("tight-stop-first/1on2", "crashing,wait,wait,off:a,wait,wait,keep-serving:b"),
+    ] {
+        let trace = assert_holds(shape, history);
+        let (while_drained, _) = trace.split_once(" reopen\n").unwrap_or((&trace, ""));
+        let last_state = while_drained.lines().rfind(|line| line.contains("status:"));
+        assert!(last_state.is_some_and(|line| line.contains("v1 Healthy")), "{trace}");
+    }
+}
+
+#[test]
+fn a_slot_of_a_held_update_starts_again_on_its_cordoned_node() {
+    assert_holds("port/2on2", "good,wait,wait,wait,wait,crash-loop:a,cordon:a");
+}
+
+#[test]
+fn a_slot_with_a_volume_keeps_its_room_on_a_lost_node() {
+    assert_holds("crowded-volume/1on3", "second-service,slow,wait,wait,wait,off:a");
+}
+
+#[test]
+fn a_further_update_keeps_the_steadier_replica_of_a_slot() {
+    assert_holds("per-node/1on1", "migrating,wait,wait,wait,rollback,wait,secret");
+}
+
+#[test]
+fn after_an_election_freed_room_goes_to_the_slot_that_freed_it() {
+    assert_holds("max-per-node/3on3", "secret,wait,wait,wait,off:b,wait,wait,new-leader");
+}
+
+#[test]
+fn a_replay_shows_the_entries_and_refuses_a_step_that_is_not_possible() {
+    let trace = assert_holds("start-first/1on1", "good,wait,cut:a");
+    assert!(trace.contains("entry: web v2; start slot 0 v2 on a"), "{trace}");
     assert!(trace.contains(" heal\n"), "{trace}");
-    let refused = replay(shape, &"cut:b".parse()?);
+    let refused = run("start-first/1on1", "cut:b");
     assert!(refused.is_err_and(|trace| trace.ends_with("the step cut:b is not possible here")));
-    Ok(())
 }

@@ -1,0 +1,116 @@
+//! The code under test: the planner and the control state. The planner is only driven and asked, as a server does; nothing reads
+//! its memory.
+
+use zlayer_core::command::{Command, Entry, Outcome};
+use zlayer_core::record::NodeId;
+use zlayer_core::service::{ServiceRecord, ServiceVerb};
+use zlayer_core::state::State;
+use zlayer_core::time::{MonoMs, UnixMs};
+use zlayer_scheduler::scheduling::{Decision, NodeReport, Planner, ServiceRequest, Undecided};
+use zlayer_scheduler::verdict::ServiceFacts;
+
+use super::breach::{Breach, Checked};
+use super::release::Release;
+use super::shape::SERVICE;
+use super::status::{Declared, Status};
+use crate::Ms;
+use crate::journal::EPOCH_MS;
+
+#[derive(Clone)]
+pub(super) struct Leader {
+    planner: Planner,
+    pub(super) state: State,
+}
+
+impl Leader {
+    /// Elect a leader that has only the log.
+    pub(super) fn new(state: State) -> Self {
+        Self { planner: Planner::default(), state }
+    }
+
+    /// Append a command to the log.
+    pub(super) fn append(&mut self, now: Ms, command: Command) -> Checked {
+        let entry = Entry { stamp_ms: UnixMs(EPOCH_MS + now), command };
+        match self.state.apply(self.state.applied_index() + 1, &entry) {
+            Outcome::Refused { refusal } => {
+                Err(Breach(format!("the log refuses an entry: {refusal:?}")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Append one of the planner's decisions to the log.
+    pub(super) fn commit(&mut self, now: Ms, decision: &Decision) -> Checked {
+        self.append(now, decision.command.clone())?;
+        self.planner.committed(decision, &self.state, MonoMs(now));
+        Ok(())
+    }
+
+    /// Hand reports to the planner, and record the stalls that it has found.
+    pub(super) fn take_reports(&mut self, now: Ms, reports: &[(NodeId, NodeReport)]) -> Checked {
+        self.planner.set_time(MonoMs(now), UnixMs(EPOCH_MS + now));
+        self.planner.take_reports(&self.state, MonoMs(now), reports);
+        let incidents = self.planner.take_incidents(&self.state, MonoMs(now));
+        incidents.into_iter().try_for_each(|incident| self.append(now, incident))
+    }
+
+    /// Decide on every service and job that is due. The caller has to commit the decisions.
+    pub(super) fn decide_due(&mut self, now: Ms) -> Vec<Decision> {
+        let drafts = self.planner.take_due(&self.state, MonoMs(now));
+        drafts.into_iter().filter_map(|draft| self.planner.decide(draft, MonoMs(now))).collect()
+    }
+
+    /// Whether the planner has asked to be called again though nothing happens.
+    pub(super) fn has_timer(&self) -> bool {
+        self.planner.next_reconcile_at().is_some()
+    }
+
+    /// Decide on an operator's request. The caller has to commit the decision.
+    pub(super) fn decide_request(
+        &mut self,
+        now: Ms,
+        name: &str,
+        verb: ServiceVerb,
+    ) -> Result<Option<Decision>, Undecided> {
+        let request = ServiceRequest {
+            name: name.to_owned(),
+            verb,
+            actor: String::new(),
+            user: None,
+            is_admin: false,
+            force: false,
+            dry_run: false,
+            if_revision: None,
+            submission: None,
+        };
+        self.planner.follow(&self.state, MonoMs(now));
+        let draft = self.planner.draft(&self.state, &request, MonoMs(now))?;
+        Ok(self.planner.decide(draft, MonoMs(now)))
+    }
+
+    /// Return the record of the service under test.
+    pub(super) fn service(&self) -> Checked<&ServiceRecord> {
+        let service = self.state.service(SERVICE).map(|service| &**service);
+        service.ok_or_else(|| Breach("the service is gone".to_owned()))
+    }
+
+    /// Answer the part of `service ls` that comes from the log.
+    pub(super) fn declared(&self) -> Checked<Declared> {
+        let service = self.service()?;
+        let version = service.rollout.target();
+        let spec = service.spec(version).map_err(|error| Breach(error.to_string()))?;
+        Ok(Declared { version, release: Release::of(spec), replicas: service.wanted })
+    }
+
+    /// Answer the rest of `service ls`, with the function that the API uses.
+    pub(super) fn status(&self, now: Ms) -> Checked<Status> {
+        let facts = ServiceFacts::of(&self.planner, self.service()?, MonoMs(now));
+        let verdict = facts.verdict();
+        Ok(Status {
+            health: verdict.health,
+            is_alarm: verdict.alarm,
+            ready: facts.all_serving(),
+            is_done: facts.done_in_ms == Some(0),
+        })
+    }
+}

@@ -1,0 +1,218 @@
+//! A replica of the service under test, as it really runs on its machine.
+
+use zlayer_core::assignment::Assignment;
+use zlayer_core::rollout::Preparation;
+use zlayer_core::service::Spec;
+use zlayer_scheduler::scheduling::{ReplicaCause, ReplicaState, ReplicaStatus, Successor};
+
+use super::release::{Program, Release};
+use super::shape::{HEALTHY_FOR_MS, START_WITHIN_MS};
+use crate::Ms;
+
+/// Time that a worker takes to start, stop or fetch something, or to report over a new connection.
+pub(super) const WORK_MS: Ms = 1_000;
+/// Time that a slow program takes to start.
+const SLOW_START_MS: Ms = START_WITHIN_MS - 5_000;
+/// Time for which a flaky program passes its health check.
+const BRIEF_RUN_MS: Ms = HEALTHY_FOR_MS - 1_000;
+/// Time for which a program has to run after a crash loop until clients rely on it again.
+const RECOVERY_MS: Ms = 15_000;
+/// Restarts after which anybody who watches a replica knows that it is in a crash loop.
+const EVIDENT_RESTARTS: u8 = 2;
+
+/// Where a process is in its life.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Life {
+    /// It waits for its worker, for its volume, or for the end of an earlier replica.
+    Waiting,
+    Starting,
+    Healthy,
+    /// It runs, and fails its health check.
+    Unhealthy,
+    /// It passes its health check, and is about to exit.
+    UpBriefly,
+    /// It has exited, and will be restarted.
+    Exited,
+    /// It passes its health check, and its crash loop has only just ended.
+    Recovering,
+    Stopping,
+    Ended,
+}
+
+/// What the cluster tells a worker to do with a process. The worker may not have heard yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Order {
+    Run,
+    Stop,
+    /// It is no longer assigned. A worker stops such a process too.
+    Unassigned,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Process {
+    pub(super) fence: u64,
+    pub(super) slot: u32,
+    pub(super) version: u64,
+    pub(super) release: Release,
+    pub(super) life: Life,
+    pub(super) order: Order,
+    /// The promises allow its stop.
+    pub(super) may_stop: bool,
+    /// A fault makes it exit shortly after each start.
+    pub(super) is_damaged: bool,
+    /// The version that its worker prepares beside it.
+    pub(super) successor: Option<Successor>,
+    /// Restarts that the leader has been able to watch without interruption, up to `EVIDENT_RESTARTS`.
+    pub(super) watched_restarts: u8,
+    /// Time after the end of the lease at which its guard kills it.
+    pub(super) killed_after: Option<Ms>,
+    /// How it behaves since its start. A migration makes that differ from its release.
+    program: Program,
+    restarts: u32,
+    /// When its life changes next.
+    due: Ms,
+    prepared_at: Ms,
+}
+
+impl Process {
+    pub(super) fn new(assignment: &Assignment, spec: &Spec) -> Self {
+        let release = Release::of(spec);
+        Self {
+            fence: assignment.fence,
+            slot: assignment.slot,
+            version: assignment.version,
+            release,
+            life: Life::Waiting,
+            order: Order::Run,
+            may_stop: false,
+            is_damaged: false,
+            successor: None,
+            watched_restarts: 0,
+            killed_after: spec.fencing().map(|times| times.kill_ms),
+            program: release.program,
+            restarts: 0,
+            due: 0,
+            prepared_at: 0,
+        }
+    }
+
+    pub(super) fn is_alive(&self) -> bool {
+        !matches!(self.life, Life::Waiting | Life::Ended)
+    }
+
+    pub(super) fn has_fault(&self) -> bool {
+        self.order == Order::Run && (self.is_damaged || self.life == Life::Unhealthy)
+    }
+
+    /// Whether it answers requests reliably, and is not about to be stopped.
+    pub(super) fn serves(&self) -> bool {
+        self.order == Order::Run && matches!(self.life, Life::Healthy | Life::Recovering)
+    }
+
+    /// Whether it serves, or nobody can know yet that it is about to exit.
+    pub(super) fn seems_to_serve(&self) -> bool {
+        self.serves()
+            || self.order == Order::Run
+                && self.life == Life::UpBriefly
+                && self.watched_restarts < EVIDENT_RESTARTS
+    }
+
+    /// Return the times at which it may change by itself. They may be in the past.
+    pub(super) fn timers(&self) -> [Ms; 2] {
+        [self.due, self.prepared_at]
+    }
+
+    /// Start the program. The data is in the format of the build `data_format`.
+    pub(super) fn start(&mut self, now: Ms, data_format: u64) {
+        let is_obsolete = self.release.build < data_format;
+        self.program = if is_obsolete { Program::Flaky } else { self.release.program };
+        (self.life, self.due) = match self.program {
+            Program::Crashing => (Life::Exited, now + WORK_MS),
+            Program::Slow => (Life::Starting, now + SLOW_START_MS),
+            Program::Good | Program::Flaky | Program::Migrating => (Life::Starting, now + WORK_MS),
+        };
+    }
+
+    /// Move on in its life if that is due.
+    pub(super) fn advance(&mut self, now: Ms) {
+        if now < self.due {
+            return;
+        }
+        let is_flaky = self.is_damaged || self.program == Program::Flaky;
+        match self.life {
+            Life::Starting if is_flaky => self.enter(Life::UpBriefly, now + BRIEF_RUN_MS),
+            Life::Starting | Life::Recovering => {
+                (self.life, self.watched_restarts) = (Life::Healthy, 0);
+            }
+            Life::UpBriefly => self.exit(now),
+            Life::Exited => {
+                self.restarts += 1;
+                self.watched_restarts = EVIDENT_RESTARTS.min(self.watched_restarts + 1);
+                match self.program {
+                    Program::Crashing => self.exit(now),
+                    _ if is_flaky => self.enter(Life::UpBriefly, now + BRIEF_RUN_MS),
+                    _ => self.enter(Life::Recovering, now + RECOVERY_MS),
+                }
+            }
+            Life::Stopping => self.life = Life::Ended,
+            Life::Waiting | Life::Healthy | Life::Unhealthy | Life::Ended => {}
+        }
+    }
+
+    fn enter(&mut self, life: Life, until: Ms) {
+        (self.life, self.due) = (life, until);
+    }
+
+    /// Exit, and wait for a restart. The delay doubles each time.
+    pub(super) fn exit(&mut self, now: Ms) {
+        self.enter(Life::Exited, now + (WORK_MS << self.restarts.min(5)));
+    }
+
+    pub(super) fn stop(&mut self, now: Ms) {
+        self.successor = None;
+        match self.life {
+            Life::Stopping | Life::Ended => {}
+            Life::Waiting => self.life = Life::Ended,
+            _ => self.enter(Life::Stopping, now + WORK_MS),
+        }
+    }
+
+    /// Vanish with the machine. After the boot, the worker starts it again if it is still assigned.
+    pub(super) fn vanish(&mut self) {
+        self.life = if self.order == Order::Run { Life::Waiting } else { Life::Ended };
+        (self.is_damaged, self.successor, self.restarts) = (false, None, 0);
+    }
+
+    /// End its faults.
+    pub(super) fn heal(&mut self, now: Ms) {
+        match (std::mem::take(&mut self.is_damaged), self.life) {
+            (_, Life::Unhealthy) => self.life = Life::Healthy,
+            (true, Life::UpBriefly) => self.enter(Life::Recovering, now + RECOVERY_MS),
+            _ => {}
+        }
+    }
+
+    /// Fetch the version that is to replace it, if there is one.
+    pub(super) fn prepare(&mut self, now: Ms, version: Option<u64>) {
+        if version.is_some() && version != self.successor.map(|successor| successor.version) {
+            self.prepared_at = now + WORK_MS;
+        }
+        let state =
+            if now >= self.prepared_at { Preparation::Ready } else { Preparation::UnderWay };
+        self.successor = version.map(|version| Successor { version, state });
+    }
+
+    /// Return what its worker reports of it.
+    pub(super) fn status(&self) -> ReplicaStatus {
+        let (state, detail, cause) = match self.life {
+            Life::Waiting | Life::Starting => (ReplicaState::Starting, "", None),
+            Life::Healthy | Life::UpBriefly | Life::Recovering => (ReplicaState::Healthy, "", None),
+            Life::Unhealthy => (ReplicaState::Unhealthy, "", None),
+            Life::Exited => (ReplicaState::Unhealthy, "exit code 1", Some(ReplicaCause::Version)),
+            Life::Stopping => (ReplicaState::Stopping, "", None),
+            Life::Ended => (ReplicaState::Ended, "stopped by its worker", Some(ReplicaCause::Node)),
+        };
+        let Self { fence, restarts, successor, .. } = *self;
+        ReplicaStatus { fence, state, restarts, detail: detail.to_owned(), cause, successor }
+    }
+}

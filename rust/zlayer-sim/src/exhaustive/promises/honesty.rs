@@ -1,0 +1,30 @@
+//! The promises about the status, checked whenever the leader has caught up with the reports.
+
+use zlayer_scheduler::verdict::HealthState;
+
+use super::observations::Observations;
+use super::scene::Scene;
+use crate::exhaustive::breach::{Checked, require};
+use crate::exhaustive::machine::Worker;
+use crate::exhaustive::shape::Setting;
+use crate::exhaustive::status::Status;
+
+/// Check that the status claims no more than the machines do.
+pub(crate) fn check_status(
+    scene: Scene<'_>,
+    observations: &Observations,
+    status: Status,
+) -> Checked {
+    require(
+        !status.is_done || observations.served_versions.contains(&scene.declared.version),
+        "an update succeeds although its version has never served",
+    )?;
+    // Such a worker may have rebooted, and has had no chance to say so.
+    if scene.machines.iter().any(|machine| machine.worker == Worker::Connecting) {
+        return Ok(());
+    }
+    let serving = scene.seemingly_serving().count();
+    require(status.ready <= serving, "the status counts a replica as ready that does not serve")?;
+    let is_complete = scene.shape.has(Setting::PerNode) || serving >= scene.replicas() as usize;
+    require(status.health != HealthState::Ok || is_complete, "the status is ok with a slot down")
+}

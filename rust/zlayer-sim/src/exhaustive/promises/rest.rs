@@ -1,0 +1,106 @@
+//! The promises about a cluster that has come to rest: no slot is left down, and no change is left unfinished.
+
+use super::observations::{Gap, Observations, SeenSlot};
+use super::rivals::check_rival_has_free_memory;
+use super::scene::Scene;
+use crate::exhaustive::breach::{Breach, Checked, require};
+use crate::exhaustive::machine::{Admission, Machine, Worker};
+use crate::exhaustive::release::MACHINE_GIB;
+use crate::exhaustive::shape::Setting;
+use crate::exhaustive::status::Status;
+
+/// Check a cluster at rest. Faults, cordons, drains and rivals may still be there.
+pub(crate) fn check_rest(scene: Scene<'_>, observations: &Observations, status: Status) -> Checked {
+    if scene.is_version_obsolete() {
+        return Ok(());
+    }
+    let mut slots = observations.slots.iter();
+    if let Some(gap) =
+        slots.find_map(|(slot, seen)| seen.gap.filter(|_| could_serve(scene, *slot, *seen)))
+    {
+        let reason = match gap {
+            Gap::Update => "an update",
+            Gap::Move => "a move",
+            Gap::Copy => "a copy",
+            Gap::Fault => "a fault or a shutdown",
+        };
+        return Err(Breach(format!("a slot that has a place stays down after {reason}")));
+    }
+    // A change that has failed may wait for one `resume`.
+    let awaits_operator = status.is_alarm && !scene.requests.has_just_resumed;
+    if awaits_operator || scene.machines.iter().any(Machine::has_fault) || needs_outage(scene) {
+        return Ok(());
+    }
+    for machine in scene.machines.iter().filter(|machine| machine.admission.is_drain()) {
+        let may_stay = !scene.has_other_place(machine) && !scene.shape.has(Setting::PerNode);
+        require(may_stay || machine.processes.is_empty(), "a drain never ends, though it could")?;
+    }
+    if scene.machines.iter().any(|machine| machine.admission != Admission::Open) {
+        return Ok(());
+    }
+    if scene.requests.has_rivals() {
+        return check_rival_has_free_memory(scene, status);
+    }
+    check_recovery(scene, status)
+}
+
+/// Whether a slot that is down could serve, given the faults, cordons and drains of this moment.
+pub(super) fn could_serve(scene: Scene<'_>, slot: u32, seen: SeenSlot) -> bool {
+    let shape = scene.shape;
+    let waits_for_lost_machine =
+        shape.is_bound() || shape.has(Setting::Singleton) && !shape.has(Setting::Fenced);
+    let mut replicas = scene.replicas_on_machines().filter(|(_, process)| process.slot == slot);
+    let is_kept_down = replicas.any(|(machine, process)| {
+        process.has_fault()
+            || process.release.build < scene.data_format
+            || machine.is_out_of_order()
+                && (machine.worker != Worker::Lost || waits_for_lost_machine)
+    });
+    let Some(home) = scene.machine(seen.home).filter(|_| !is_kept_down) else { return false };
+    // Until its turn in an update, an empty slot gets the former version, which may be larger.
+    let sizes = scene.replicas_on_machines().map(|(_, process)| process.release.memory_gib);
+    let mut with_largest = scene;
+    with_largest.declared.release.memory_gib =
+        sizes.fold(scene.declared.release.memory_gib, u64::max);
+    can_return(scene, slot, seen, home) || with_largest.has_other_place(home)
+}
+
+/// Whether a slot can start again on its own machine. While it keeps its room there, rivals are no excuse.
+fn can_return(scene: Scene<'_>, slot: u32, seen: SeenSlot, home: &Machine) -> bool {
+    let others = || home.assigned().filter(|process| process.slot != slot);
+    let rivals_gib = if seen.keeps_room { 0 } else { home.used_gib() - home.service_gib() };
+    let others_gib: u64 = others().map(|process| process.release.memory_gib).sum();
+    let is_full = rivals_gib + others_gib + scene.declared.release.memory_gib > MACHINE_GIB
+        || scene.shape.is_one_per_machine() && others().next().is_some();
+    // After a fault, it makes no difference to a client which slot of the service gets the room.
+    let is_promised_room = seen.keeps_room && seen.gap == Some(Gap::Update);
+    !home.is_out_of_order() && seen.is_admitted(scene, home) && (is_promised_room || !is_full)
+}
+
+/// Whether a change could go on only by stopping the last serving replica, of a service that the operator has declared with more.
+fn needs_outage(scene: Scene<'_>) -> bool {
+    let shape = scene.shape;
+    let is_outdated = scene.serving().any(|process| process.version != scene.declared.version);
+    is_outdated
+        && (shape.stops_first() || shape.is_tight())
+        && scene.serving().count() == 1
+        && (scene.requests.has_scaled_down || scene.replicas() > shape.capacity())
+}
+
+/// Check a cluster in which nothing stands in the service's way.
+fn check_recovery(scene: Scene<'_>, status: Status) -> Checked {
+    let wanted = scene.replicas().min(scene.shape.capacity()) as usize;
+    let mut serving: Vec<u32> = scene.serving().map(|process| process.slot).collect();
+    serving.retain(|slot| scene.wants_slot(*slot));
+    serving.sort_unstable();
+    serving.dedup();
+    require(serving.len() == wanted, "a slot stays down after all faults have ended")?;
+    require(
+        scene.serving().all(|process| process.version == scene.declared.version),
+        "a replica stays on another version",
+    )?;
+    require(scene.replicas_on_machines().count() == wanted, "a replica is left over")?;
+    let lacks_room = wanted < scene.replicas() as usize;
+    require(status.is_done || lacks_room, "`--wait` never returns")?;
+    require(!status.is_alarm || lacks_room, "the status raises a false alarm")
+}

@@ -1,0 +1,121 @@
+//! The cluster at one instant, as its operator and its clients know it.
+
+use std::collections::BTreeMap;
+
+use zlayer_core::record::NodeId;
+
+use crate::exhaustive::machine::{Admission, Machine, Worker};
+use crate::exhaustive::process::Process;
+use crate::exhaustive::release::MACHINE_GIB;
+use crate::exhaustive::shape::{Setting, Shape};
+use crate::exhaustive::status::Declared;
+use crate::exhaustive::step::Rival;
+
+/// What the operator has asked for, beyond the declaration and the cordons and drains.
+#[derive(Debug, Clone, Default, Hash)]
+#[allow(clippy::struct_excessive_bools)] // They are independent of each other.
+pub(crate) struct Requests {
+    pub(crate) has_scaled_down: bool,
+    pub(crate) has_rebalanced: bool,
+    /// The last step was `resume`.
+    pub(crate) has_just_resumed: bool,
+    /// A volume is being exported or moved.
+    pub(crate) is_copying: bool,
+    /// The rivals that were submitted, and whether each is still wanted.
+    pub(crate) rivals: BTreeMap<Rival, bool>,
+}
+
+impl Requests {
+    pub(crate) fn is_wanted(&self, rival: Rival) -> bool {
+        self.rivals.get(&rival) == Some(&true)
+    }
+
+    pub(crate) fn has_rivals(&self) -> bool {
+        self.rivals.values().any(|is_wanted| *is_wanted)
+    }
+}
+
+/// What is asked for, and what really runs.
+#[derive(Clone, Copy)]
+pub(crate) struct Scene<'a> {
+    pub(crate) shape: Shape,
+    pub(crate) machines: &'a [Machine],
+    /// The newest build that has migrated the data.
+    pub(crate) data_format: u64,
+    pub(crate) declared: Declared,
+    pub(crate) requests: &'a Requests,
+}
+
+impl<'a> Scene<'a> {
+    /// Return every replica with its machine.
+    pub(super) fn replicas_on_machines(self) -> impl Iterator<Item = (&'a Machine, &'a Process)> {
+        let machines = self.machines.iter();
+        machines.flat_map(|machine| machine.processes.iter().map(move |process| (machine, process)))
+    }
+
+    /// Return the replicas that clients can rely on.
+    pub(super) fn serving(self) -> impl Iterator<Item = &'a Process> {
+        self.machines.iter().flat_map(Machine::reachable).filter(|process| process.serves())
+    }
+
+    /// Return those, and the replicas whose crash loop is not evident yet.
+    pub(super) fn seemingly_serving(self) -> impl Iterator<Item = &'a Process> {
+        self.machines.iter().flat_map(Machine::reachable).filter(|process| process.seems_to_serve())
+    }
+
+    pub(super) fn slot_serves(self, slot: u32) -> bool {
+        self.serving().any(|process| process.slot == slot)
+    }
+
+    /// Return the number of replicas that the operator asks for.
+    pub(crate) fn replicas(self) -> u32 {
+        if self.shape.has(Setting::PerNode) {
+            self.machines.iter().filter(|machine| !machine.admission.is_drain()).count() as u32
+        } else {
+            self.declared.replicas
+        }
+    }
+
+    /// Whether the operator wants a replica in this slot. The slots of a `per_node` service are the ids of its nodes.
+    pub(super) fn wants_slot(self, slot: u32) -> bool {
+        if self.shape.has(Setting::PerNode) {
+            self.machine(slot.into()).is_some_and(|machine| !machine.admission.is_drain())
+        } else {
+            slot < self.declared.replicas
+        }
+    }
+
+    pub(super) fn machine(self, node: NodeId) -> Option<&'a Machine> {
+        self.machines.iter().find(|machine| machine.node == node)
+    }
+
+    /// Whether the declared version can no longer run, because a later one has migrated the data.
+    pub(crate) fn is_version_obsolete(self) -> bool {
+        self.declared.release.build < self.data_format
+    }
+
+    /// Whether a machine has room for one more replica of the declared version.
+    pub(super) fn has_room(self, machine: &Machine) -> bool {
+        machine.used_gib() + self.declared.release.memory_gib <= MACHINE_GIB
+            && !(self.shape.is_one_per_machine() && machine.assigned().next().is_some())
+    }
+
+    /// Whether a slot of this machine could start on another one now, as far as anybody can know.
+    pub(super) fn has_other_place(self, home: &Machine) -> bool {
+        !self.shape.is_bound()
+            && self.machines.iter().any(|other| {
+                other.node != home.node
+                    && other.admission == Admission::Open
+                    && (other.is_working() || other.worker == Worker::Stalling)
+                    && self.has_room(other)
+            })
+    }
+
+    /// Whether a plain drain of this machine asks for its replicas to stop even if they have no other place.
+    pub(super) fn drain_accepts_gap(self, machine: &Machine) -> bool {
+        let is_single = self.shape.moves_stop_first() && self.replicas() == 1;
+        machine.admission == Admission::Drained
+            && !self.shape.has(Setting::Volume)
+            && (is_single || self.shape.has(Setting::Pinned))
+    }
+}

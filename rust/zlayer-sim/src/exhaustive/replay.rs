@@ -1,0 +1,54 @@
+//! The run of a single history.
+
+use super::breach::{Breach, Checked, require};
+use super::shape::Shape;
+use super::step::{History, Step};
+use super::world::World;
+
+/// Most repairs after a history. Each kind is needed at most twice.
+const REPAIRS_MAX: usize = 10;
+
+/// Run one history and the operator's repairs, and return the trace.
+///
+/// # Errors
+/// The trace up to a breach, or up to a step that is not possible.
+pub fn replay(shape: Shape, history: &History) -> Result<String, String> {
+    let mut world = World::new(shape).map_err(|breach| breach.0)?;
+    world.trace = Some(String::new());
+    world.note(World::describe);
+    let result = world.run(history);
+    let trace = world.trace.unwrap_or_default();
+    match result {
+        Ok(()) => Ok(format!("{trace}  => every promise holds")),
+        Err(breach) => Err(format!("{trace}  => {breach}")),
+    }
+}
+
+impl World {
+    /// Take the steps of a history, and then the operator's repairs.
+    pub(super) fn run(&mut self, history: &History) -> Checked {
+        for step in &history.0 {
+            require(self.allows(*step), format_args!("the step {step} is not possible here"))?;
+            self.take_and_check(*step)?;
+        }
+        self.recover()
+    }
+
+    /// Take a step. If the cluster comes to rest, check the promises about that too.
+    pub(super) fn take_and_check(&mut self, step: Step) -> Checked {
+        self.take(step)?;
+        if self.is_at_rest { self.check_rest() } else { Ok(()) }
+    }
+
+    /// Let the cluster come to rest, and again after each of the operator's repairs.
+    pub(super) fn recover(&mut self) -> Checked {
+        for _ in 0..REPAIRS_MAX {
+            while !self.is_at_rest {
+                self.take_and_check(Step::Wait)?;
+            }
+            let Some(repair) = self.repair() else { return Ok(()) };
+            self.take(repair)?;
+        }
+        Err(Breach("the cluster needs repairs without end".to_owned()))
+    }
+}
