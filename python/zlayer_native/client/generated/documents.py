@@ -1669,7 +1669,7 @@ class Verdict(TypedDict):
 
 
 class VersionNote(TypedDict):
-    """Why a version was made, and from what. Another note alone makes no new version."""
+    """Why a version was made, and from what. Changing only the note does not create a new version."""
 
     message: NotRequired[str]
     commit: NotRequired[str]

@@ -737,7 +737,7 @@ class StrandedReplica(TypedDict):
     reason: StrandedReason
     """Why it can't move."""
     text: str
-    """The reason for people."""
+    """The reason as human-readable text."""
 
 
 class VolumesQuery(TypedDict):
@@ -812,7 +812,10 @@ class ClusterHealth(TypedDict):
     alarms: list[str]
     """The parts of the verdict's reason, in a few words each."""
     findings: list[Finding]
-    """What is neither `ok` nor `stopped`: up to five of each kind, alarms and the worst first."""
+    """
+    Parts that are neither `ok` nor `stopped`: up to five of each kind, alarms and the worst
+    first.
+    """
     omitted: dict[str, int]
     """For each kind, the number of findings that are not listed."""
     alarm_counts: dict[str, int]
@@ -845,7 +848,7 @@ class DrainPreview(TypedDict):
     items: list[StrandedReplica]
     """The first 1,000, beginning with those that will be down."""
     omitted: int
-    """Number of further ones."""
+    """Number of stranded replicas that are not listed."""
 
 
 class AdminRequestVolumes(TypedDict):

@@ -44,7 +44,7 @@ PartKind: TypeAlias = Literal["service", "job"]
 
 
 MemberStanding: TypeAlias = Literal["released", "changed", "left_over", "missing"]
-"""How a service or job stands to the release that is in force."""
+"""How a service or job relates to the release that is in force."""
 
 
 PartAction: TypeAlias = Literal["created", "updated", "unchanged", "rerun", "retried", "removed"]
@@ -57,7 +57,7 @@ class ApplicationVerbRollBackFields(TypedDict):
 
 
 class PartDeclaration(TypedDict):
-    """A service or job of a release that somebody asks for."""
+    """A service or job in a requested release."""
 
     name: str
     """Its name within the project."""
@@ -232,7 +232,7 @@ class ApplicationView(TypedDict):
 
 
 ApplicationVerb: TypeAlias = ApplicationVerbRelease | ApplicationVerbRollBack | PlainApplicationVerb
-"""What a person asks of an application."""
+"""An operation that a user requests on an application."""
 
 
 class ApplicationSummary(TypedDict):
@@ -257,14 +257,14 @@ class ApplicationSummary(TypedDict):
 
 
 class ApplicationRequest(TypedDict):
-    """A change of an application that somebody asks for."""
+    """A request to change an application."""
 
     name: str
     """Name of the application."""
     verb: ApplicationVerb
-    """What is asked."""
+    """The requested operation."""
     actor: NotRequired[str]
-    """Who asks; may be empty."""
+    """Name of the caller; may be empty."""
     user: NotRequired[str | None]
     """The account of the actor's token, if it has one of its own."""
     is_admin: NotRequired[bool]
@@ -274,7 +274,7 @@ class ApplicationRequest(TypedDict):
     dry_run: NotRequired[bool]
     """Change nothing, and say what would be changed."""
     submission: NotRequired[Submission | None]
-    """The apply that the request belongs to. Of feature level 8."""
+    """The apply that the request belongs to. Requires feature level 8."""
 
 
 class ApplicationsPage(TypedDict):

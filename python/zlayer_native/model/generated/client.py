@@ -14,7 +14,10 @@ class ClientOptions(TypedDict):
     servers: list[str]
     """`host:port` of each server."""
     learned: NotRequired[list[str]]
-    """As [`ClusterClient::next_servers`] told in an earlier run: dialled besides `servers`."""
+    """
+    Servers that [`ClusterClient::next_servers`] returned in an earlier run, dialled in
+    addition to `servers`.
+    """
     node_id: int
     """Id of the client, as in its certificate."""
     certificate_pem: str
@@ -134,13 +137,16 @@ class WantedMaterialSecret(TypedDict):
 
 
 class WantedMaterialSuccessorSecret(TypedDict):
-    """The same of the version that will replace the replica, which the worker installs ahead."""
+    """
+    As `Secret`, for the version that will replace the replica, which the worker installs
+    ahead.
+    """
 
     successor_secret: str
 
 
 class WantedMaterialNeeds(TypedDict):
-    """What it gets from its needs, without this many outputs at the start."""
+    """The outputs that the replica gets from its needs, skipping this many."""
 
     needs: int
 
@@ -159,8 +165,8 @@ class WantedMaterialCheckpoint(TypedDict):
 
 class WantedMaterialNetworkMap(TypedDict):
     """
-    A page of the node's network map, after so many bytes of the map with this digest. The
-    fence is ignored.
+    A page of the node's network map, given the map's digest and a byte offset. The fence is
+    ignored.
     """
 
     network_map: tuple[int, int]
@@ -240,7 +246,10 @@ class WatchedEvents(TypedDict):
 
 
 class WatchedServices(TypedDict):
-    """Services with their replicas, from the begin after each break."""
+    """
+    Services with their replicas. The watch restarts from the beginning after each
+    interruption.
+    """
 
     services: WatchedServicesFields
 

@@ -28,17 +28,23 @@ class SetDraining(TypedDict):
     draining: bool
     """Whether the node is to drain."""
     force: NotRequired[bool]
-    """Stop its replicas at once, before their successors run elsewhere. Of feature level 2."""
+    """
+    Stop its replicas at once, before their successors run elsewhere. Requires feature level
+    2.
+    """
     keep_serving: NotRequired[bool]
-    """Wait for replicas that have no other place, instead of stopping them. Of feature level 7."""
+    """
+    Wait for replicas that have no other place, instead of stopping them. Requires feature
+    level 7.
+    """
     reason: NotRequired[str]
-    """Human-readable reason; may be empty. Of feature level 2."""
+    """Human-readable reason; may be empty. Requires feature level 2."""
 
 
 class RemoveNode(TypedDict):
     """
-    Removes a node permanently: the id is not reused and its certificates are refused. Answers
-    `Done`.
+    Removes a node permanently: the id is not reused and its certificates are refused.
+    Returns`Done`.
     """
 
     type: Literal["remove_node"]
@@ -46,8 +52,8 @@ class RemoveNode(TypedDict):
     """Id of the node."""
     force: NotRequired[bool]
     """
-    Remove it even if it has named volumes, or has a lease and runs a singleton. Of feature
-    level 4.
+    Remove it even if it has named volumes, or has a lease and runs a singleton. Requires
+    feature level 4.
     """
 
 
@@ -63,8 +69,8 @@ class HoldExpiry(TypedDict):
 
 class NoteLeaders(TypedDict):
     """
-    Records that the nodes of a cluster in mode `static` follow several leaders. Answers
-    `Done`. Of feature level 2.
+    Records that the nodes of a cluster in mode `static` follow several leaders. Returns
+    `Done`. Requires feature level 2.
     """
 
     type: Literal["note_leaders"]
@@ -73,7 +79,7 @@ class NoteLeaders(TypedDict):
 
 
 class NameServer(TypedDict):
-    """Changes the name of a server. Answers `Done`. Of feature level 5."""
+    """Changes the name of a server. Returns `Done`. Requires feature level 5."""
 
     type: Literal["name_server"]
     id: int
@@ -83,7 +89,7 @@ class NameServer(TypedDict):
 
 
 class NoteSoftware(TypedDict):
-    """Records which software a worker runs now. Answers `Done`. Of feature level 5."""
+    """Records which software a worker runs now. Returns `Done`. Requires feature level 5."""
 
     type: Literal["note_software"]
     node_id: int
@@ -95,7 +101,7 @@ class NoteSoftware(TypedDict):
 
 
 class NoteWorkerAddress(TypedDict):
-    """Records at which address workers reach a server. Answers `Done`."""
+    """Records at which address workers reach a server. Returns`Done`."""
 
     type: Literal["note_worker_address"]
     id: int
@@ -116,7 +122,7 @@ class RemoveServer(TypedDict):
 
 
 class JoinPeer(TypedDict):
-    """Adds the node of a server that is a node itself, or changes its name. Answers `Done`."""
+    """Adds the node of a server that is a node itself, or changes its name. Returns`Done`."""
 
     type: Literal["join_peer"]
     id: int
@@ -136,7 +142,7 @@ class Adopt(TypedDict):
 
 
 class Put(TypedDict):
-    """Puts a value. Answers `Written`."""
+    """Puts a value. Returns`Written`."""
 
     type: Literal["put"]
     key: str
@@ -148,7 +154,7 @@ class Put(TypedDict):
 
 
 class Delete(TypedDict):
-    """Deletes a key. Answers `Written` with the revision that it had, 0 where there was none."""
+    """Deletes a key. Returns`Written` with the revision that it had, 0 where there was none."""
 
     type: Literal["delete"]
     key: str
@@ -158,7 +164,7 @@ class Delete(TypedDict):
 
 
 class Transact(TypedDict):
-    """Writes several keys, or none, if all conditions hold. Answers `Written`."""
+    """Writes several keys, or none, if all conditions hold. Returns`Written`."""
 
     type: Literal["transact"]
     writes: list[Write]
@@ -169,7 +175,7 @@ class Transact(TypedDict):
 
 class AcquireLock(TypedDict):
     """
-    Acquires a lock that is free, or waits in its queue. Answers `Locked` or `Queued`;
+    Acquires a lock that is free, or waits in its queue. Returns`Locked` or `Queued`;
     idempotent for the same holder.
     """
 
@@ -181,15 +187,15 @@ class AcquireLock(TypedDict):
     ttl_ms: int
     """Time without a renewal after which the lock is released, milliseconds."""
     owner: NotRequired[str]
-    """Description of the holder, for people."""
+    """Human-readable description of the holder."""
     queue: NotRequired[bool]
-    """Wait in the queue while another holder has the lock. Of feature level 3."""
+    """Wait in the queue while another holder has the lock. Requires feature level 3."""
 
 
 class ReleaseLocks(TypedDict):
     """
     Releases locks that are still held under these fences, and takes waiters with these fences
-    out of their queues. Answers `Released`.
+    out of their queues. Returns`Released`.
     """
 
     type: Literal["release_locks"]
@@ -200,7 +206,7 @@ class ReleaseLocks(TypedDict):
 class CorrectClock(TypedDict):
     """
     Sets the cluster's time back, after entries were stamped by a clock that was ahead. Times
-    that were recorded meanwhile are clamped to the new time. Answers `Done`; does nothing
+    that were recorded meanwhile are clamped to the new time. Returns`Done`; does nothing
     where the cluster's time is not ahead of `to_ms`.
     """
 
@@ -211,8 +217,8 @@ class CorrectClock(TypedDict):
 
 class RaiseFeatureLevel(TypedDict):
     """
-    Raises the active feature level, once every server has announced support for it. Answers
-    `Done`; does nothing where the level is as high already.
+    Raises the active feature level, once every server has announced support for it.
+    Returns`Done`; does nothing where the level is as high already.
     """
 
     type: Literal["raise_feature_level"]
@@ -221,7 +227,7 @@ class RaiseFeatureLevel(TypedDict):
 
 
 class HoldFeatureLevel(TypedDict):
-    """Holds the active feature level where it is, or releases it. Answers `Done`."""
+    """Holds the active feature level where it is, or releases it. Returns`Done`."""
 
     type: Literal["hold_feature_level"]
     held: bool
@@ -242,7 +248,7 @@ class SetCordoned(TypedDict):
 
 
 class SetLabels(TypedDict):
-    """Changes labels of a node. Answers `Done`."""
+    """Changes labels of a node. Returns`Done`."""
 
     type: Literal["set_labels"]
     node_id: int
@@ -254,7 +260,7 @@ class SetLabels(TypedDict):
 
 
 class SetName(TypedDict):
-    """Changes the name of a worker or a client. Answers `Done`."""
+    """Changes the name of a worker or a client. Returns`Done`."""
 
     type: Literal["set_name"]
     node_id: int
@@ -264,7 +270,7 @@ class SetName(TypedDict):
 
 
 class SetGrants(TypedDict):
-    """Changes what a worker or a client may ask the cluster for. Answers `Done`."""
+    """Changes what a worker or a client may ask the cluster for. Returns`Done`."""
 
     type: Literal["set_grants"]
     node_id: int
@@ -276,7 +282,7 @@ class SetGrants(TypedDict):
 
 
 class RemoveProject(TypedDict):
-    """Removes a project that has nothing in it. Answers `Done`."""
+    """Removes a project that has nothing in it. Returns`Done`."""
 
     type: Literal["remove_project"]
     name: str
@@ -284,7 +290,7 @@ class RemoveProject(TypedDict):
 
 
 class NoteUpload(TypedDict):
-    """Records that a project has uploaded an artifact, and so may use it. Answers `Done`."""
+    """Records that a project has uploaded an artifact, and so may use it. Returns`Done`."""
 
     type: Literal["note_upload"]
     project: str
@@ -295,8 +301,8 @@ class NoteUpload(TypedDict):
 
 class RevokeApiToken(TypedDict):
     """
-    Revokes an API token: its secret is refused from then on, and its name is free. Answers
-    `Done`.
+    Revokes an API token: its secret is refused from then on, and its name is free.
+    Returns`Done`.
     """
 
     type: Literal["revoke_api_token"]
@@ -320,7 +326,7 @@ class RemoveVolume(TypedDict):
 
 
 class RemoveSecret(TypedDict):
-    """Removes a secret that no service uses. Answers `Done`."""
+    """Removes a secret that no service uses. Returns`Done`."""
 
     type: Literal["remove_secret"]
     name: str
@@ -328,7 +334,7 @@ class RemoveSecret(TypedDict):
 
 
 class NoteAccess(TypedDict):
-    """Records that a caller has entered a replica, as an event. Answers `Done`."""
+    """Records that a caller has entered a replica, as an event. Returns`Done`."""
 
     type: Literal["note_access"]
     node_id: int
@@ -338,10 +344,7 @@ class NoteAccess(TypedDict):
 
 
 class NoteServerSecret(TypedDict):
-    """
-    Records the admin secret of a server's machine, which every server accepts. Answers
-    `Done`.
-    """
+    """Records the admin secret of a server's machine, which every server accepts. Returns`Done`."""
 
     type: Literal["note_server_secret"]
     id: int
@@ -351,7 +354,7 @@ class NoteServerSecret(TypedDict):
 
 
 class StartCaRotation(TypedDict):
-    """Begins a rotation of the CA. Answers `Done`, also to a repeat."""
+    """Begins a rotation of the CA. Returns `Done`, also for a retry."""
 
     type: Literal["start_ca_rotation"]
     previous: str
@@ -365,7 +368,7 @@ class StartCaRotation(TypedDict):
 
 
 class CancelCaRotation(TypedDict):
-    """Ends a rotation of the CA whose next CA has signed nothing yet. Answers `Done`."""
+    """Ends a rotation of the CA whose next CA has signed nothing yet. Returns`Done`."""
 
     type: Literal["cancel_ca_rotation"]
 
@@ -373,7 +376,7 @@ class CancelCaRotation(TypedDict):
 class ConfirmCertificates(TypedDict):
     """
     Records that nodes and clients have connected with their newest certificates, for a
-    rotation of the CA. Answers `Done`.
+    rotation of the CA. Returns`Done`.
     """
 
     type: Literal["confirm_certificates"]
@@ -393,7 +396,7 @@ class NoteInventory(TypedDict):
 
 class ChangeService(TypedDict):
     """
-    Changes a service: a user's request, and the resulting replica changes. Answers `Written`
+    Changes a service: a user's request, and the resulting replica changes. Returns`Written`
     with the service's new revision.
     """
 
@@ -529,7 +532,7 @@ class CertificateRecord(TypedDict):
     key_hash: str
     """SHA-256 of the `SubjectPublicKeyInfo`, lower-case hex."""
     not_after_ms: int
-    """End of validity."""
+    """Expiry time."""
 
 
 class Profile(TypedDict):
@@ -546,7 +549,7 @@ class Profile(TypedDict):
 
 
 class LevelRange(TypedDict):
-    """The feature levels that a server speaks, both ends included."""
+    """The feature levels that a server supports, both ends included."""
 
     min: int
     """Lowest level."""
@@ -592,8 +595,8 @@ class SealedSecret(TypedDict):
     """Nonce, ciphertext and tag."""
     for_job: NotRequired[bool]
     """
-    It holds the variables of jobs: only its author may name it, nobody can change it, and it
-    is removed with the last of them. Of feature level 6.
+    The secret holds variables for jobs. Only its author may use it, nobody can change it, and
+    it is removed with the last of those jobs. Requires feature level 6.
     """
 
 
@@ -611,7 +614,7 @@ class SlotCopies(TypedDict):
 
 
 class DiskNote(TypedDict):
-    """The copies on a node's disk that are no volume's own."""
+    """The copies on a node's disk that belong to no recorded volume."""
 
     node_id: int
     """Id of the node."""
@@ -623,18 +626,18 @@ class DiskNote(TypedDict):
 
 class NodeMachine(TypedDict):
     """
-    Where a worker runs, as hashes. They tell accidents apart, and prove nothing: a copy has
-    the node's key.
+    Hashes that identify where a worker runs. They detect accidental copies but are not a
+    security measure, because a copy has the node's key.
     """
 
     id: int
-    """Of the machine id, which a clone may have kept."""
+    """Hash of the machine id, which a clone may have kept."""
     boot: int
-    """Of the boot id."""
+    """Hash of the boot id."""
     folder: int
-    """Of the data folder."""
+    """Hash of the data directory."""
     address: int
-    """Of the IP addresses with which it claimed the node."""
+    """Hash of the IP addresses from which the machine claimed the node."""
 
 
 MachineChoice: TypeAlias = Literal["current", "refused"]
@@ -642,7 +645,7 @@ MachineChoice: TypeAlias = Literal["current", "refused"]
 
 
 CaStage: TypeAlias = Literal["trust", "sign"]
-"""Where a rotation of the CA is."""
+"""Stage of a CA rotation."""
 
 
 Liveness: TypeAlias = Literal["Ready", "Suspect", "Unreachable", "Left"]
@@ -658,7 +661,7 @@ Reason: TypeAlias = Literal[
     "leaving",
     "removed",
 ]
-"""Why a node is in its state. `detail` is for people."""
+"""Why a node is in its state. `detail` adds human-readable text."""
 
 
 class Quota(TypedDict):
@@ -736,7 +739,7 @@ class CreateToken(TypedDict):
     uses_max: int
     """Distinct keys that it admits, at least 1."""
     grants: NotRequired[list[str]]
-    """Grants of every identity of this token. Of feature level 3."""
+    """Grants of every identity of this token. Requires feature level 3."""
     labels: NotRequired[dict[str, str]]
     """Labels of every node that it admits, as [`crate::record::TokenRecord::labels`]."""
     labels_allowed: NotRequired[list[str]]
@@ -749,8 +752,8 @@ class CreateToken(TypedDict):
 
 class Redeem(TypedDict):
     """
-    Counts one use of a token, once for each (token, key), and allots a node id. Answers
-    `Redeemed`.
+    Counts one use of a token, once for each (token, key), and allots a node id.
+    Returns`Redeemed`.
     """
 
     type: Literal["redeem"]
@@ -768,7 +771,7 @@ class Redeem(TypedDict):
 
 class RenewCertificate(TypedDict):
     """
-    Records the successor of a certificate. Answers `Done`, or `IdentityCopied` if it has one
+    Records the successor of a certificate. Returns`Done`, or `IdentityCopied` if it has one
     with another key. Idempotent for the same pair of keys.
     """
 
@@ -797,7 +800,7 @@ class NoteCertificate(TypedDict):
 class RedeemServer(TypedDict):
     """
     Counts one use of a token for servers, once for each (token, key), and records a server.
-    Answers `Redeemed`.
+    Returns`Redeemed`.
     """
 
     type: Literal["redeem_server"]
@@ -846,7 +849,7 @@ class DeclareNodes(TypedDict):
 
 
 class CreateApiToken(TypedDict):
-    """Makes an API token. Answers `Done`, also to a repeat."""
+    """Makes an API token. Returns `Done`, also for a retry."""
 
     type: Literal["create_api_token"]
     name: str
@@ -858,13 +861,13 @@ class CreateApiToken(TypedDict):
     grants: NotRequired[list[str]]
     """Additional permissions."""
     project: NotRequired[str | None]
-    """The project that it is limited to. Of feature level 5."""
+    """The project that it is limited to. Requires feature level 5."""
     user: NotRequired[str | None]
-    """The account that its work runs as, in place of its project's. Of feature level 6."""
+    """The account that its work runs as, in place of its project's. Requires feature level 6."""
 
 
 class RotateApiToken(TypedDict):
-    """Gives an API token another secret. Answers `Done`, also to a repeat."""
+    """Gives an API token another secret. Returns `Done`, also for a retry."""
 
     type: Literal["rotate_api_token"]
     name: str
@@ -877,8 +880,8 @@ class RotateApiToken(TypedDict):
 
 class PutSecret(TypedDict):
     """
-    Sets a secret, and restarts the services that use another value of it. Answers
-    `SecretWritten`.
+    Sets a secret, and restarts the services that use another value of it.
+    Returns`SecretWritten`.
     """
 
     type: Literal["put_secret"]
@@ -891,7 +894,7 @@ class PutSecret(TypedDict):
 class PutSecrets(TypedDict):
     """
     Sets several secrets of one project, or none of them. Each service that uses other values
-    gets one new version. Answers `SecretsWritten`. Of feature level 6.
+    gets one new version. Returns `SecretsWritten`. Requires feature level 6.
     """
 
     type: Literal["put_secrets"]
@@ -901,8 +904,8 @@ class PutSecrets(TypedDict):
 
 class SwitchVolumes(TypedDict):
     """
-    Switches the volumes of several held slots to copies on one node, or none of them. Answers
-    `Done`, also to a repeat. Of feature level 6.
+    Switches the volumes of several held slots to copies on one node, or none of them. Returns
+    `Done`, also for a retry. Requires feature level 6.
     """
 
     type: Literal["switch_volumes"]
@@ -926,7 +929,7 @@ class NoteDisks(TypedDict):
 class ClaimNode(TypedDict):
     """
     Records which machine is a node, unless the node has changed since that was decided.
-    Answers `Done` in both cases.
+    Returns`Done` in both cases.
     """
 
     type: Literal["claim_node"]
@@ -953,7 +956,7 @@ class RefuseMachine(TypedDict):
 
 
 class ChooseMachine(TypedDict):
-    """Settles which of two machines is a node. Answers `Done`."""
+    """Settles which of two machines is a node. Returns`Done`."""
 
     type: Literal["choose_machine"]
     node_id: int
@@ -964,8 +967,8 @@ class ChooseMachine(TypedDict):
 
 class Readmit(TypedDict):
     """
-    Renews a certificate that expired long ago, for one use of a token. Answers as
-    `RenewCertificate`.
+    Renews a certificate that expired long ago, for one use of a token. Returns the same
+    outcome as `RenewCertificate`.
     """
 
     type: Literal["readmit"]
@@ -981,8 +984,8 @@ class Readmit(TypedDict):
 
 class AdvanceCaRotation(TypedDict):
     """
-    Ends a stage of a rotation of the CA: the next one begins, or the rotation ends. Answers
-    `Done`.
+    Ends a stage of a rotation of the CA: the next one begins, or the rotation ends.
+    Returns`Done`.
     """
 
     type: Literal["advance_ca_rotation"]
@@ -991,7 +994,7 @@ class AdvanceCaRotation(TypedDict):
 
 
 class NoteServerCa(TypedDict):
-    """Records that a server has applied a stage of a rotation of the CA. Answers `Done`."""
+    """Records that a server has applied a stage of a rotation of the CA. Returns`Done`."""
 
     type: Literal["note_server_ca"]
     id: int
@@ -1023,7 +1026,7 @@ class TransitionItem(TypedDict):
     fast.
     """
     closed_by_peer: NotRequired[bool]
-    """The node's own end has closed or reset its connection. Of feature level 6."""
+    """The node's own end has closed or reset its connection. Requires feature level 6."""
 
 
 class ProjectRecord(TypedDict):
@@ -1040,7 +1043,7 @@ class ProjectRecord(TypedDict):
     max_priority: NotRequired[int | None]
     """Highest priority of its jobs; none for any."""
     allow_paths: list[str]
-    """Folders of the hosts that it may name, with all that is below them."""
+    """Host directories that the project may use, including everything below them."""
     select: str
     """The nodes that it may use."""
     sandbox: bool
@@ -1063,7 +1066,7 @@ class ProjectRecord(TypedDict):
 
 
 class VolumeChangeSwitch(TypedDict):
-    """End the hold, and go on with other copies."""
+    """End the hold, and switch to other copies."""
 
     switch: VolumeChangeSwitchFields
 
@@ -1075,7 +1078,7 @@ class IncidentStalled(TypedDict):
 
 
 class Transition(TypedDict):
-    """Liveness changes that the leader decided, in order. Answers `Transitioned`."""
+    """Liveness changes that the leader decided, in order. Returns`Transitioned`."""
 
     type: Literal["transition"]
     items: list[TransitionItem]
@@ -1083,7 +1086,7 @@ class Transition(TypedDict):
 
 
 class PutProject(TypedDict):
-    """Creates a project, or replaces its settings. Answers `Done`."""
+    """Creates a project, or replaces its settings. Returns`Done`."""
 
     type: Literal["put_project"]
     project: ProjectRecord
@@ -1102,8 +1105,8 @@ Incident: TypeAlias = IncidentStalled | IncidentGuardDied | IncidentDeletionDefe
 
 class ChangeVolumes(TypedDict):
     """
-    Takes a step of a move, an import or an adoption of a slot's volumes. Answers `Done`, also
-    to a repeat. Of feature level 6.
+    Takes a step of a move, an import or an adoption of a slot's volumes. Returns `Done`, also
+    for a retry. Requires feature level 6.
     """
 
     type: Literal["change_volumes"]
@@ -1120,7 +1123,7 @@ class ChangeVolumes(TypedDict):
 class NoteIncident(TypedDict):
     """
     Records an incident of a worker as an event, unless that would repeat the last one.
-    Answers `Done`.
+    Returns`Done`.
     """
 
     type: Literal["note_incident"]

@@ -76,7 +76,10 @@ class BindingLock(TypedDict):
 
 
 Binding: TypeAlias = BindingNode | BindingLock
-"""What a value is bound to: it is deleted by the entry that ends this."""
+"""
+The lease or lock that a value is bound to. The log entry that ends it also deletes the
+value.
+"""
 
 
 class ValueDocument(TypedDict):

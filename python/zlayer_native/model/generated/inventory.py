@@ -22,8 +22,8 @@ class PortRange(TypedDict):
 
 ContainerSupport: TypeAlias = Literal["no_crun", "failed", "no_overlay", "no_podman", "images"]
 """
-What a node found out by starting a container. Each value can do all that those before it
-can.
+A node's container support, found by starting a test container. Each level includes the
+levels before it.
 """
 
 
@@ -75,4 +75,4 @@ class Inventory(TypedDict):
     unknown. From feature level 6.
     """
     network: NotRequired[NodeNetwork | None]
-    """What it has for private networks; omitted if it can have none. From feature level 7."""
+    """The worker's support for private networks; omitted if it has none. From feature level 7."""

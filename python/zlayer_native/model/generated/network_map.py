@@ -12,7 +12,7 @@ class NodeAddresses(TypedDict):
     """The two ends of the link between a node's own network and its hub."""
 
     host: str
-    """The source of what the node's own processes send."""
+    """Source address of packets from the node's own processes."""
     hub: str
     """The gateway of its replicas."""
 
@@ -27,7 +27,7 @@ class LocalReplica(TypedDict):
 
 
 class NetworkMembers(TypedDict):
-    """Who is in one network."""
+    """The members of one network."""
 
     members: list[str]
     """The replicas, on all nodes. Each may reach all others."""
@@ -36,7 +36,7 @@ class NetworkMembers(TypedDict):
 
 
 class ServiceAddress(TypedDict):
-    """The lasting address of a service."""
+    """The stable address of a service."""
 
     address: str
     """Private address of the service."""
@@ -57,20 +57,23 @@ class OpenPort(TypedDict):
     """A published port on the node."""
 
     declared: PublishedPort
-    """As its oldest replica there declares it."""
+    """The port as the service's oldest replica on this node declares it."""
     targets: list[ReplicaPort]
     """Where new connections go. Without any, it is not open yet, or no longer."""
     fences: list[int]
     """Fences of the replicas that need it."""
     is_inherited: bool
-    """A replica of the same service from before its `network` still listens on it."""
+    """
+    A replica of the same service, started before the service had a `network`, still listens
+    on this port.
+    """
 
 
 class TunnelPeer(TypedDict):
     """A node at the other end of the tunnel."""
 
     name: str
-    """Its name, for people."""
+    """The peer's display name."""
     key: str
     """Its public key."""
     endpoint: str
@@ -96,7 +99,7 @@ class NetworkMap(TypedDict):
     networks: dict[str, NetworkMembers]
     """Their networks, by qualified name."""
     services: list[ServiceAddress]
-    """The services in those."""
+    """The services in those networks."""
     lost: list[str]
     """Replicas on lost nodes whose services have other targets. Connections to them are ended."""
     routed: list[ReplicaPort]

@@ -82,9 +82,12 @@ class ProjectTotals(TypedDict):
     held: Amounts
     """What its replicas and tasks have reserved."""
     unplaced: Amounts
-    """What more nodes would let it start now. Work that its quota holds back does not count."""
+    """
+    Resources of the work that could start now if there were more nodes. Work that the quota
+    holds back does not count.
+    """
     unplaced_count: int
-    """Number of the tasks and replicas that ask for that."""
+    """Number of the tasks and replicas in `unplaced`."""
     waiting: int
     """Runs and services that wait for room or for quota."""
 

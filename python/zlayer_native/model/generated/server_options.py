@@ -63,7 +63,7 @@ class ServerLimits(TypedDict):
     connection_age_ms: NotRequired[int]
     """Age at which a worker is asked to connect again, milliseconds, ± 10 %. Default 1 h."""
     streams_max: NotRequired[int]
-    """Concurrent requests on a connection. Default 128: watches are some."""
+    """Concurrent requests on a connection. Default 128; each open watch counts as one."""
     message_bytes_max: NotRequired[int]
     """Bytes of one message. Default 256 KiB."""
     header_list_bytes_max: NotRequired[int]
@@ -150,8 +150,8 @@ class RaftOptions(TypedDict):
     """`host:port` of this server's HTTP API, for clients that another server redirects to it."""
     worker_addr: NotRequired[str]
     """
-    `host:port` at which workers reach this server; port 0 stands for the worker port's own.
-    The servers tell their workers of it. Empty: nobody is told.
+    `host:port` at which workers reach this server; port 0 means the worker port's own. The
+    servers announce it to their workers. If empty, it is not announced.
     """
     members: NotRequired[list[MemberOptions]]
     """
@@ -174,13 +174,13 @@ class StaticOptions(TypedDict):
     listen: str
     """`host:port` of the port for the other nodes."""
     name: str
-    """Name of this node, for people."""
+    """Name of this node, for display."""
     peers: list[StaticPeerOptions]
     """All nodes, this one included."""
     peers_hash: str
     """
     Hash of what the configuration says of all nodes. It tells the nodes that a change of the
-    list is under way.
+    list is in progress.
     """
     interval_ms: int
     """Time between two probes of a node, milliseconds."""
@@ -238,13 +238,13 @@ class ServerOptions(TypedDict):
     answers none.
     """
     name: NotRequired[str]
-    """Name of this server, for people. Empty keeps the recorded one."""
+    """Name of this server, for display. Empty keeps the recorded one."""
     commit: NotRequired[str]
     """Commit that this server's software was built from; empty if it is not known."""
     node_retention_ms: NotRequired[int]
     """Time after which the leader removes a worker that is gone, milliseconds; 0 for never."""
     feature_level_max: NotRequired[int]
     """
-    Highest feature level that it speaks, for tests of servers of several versions. Default:
-    that of this version.
+    Highest feature level that the server supports, for tests of servers of several versions.
+    Default: that of this version.
     """

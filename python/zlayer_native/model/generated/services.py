@@ -94,7 +94,7 @@ class RevivedRun(TypedDict):
 
 
 Intent: TypeAlias = Literal["run", "stop", "remove"]
-"""Whether a service is to run."""
+"""Whether a service should run."""
 
 
 Phase: TypeAlias = Literal["rolling", "done", "rolling_back", "rolled_back", "held"]
@@ -523,7 +523,7 @@ class JobVerbKill(TypedDict):
 
 
 class JobVerbCancelTasks(TypedDict):
-    """Cancel some tasks of a run; the others go on."""
+    """Cancel some tasks of a run; the others continue."""
 
     cancel_tasks: JobVerbCancelTasksFields
 
@@ -554,7 +554,7 @@ class Verdict(TypedDict):
     health: HealthState
     """The health, in one word."""
     reason: str
-    """Why, for people; may be empty if the health is `ok`."""
+    """Human-readable reason; may be empty if the health is `ok`."""
     alarm: bool
     """
     Whether it counts against the cluster's health, and so makes `zlayerd status --check`
@@ -573,7 +573,10 @@ JobVerb: TypeAlias = (
     | JobVerbRequeue
     | PlainJobVerb
 )
-"""What a person asks of a job. JSON form: `{"cancel": {"run": 3}}`, or `"trigger"`."""
+"""
+An operation that a user requests on a job. JSON form: `{"cancel": {"run": 3}}`, or
+`"trigger"`.
+"""
 
 
 ItemOfService: TypeAlias = ItemOfServiceService | ItemOfServiceReplica
@@ -774,18 +777,21 @@ class ItemChange(TypedDict):
 Verb: TypeAlias = (
     VerbApply | VerbScale | VerbScaleBy | VerbRollBack | VerbRebalance | VerbJob | PlainVerb
 )
-"""What a person asks of a service. JSON form: `{"scale": {"replicas": 3}}`, or `"restart"`."""
+"""
+An operation that a user requests on a service. JSON form: `{"scale": {"replicas": 3}}`,
+or `"restart"`.
+"""
 
 
 class Change(TypedDict):
-    """A change of a service that somebody asks for."""
+    """A request to change a service."""
 
     name: str
     """Name of the service."""
     verb: Verb
-    """What is asked."""
+    """The requested operation."""
     actor: NotRequired[str]
-    """Who asks, for the event; may be empty."""
+    """Name of the caller, for the event; may be empty."""
     dry_run: NotRequired[bool]
     """Change nothing, and say what would be changed."""
     if_revision: NotRequired[int | None]
@@ -798,7 +804,7 @@ class Change(TypedDict):
     token.
     """
     submission: NotRequired[Submission | None]
-    """The apply that the request belongs to. Of feature level 8."""
+    """The apply that the request belongs to. Requires feature level 8."""
     user: NotRequired[str | None]
     """The account of the actor's token, if it has one of its own."""
 

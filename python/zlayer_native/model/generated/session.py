@@ -13,7 +13,7 @@ class LogsAnswer(TypedDict):
     """Output of a replica, without its data. As JSON."""
 
     id: int
-    """Number of the request."""
+    """Id of the request."""
     fence: int
     """Fence of the replica."""
     next: int
@@ -21,7 +21,7 @@ class LogsAnswer(TypedDict):
     skipped: int
     """Bytes before the first record that are not kept any more."""
     ended: bool
-    """Nothing will follow."""
+    """Whether the log is complete: no more output will follow."""
     error: str
     """Why there is no output; empty if there is."""
     error_code: NotRequired[str]
@@ -29,11 +29,11 @@ class LogsAnswer(TypedDict):
     records: list[tuple[int, str, int]]
     """Time in Unix milliseconds, stream and length of each record."""
     tasks: NotRequired[list[int | None]]
-    """Of a job's lane: index of the task of each record."""
+    """For a job's lane: index of the task of each record."""
 
 
 class MachineOptions(TypedDict):
-    """Tells a worker from a copy of it."""
+    """Identifies a worker's machine, to tell the worker from a copy of it."""
 
     machine_id: str
     """Stays the same when the machine boots; may be empty."""
@@ -120,7 +120,7 @@ class DiskVolume(TypedDict):
     id: int
     """Id of the copy."""
     is_staged: NotRequired[bool]
-    """It was received by a move or an import, and has not been put to use."""
+    """The copy was received by a move or an import, and has not been put to use."""
     superseded_at: NotRequired[int | None]
     """If it is the source of a move: the slot's number of failed moves at that time."""
 
@@ -134,22 +134,25 @@ class Connected(TypedDict):
 
 
 class Disconnected(TypedDict):
-    """The server does not answer any more, or the connection is lost. Dialling goes on."""
+    """
+    The server does not answer any more, or the connection is lost. The session keeps
+    dialling.
+    """
 
     type: Literal["disconnected"]
     why: str
-    """Cause, for people."""
+    """Human-readable cause."""
 
 
 class RefusedSession(TypedDict):
     """
-    The cluster refuses this worker. A slow retry goes on, unless another process took the
-    session over.
+    The cluster refuses this worker. The session retries slowly, unless another process took
+    the session over.
     """
 
     type: Literal["refused"]
     why: str
-    """Cause, for people."""
+    """Human-readable cause."""
     removed: bool
     """The node is gone from the cluster: only a new enrolment helps."""
     superseded: bool
@@ -157,7 +160,7 @@ class RefusedSession(TypedDict):
 
 
 class ServersTold(TypedDict):
-    """The cluster told where its servers are; to be kept for the next start."""
+    """The cluster has sent the addresses of its servers. Store them for the next start."""
 
     type: Literal["servers"]
     servers: list[str]
@@ -169,7 +172,7 @@ class LogsAsked(TypedDict):
 
     type: Literal["logs"]
     id: int
-    """Number that the answer repeats."""
+    """Id of the request, to be repeated in the response."""
     service: str
     """Name of the service."""
     slot: int
@@ -181,7 +184,7 @@ class LogsAsked(TypedDict):
     since_ms: int
     """Only output from this time on, Unix milliseconds."""
     task: NotRequired[int]
-    """Of a job's lane: only the output of the task with this index."""
+    """For a job's lane: only the output of the task with this index."""
 
 
 class StreamAsked(TypedDict):
@@ -191,7 +194,7 @@ class StreamAsked(TypedDict):
     server: int
     """Id of the server at which the caller waits."""
     id: int
-    """Number under which it waits."""
+    """Id under which the caller waits."""
 
 
 class RenewalAsked(TypedDict):
@@ -199,7 +202,7 @@ class RenewalAsked(TypedDict):
 
     type: Literal["renewal"]
     within_ms: int
-    """It is to be renewed at a random time within this, milliseconds."""
+    """Renew the certificate at a random time within this many milliseconds."""
 
 
 class Assignments(TypedDict):
@@ -226,7 +229,7 @@ class StopDelay(TypedDict):
 ReportedState: TypeAlias = Literal[
     "fetching", "installing", "starting", "healthy", "unhealthy", "stopping", "ended"
 ]
-"""Where a replica is in its life."""
+"""Lifecycle state of a replica."""
 
 
 class Usage(TypedDict):
@@ -254,14 +257,14 @@ class DeviceGrant(TypedDict):
 
 
 class AssignedVolume(TypedDict):
-    """Which data a replica may start on."""
+    """The identity of the volume data that a replica may start on."""
 
     id: int
     """Id of the copy; 0 for whichever the worker has under its name."""
     made: bool
-    """If false, the worker makes it, and waits with the replica's start."""
+    """If false, the worker creates the volume, and delays the replica's start."""
     failed_moves: int
-    """A mark as superseded is void if its number is lower than this."""
+    """A "superseded" mark on the copy is void if its number is lower than this."""
 
 
 StopCause: TypeAlias = Literal[
@@ -359,8 +362,8 @@ class TaskRange(TypedDict):
     """Number of the attempt, from 1."""
     restarts: NotRequired[int]
     """
-    Number of times that each task was restarted without using a retry; absent if never. Of
-    feature level 7.
+    Number of times that each task was restarted without using a retry; absent if never.
+    Requires feature level 7.
     """
 
 
@@ -395,8 +398,8 @@ class SessionOptions(TypedDict):
     """
     learned: NotRequired[list[str]]
     """
-    As [`super::SessionEvent::Servers`] told in an earlier session: dialled besides `servers`.
-    One that can't be read is left out.
+    Servers from a [`super::SessionEvent::Servers`] of an earlier session, dialled in addition
+    to `servers`. Invalid addresses are skipped.
     """
     node_id: int
     """This worker's id, as in its certificate."""
@@ -411,7 +414,7 @@ class SessionOptions(TypedDict):
     version: str
     """Version of zlayer-native on this worker."""
     inventory: NotRequired[Inventory | None]
-    """What this worker has for replicas of services; none if it runs none."""
+    """The resources that this worker offers to replicas; none if it runs no replicas."""
     machine: NotRequired[MachineOptions | None]
     """Where this worker runs; without it, its session takes over from any other."""
     timing: NotRequired[SessionTiming]
@@ -493,7 +496,7 @@ class Lane(TypedDict):
     gang: GangMember | None
     """Its place in a gang."""
     kill: NotRequired[bool]
-    """Its task is killed at once, even if it is already stopping. Of feature level 7."""
+    """Its task is killed at once, even if it is already stopping. Requires feature level 7."""
 
 
 class ReplicaStatus(TypedDict):
@@ -502,11 +505,11 @@ class ReplicaStatus(TypedDict):
     fence: int
     """Fence of the replica."""
     state: ReportedState
-    """Where it is in its life."""
+    """Lifecycle state of the replica."""
     restarts: NotRequired[int]
-    """How often it was started again."""
+    """Number of restarts."""
     detail: NotRequired[str]
-    """What people should know, such as `exit code 1`."""
+    """Human-readable detail, such as `exit code 1`."""
     cause: NotRequired[ReplicaCause | None]
     """
     What is to blame for the trouble that `detail` describes; absent if the worker does not
@@ -563,11 +566,11 @@ class NewReplica(TypedDict):
     """
     gang_devices: NotRequired[list[DeviceGrant]]
     """
-    Of a gang's member: the devices of the other members on this node, in order of their
+    For a gang's member: the devices of the other members on this node, in order of their
     ranks.
     """
     lane: NotRequired[Lane]
-    """Present if it belongs to a job."""
+    """Present if the replica belongs to a job."""
     volumes: NotRequired[dict[str, AssignedVolume]]
     """The identities of its named volumes, by name; absent while they have none."""
 
@@ -585,7 +588,10 @@ class NodeReport(TypedDict):
     revision: NotRequired[int]
     """Revision of the assignments that the worker has carried out."""
     replicas: NotRequired[list[ReplicaStatus]]
-    """What it runs. What is assigned at `revision` or before and not listed has ended."""
+    """
+    The worker's replicas. A replica that was assigned at `revision` or earlier and is not
+    listed has ended.
+    """
     draining: NotRequired[bool]
     """The worker wants to stop: what it runs is moved to others."""
     daemon_silent: NotRequired[bool]
@@ -616,7 +622,7 @@ class NodeReport(TypedDict):
 
 
 class Plan(TypedDict):
-    """What a worker does next, for its owner. All stops go before any start."""
+    """The next actions of a worker, for the session's owner. All stops precede any start."""
 
     revision: int
     """Revision of the assignments that the plan is for."""
@@ -625,16 +631,13 @@ class Plan(TypedDict):
     start: list[NewReplica]
     """Replicas to start, in order of their fences."""
     assigned: list[int]
-    """
-    Fences of all replicas that are assigned: what has ended and is none of them can be
-    forgotten.
-    """
+    """Fences of all assigned replicas. Any other replica that has ended can be forgotten."""
     address: NotRequired[str]
     """The present IP address of this node, if it is known."""
     lanes: NotRequired[list[AssignedLane]]
     """The tasks of all assigned replicas of jobs."""
     stop_causes: NotRequired[list[CausedStop]]
-    """Why they are stopped, as far as the cluster says."""
+    """Why the replicas are stopped, where the cluster gives a cause."""
     stop_delays: NotRequired[list[StopDelay]]
     """
     Running replicas that have to be out of the endpoints for some time before their stop

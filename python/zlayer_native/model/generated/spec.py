@@ -64,7 +64,7 @@ class Image(TypedDict):
     """The reference, as it was written."""
     digests: dict[str, str]
     """
-    What its tag stood for: `sha256:…` by architecture. May be empty if the reference has a
+    What the tag resolved to: `sha256:…` by architecture. May be empty if the reference has a
     digest.
     """
     secret: NotRequired[str | None]
@@ -77,21 +77,24 @@ class Image(TypedDict):
 
 
 class VersionNote(TypedDict):
-    """Why a version was made, and from what. Another note alone makes no new version."""
+    """
+    Why a version was made, and from what. Changing only the note does not create a new
+    version.
+    """
 
     message: NotRequired[str]
-    """One line for people; may be empty."""
+    """A one-line description; may be empty."""
     commit: NotRequired[str]
-    """The git commit of its file, with `-dirty` if there were changes beside it; may be empty."""
+    """The git commit of its file, with `-dirty` if there were uncommitted changes; may be empty."""
     application: NotRequired[str]
     """
-    Only in a request: the application for whose release the declaration is checked. Of
+    Only in a request: the application for whose release the declaration is checked. Requires
     feature level 6.
     """
     source: NotRequired[str]
     """
-    Only in a request: `FOLDER/FILE`, which stands for the file that declares the service. Of
-    feature level 6.
+    Only in a request: `FOLDER/FILE`, which stands for the file that declares the service.
+    Requires feature level 6.
     """
 
 
@@ -124,11 +127,11 @@ class Volume(TypedDict):
     read_only: NotRequired[bool]
     """A container may not write to it."""
     seed: NotRequired[bool]
-    """When it is made, it gets the files that the image has at that path."""
+    """Whether a new volume is filled with the files that the image has at that path."""
     shared: NotRequired[bool]
     """
-    It is one folder of the project, for all services and jobs that name it. Of feature level
-    6.
+    It is one folder of the project, for all services and jobs that name it. Requires feature
+    level 6.
     """
 
 
@@ -148,7 +151,7 @@ PlainRun: TypeAlias = Literal["attached"]
 
 
 RestartOn: TypeAlias = Literal["always", "failure", "never"]
-"""After which ends a replica is started again on its node."""
+"""Which exits cause a replica to be restarted on its node."""
 
 
 class DeviceDemand(TypedDict):
@@ -178,7 +181,7 @@ Order: TypeAlias = Literal["start_first", "stop_first"]
 
 
 OnFailure: TypeAlias = Literal["rollback", "hold"]
-"""What follows after too many failures."""
+"""What happens after too many failures."""
 
 
 class ReplicaFileContent(TypedDict):
@@ -216,7 +219,7 @@ class PublishedPort(TypedDict):
     address: NotRequired[str | None]
     """The node's IPv4 address at which it is open; absent for all."""
     udp: NotRequired[bool]
-    """It is for UDP instead of TCP."""
+    """Whether the port is UDP instead of TCP."""
 
 
 class RequirementsFile(TypedDict):
@@ -263,7 +266,7 @@ class ProbeTcpFields(TypedDict):
 
 
 Scheme: TypeAlias = Literal["tcp", "http", "https"]
-"""What a [`Probe::Endpoint`] speaks."""
+"""The protocol of a [`Probe::Endpoint`]."""
 
 
 Run: TypeAlias = RunExec | RunPython | PlainRun
@@ -274,7 +277,7 @@ class Restart(TypedDict):
     """When a replica that has exited is restarted on its node."""
 
     on: NotRequired[RestartOn]
-    """After which ends."""
+    """Which exits cause a restart."""
     delay_ms: NotRequired[int]
     """Time before the first restart, milliseconds."""
     factor_thousandths: NotRequired[int]
@@ -284,7 +287,7 @@ class Restart(TypedDict):
     jitter_thousandths: NotRequired[int]
     """Share by which a delay varies, thousandths."""
     reset_after_ms: NotRequired[int]
-    """Length of a run that starts the delays over, milliseconds."""
+    """Run time after which the restart delay is reset, in milliseconds."""
     give_up_after: NotRequired[int | None]
     """Restarts in a row without a good run after which the replica has failed; none for never."""
 
@@ -314,13 +317,13 @@ class Demand(TypedDict):
     are a zone together.
     """
     max_per_node: NotRequired[int]
-    """Most replicas of the service on one node; 0 for any number."""
+    """Maximum number of replicas of the service on one node; 0 for any number."""
     max_per_zone: NotRequired[int]
-    """Most replicas of the service in one zone; 0 for any number."""
+    """Maximum number of replicas of the service in one zone; 0 for any number."""
     attached: NotRequired[str]
     """
-    Name of the service if programs of the nodes run it themselves; else empty. The service's
-    record fills it in.
+    Name of the service if it is attached, that is, run by the programs that embed the
+    workers; else empty. The service's record fills it in.
     """
     exclude: NotRequired[list[int]]
     """Ids of the nodes that it is never placed on."""
@@ -346,11 +349,14 @@ class UpdatePolicy(TypedDict):
     milliseconds.
     """
     healthy_within_ms: NotRequired[int]
-    """Time from a slot's begin until its new replica is healthy, milliseconds."""
+    """
+    Time within which a slot's new replica must become healthy, counted from the start of the
+    slot's update, in milliseconds.
+    """
     max_failures: NotRequired[int]
     """Failures that are tolerated."""
     on_failure: NotRequired[OnFailure]
-    """What follows when there are more."""
+    """What happens when there are more than `max_failures` failures."""
     stop_within_ms: NotRequired[int]
     """Time that a replica has to stop before it is killed, milliseconds."""
     unready_first_ms: NotRequired[int]
@@ -371,7 +377,7 @@ class Network(TypedDict):
     ports: NotRequired[list[PortDemand]]
     """The named ports in its namespace. They replace `place.ports`, which are ports of the node."""
     publish: NotRequired[list[PublishedPort]]
-    """Ports of its nodes that lead to it."""
+    """Node ports that are forwarded to the service."""
 
 
 Requirements: TypeAlias = RequirementsFile | RequirementsList
@@ -411,20 +417,20 @@ class ProbeHttp(TypedDict):
 
 
 class ProbeTcp(TypedDict):
-    """A connection."""
+    """A TCP connection attempt."""
 
     tcp: ProbeTcpFields
 
 
 class ProbeEndpointFields(TypedDict):
     scheme: Scheme
-    """What is spoken."""
+    """The protocol."""
     port: str
     """Name of the port."""
     path: str
     """Path, from the `/` on; empty for TCP."""
     address: NotRequired[str | None]
-    """None: where the port is listened on."""
+    """Address to probe; none for the address on which the port listens."""
 
 
 class JobSpec(TypedDict):
@@ -434,23 +440,23 @@ class JobSpec(TypedDict):
     """Tasks of each run."""
     parallel: NotRequired[int]
     """
-    Most tasks at a time. 0: as many as fit, or one for each core of the fleet if a task asks
-    for no resources.
+    Maximum number of concurrent tasks. 0: as many as fit, or one for each core of the fleet
+    if a task asks for no resources.
     """
     retries: NotRequired[int]
-    """How often a task that failed is tried again. A lost node does not count."""
+    """Number of retries for a failed task. Losing a node does not use a retry."""
     timeout_ms: NotRequired[int | None]
     """Time after which an attempt is stopped and has failed, milliseconds; none for no limit."""
     priority: NotRequired[int]
-    """Runs with a higher priority get room first."""
+    """Runs with a higher priority get resources first."""
     gang: NotRequired[bool]
     """All tasks start together or not at all, and start again together if one fails."""
     schedule: NotRequired[Schedule | None]
-    """When it runs by itself; none if it runs once when it is applied."""
+    """The job's schedule; none if it runs once, when it is applied."""
     keep_runs: NotRequired[int]
     """
-    Finished runs that are kept. As many failed runs are kept, however many others have
-    followed them.
+    Number of finished runs to keep. The same number of failed runs is kept, however many
+    other runs follow them.
     """
     keep_for_ms: NotRequired[int]
     """
@@ -468,7 +474,7 @@ class JobSpec(TypedDict):
     """A stored file with one line for each task, which gets it as `TASK_INPUT`."""
     interactive: NotRequired[bool]
     """
-    The one task is started once a caller has attached to it, and has that caller's input and
+    The job's single task starts when a caller attaches, and uses that caller's input and
     output.
     """
     keep_results_for_ms: NotRequired[int | None]
@@ -479,21 +485,21 @@ class JobSpec(TypedDict):
     """
     needs_end: NotRequired[dict[str, NeededEnd]]
     """
-    The jobs among its `needs` whose run does not have to succeed, and how that has to end
+    Jobs in `needs` whose run does not have to succeed, each with the outcome that is required
     instead.
     """
     needs_tasks: NotRequired[dict[str, list[list[int]]]]
     """
-    The jobs among its `needs` of which it waits only for some tasks: ranges, each with its
-    first and last index. Workers do not get it.
+    Jobs in `needs` for which only some tasks are awaited, as ranges of first and last index.
+    Not sent to workers.
     """
     only: NotRequired[Only | None]
     """
-    Run only these tasks, and take the results of the others from the newest run. It is part
-    of a request, and of no version.
+    Run only these tasks, and take the results of the others from the newest run. This is set
+    per request, and is not stored in the version.
     """
     outputs: NotRequired[list[str]]
-    """Files that are kept of each task: paths or patterns, relative to where it starts."""
+    """Files to keep from each task: paths or patterns, relative to the task's working directory."""
     preemptible: NotRequired[bool]
     """Its tasks may be stopped, and started again later, to make room for a higher priority."""
     requeue_on: NotRequired[list[int]]
@@ -518,14 +524,14 @@ class ProbeEndpoint(TypedDict):
 
 
 Probe: TypeAlias = ProbeHttp | ProbeTcp | ProbeExec | ProbeEndpoint
-"""What a replica is asked. Ports are named as in [`crate::resources::PortDemand`]."""
+"""A health probe. Ports are named as in [`crate::resources::PortDemand`]."""
 
 
 class Health(TypedDict):
-    """How the health of a replica is found out."""
+    """How a replica's health is checked."""
 
     probe: Probe
-    """What is asked."""
+    """The probe to run."""
     every_ms: NotRequired[int]
     """Time between the starts of two probes, milliseconds."""
     timeout_ms: NotRequired[int]
@@ -540,14 +546,14 @@ class Health(TypedDict):
 
 class Spec(TypedDict):
     """
-    What a service is: one version of it.
+    The specification of one version of a service.
 
     A new key, here or in a nested type, needs a feature level:
     [`crate::feature_level::spec_levels`] has the steps.
     """
 
     kind: NotRequired[ServiceKind]
-    """Which replicas there are."""
+    """Whether this is a replicated service, a per-node service or a job."""
     singleton: NotRequired[bool]
     """Two replicas of it may never run at once."""
     run: Run
@@ -563,7 +569,7 @@ class Spec(TypedDict):
     limit: NotRequired[Limit]
     """Whether the resources that are granted are limits."""
     health: NotRequired[Health | None]
-    """How the health of a replica is found out; none: one that runs is healthy."""
+    """How a replica's health is checked; without a check, a running replica is healthy."""
     restart: NotRequired[Restart]
     """When a replica is started again on its node."""
     stop_signal: NotRequired[int]
@@ -601,7 +607,10 @@ class Spec(TypedDict):
     image: NotRequired[Image | None]
     """The image that a replica runs in."""
     init: NotRequired[bool]
-    """Process 1 of an image's container is the worker's own. If false, it is the program."""
+    """
+    Whether the worker's own init runs as process 1 in an image's container. If false, the
+    program does.
+    """
     job: NotRequired[JobSpec | None]
     """
     Tasks, retries and schedule of a job. It implies the kind `job`, and that kind implies the
@@ -619,7 +628,7 @@ class Spec(TypedDict):
     The leader sets it.
     """
     pids: NotRequired[int | None]
-    """Most processes and threads of a replica; none for no limit."""
+    """Maximum number of processes and threads of a replica; none for no limit."""
     project: NotRequired[str]
     """Name of its project; empty in `default`. The leader sets it."""
     reachable_route: NotRequired[bool]

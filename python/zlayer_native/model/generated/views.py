@@ -46,14 +46,14 @@ class MemberAccess(TypedDict):
 
 
 class CaWaiting(TypedDict):
-    """Who keeps a rotation from its next stage."""
+    """What blocks a CA rotation from advancing to its next stage."""
 
     servers: list[int]
-    """Servers that have not taken this stage."""
+    """Servers that have not applied this stage."""
     nodes: list[int]
-    """Nodes and clients that have not come with a certificate of this stage."""
+    """Nodes and clients that have not connected with a certificate of this stage."""
     tokens: list[str]
-    """Tokens that admit machines, and name the old CA alone."""
+    """Enrolment tokens that still name only the old CA."""
 
 
 NodeState: TypeAlias = Literal["Ready", "Suspect", "Unreachable", "Draining", "Left"]
@@ -231,7 +231,7 @@ class Value(TypedDict):
     changed_ms: int
     """When the value was put."""
     binding: NotRequired[Binding]
-    """The value is deleted when this ends."""
+    """The lease or lock whose end deletes the value."""
 
 
 ServerRole: TypeAlias = Literal["leader", "follower", "candidate", "learner", "stopped"]
@@ -470,7 +470,7 @@ class EventsQuery(TypedDict):
     before: NotRequired[int | None]
     """Only revisions below this, and of those the newest; `None`: the oldest of all."""
     limit: int
-    """Events at most."""
+    """Maximum number of events."""
     classes: NotRequired[list[EventClass]]
     """Only these classes; empty: all."""
     project: NotRequired[str | None]
