@@ -24,7 +24,7 @@ impl RunRecord {
         }
     }
 
-    /// Whether the run has any state left by cancelling or requeueing individual tasks.
+    /// Whether the run has any state left by cancelling or requeuing individual tasks.
     pub(crate) fn has_task_marks(&self) -> bool {
         !self.cancelled.is_empty()
             || !self.requeued.is_empty()
