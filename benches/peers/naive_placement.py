@@ -1,9 +1,9 @@
 """Placement in plain Python, which looks at every node for each replica, beside the core's.
 
-The rules are those of `rust/zlayer-scheduler/src/placement/tests/reference.rs`, with sums kept
-for each node, and `tests/contract/test_placement.py` holds them to the core's grants. The benchmark places
-the first `--replicas` of the 100,000 replicas of each shape of `zlayerd bench placement`, which
-places all of them, on equal fleets; so the times are compared for each replica.
+The rules are those of `rust/zlayer-scheduler/src/placement/tests/reference.rs`, with sums kept for
+each node, and `tests/contract/test_placement.py` holds them to the core's grants. The benchmark
+places the first `--replicas` of the 100,000 replicas of each shape of `zlayerd bench placement`,
+which places all of them, on equal fleets; so the times are compared for each replica.
 """
 
 from __future__ import annotations
