@@ -255,13 +255,15 @@ impl Planner {
             return memory.failures.record_collision(node, now);
         }
         // A node is tried again only when no other one is left.
-        let is_everywhere = memory.failures.has_failed(node)
-            && service.replicas().all(|(_, other)| {
-                other.version != service.rollout.target() || view.ended.contains(&other.fence)
-            });
+        let has_failed_everywhere = || {
+            memory.failures.has_failed(node)
+                && service.replicas().all(|(_, other)| {
+                    other.version != service.rollout.target() || view.ended.contains(&other.fence)
+                })
+        };
         let former = service.rollout.former().and_then(|former| service.spec(former).ok());
         let is_open = |status| may_be_versions(status, former.map(|spec| &spec.place));
-        if is_everywhere && statuses.get(&fence).is_some_and(is_open) {
+        if statuses.get(&fence).is_some_and(is_open) && has_failed_everywhere() {
             view.causes.remove(&fence);
         }
         if service.job.is_some() && !view.causes.contains_key(&fence) {
