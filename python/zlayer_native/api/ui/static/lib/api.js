@@ -51,7 +51,6 @@ export async function send(path, { method = "GET", query, body, signal, accept =
   throw problem;
 }
 
-/** Send a request, and return its JSON response. */
 export async function request(path, { signal, ...options } = {}) {
   const timeout = new AbortController();
   const abort = () => timeout.abort();
@@ -101,7 +100,7 @@ export function sleep(ms, signal) {
   });
 }
 
-/** A server sends an update at least every two seconds, so a longer silence means a dead connection. */
+/** A server sends an update at least every two seconds. */
 const SILENCE_MS = 6000;
 const RETRY_MS = 1000;
 

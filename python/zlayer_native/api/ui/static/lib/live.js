@@ -25,7 +25,7 @@ export const isPaused = new Store(false);
 const channel = new BroadcastChannel(NAME);
 /** The state according to the stream. The stores follow it unless the page is paused. */
 let told = null;
-/** All origins seen so far. They accumulate, because a server's list omits that server. */
+/** All origins seen: a server's list omits that server. */
 let origins = [];
 /** Aborts this tab's reading, or its wait for the lock. Null while hidden or signed out. */
 let part = null;

@@ -85,7 +85,7 @@ function readable(line) {
   try {
     end = JSON.parse(line.slice(ENDED.length));
   } catch {
-    return line; // The line was truncated.
+    return line; // Truncated.
   }
   if (typeof end?.reason !== "string" || typeof end.ran_ms !== "number") return line;
   return `ended after ${end.ran_ms < 1000 ? `${end.ran_ms} ms` : duration(end.ran_ms)}: ${why(end)}`;

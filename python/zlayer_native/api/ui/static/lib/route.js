@@ -64,7 +64,7 @@ export function go(href) {
   location.assign(href);
 }
 
-/** Navigate without adding an entry to the browser's history. */
+/** Navigate without a history entry. */
 export function replace(href) {
   history.replaceState(null, "", href);
   route.set(current());

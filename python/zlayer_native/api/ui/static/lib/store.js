@@ -2,7 +2,7 @@
 
 import { useLayoutEffect, useState } from "./view.js";
 
-/** A value that notifies its listeners when it changes. */
+/** An observable value. */
 export class Store {
   #listeners = new Set();
 

@@ -7,7 +7,7 @@ import { html, useEffect, useState } from "../lib/view.js";
 import { canOperateCluster } from "../parts/action.js";
 import { Notice } from "../parts/basics.js";
 
-/** Maximum number of replicas that the preview of a drain lists. */
+/** Maximum replicas in a drain's preview. */
 const NAMED_MAX = 8;
 
 /** Return an action that sends `body(values)` by PUT to `part` of each node, and stops at the first failure. */

@@ -74,7 +74,7 @@ const FINDING_COLUMNS = [
   { name: "Why", kind: "text", cell: (finding) => html`<${Reason} of=${finding} />` },
 ];
 
-/** The problems and the changes in progress; nothing if there are none. */
+/** Problems and changes in progress. */
 function Attention() {
   const { findings = [], omitted } = summary.value.health ?? {};
   if (!findings.length) return null;

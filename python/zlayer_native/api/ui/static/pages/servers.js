@@ -1,4 +1,4 @@
-// The servers: which one leads, which ones lag, and in mode static which ones reach each other.
+// The servers: leader, lag, and reachability in mode static.
 
 import { request } from "../lib/api.js";
 import { bytes, capital, command, counted, micros, number } from "../lib/format.js";

@@ -15,7 +15,7 @@ import { serviceActions } from "./service_actions.js";
 import { RolloutTab, VersionsTab, rolloutParts } from "./service_versions.js";
 import { WhyTab, failingCount } from "./service_why.js";
 
-/** Maximum number of replicas whose output the API merges. */
+/** Maximum replicas whose output the API merges. */
 const LOG_REPLICAS_MAX = 100;
 /** Minutes of output to show at first, keyed by the CLI's spelling. */
 const PERIODS = new Map([["1m", 1], ["15m", 15], ["1h", 60], ["24h", 1440], ["all", 0]]);

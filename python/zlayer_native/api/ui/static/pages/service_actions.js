@@ -1,4 +1,4 @@
-// The actions on a service.
+// Service actions.
 
 import { path, request } from "../lib/api.js";
 import { capital, command, counted } from "../lib/format.js";

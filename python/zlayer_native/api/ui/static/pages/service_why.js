@@ -16,7 +16,7 @@ const isFailing = ({ state, detail }) => detail && ["unhealthy", "failed", "star
 
 const FAILING = ["failed", "unhealthy"];
 
-/** Return how many replicas are failing in the whole service, not only on this page. */
+/** Count the failing replicas on all pages. */
 export const failingCount = ({ counts }) => FAILING.reduce((sum, state) => sum + (counts[state] ?? 0), 0);
 
 /** Each reason with its number of nodes. With `hasLinks`, a reason links to its nodes. */
