@@ -149,10 +149,9 @@ def test_endpoints_are_marked_stale_while_a_new_leader_waits_for_a_worker(cluste
         server for server in cluster.others(follower) if server is not cluster.leader()
     )
     assert "stale" not in follower.get(path)
-    worker = cluster.started_workers["w1"]
-    worker.pause()
+    # A server passes the reports of its connected workers to a new leader, also of paused ones.
+    cluster.started_workers["w1"].kill()
     cluster.lead(successor)
     document = follower.get(path)
-    worker.resume()
     assert (document["stale"], len(document["items"])) == (True, 1)
     eventually(lambda: "stale" not in follower.get(path), within=PATIENCE, what="it has caught up")
