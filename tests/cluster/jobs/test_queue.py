@@ -106,7 +106,7 @@ def test_a_project_sees_its_own_entries_and_only_demand_within_a_quota_counts(
             3,
         )
         assert (wide.command, wide.nodes) == ("sh -c exec sleep 3600", ("gpu1",))
-        assert "held by job wide and project red" in wide.reason
+        assert "held by other tasks of this job and project red" in wide.reason
         (capped,) = red.queue(waiting=True)
         assert capped.reason.endswith("quota of project red: gpu: wants 1, 1 of 1 in use")
         assert [one.project for one in red.accounting()] == ["red"]

@@ -91,6 +91,8 @@ impl FleetState {
             let mut named: Vec<_> = named
                 .map(|((name, kind), _)| match *kind {
                     "project" => format!("project {name}"),
+                    "job" if is_own(wanted, name) => "other tasks of this job".to_owned(),
+                    _ if is_own(wanted, name) => "another replica of this service".to_owned(),
                     _ => format!("{kind} {}", shown(wanted, name)),
                 })
                 .collect();
@@ -184,6 +186,9 @@ impl FleetState {
             self.ahead_of(wanted, &misses).filter(|_| !never_fits).map(
                 |name| match foreign_project(wanted, name) {
                     Some(project) => format!("project {project} is ahead in the queue"),
+                    None if is_own(wanted, name) => {
+                        "another run of this job is ahead in the queue".to_owned()
+                    }
                     None => format!("{} is ahead in the queue", shown(wanted, name)),
                 },
             );
@@ -256,6 +261,11 @@ impl FleetState {
             if placed > 0 { format!("{placed} would fit; for the next, ") } else { String::new() };
         Ok((start, misses))
     }
+}
+
+/// Whether a name is that of the service or job that wants room.
+fn is_own(wanted: &Wanted<'_>, name: &str) -> bool {
+    wanted.service.name == name
 }
 
 /// Return the project of a service or job whose name the readers of this reason may not see.

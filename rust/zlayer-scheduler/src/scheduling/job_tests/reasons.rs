@@ -73,6 +73,18 @@ fn a_node_that_could_take_it_is_named_before_those_that_it_fills_itself() {
 }
 
 #[test]
+fn a_service_is_not_named_as_its_own_rival() {
+    let mut rig = named(&[1]);
+    let mut spec = service(0);
+    spec.place.ports = vec![PortDemand { name: "http".into(), port: 80 }];
+    rig.ask("web", ServiceVerb::Apply { replicas: Some(2), spec: Box::new(spec) }).unwrap();
+    rig.pass(100);
+    let reason = shortage(&rig, "web");
+    let expected = "port 80 is in use, held by another replica of this service";
+    assert!(reason.ends_with(expected), "{reason}");
+}
+
+#[test]
 fn a_pinned_slot_names_its_own_node() {
     let mut rig = named(&[1, 1]);
     let mut spec = service(1);
