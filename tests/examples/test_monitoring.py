@@ -63,7 +63,7 @@ def test_the_panels_that_the_guide_names_are_there() -> None:
     assert set(names) <= titles
 
 
-def test_the_rules_do_what_they_say() -> None:
+def test_the_alert_rules_pass_promtools_checks_and_tests() -> None:
     require(promtool="prometheus")
     for verb, file in (("check", RULES), ("test", Path(__file__).with_name("alerts_test.yml"))):
         done = subprocess.run(

@@ -46,7 +46,7 @@ def test_the_cells_work_in_their_order(
     assert seen["notebook/run"].isdigit()
 
 
-def test_plain_code_works_in_a_cell(
+def test_the_blocking_api_works_in_a_cell(
     notebook: Kernel, settings: Callable[[str], dict[str, object]]
 ) -> None:
     """Although a loop runs in the thread that calls."""

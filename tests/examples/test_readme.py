@@ -76,7 +76,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     end_guards(tmp_path)
 
 
-def test_the_core_prints_what_the_comments_say(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_core_example_prints_what_its_comments_say(capsys: pytest.CaptureFixture[str]) -> None:
     expected = re.findall(r"print\(.*\)  # (.*)", CORE)
     assert expected
     asyncio.run(run_cell(CORE, {"zl": zl}))
@@ -91,7 +91,7 @@ def test_a_worker_holds_a_lock(running: Cluster) -> None:
     assert len(fences) == 1
 
 
-async def test_a_client_sees_what_there_is_and_what_changes(running: Cluster) -> None:
+async def test_a_client_watch_yields_existing_values_and_then_changes(running: Cluster) -> None:
     token = running.token(args=["--role", "client", "--allow", "kv:r:conf/"])
     running.cli("kv", "put", "conf/rate", "1")
     printed = Printed()
@@ -122,7 +122,9 @@ async def others(folder: Path) -> AsyncIterator[list[zl.Cluster]]:
         yield found
 
 
-async def test_processes_agree_and_run_services(others: list[zl.Cluster], folder: Path) -> None:
+async def test_embedded_nodes_share_values_and_run_services(
+    others: list[zl.Cluster], folder: Path
+) -> None:
     second = others[0]
     (web,) = (
         command.printed

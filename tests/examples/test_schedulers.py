@@ -58,7 +58,9 @@ def _runs(process: Process) -> int:
     return process.text().count("done")
 
 
-def test_one_process_runs_the_jobs_and_another_follows_it(fleet: list[Process]) -> None:
+def test_one_process_runs_the_jobs_and_another_takes_over_when_it_stops(
+    fleet: list[Process],
+) -> None:
     waiting = list(fleet)
     for _ in range(2):
 

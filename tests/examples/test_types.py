@@ -89,7 +89,7 @@ def check_reported(program: Path, numbers: set[int], output: str) -> None:
     assert [lines[number - 1] for number in sorted(numbers)] == wrong, output
 
 
-def test_mypy(program: Path):
+def test_mypy_accepts_the_manuals_code_and_reports_planted_mistakes(program: Path):
     # In the repository, so that it has the strict settings and the cache of `make lint`.
     command = [sys.executable, "-m", "mypy", str(program)]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
@@ -97,7 +97,7 @@ def test_mypy(program: Path):
     check_reported(program, numbers, done.stdout + done.stderr)
 
 
-def test_pyright(program: Path):
+def test_pyright_accepts_the_manuals_code_and_reports_planted_mistakes(program: Path):
     require(node="nodejs")
     package = importlib.util.find_spec("pyright")
     assert package is not None, "`make test-setup` installs it"

@@ -59,7 +59,7 @@ def copy_of(fleet: Fleet, original: NspawnMachine) -> NspawnMachine:
 
 
 @on_each_network
-def test_all_is_well_after_the_set_up(fleet: Fleet):
+def test_the_cluster_is_healthy_after_setup(fleet: Fleet):
     with fleet.changing(*fleet.servers, *fleet.workers):
         assert len({fleet.server_id(server) for server in fleet.servers}) == 3
         shown = fleet.servers[2].sh("zlayerd run --node w2 -- printenv REPLICA_ADDRESS")

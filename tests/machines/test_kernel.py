@@ -26,7 +26,7 @@ def _qemu() -> None:
     require(by="test-kernel-setup", ssh="openssh-client", **commands)
 
 
-def test_node_sees_its_hard_limit_and_doctor_misses_the_unit_for_it(tmp_path: Path):
+def test_nodejs_sees_its_hard_memory_limit_and_doctor_reports_a_missing_guard_unit(tmp_path: Path):
     with guests(tmp_path, new_wheel(), "debian-13") as (guest,):
         operator = set_up_server(guest)
         set_up_worker(guest, guest)

@@ -95,6 +95,6 @@ def test_doctor_finds_nothing_on_a_fresh_machine(site: Site, system: str):
 
 
 @pytest.mark.parametrize("defect", DEFECTS)
-def test_doctor_names_a_defect_and_its_advice_mends_it(site: Site, defect: str):
+def test_doctor_names_a_defect_and_its_advice_fixes_it(site: Site, defect: str):
     check_named_and_mended(site.machines["debian-13"], DEFECTS[defect])
     site.operator.wait_ready("debian-13")

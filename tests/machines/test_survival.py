@@ -1,4 +1,4 @@
-"""Restarts, reboots and an upgrade lose nothing, and all comes back by itself."""
+"""Restarts, reboots and an upgrade lose nothing, and everything recovers by itself."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def test_a_restart_of_the_daemons_leaves_the_programs_running(
     assert (workload.database_start(), workload.task_log()) == before
 
 
-def test_a_reboot_lets_the_task_save_and_go_on(machine: tuple[NspawnMachine, Workload]):
+def test_a_reboot_lets_the_task_save_and_resume(machine: tuple[NspawnMachine, Workload]):
     check_reboot(*machine)
 
 

@@ -13,7 +13,7 @@ from tests.machines.lan import lan
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 
 
-def test_the_database_runs_on_and_a_second_setup_brings_the_new_units(tmp_path: Path):
+def test_the_database_keeps_running_and_a_second_setup_installs_the_new_units(tmp_path: Path):
     released, wheel = old_wheel(), new_wheel()  # Building a release needs the host's network.
     with lan(tmp_path) as network:
         fleet = Fleet(network, wheel=released)

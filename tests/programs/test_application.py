@@ -52,7 +52,7 @@ def shop(root: Path) -> Iterator[Shop]:
 @pytest.mark.cluster
 @pytest.mark.slow
 @pytest.mark.timeout(2400)
-def test_the_tutorial(shop: Shop) -> None:
+def test_the_tutorial_works_under_load_and_faults(shop: Shop) -> None:
     _deploy(shop)
     assert shop.open_ports(443, 5432, 8000) == {443}
     untouched = shop.processes("postgres", "traefik")

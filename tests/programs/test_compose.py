@@ -33,7 +33,7 @@ def zlayerd(
     return Zlayerd(monkeypatch, capsys, ["hush"])
 
 
-def test_the_sample_gives_what_its_recording_gives(zlayerd: Zlayerd):
+def test_importing_the_sample_gives_the_recorded_output(zlayerd: Zlayerd):
     done = zlayerd("import", "compose.yaml", "--out", "app.yaml", "--secrets", "passwords")
     assert Path("app.yaml").read_text() == (SAMPLE / "imported.txt").read_text()
     assert "  shop-mail-token: the variable MAIL_TOKEN (no value here)" in done.err
@@ -78,7 +78,9 @@ def test_private_networks_publish_what_compose_does(zlayerd: Zlayerd):
     assert "extra_hosts" not in done.err
 
 
-def test_skopeo_reads_the_check_of_an_image(request: pytest.FixtureRequest, tmp_path: Path):
+def test_import_reads_an_images_health_check_with_skopeo(
+    request: pytest.FixtureRequest, tmp_path: Path
+):
     require(by="test-programs-setup", **{name: name for name in ("skopeo", "docker-registry")})
     whole_path = os.environ["PATH"]
     with Registry(tmp_path, free_port()).running() as registry:
@@ -119,7 +121,7 @@ def test_a_variable_in_a_key_with_fixed_values_changes_nothing_else(zlayerd: Zla
         ("{image: 'a:${TOKEN}'}", "TOKEN=hush", "image has the variable TOKEN"),
     ],
 )
-def test_an_error_has_its_place_and_no_value(
+def test_an_error_names_its_location_and_leaks_no_value(
     zlayerd: Zlayerd, service: str, variables: str, message: str
 ):
     Path("bad.yaml").write_text(f"services: {{a: {service}}}")

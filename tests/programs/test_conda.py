@@ -23,12 +23,12 @@ def _installed() -> None:
     assert PYTHON.exists(), "`make test-conda-setup` installs it"
 
 
-def test_it_has_all_that_the_package_expects_of_every_build():
+def test_condas_python_has_every_standard_library_feature_that_the_package_needs():
     program = "\n".join([f"import {', '.join(EVERYWHERE)}", *sorted(ALLOWED)])
     subprocess.run([PYTHON, "-c", program], check=True)
 
 
-def test_the_research_tutorial_and_a_job_with_requirements(tmp_path: Path):
+def test_the_research_tutorial_and_a_job_with_requirements_work(tmp_path: Path):
     page = blocks((ROOT / "docs/tutorials/research.md").read_text())
     with Shell(tmp_path) as shell:
         program = f'#!/bin/sh\nexec {PYTHON} -m zlayer_native.cli "$@"\n'

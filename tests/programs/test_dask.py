@@ -96,7 +96,7 @@ def test_the_guide_runs_and_a_killed_kernel_leaves_nothing(notebook, api):
     eventually(lambda: not left(api), within=WAIT, what="the jobs and the key are gone")
 
 
-def test_workers_follow_the_load_and_all_ends_without_its_caller(notebook, api):
+def test_workers_scale_with_the_load_and_the_cluster_ends_when_its_caller_is_gone(notebook, api):
     notebook(f"cluster = ZlayerCluster({INSTALLED}, abandon_after=15)")
     notebook("cluster.adapt(maximum=1, interval='200ms'); client = cluster.get_client()")
     assert notebook("print(client.submit(abs, -4).result())") == "4"
@@ -119,7 +119,7 @@ def test_a_worker_has_the_settings_of_its_caller_and_is_replaced(notebook, api):
     assert notebook(cell) == "hunter2"
 
 
-def test_the_key_is_valid_by_any_clock():
+def test_the_certificate_is_valid_despite_any_clock_skew():
     pem = new_security().tls_ca_file.encode()
     certificate = x509.load_pem_x509_certificate(pem)
     assert (
@@ -152,7 +152,7 @@ def test_a_worker_is_replaced_until_it_seems_unable_to_work(ends):
     assert given_up == [False] * (len(ends) - 1) + [True]
 
 
-def test_what_can_not_start_says_why_and_leaves_nothing(notebook, api):
+def test_a_cluster_that_cannot_start_reports_why_and_leaves_nothing_behind(notebook, api):
     assert "sets count itself" in notebook("ZlayerCluster(job={'count': 2})", "error")
     assert "pool" in notebook("ZlayerCluster(job={'pool': 'a'})", "error")
     broken = f"{INSTALLED}, job={{'env': {{'PYTHONHASHSEED': 'x'}}}}"

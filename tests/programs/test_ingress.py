@@ -119,7 +119,7 @@ http.server.ThreadingHTTPServer(("127.0.0.1", port), Handler).serve_forever()
 """
 
 
-def test_the_manuals_middlewares_and_a_trusted_balancer(tmp_path: Path) -> None:
+def test_the_manuals_middlewares_and_a_trusted_load_balancer_work(tmp_path: Path) -> None:
     page = (Path(__file__).parents[2] / "docs/guides/routes.md").read_text()
     (text,) = re.findall(r"```yaml\n(# middlewares\.yaml\n.*?)```", page, re.DOTALL)
     (tmp_path / "middlewares.yaml").write_text(text)
@@ -192,7 +192,7 @@ def test_no_request_fails_through_mistyped_middlewares_and_a_moved_route(tmp_pat
         assert set(results) == {"web 1", "front 1"}, Counter(results)
 
 
-def test_it_follows_a_ca_rotation_and_a_new_server(tmp_path: Path) -> None:
+def test_the_ingress_follows_a_ca_rotation_and_a_new_server(tmp_path: Path) -> None:
     require(traefik="traefik of conda-forge", by="test-application-setup")
     if reason := why_not():
         pytest.skip(f"not run, there are no network namespaces here: {reason}")

@@ -191,7 +191,7 @@ def _check_names(site: Site, machine: Machine) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("is_balanced", [False, True], ids=["direct", "balancer"])
-def test_breaks_of_two_seconds_change_no_endpoint_and_a_dead_host_does(
+def test_a_two_second_outage_changes_no_endpoint_but_a_dead_host_does(
     site: Site, is_balanced: bool
 ) -> None:
     server, victim = site.server, site.machines[2]

@@ -1,4 +1,4 @@
-"""A program that writes 5 MB a second, followed through all that happens to it."""
+"""Following the log of a program that writes 5 MB a second loses and repeats no line."""
 
 from __future__ import annotations
 

@@ -111,7 +111,7 @@ def _check_scraped(desk: Machine, visits: int) -> None:
     )
 
 
-def test_the_example(machines: list[Machine]) -> None:
+def test_the_own_proxy_example_works_as_written(machines: list[Machine]) -> None:
     server, *workers, proxy, monitoring, desk = machines
     assert (_FILES / "shop.yaml").read_text() in Section(_PAGE, "Deploy").text
 

@@ -44,7 +44,9 @@ done >>$LOG 2>>$LOG.failed
 """
 
 
-def test_no_connection_fails_and_the_old_password_ends(root: Path, public_programs: None) -> None:
+def test_no_connection_fails_and_the_old_password_stops_working(
+    root: Path, public_programs: None
+) -> None:
     require(by="test-programs-setup", **Postgres.commands, openssl="openssl")
     (sockets := root / "sockets").mkdir()
     shutil.chown(sockets, Postgres.user)

@@ -1,4 +1,4 @@
-"""PostgreSQL under writes, through all that can happen to its volume: no row is lost."""
+"""PostgreSQL under writes loses no row while its volume is moved, restored or lost."""
 
 from __future__ import annotations
 

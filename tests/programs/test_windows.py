@@ -77,7 +77,7 @@ def laptop(running: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
     return tmp_path
 
 
-def test_it_is_the_wheel_for_windows():
+def test_the_installed_wheel_is_the_one_for_windows():
     assert "Windows" in wine(*ZLAYERD[1:], "version")
     assert not [*PACKAGES.glob("grpc*"), *PACKAGES.glob("zlayer_native/_native*.so")]
     wine("python", "-c", f"exec({IMPORTS!r})")
@@ -91,7 +91,7 @@ def test_pip_installs_a_checkout_without_rust(tmp_path: Path):
     assert (tmp_path / "zlayer_native" / "cli" / "run.py").exists()
 
 
-def test_the_research_tutorial(tmp_path: Path):
+def test_the_research_tutorial_works(tmp_path: Path):
     """Only the lines that start daemons run on Linux."""
     page = blocks((ROOT / "docs/tutorials/research.md").read_text())
     with Shell(tmp_path, XDG_CONFIG_HOME=f"Z:{tmp_path / 'config'}") as shell:
@@ -105,18 +105,18 @@ def test_the_research_tutorial(tmp_path: Path):
         assert is_private(shell.folder / "ada.token")
 
 
-def test_the_everyday_commands(laptop: Path):
+def test_the_everyday_commands_work(laptop: Path):
     assert "all work" in wine("python", f"Z:{ROOT}/tests/boundary/everyday.py")
     assert is_private(laptop / "config/zlayerd/contexts.json")
 
 
-def test_local_files(tmp_path: Path):
+def test_the_tests_of_local_file_handling_pass(tmp_path: Path):
     """But for those of git: the workflow runs them on Windows itself."""
     shutil.copy(ROOT / "tests" / "boundary" / "test_other_systems.py", tmp_path)
     wine("python", "-m", "pytest", "-q", "-k", "not a_checkout", cwd=tmp_path)
 
 
-def test_a_file_whose_name_windows_lacks_is_copied_under_another(laptop: Path):
+def test_a_file_whose_name_is_invalid_on_windows_can_be_copied_under_another_name(laptop: Path):
     wine(*ZLAYERD[1:], "run", "--name", "odd", "--", "sh", "-c", "echo a >12:00; echo b >plain")
     assert "left out 12:00" in wine(*ZLAYERD[1:], "cp", "odd.0:.", ".\\all", code=3)
     assert "another name" in wine(*ZLAYERD[1:], "cp", "odd.0:12:00", ".", code=1)
@@ -157,7 +157,7 @@ def test_ctrl_c_cancels_a_run(laptop: Path, running: Cluster):
     assert running.get("/api/v1/jobs/long")["run"]["state"] == "cancelled"
 
 
-def test_a_shell_in_a_console(laptop: Path):
+def test_an_interactive_shell_works_in_a_windows_console(laptop: Path):
     """Without Ctrl-C as a key: Wine makes it a signal, whatever the console's mode is."""
     with in_console("run", "-it", "-e", "PS1=ready>", "--", "sh") as (process, terminal):
         await_text(terminal, "ready>")

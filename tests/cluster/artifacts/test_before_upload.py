@@ -1,4 +1,4 @@
-"""What is said before an artifact is uploaded: its files, warnings, and that it is too large."""
+"""Checks before an artifact is uploaded: the list of files, warnings and the size limit."""
 
 from __future__ import annotations
 
@@ -51,9 +51,7 @@ def test_a_dry_run_lists_the_files_and_changes_nothing(
     assert not cluster.zlayerd("service" if verb == "service" else "job", "ls", "-o", "name")
 
 
-def test_the_document_of_a_dry_run_has_files_and_warnings(
-    cluster: TemporaryCluster, app: Path
-) -> None:
+def test_a_json_dry_run_has_the_files_and_warnings(cluster: TemporaryCluster, app: Path) -> None:
     printed = cluster.zlayerd(*arguments("service", app, "--dry-run", "-o", "json"))
     artifact = json.loads(printed)["items"][0]["artifact"]
     assert artifact["files"][0] == {"path": ".env", "size": 3}
@@ -61,7 +59,7 @@ def test_the_document_of_a_dry_run_has_files_and_warnings(
 
 
 @pytest.mark.parametrize("verb", ["service", "run"])
-def test_a_terabyte_is_refused_unread_and_named(
+def test_an_oversized_artifact_is_refused_unread_and_its_largest_file_is_named(
     cluster: TemporaryCluster, app: Path, verb: str
 ) -> None:
     os.truncate(app / ".env", 1 << 40)
@@ -70,7 +68,7 @@ def test_a_terabyte_is_refused_unread_and_named(
     assert f"max_size allows 1048576; largest in {app}: .env (1.0TiB)" in raised.value.stderr
 
 
-def test_an_unchanged_apply_uploads_what_the_cluster_has_lost(
+def test_an_unchanged_apply_uploads_a_lost_artifact_again(
     cluster: TemporaryCluster, app: Path
 ) -> None:
     apply = ("apply", "-f", str(app.with_name("service")))

@@ -1,4 +1,4 @@
-"""A shipped program starts, in each mode, although the servers that took it are gone."""
+"""A service's artifact is available in each mode after the servers that received it are lost."""
 
 from __future__ import annotations
 

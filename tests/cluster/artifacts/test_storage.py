@@ -96,7 +96,9 @@ def declare(server: OneServer, name: str, artifact: dict[str, Any]) -> Any:
     return server.client.put(f"/api/v1/services/{name}", json=service)
 
 
-def test_the_bytes_are_not_in_the_control_log(three: Servers, assigned: Packed) -> None:
+def test_the_control_log_has_the_artifacts_hash_but_not_its_content(
+    three: Servers, assigned: Packed
+) -> None:
     sample = (assigned.source / "data").read_bytes()[:32]
     control = three.leader().data / "control"  # A follower may not have the entry yet.
     logs = [content for _, content in files_below(control)]
@@ -105,7 +107,7 @@ def test_the_bytes_are_not_in_the_control_log(three: Servers, assigned: Packed) 
 
 
 @pytest.mark.parametrize("left", ["nothing", "half", "garbage", "too much"])
-async def test_a_worker_gets_a_verified_file_whatever_an_earlier_try_left(
+async def test_a_fetch_gives_a_verified_file_despite_a_leftover_partial_download(
     session: Session, assigned: Packed, tmp_path: Path, left: str
 ) -> None:
     content, part = b"".join(assigned.chunks()), tmp_path / "file.part"
@@ -117,7 +119,7 @@ async def test_a_worker_gets_a_verified_file_whatever_an_earlier_try_left(
     assert not part.exists()
 
 
-async def test_a_worker_resumes_and_a_damaged_copy_is_replaced(
+async def test_a_fetch_resumes_and_a_servers_damaged_copy_is_replaced(
     three: Servers, session: Session, assigned: Packed, tmp_path: Path
 ) -> None:
     content = b"".join(assigned.chunks())
@@ -133,7 +135,7 @@ async def test_a_worker_resumes_and_a_damaged_copy_is_replaced(
     await asyncio.to_thread(wait_copies, [own], assigned)
 
 
-async def test_a_worker_without_the_assignment_is_refused(
+async def test_a_worker_cannot_fetch_an_artifact_that_none_of_its_replicas_uses(
     three: Servers, session: Session, assigned: Packed, tmp_path: Path
 ) -> None:
     await session.fetch_artifact(assigned.sha256, assigned.size, tmp_path / "own")
@@ -147,7 +149,7 @@ async def test_a_worker_without_the_assignment_is_refused(
     assert not (tmp_path / "x.part").exists()
 
 
-async def test_a_worker_without_room_says_so(
+async def test_a_fetch_without_disk_space_fails_with_a_disk_error(
     session: Session, assigned: Packed, tmp_path: Path
 ) -> None:
     with pytest.raises(ArtifactError, match=f"no space left for {tmp_path}") as raised:
@@ -181,7 +183,7 @@ def test_bad_uploads_and_unknown_artifacts_change_nothing(three: Servers) -> Non
     assert not list((server.data / "artifacts").glob(f"{sha256}*"))
 
 
-def test_an_upload_takes_all_its_space_before_its_first_byte(three: Servers) -> None:
+def test_an_upload_reserves_its_whole_size_at_the_start(three: Servers) -> None:
     """Uploads at the same time would otherwise all count on the same free space."""
     content, server = bytes(4 << 20), three[1]
     sha256 = hashlib.sha256(content).hexdigest()
@@ -219,7 +221,7 @@ def test_a_service_is_not_changed_while_only_a_minority_can_store_its_artifact(
     obstacles[1].rmdir()
 
 
-def test_only_what_no_kept_version_uses_is_collected(three: Servers) -> None:
+def test_only_artifacts_that_no_kept_version_uses_are_garbage_collected(three: Servers) -> None:
     server = three[1]
     old, new = put(server, b"old"), put(server, b"new")
     assert declare(server, "kept", old).is_success
@@ -236,7 +238,7 @@ def test_only_what_no_kept_version_uses_is_collected(three: Servers) -> None:
 
 
 @pytest.mark.slow
-def test_a_backup_has_the_artifacts_or_says_that_it_does_not(
+def test_a_backup_includes_the_artifacts_or_warns_that_they_are_missing(
     three: Servers, assigned: Packed, tmp_path: Path
 ) -> None:
     def snapshot(*args: object) -> Any:

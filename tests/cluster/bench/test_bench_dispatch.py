@@ -20,7 +20,7 @@ def bench(*args: str) -> str:
     return done.stdout
 
 
-def test_the_document_has_its_fields() -> None:
+def test_the_json_report_has_its_fields() -> None:
     report = json.loads(bench("--json"))
     fleet = report["fleet"]
     assert (fleet["workers"], fleet["assignments"]) == (12, 100)
@@ -43,7 +43,7 @@ def test_the_document_has_its_fields() -> None:
     assert report["machine"]["cores"] >= 1
 
 
-def test_people_get_a_table() -> None:
+def test_the_default_output_is_a_table() -> None:
     told = bench()
     assert "assignments, to watching workers" in told
     assert "100, 12" in told

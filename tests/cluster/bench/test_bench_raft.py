@@ -24,7 +24,7 @@ def report_of(*args: str) -> dict[str, Any]:
     return dict(json.loads(done.stdout))
 
 
-def test_the_document_has_its_fields() -> None:
+def test_the_json_report_has_its_fields() -> None:
     report = report_of("--seconds", "1", "--in-flight", "1,16")
     assert (report["servers"], report["value_bytes"]) == (3, 100)
     assert [load["in_flight"] for load in report["loads"]] == [1, 16]
@@ -40,7 +40,7 @@ def test_the_document_has_its_fields() -> None:
     assert report["machine"]["cores"] >= 1
 
 
-def test_a_killed_leader_is_followed_by_another() -> None:
+def test_the_report_has_the_failover_time_of_each_killed_leader() -> None:
     report = report_of("--seconds", "0.2", "--in-flight", "4", "--kills", "2")
     failover = report["failover"]
     assert failover["kills"] == len(failover["rounds_s"]) == 2
@@ -56,7 +56,7 @@ def test_a_killed_leader_is_followed_by_another() -> None:
         (("--servers", "1", "--kills", "1"), "--kills"),
     ],
 )
-def test_what_makes_no_sense_is_a_usage_error(args: tuple[str, ...], named: str) -> None:
+def test_invalid_arguments_are_a_usage_error(args: tuple[str, ...], named: str) -> None:
     done = bench(*args)
     assert done.returncode == 2
     assert named in done.stderr

@@ -1,4 +1,4 @@
-"""A rotation of the CA that a join token holds up is cancelled, and another one is advanced."""
+"""`ca cancel` and `ca advance` during a CA rotation that an unused join token blocks."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def only_ca(running: Cluster) -> Any:
 
 
 @pytest.mark.timeout(600)
-def test_cancel_keeps_the_ca_and_advance_leaves_a_token_behind(tmp_path: Path) -> None:
+def test_cancel_keeps_the_old_ca_and_advance_invalidates_the_old_join_token(tmp_path: Path) -> None:
     with cluster(tmp_path) as running:
         token, first = running.token(uses=3), only_ca(running)
         running.start_worker("a", token)

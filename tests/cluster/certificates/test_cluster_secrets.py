@@ -1,4 +1,4 @@
-"""Secrets of a cluster: API tokens are good at every server, and the CA changes while all stay."""
+"""API tokens work at every server, and the CA is rotated without losing a member."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def answers(servers: list[OneServer], secret: str) -> set[int]:
     }
 
 
-def test_a_secret_is_good_at_every_server_until_it_is_revoked(running: Servers) -> None:
+def test_an_api_token_works_at_every_server_until_it_is_revoked(running: Servers) -> None:
     for server in running.all:
         own = server.admin_token.read_text().strip()
         eventually(
@@ -48,7 +48,7 @@ def test_a_secret_is_good_at_every_server_until_it_is_revoked(running: Servers) 
     eventually(lambda: answers(running.all, secret) == {401}, within=PATIENCE, what="it is refused")
 
 
-def test_any_server_lists_the_certificates_of_all(running: Servers) -> None:
+def test_every_server_lists_the_certificates_of_all_servers(running: Servers) -> None:
     running.leader()
     failed = [server.metric("zlayer_raft_handshakes_failed_total") for server in running.all]
     for server in running.all:

@@ -1,4 +1,4 @@
-"""Servers whose CA is sealed on disk: started, joined, given another CA, and refused without it."""
+"""Servers with an encrypted CA key: start, join, rotation, and refusal without the passphrase."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def signing(server: OneServer) -> str:
     return "" if answer["rotation"] else answer["certificates"][0]["fingerprint"]
 
 
-def test_sealed_keys_stay_sealed(tmp_path: Path) -> None:
+def test_ca_keys_stay_encrypted_through_a_join_and_a_rotation(tmp_path: Path) -> None:
     growing = Growing(tmp_path)
     sealing: dict[int, tuple[str, ...]] = {}
     for node_id in (1, 2):  # Each server has a passphrase of its own.

@@ -1,4 +1,4 @@
-"""Values that are bound to a worker's lease: gone with it, and not before."""
+"""A value that is bound to a worker's lease is deleted when the lease expires, and not before."""
 
 from __future__ import annotations
 
@@ -48,7 +48,9 @@ def _addresses(running: Servers) -> list[str]:
 
 
 @pytest.mark.timeout(300)
-async def test_a_killed_workers_value_is_gone_when_its_lease_has_ended(tmp_path: Path) -> None:
+async def test_a_killed_workers_bound_value_is_deleted_when_its_lease_expires(
+    tmp_path: Path,
+) -> None:
     # A chance election starts the lease again, and must not make it longer.
     with _cluster(tmp_path, failover_heartbeat_ttl=TTL + GRACE) as running:
         token = running.token("--allow", "kv:rw:bound/")
@@ -80,7 +82,9 @@ async def test_a_killed_workers_value_is_gone_when_its_lease_has_ended(tmp_path:
         pytest.param(20, marks=[pytest.mark.slow, pytest.mark.timeout(1200)], id="whole"),
     ],
 )
-async def test_a_living_workers_value_outlives_all_leaders(tmp_path: Path, kills: int) -> None:
+async def test_a_live_workers_bound_value_survives_leader_changes(
+    tmp_path: Path, kills: int
+) -> None:
     with _cluster(tmp_path) as running:
         token = running.token("--allow", "kv:rw:bound/")
         worker = zl.Worker(

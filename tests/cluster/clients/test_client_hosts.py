@@ -74,7 +74,7 @@ def test_a_client_reads_the_holder_without_joining_the_queue(options: dict[str, 
             break
 
 
-def test_another_event_loop_is_refused_by_name(options: dict[str, Any]) -> None:
+def test_a_call_from_another_event_loop_raises_a_clear_error(options: dict[str, Any]) -> None:
     """As when each call has an `asyncio.run` of its own: no answer would ever arrive."""
     client = asyncio.run(_opened(options))
 
@@ -158,7 +158,9 @@ _FORK = """
 """
 
 
-def test_clients_of_before_a_fork_refuse_the_child_and_work_on(options: dict[str, Any]) -> None:
+def test_inherited_clients_fail_in_a_forked_child_and_keep_working_in_the_parent(
+    options: dict[str, Any],
+) -> None:
     ended = run_script(_FORK, json.dumps(options))
     assert ended.code == 0, ended.errors
     assert ended.output.splitlines() == [

@@ -82,7 +82,7 @@ async def test_a_client_locks_reads_and_watches(client: Callable[..., Options]) 
         await granted.release()
 
 
-async def test_a_client_keeps_the_servers_that_it_was_told_of(
+async def test_a_client_saves_the_server_list_that_it_receives(
     running: Cluster, client: Callable[..., Options]
 ) -> None:
     options = client()
@@ -95,7 +95,7 @@ async def test_a_client_keeps_the_servers_that_it_was_told_of(
     assert json.loads(file.read_text()) == {"servers": [f"127.0.0.1:{running.worker_port}"]}
 
 
-async def test_a_client_leaves_the_renewal_of_another_process_alone(
+async def test_a_client_does_not_delete_a_certificate_that_another_process_is_renewing(
     client: Callable[..., Options], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("zlayer_native.node.worker.client._FOLLOW_SECS", 0.01)
@@ -107,7 +107,7 @@ async def test_a_client_leaves_the_renewal_of_another_process_alone(
         assert files.exists(folder / "next-cert.pem")
 
 
-async def test_a_waiter_that_is_cancelled_leaves_nothing_behind(
+async def test_a_cancelled_waiter_does_not_block_the_lock(
     client: Callable[..., Options],
 ) -> None:
     async with zl.Client(**client()) as one, zl.Client(**client()) as other:
@@ -134,7 +134,7 @@ async def test_a_waiter_that_is_cancelled_leaves_nothing_behind(
             pass
 
 
-async def test_what_a_client_may_not_do_names_the_grant(client: Callable[..., Options]) -> None:
+async def test_a_forbidden_call_names_the_missing_grant(client: Callable[..., Options]) -> None:
     async with zl.Client(**client("kv:r:conf/")) as reader:
         assert await reader.values.get("conf/a") is None
         with pytest.raises(zl.NotGranted, match=r"kv:rw:conf/a"):
@@ -147,14 +147,14 @@ async def test_what_a_client_may_not_do_names_the_grant(client: Callable[..., Op
             await reader.nodes()
 
 
-async def test_a_token_is_for_one_role(client: Callable[..., Options]) -> None:
+async def test_a_token_for_another_role_is_refused(client: Callable[..., Options]) -> None:
     with pytest.raises(zl.TokenInvalid, match="for a worker, not for a client"):
         await zl.Client(**client(role="worker")).start()
     with pytest.raises(zl.TokenInvalid, match="for a client, not for a worker"):
         await zl.Worker(**client()).start_async()
 
 
-def test_without_asyncio_in_any_thread(client: Callable[..., Options]) -> None:
+def test_the_blocking_client_works_from_several_threads(client: Callable[..., Options]) -> None:
     fences: list[int] = []
     with blocking.Client(**client()) as shared:
 
@@ -178,7 +178,7 @@ def test_without_asyncio_in_any_thread(client: Callable[..., Options]) -> None:
     assert fences == sorted(set(fences))
 
 
-def test_a_worker_asks_over_the_connection_of_its_heartbeats(
+def test_a_worker_uses_locks_values_and_nodes_without_a_separate_client(
     running: Cluster, client: Callable[..., Options]
 ) -> None:
     with zl.Worker(**client(role="worker"), name="asker") as worker:
@@ -243,7 +243,7 @@ def holder(running: Cluster, client: Callable[..., Options], tmp_path: Path) -> 
 
 
 @pytest.mark.timing
-async def test_a_holder_that_is_killed_is_followed_within_its_ttl(
+async def test_a_killed_holders_lock_passes_on_within_its_ttl(
     holder: Process, client: Callable[..., Options]
 ) -> None:
     fence = int(holder.text())
@@ -293,7 +293,9 @@ def test_processes_of_one_program_share_an_identity(
     assert len(set(fences)) == 6
 
 
-def test_a_client_of_before_a_fork_refuses_by_name(client: Callable[..., Options]) -> None:
+def test_a_client_inherited_through_fork_raises_forked_process(
+    client: Callable[..., Options],
+) -> None:
     with blocking.Client(**client()) as parents:
         parents.values.put("fork", "1")
         context = multiprocessing.get_context("fork")
@@ -331,7 +333,7 @@ FORGETFUL = """
 
 
 @pytest.mark.parametrize("kind", ["client", "worker"])
-def test_a_program_that_closes_nothing_ends_soon_and_leaves_no_lock(
+def test_a_program_that_closes_nothing_exits_promptly_and_releases_its_locks(
     client: Callable[..., Options], kind: str
 ) -> None:
     options = {name: _plain(value) for name, value in client(role=kind).items()}
@@ -348,7 +350,7 @@ def _plain(value: object) -> object:
     return value if isinstance(value, list) else str(value)
 
 
-def test_a_worker_of_before_a_fork_can_be_started_in_the_child(
+def test_a_worker_created_before_a_fork_can_be_started_in_the_child(
     client: Callable[..., Options],
 ) -> None:
     worker = zl.Worker(**client(role="worker"), name="moved")
@@ -367,7 +369,7 @@ def test_a_worker_of_before_a_fork_can_be_started_in_the_child(
     child.join(30)
 
 
-def test_people_see_clients_and_change_their_grants(
+def test_the_cli_lists_and_removes_clients_and_changes_their_grants(
     running: Cluster, client: Callable[..., Options]
 ) -> None:
     with blocking.Client(**client("kv:r:a/"), name="reporter") as reporter:
@@ -389,7 +391,7 @@ def test_people_see_clients_and_change_their_grants(
             reporter.values.get("a/b")
 
 
-async def test_a_client_releases_its_lock_without_the_grant_and_hears_of_its_removal(
+async def test_a_client_releases_its_lock_without_the_grant_and_its_watch_fails_on_removal(
     running: Cluster, client: Callable[..., Options]
 ) -> None:
     async with zl.Client(**client(), name="leaver") as leaver, zl.Client(**client()) as other:
@@ -405,7 +407,7 @@ async def test_a_client_releases_its_lock_without_the_grant_and_hears_of_its_rem
             await anext(changes)
 
 
-def test_keys_and_values_from_a_shell(running: Cluster) -> None:
+def test_the_cli_puts_gets_lists_and_deletes_values(running: Cluster) -> None:
     first = int(running.cli("kv", "put", "shell/a", "one"))
     assert running.cli("kv", "get", "shell/a") == "one"
     done = running.cli_result("kv", "put", "shell/a", "two", "--if-revision", "0")
@@ -419,9 +421,7 @@ def test_keys_and_values_from_a_shell(running: Cluster) -> None:
     assert running.cli_result("kv", "del", "shell/a").returncode == 4
 
 
-def test_a_watch_in_a_shell_tells_what_there_is_and_what_changes(
-    running: Cluster, tmp_path: Path
-) -> None:
+def test_kv_watch_prints_existing_values_and_then_changes(running: Cluster, tmp_path: Path) -> None:
     running.cli("kv", "put", "watched/a", "1")
     env = {"ZLAYER_ADDR": running.url, "ZLAYER_TOKEN_FILE": str(running.data / "admin.token")}
     with pytest.MonkeyPatch.context() as patched:
@@ -460,7 +460,7 @@ def test_a_command_runs_under_a_lock(running: Cluster) -> None:
     assert running.cli_result("lock", "shell", "--", "/no/such/program").returncode == 2
 
 
-def test_a_command_that_is_told_to_end_while_it_waits_leaves_the_queue(
+def test_a_waiting_lock_command_leaves_the_queue_on_sigterm(
     running: Cluster, client: Callable[..., Options], tmp_path: Path
 ) -> None:
     def waiters() -> int:
@@ -481,7 +481,7 @@ def test_a_command_that_is_told_to_end_while_it_waits_leaves_the_queue(
             command.close()
 
 
-def test_a_client_that_was_not_started_says_so(tmp_path: Path) -> None:
+def test_using_a_client_before_it_is_started_raises_an_error(tmp_path: Path) -> None:
     idle = zl.Client(servers=["127.0.0.1:1"], data_dir=tmp_path)
     with pytest.raises(zl.ZLayerError, match="not started"):
         idle.lock("a")
@@ -516,7 +516,9 @@ async def test_a_client_writes_as_large_a_transaction_as_a_server(
         assert await one.values.get("more/0") is None
 
 
-async def test_a_client_puts_more_than_a_transaction_holds(client: Callable[..., Options]) -> None:
+async def test_put_many_writes_more_than_fits_in_one_transaction(
+    client: Callable[..., Options],
+) -> None:
     contents = {f"many/{key}": bytes(65_536 if key < 20 else 1) for key in range(200)}
     async with zl.Client(**client()) as writer:
         revisions = await writer.values.put_many(contents)

@@ -1,4 +1,4 @@
-"""Writes that are in flight together share log entries, and are still each their own write."""
+"""Concurrent writes share log entries, but each keeps its own outcome and revision."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def client_of(running: Servers, server: OneServer, folder: Path) -> zl.Client:
 
 
 @pytest.mark.parametrize("at", ["leader", "follower"])
-async def test_each_has_its_own_outcome_revision_and_place_in_a_watch(
+async def test_each_batched_write_has_its_own_outcome_revision_and_watch_event(
     running: Servers, tmp_path: Path, at: str
 ) -> None:
     server, prefix = getattr(running, at)(), f"app/{at}/"
@@ -74,7 +74,7 @@ async def test_each_has_its_own_outcome_revision_and_place_in_a_watch(
         assert [one async for one in values.items(f"{prefix}bound/")] == []
 
 
-async def test_none_is_lost_or_done_twice_when_the_leader_is_killed(
+async def test_no_write_is_lost_or_applied_twice_when_the_leader_is_killed(
     running: Servers, tmp_path: Path
 ) -> None:
     leader, follower = running.leader(), running.follower()

@@ -146,7 +146,7 @@ def test_options_that_the_command_does_not_get_are_pointed_out(running, words, p
     ],
 )
 @pytest.mark.timing
-def test_the_command_ends_before_the_lock_of_a_dead_or_suspended_holder(job, kill, number):
+def test_the_command_ends_before_a_dead_or_suspended_holders_lock_expires(job, kill, number):
     holder = job.start(TREE, *SHORT_TTL)
     kill(holder.pid, number)
     job.ends_before_its_lock()
@@ -205,7 +205,9 @@ def test_the_lock_is_renewed_at_the_next_server_when_one_hangs(job):
     ("kill", "number"),
     [(os.kill, signal.SIGTERM), (os.killpg, signal.SIGTERM), (os.killpg, signal.SIGHUP)],
 )
-def test_a_stop_reaches_each_process_once_and_the_lock_outlasts_them(job, kill, number):
+def test_a_stop_signal_reaches_each_process_once_and_the_lock_is_held_until_all_exit(
+    job, kill, number
+):
     holder = job.start(TREE)
     kill(holder.pid, number)
     job.wait_for(lambda: job.signals("child") and job.signals("daemon"))
@@ -216,7 +218,7 @@ def test_a_stop_reaches_each_process_once_and_the_lock_outlasts_them(job, kill, 
     assert not job.is_held()
 
 
-def test_the_main_process_is_asked_first_and_all_are_killed_at_the_timeout(job):
+def test_the_main_process_is_signalled_first_and_all_are_killed_at_the_timeout(job):
     script = f"{RUN} child & exec {RUN} main"
     holder = job.start(script, "--stop-timeout", "5s", ready=["main", "child"])
     holder.send_signal(signal.SIGHUP)
@@ -248,7 +250,7 @@ def test_a_daemon_keeps_the_lock_until_it_is_stopped(job):
     assert holder.wait(30) == 0
 
 
-def test_what_a_failed_command_leaves_behind_is_stopped(job):
+def test_leftover_processes_of_a_failed_command_are_stopped(job):
     script = "setsid sleep 600 & touch main.ready; exit 7"
     assert job.start(script, ready=["main"]).wait(30) == 7
     assert not job.runs()
@@ -273,7 +275,7 @@ def test_the_command_ends_with_its_guard(job, killed):
     job.ends_before_its_lock()
 
 
-def test_the_command_has_what_its_caller_has(job):
+def test_the_command_inherits_its_callers_environment_descriptors_and_limits(job):
     show = (
         "cat; cat <&7; ulimit -a; umask; pwd; env | sort | grep -v '^_=\\|ZLAYER_FENCE';"
         " ls /proc/self/fd; grep -oP 'Sig[BI].*\\K.{7}$' /proc/self/status;"
@@ -328,13 +330,13 @@ def test_the_command_has_the_terminal_and_job_control(job):
         os.close(terminal)
 
 
-def test_dots_are_names_and_a_dash_is_standard_input(job):
+def test_dots_are_valid_names_and_a_dash_reads_standard_input(job):
     put = [*ZLAYERD, "kv", "put", "..", "-"]
     subprocess.run(put, input=b"from input", env=job.env, check=True, timeout=60)
     assert job.running.cli("lock", ".", "--", *ZLAYERD, "kv", "get", "..") == "from input"
 
 
-def test_a_line_end_after_a_key_does_not_name_that_key(running):
+def test_a_key_with_a_trailing_newline_does_not_match_the_plain_key(running):
     assert running.client.put("/api/v1/values/kept", json={"value": "eA=="}).is_success
     running.client.delete("/api/v1/values/kept%0A")
     assert not running.client.get("/api/v1/values/kept%0A").is_success

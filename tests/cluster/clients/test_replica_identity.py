@@ -108,7 +108,7 @@ async def test_a_replica_has_exactly_its_grants_until_it_ends(tmp_path, monkeypa
 
 
 @pytest.mark.slow
-def test_it_follows_a_rotation_a_new_worker_process_and_a_new_leader(tmp_path):
+def test_the_identity_survives_a_ca_rotation_a_worker_restart_and_a_new_leader(tmp_path):
     with closing(Growing(tmp_path)) as growing:
         try:
             first = growing.start()
@@ -142,7 +142,7 @@ def test_it_follows_a_rotation_a_new_worker_process_and_a_new_leader(tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("mode", [Voters, StaticNodes])
-def test_a_replica_on_a_server_follows_its_restart(tmp_path, mode):
+def test_the_identity_of_a_replica_on_a_server_survives_the_servers_restart(tmp_path, mode):
     with closing(mode(tmp_path, 1)) as cluster:
         try:
             cluster.form()

@@ -1,4 +1,4 @@
-"""What the entrypoints of well-known images take for granted, here and under `podman run`."""
+"""The environment that entrypoints of well-known images expect, here and under `podman run`."""
 
 from __future__ import annotations
 
@@ -113,7 +113,9 @@ def official(rig: Rig, image: str) -> Iterator[str]:
     rig.end("db")
 
 
-def test_an_entrypoint_finds_what_it_assumes(rig: Rig, official: str) -> None:
+def test_an_entrypoint_finds_the_environment_that_official_images_expect(
+    rig: Rig, official: str
+) -> None:
     expected = {*FOUND, *IN_VOLUMES}
     eventually(
         lambda: {*lines(rig, official)} == expected,
@@ -127,7 +129,7 @@ def test_an_entrypoint_finds_what_it_assumes(rig: Rig, official: str) -> None:
 
 
 @pytest.mark.slow
-def test_podman_gives_it_the_same(image: str, tmp_path: Path) -> None:
+def test_podman_gives_the_entrypoint_the_same_environment(image: str, tmp_path: Path) -> None:
     (tmp_path / "word").write_text("swordfish")
     (tmp_path / "own").write_text("own")
     (tmp_path / "containers.conf").write_text('[engine]\nlock_type="file"\nevents_logger="none"\n')
@@ -151,7 +153,7 @@ def test_podman_gives_it_the_same(image: str, tmp_path: Path) -> None:
     assert {*(done.stdout + done.stderr).splitlines()} == {*FOUND, *IN_VOLUMES}
 
 
-def test_exec_takes_the_images_accounts(rig: Rig, official: str) -> None:
+def test_exec_resolves_user_names_in_the_image(rig: Rig, official: str) -> None:
     script = ["sh", "-c", "echo $(id -u) $(id -G) $HOME $(grep CapEff /proc/self/status)"]
     said = rig.shown("exec", "--user", "app", official, "--", *script)
     assert said == "1234 1235 44 /home/app CapEff: 0000000000000000\n"
@@ -162,7 +164,9 @@ def test_exec_takes_the_images_accounts(rig: Rig, official: str) -> None:
     rig.sh(official, "test ! -e /tmp/ran")
 
 
-def test_process_1_ends_the_run_and_a_volume_is_seeded_once(rig: Rig, official: str) -> None:
+def test_the_container_restarts_when_pid_1_exits_and_a_volume_is_seeded_only_once(
+    rig: Rig, official: str
+) -> None:
     rig.api.exec(official, ["sh", "-c", "rm /var/site/kept; kill -QUIT 1"])
     eventually(lambda: lines(rig, official).count("done") == 2, within=PATIENCE, what="a restart")
     assert lines(rig, official).count("./kept 1234 755 regular file") == 1
@@ -224,7 +228,7 @@ def test_a_user_binds_a_low_port_that_it_declares_unless_its_project_has_an_acco
 
 
 @pytest.mark.slow
-def test_a_worker_whose_first_test_container_hangs_gets_images_later(
+def test_a_worker_retries_a_hanging_container_check_and_then_runs_images(
     rig: Rig, tmp_path: Path
 ) -> None:
     crun = tmp_path / "crun"

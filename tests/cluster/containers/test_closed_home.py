@@ -69,7 +69,9 @@ def lab(rig: Rig) -> Iterator[Lab]:
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_the_own_home_and_an_allowed_path_in_a_closed_one_work(lab: Lab, kind: str) -> None:
+def test_a_task_can_use_its_own_home_and_an_allowed_path_inside_a_closed_home(
+    lab: Lab, kind: str
+) -> None:
     for folder, text in (("lee/work", "own"), ("kim/shared", "shared")):
         keys = lab.start_in(kind, folder)
         assert lab.lee.run(f"{text}-{kind}", "cat notes", outputs=["notes"], **keys) == [text]
@@ -88,9 +90,7 @@ def test_a_path_in_a_closed_home_is_refused_whether_it_exists_or_not(lab: Lab) -
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_home_that_is_closed_later_stops_the_outputs_and_the_next_task(
-    lab: Lab, kind: str
-) -> None:
+def test_closing_a_home_later_fails_the_outputs_and_the_next_task(lab: Lab, kind: str) -> None:
     home = write_tree(lab.home / f"later-{kind}", {"work/notes": ""})
     home.chmod(0o755)
     (work := home / "work").chmod(0o777)
@@ -106,7 +106,7 @@ def test_a_home_that_is_closed_later_stops_the_outputs_and_the_next_task(
     assert not (work / "began1").exists()
 
 
-def test_no_link_in_a_container_leads_its_program_or_a_command_there(lab: Lab) -> None:
+def test_a_symlink_in_a_container_gives_no_access_to_a_closed_home(lab: Lab) -> None:
     lab.submit("linked", **lab.within_home("lee/link"))
     lab.wait_for("linked", "working directory /homes/lee/link: Permission denied")
 

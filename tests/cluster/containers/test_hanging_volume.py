@@ -10,7 +10,7 @@ from tests.patience import PATIENCE
 pytestmark = MARKS
 
 
-def test_a_container_that_cannot_be_made_says_why_and_can_be_cancelled(rig: Rig) -> None:
+def test_a_container_stuck_on_a_hanging_volume_reports_why_and_can_be_cancelled(rig: Rig) -> None:
     keys = {"sandbox": True, **rig.on("root")}
     (local := rig.cluster.root / "local").mkdir()
 

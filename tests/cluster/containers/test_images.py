@@ -36,7 +36,7 @@ exec postgres -k /tmp -h "" "$@"
 
 
 @pytest.mark.parametrize("worker", ["root", "user"])
-def test_the_images_settings_and_layers_hold(rig: Rig, worker: str) -> None:
+def test_the_images_settings_and_layers_are_applied(rig: Rig, worker: str) -> None:
     script = "echo $0 $(id -u):$(id -g) $HOME $PWD $PATH $(ls /a /b) && touch mine"
     image = rig.registry.push(
         "layers:1",
@@ -75,7 +75,7 @@ def test_apply_says_that_the_images_health_check_is_not_run(
     rig.end(name)
 
 
-def test_nginx_without_a_shell(rig: Rig, tmp_path: Path) -> None:
+def test_an_nginx_image_without_a_shell_runs(rig: Rig, tmp_path: Path) -> None:
     port, accounts = free_port(), {k: v for k, v in busybox().items() if k.startswith("/etc")}
     files = {**with_libraries("nginx"), **accounts, "/var/lib/nginx/.keep": b""}
     files["/etc/nginx/nginx.conf"] = NGINX.replace("PORT", str(port)).encode()
@@ -127,7 +127,9 @@ def test_postgresql_keeps_its_data_in_a_volume(rig: Rig, worker: str) -> None:
     rig.end(name)
 
 
-def test_a_program_that_leaves_root_keeps_its_files_and_artifact(rig: Rig, tmp_path: Path) -> None:
+def test_a_program_that_drops_root_can_still_read_its_files_and_artifact(
+    rig: Rig, tmp_path: Path
+) -> None:
     image = rig.registry.push("drops:1", busybox(), with_libraries("setpriv"))
     service = {"name": "drops", "image": image, "exec": ["sleep", "600"], **rig.on("root")}
     service |= {"artifact": str(write_tree(tmp_path, {"site/page": "page"}))}
@@ -202,7 +204,7 @@ def test_cp_says_that_a_container_has_just_ended(tmp_path: Path) -> None:
     assert (done.returncode, done.stderr) == (1, b"its program is not running\n")
 
 
-def test_a_private_image_is_only_for_those_with_its_login(rig: Rig) -> None:
+def test_a_private_image_requires_its_registry_login(rig: Rig) -> None:
     rig.api.secrets.put("good", f"\ufeff{LOGIN}\r\n")
     rig.api.secrets.put("bad", "ada:guess")
     with Registry(rig.registry.folder, free_port(), is_private=True).running() as private:
@@ -239,7 +241,7 @@ def test_bad_input_changes_nothing(rig: Rig, keys: dict[str, object], why: str) 
     assert rig.server.client.get("/api/v1/services/bad").status_code == 404
 
 
-def test_an_image_of_another_architecture(rig: Rig) -> None:
+def test_an_image_for_another_architecture_is_refused_or_waits_with_a_reason(rig: Rig) -> None:
     image = rig.registry.push("foreign:1", busybox(), arches=["s390x"])
     refused = rig.put("services", "foreign", image=image, **rig.on("root"))
     assert refused.status_code == 400
@@ -251,7 +253,7 @@ def test_an_image_of_another_architecture(rig: Rig) -> None:
     rig.end("foreign")
 
 
-def test_a_registry_that_is_down_rolls_nothing_back_and_stops_no_cached_image(rig: Rig) -> None:
+def test_a_registry_outage_causes_no_rollback_and_cached_images_still_run(rig: Rig) -> None:
     other = Registry(rig.registry.folder, free_port())
     keys = {"update": {"healthy_for": "0s"}, **rig.on("root")}
     rig.service("patient", **keys)

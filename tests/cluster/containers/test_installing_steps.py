@@ -43,7 +43,9 @@ async def try_steps(node: Node, steps: Steps, kind: dict[str, Any], usual: set[A
     return tried
 
 
-async def test_requirements(node: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_worker_survives_a_fault_at_each_step_of_installing_requirements(
+    node: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("UV_OFFLINE", "1")
     kind = SERVICE | needing(wheel(tmp_path, "tool", "1"))
     steps = Steps(
@@ -53,7 +55,7 @@ async def test_requirements(node: Node, tmp_path: Path, monkeypatch: pytest.Monk
     assert await try_steps(node, steps, kind, usual) >= {"described", "find", "install", "run_step"}
 
 
-async def test_a_requirement_on_a_mount_that_hangs(
+async def test_a_requirement_on_a_hanging_mount_blocks_no_other_task(
     node: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("UV_OFFLINE", "1")
@@ -69,7 +71,9 @@ async def test_a_requirement_on_a_mount_that_hangs(
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
-async def test_an_image(node: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_worker_survives_a_fault_at_each_step_of_pulling_an_image(
+    node: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     names = ("podman", "crun", "busybox", "docker-registry")
     require(by="test-programs-setup", **{name: name for name in names})
     pulling = ("preparing.images.Images._pull", "preparing.podman.", "preparing.helper.")

@@ -1,4 +1,4 @@
-"""Workers, guards and containers are killed at random moments, and nothing is left."""
+"""Killing workers, guards and containers at random moments leaves nothing behind."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ pytestmark = MARKS
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("kills", [20, pytest.param(200, marks=pytest.mark.slow)])
-def test_nothing_is_left(rig: Rig, kills: int) -> None:
+def test_random_kills_leave_no_process_folder_or_mount_behind(rig: Rig, kills: int) -> None:
     chance, mark = random.Random(kills), f"k{os.urandom(4).hex()}"
     kinds = {"image": {"image": rig.pinned(rig.image)}, "sandbox": {"sandbox": True}}
     workers, script = ("root", "user"), "mkdir -m0 /tmp/$$; setsid sleep 600 & exec sleep 600"

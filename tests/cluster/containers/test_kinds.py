@@ -58,7 +58,9 @@ def web(rig: Rig, kind: str, keys: Keys) -> Iterator[str]:
     rig.end(kind)
 
 
-def test_secrets_variables_and_logs(rig: Rig, web: str) -> None:
+def test_a_replica_gets_its_secrets_and_variables_and_its_output_is_logged(
+    rig: Rig, web: str
+) -> None:
     said = rig.sh(web, 'echo $WORD $(cat "$REPLICA_FILES/key") $ZLAYER_SLOT $(umask)')
     assert said == "swordfish swordfish 0 0027\n"
     lines = {(one.stream, one.text) for one in rig.api.services.logs(web)}
@@ -67,7 +69,7 @@ def test_secrets_variables_and_logs(rig: Rig, web: str) -> None:
         assert b"swordfish" not in content, file
 
 
-def test_exec(rig: Rig, web: str) -> None:
+def test_exec_passes_input_output_and_exit_codes(rig: Rig, web: str) -> None:
     given = os.urandom(1 << 20)
     done = rig.api.exec(web, ["sh", "-c", "cat; sleep 600 & exit 42"], input=given)
     assert (done.exit_code, done.stdout) == (42, given)
@@ -79,7 +81,7 @@ def test_exec(rig: Rig, web: str) -> None:
     assert [int(one, 16) & 0x7FFFFFFF for one in masks.split()[1::2]] == [0, 0]
 
 
-def test_a_terminal(rig: Rig, web: str) -> None:
+def test_exec_on_a_terminal_passes_keys_and_window_sizes(rig: Rig, web: str) -> None:
     script = "trap 'stty size' WINCH; trap 'echo bye; exit 7' INT; stty size; read a </dev/tty"
     if not web.startswith("plain"):
         # `crun exec` starts the program first, and then sets the size, which sends SIGWINCH.
@@ -95,7 +97,7 @@ def test_a_terminal(rig: Rig, web: str) -> None:
         assert screen.end() == 7
 
 
-def test_cp(rig: Rig, web: str, tmp_path: Path) -> None:
+def test_cp_copies_in_both_directions(rig: Rig, web: str, tmp_path: Path) -> None:
     files = {"a": "1", "größe/b c": "2", "link": "-> a"}
     rig.sh(web, "mkdir there; echo old >there/a; printf 3 >there/kept")
     rig.api.cp(str(write_tree(tmp_path / "there", files)), f"{web}:")
@@ -110,7 +112,7 @@ def test_cp(rig: Rig, web: str, tmp_path: Path) -> None:
         rig.api.cp(f"{web}:nothing", str(tmp_path))
 
 
-def test_it_outlives_its_worker_and_an_upgrade_and_keeps_its_volume(
+def test_a_replica_survives_a_worker_restart_and_a_guard_upgrade_and_keeps_its_volume(
     rig: Rig, web: str, tmp_path: Path
 ) -> None:
     worker, newer = web.partition("-")[2], shutil.copy(find_guard(), tmp_path)
@@ -136,7 +138,9 @@ def test_the_stop_policy_reaches_each_process_in_turn(rig: Rig, kind: str, keys:
     assert (folder / "said").read_text() == "main\nchild\n"
 
 
-def test_what_hangs_is_killed(rig: Rig, kind: str, keys: Keys) -> None:
+def test_hanging_probes_and_processes_that_ignore_sigterm_are_killed(
+    rig: Rig, kind: str, keys: Keys
+) -> None:
     mark, name = os.urandom(8).hex(), f"hangs-{kind}"
     health = {
         "exec": ["env", f"PROBE={mark}", "sleep", "600"],
@@ -163,14 +167,14 @@ def test_tasks_have_outputs_and_an_empty_tmpdir(
     assert said == "1"
 
 
-def test_a_task_goes_on_from_its_checkpoint(rig: Rig, kind: str, keys: Keys) -> None:
+def test_a_task_resumes_from_its_checkpoint(rig: Rig, kind: str, keys: Keys) -> None:
     script = "mkdir -p run/ckpt && touch new run/new && echo x >>run/ckpt/log && cat run/ckpt/log"
     script += ' && [ "$(wc -l <run/ckpt/log)" = 2 ]'
     more = {"checkpoint": ["run/ckpt/"], "retries": 1, "backoff": {"delay": "1ms"}}
     assert rig.job(f"resumed-{kind}", script, **more, **keys)["run"]["state"] == "succeeded"
 
 
-def test_what_a_task_leaves_is_named_and_can_be_copied(
+def test_files_left_by_a_task_are_listed_and_can_be_copied(
     rig: Rig, kind: str, keys: Keys, tmp_path: Path
 ) -> None:
     script = "mkdir out; echo trained >out/model; ln -s /etc/passwd out/link"
@@ -180,12 +184,14 @@ def test_what_a_task_leaves_is_named_and_can_be_copied(
     assert tree(tmp_path) == {"out/model": "trained\n"}
 
 
-def test_a_signal_and_a_missing_program_are_told_as_such(rig: Rig, kind: str, keys: Keys) -> None:
+def test_death_by_signal_and_a_missing_program_are_reported_as_such(
+    rig: Rig, kind: str, keys: Keys
+) -> None:
     assert "'signal': 10" in str(rig.job(f"signal-{kind}", "kill -USR1 $$", **keys))
     assert "'not_started': 'nope: " in str(rig.job(f"nope-{kind}", "", exec=["nope"], **keys))
 
 
-def test_an_artifact_is_built_and_run_in_the_same_kind(
+def test_an_artifact_is_built_in_the_same_kind_of_environment_that_runs_it(
     rig: Rig, kind: str, keys: Keys, tmp_path: Path
 ) -> None:
     look = f"id -u; test -e {rig.server.admin_token} && echo host; test -L /bin/ls && echo image; :"

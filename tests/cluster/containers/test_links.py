@@ -122,7 +122,7 @@ class Team:
 
 
 @pytest.mark.parametrize("kind", ["plain", "sandbox", "image"])
-def test_no_link_of_a_replica_leads_the_worker_outside(
+def test_the_worker_follows_no_symlink_that_a_replica_made(
     rig: Rig, admin: Person, kind: str, tmp_path: Path
 ) -> None:
     with watched(rig.cluster.root / f"closed-{kind}") as (outside, check):

@@ -67,7 +67,7 @@ def test_a_pull_shows_its_progress_and_survives_a_kill_of_the_worker(rig: Rig) -
 
 
 @pytest.mark.slow
-def test_a_pull_is_given_up_only_without_progress(rig: Rig, tmp_path: Path) -> None:
+def test_a_pull_is_aborted_only_when_it_makes_no_progress(rig: Rig, tmp_path: Path) -> None:
     def pull(pause: float) -> int:
         with throttled(rig, pause) as (host, _):
             how = {"max_bytes": 1 << 30, "output": print, "stall_secs": 10}

@@ -18,7 +18,7 @@ pytestmark = MARKS
 
 
 @pytest.mark.parametrize("worker", ["root", "user"])
-def test_a_sandbox_has_the_system_and_nothing_of_others(rig: Rig, worker: str) -> None:
+def test_a_sandbox_sees_the_system_but_not_other_replicas(rig: Rig, worker: str) -> None:
     keys, folder = rig.on(worker), rig.folder(worker)
     rig.service(f"neighbour-{worker}", **keys)
     script = f"""
@@ -73,7 +73,7 @@ def test_a_project_can_require_a_container_and_keeps_its_account(rig: Rig) -> No
         assert rig.shown(*run, *image, "--workdir", "/bin", "id", "-u") == "65534\n"
 
 
-def test_a_node_says_what_it_lacks(rig: Rig, tmp_path: Path) -> None:
+def test_a_node_that_cannot_run_containers_reports_what_it_lacks(rig: Rig, tmp_path: Path) -> None:
     (tmp_path / "crun").symlink_to(shutil.which("crun"))
     rig.start("bare", prefix=["env", f"PATH={os.devnull}"])
     rig.start("half", prefix=["env", f"PATH={tmp_path}"])

@@ -23,7 +23,7 @@ def ignores_interrupts(process: Process) -> bool:
     return bool(int(ignored, 16) & 1 << signal.SIGINT - 1)
 
 
-def test_an_interrupt_of_the_foreground_is_not_for_them(tmp_path: Path) -> None:
+def test_daemons_started_in_the_background_ignore_sigint(tmp_path: Path) -> None:
     with cluster(tmp_path) as running:
         assert not ignores_interrupts(running.server)
         running.server.terminate()
@@ -38,7 +38,7 @@ def test_an_interrupt_of_the_foreground_is_not_for_them(tmp_path: Path) -> None:
 
 
 @pytest.mark.timeout(300)
-def test_one_that_waits_for_its_token_can_be_ended(tmp_path: Path) -> None:
+def test_sigterm_stops_a_worker_that_waits_for_its_token(tmp_path: Path) -> None:
     pipe = tmp_path / "token"
     os.mkfifo(pipe)
     args = ["worker", "--server", "127.0.0.1:1", "--data-dir", str(tmp_path / "w")]

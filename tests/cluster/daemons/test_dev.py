@@ -1,4 +1,4 @@
-"""`zlayerd dev`, `init` and `bench`: what they start, they end, however they end themselves."""
+"""`zlayerd dev`, `init` and `bench` stop every process that they start, however they exit."""
 
 from __future__ import annotations
 
@@ -56,7 +56,9 @@ def folder(process: Process) -> Path:
 
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
-def test_a_signal_ends_all_of_it_and_removes_its_folder(dev: Process, number: signal.Signals):
+def test_a_signal_stops_all_processes_of_dev_and_removes_its_folder(
+    dev: Process, number: signal.Signals
+):
     children, data = family(dev), folder(dev)
     assert stat.S_IMODE(data.stat().st_mode) == 0o700
     dev.signal(number)
@@ -66,14 +68,14 @@ def test_a_signal_ends_all_of_it_and_removes_its_folder(dev: Process, number: si
 
 
 @pytest.mark.timeout(300)
-def test_killed_itself_it_leaves_no_process(dev: Process):
+def test_killing_dev_leaves_no_child_process(dev: Process):
     children = family(dev)
     dev.kill()
     assert psutil.wait_procs(children, PATIENCE)[1] == []
 
 
 @pytest.mark.timeout(300)
-def test_it_stops_by_itself_when_told_to_and_a_death_is_shown(tmp_path: Path):
+def test_dev_stops_by_itself_after_the_given_seconds(tmp_path: Path):
     done = subprocess.run(
         [*ZLAYERD, "dev", "--workers", "2", "--seconds", "1"],
         capture_output=True,
@@ -86,7 +88,7 @@ def test_it_stops_by_itself_when_told_to_and_a_death_is_shown(tmp_path: Path):
 
 
 @pytest.mark.timeout(300)
-def test_the_death_of_its_server_ends_it_with_that_reason(dev: Process):
+def test_dev_exits_with_an_error_when_its_server_dies(dev: Process):
     children, data = family(dev), folder(dev)
     next(child for child in children if "server" in command_of(child)).kill()
     assert dev.wait(60) != 0
@@ -96,7 +98,7 @@ def test_the_death_of_its_server_ends_it_with_that_reason(dev: Process):
 
 
 @pytest.mark.timeout(300)
-def test_it_keeps_running_when_the_demo_is_replaced_and_removed(dev: Process):
+def test_dev_keeps_running_when_the_demo_is_replaced_and_removed(dev: Process):
     addr, token_file = re.findall(r"ZLAYER_ADDR=(\S+) ZLAYER_TOKEN_FILE=(\S+)", dev.text())[0]
     eventually(lambda: "demo.0" in dev.text(), within=PATIENCE, what="the demo is deployed")
     with blocking.connect(addr, token_file=token_file) as cluster:
@@ -123,7 +125,7 @@ def test_the_death_of_a_worker_is_shown(dev: Process):
 
 
 @pytest.mark.timeout(300)
-def test_init_makes_a_cluster_once_and_a_server_goes_on_from_it(tmp_path: Path):
+def test_init_creates_a_cluster_only_once_and_a_server_starts_from_it(tmp_path: Path):
     command = [*ZLAYERD, "init", "--data-dir", str(tmp_path / "data"), "--cluster-id", "c-1"]
     first = subprocess.run(command, capture_output=True, text=True, check=True)
     assert first.stdout.startswith("cluster c-1\nCA sha256:")
@@ -148,7 +150,7 @@ def test_init_makes_a_cluster_once_and_a_server_goes_on_from_it(tmp_path: Path):
         server.close()
 
 
-def test_a_second_server_on_the_same_folder_is_told_why_it_can_t_be(tmp_path: Path):
+def test_a_second_server_on_the_same_folder_is_refused_and_names_the_first(tmp_path: Path):
     args = ["server", "--data-dir", str(tmp_path / "data"), "--workers", "127.0.0.1:0"]
     args += ["--raft", "127.0.0.1:0"]
     first = Process([*args, "--http", "127.0.0.1:0"], tmp_path / "first.log")

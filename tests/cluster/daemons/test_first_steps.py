@@ -1,4 +1,4 @@
-"""What a server says about a doubtful set-up."""
+"""The hints and warnings that a server gives about a doubtful setup."""
 
 from __future__ import annotations
 

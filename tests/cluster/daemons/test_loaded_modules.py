@@ -1,4 +1,4 @@
-"""What `zlayerd` processes load: what they do not use costs memory and time all the same."""
+"""`zlayerd` processes do not import modules that they do not use, to save memory and time."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.cluster
 NOT_USED = {"grpc", "httpx", "rich", "structlog"}
 
 
-def test_a_server_that_enrols_nobody_has_not_loaded_what_that_needs(tmp_path: Path) -> None:
+def test_a_server_does_not_import_enrolment_modules_before_it_needs_them(tmp_path: Path) -> None:
     document = {
         "data_dir": str(tmp_path / "data"),
         "http": {"bind": "127.0.0.1:0"},

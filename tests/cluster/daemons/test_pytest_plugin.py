@@ -55,7 +55,7 @@ def test_a_cluster_has_settled_when_the_test_begins(servers: int, workers: int):
         assert [peer["voter"] for peer in peers] == [True] * servers
 
 
-def test_a_restarted_worker_is_waited_for_also_if_it_runs_no_services():
+def test_a_restart_also_waits_for_a_worker_that_runs_no_services():
     with TemporaryCluster(settings=PATIENT, timeout=120) as cluster:
         name = cluster.add_worker(settings={"services.enabled": False})
         (before,) = read(cluster, "server", "cluster/nodes")["items"]
@@ -193,7 +193,7 @@ def test_servers_are_killed_paused_and_restarted():
 
 
 @pytest.mark.slow
-async def test_a_worker_of_an_ended_thread_runs_an_artifact_and_comes_back(tmp_path: Path):
+async def test_a_worker_added_from_a_finished_thread_runs_an_artifact_and_restarts(tmp_path: Path):
     (tmp_path / "app").mkdir()
     (tmp_path / "app/main.py").write_text(
         "import time; print('from the artifact'); time.sleep(600)"

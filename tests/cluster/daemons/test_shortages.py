@@ -1,4 +1,4 @@
-"""A daemon lacks something, or fails. Its service runs on, and tasks start again afterwards."""
+"""A daemon fails or runs out of a resource: its service keeps running, and tasks start later."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ def machine(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Machine]
 ONLY_WORKER = pytest.mark.parametrize("machine", ["worker"], indirect=True)
 
 
-def test_an_unexpected_error_leaves_the_replicas_to_the_next_daemon(machine: Machine) -> None:
+def test_replicas_survive_an_unexpected_error_of_their_daemon(machine: Machine) -> None:
     daemon = machine.start_daemon([sys.executable, "-c", FAULTY, "error"])
     machine.start_service()
     daemon.signal(signal.SIGUSR1)
@@ -133,7 +133,7 @@ def test_a_job_on_a_dead_mount_can_be_cancelled_and_the_daemon_stopped(machine: 
         assert daemon.wait(PATIENCE) == 0
 
 
-def test_without_threads(machine: Machine) -> None:
+def test_a_daemon_recovers_from_running_out_of_threads(machine: Machine) -> None:
     daemon = machine.start_daemon([sys.executable, "-c", FAULTY, "threads"])
     machine.start_service()
     daemon.signal(signal.SIGUSR1)
@@ -145,7 +145,7 @@ def test_without_threads(machine: Machine) -> None:
 
 
 @ONLY_WORKER
-def test_without_descriptors(machine: Machine) -> None:
+def test_a_daemon_recovers_from_running_out_of_file_descriptors(machine: Machine) -> None:
     daemon = machine.start_daemon()
     machine.start_service()
     usual = resource.prlimit(daemon.pid, resource.RLIMIT_NOFILE)
@@ -158,7 +158,7 @@ def test_without_descriptors(machine: Machine) -> None:
 
 @ONLY_WORKER
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount a small disk")
-def test_without_disk(machine: Machine) -> None:
+def test_a_daemon_recovers_from_a_full_disk(machine: Machine) -> None:
     (data := machine.root / "w").mkdir()
     script = f'mount -t tmpfs -o size=16m,mode=700 small {data} && exec "$@"'
     daemon = machine.start_daemon(["unshare", "--mount", "sh", "-c", script, "sh", *ZLAYERD])

@@ -23,7 +23,7 @@ pytestmark = pytest.mark.cluster
 
 
 @pytest.mark.timeout(300)
-def test_both_live_on_and_read_what_has_changed(tmp_path: Path) -> None:
+def test_server_and_worker_survive_sighup_and_reload_changed_files(tmp_path: Path) -> None:
     with cluster(tmp_path) as running:
         server = running.server or running.start_server()
         worker = running.start_worker("a", running.token())
@@ -79,7 +79,9 @@ def document(folder: Path, **blocks: Any) -> dict[str, Any]:
 
 
 @pytest.mark.timeout(300)
-def test_a_new_pair_of_files_is_taken_over_and_what_waits_is_named(tmp_path: Path) -> None:
+def test_sighup_loads_a_new_tls_certificate_and_names_the_keys_that_need_a_restart(
+    tmp_path: Path,
+) -> None:
     pairs = [self_signed(tmp_path, name) for name in ("old", "new")]
     https = [dict(zip(("cert_file", "key_file"), map(str, pair), strict=True)) for pair in pairs]
     config = tmp_path / "server.json"
@@ -103,7 +105,7 @@ def test_a_new_pair_of_files_is_taken_over_and_what_waits_is_named(tmp_path: Pat
 
 
 @pytest.mark.timeout(300)
-def test_what_came_from_a_pipe_stays(tmp_path: Path) -> None:
+def test_sighup_keeps_a_configuration_that_was_read_from_a_pipe(tmp_path: Path) -> None:
     config = tmp_path / "pipe"
     os.mkfifo(config)
     process = daemon(config)

@@ -152,7 +152,7 @@ def test_a_server_that_is_a_node_keeps_its_replicas_too(tmp_path: Path, has_guar
         running.close()
 
 
-def test_the_sandbox_of_a_server_lets_it_work(tmp_path: Path) -> None:
+def test_a_server_works_inside_its_systemd_sandbox(tmp_path: Path) -> None:
     """As systemd itself enforces it; it makes the data folder, too."""
     data = Path("/var/lib") / f"zlayer-test-{os.getpid()}"
     running = Cluster(tmp_path)

@@ -93,7 +93,7 @@ def check_replicas(node: OneServer) -> None:
 
 
 @pytest.mark.timeout(300)
-def test_a_session_goes_on_at_another_server_when_the_leader_dies(tmp_path: Path) -> None:
+def test_a_session_continues_at_another_server_when_the_leader_dies(tmp_path: Path) -> None:
     with servers(tmp_path) as cluster:
         leader = cluster.leader()
         other = cluster.others(leader)[0]
@@ -125,7 +125,7 @@ def test_a_session_goes_on_at_another_server_when_the_leader_dies(tmp_path: Path
 
 
 @pytest.mark.timeout(300)
-def test_static_nodes_show_their_replicas_and_whom_they_miss(tmp_path: Path) -> None:
+def test_static_nodes_show_their_replicas_and_unreachable_peers(tmp_path: Path) -> None:
     nodes = StaticNodes(tmp_path, threshold=10)
 
     def views() -> list[Any]:

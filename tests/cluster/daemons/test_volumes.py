@@ -1,4 +1,4 @@
-"""Data folders whose modes a volume changes at each start, as Kubernetes does with `fsGroup`."""
+"""Daemons restart after their data folder's modes change, as with Kubernetes' `fsGroup`."""
 
 from __future__ import annotations
 
@@ -30,7 +30,9 @@ def give_to_group(folder: Path) -> None:
             path.chmod(stat.S_IMODE(path.stat().st_mode) | (0o2070 if path.is_dir() else 0o060))
 
 
-async def test_a_worker_and_a_client_beside_a_server_go_on(tmp_path: Path) -> None:
+async def test_a_server_worker_and_client_restart_after_their_file_modes_change(
+    tmp_path: Path,
+) -> None:
     with cluster(tmp_path) as running:
         assert running.server is not None
         token = running.token(args=["--role", "client", "--allow", "kv:rw:"])
@@ -53,7 +55,9 @@ async def test_a_worker_and_a_client_beside_a_server_go_on(tmp_path: Path) -> No
         assert list(running.nodes()) == ["a"], "the same node"
 
 
-def test_a_server_that_joined_starts_again_and_one_recovers(tmp_path: Path) -> None:
+def test_a_joined_server_restarts_and_raft_recover_works_after_file_modes_change(
+    tmp_path: Path,
+) -> None:
     growing = Growing(tmp_path)
     try:
         first = growing.start()
@@ -76,7 +80,7 @@ def test_a_server_that_joined_starts_again_and_one_recovers(tmp_path: Path) -> N
         growing.close()
 
 
-def test_a_server_in_memory_says_so(tmp_path: Path) -> None:
+def test_a_server_warns_when_its_data_folder_is_on_tmpfs(tmp_path: Path) -> None:
     with tempfile.TemporaryDirectory(dir="/dev/shm") as memory:
         args = ["server", "--data-dir", memory, "--set", "cluster.mode=single-node"]
         args += ["--http", f"127.0.0.1:{free_port()}"]
@@ -89,7 +93,7 @@ def test_a_server_in_memory_says_so(tmp_path: Path) -> None:
             process.close()
 
 
-def test_a_server_that_ran_replicas_starts_again(tmp_path: Path) -> None:
+def test_a_server_that_ran_replicas_restarts_and_restores_its_folder_modes(tmp_path: Path) -> None:
     class Alone(Servers):
         def cluster_block(self, server: OneServer) -> dict[str, Any]:
             return {"mode": "single-node"}

@@ -1,4 +1,4 @@
-"""systemd's watchdog gets signs of life only while event loop and core answer."""
+"""A daemon pings systemd's watchdog only while its event loop and its core respond."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ def held(process: Process, name: str) -> Iterator[None]:
 @pytest.mark.parametrize(
     ("role", "thread"), [("server", "zlayer-control\n"), ("worker", "zlayer-session\n")]
 )
-def test_no_sign_while_the_core_stands_still(
+def test_watchdog_pings_stop_while_the_core_hangs(
     tmp_path: Path, manager: Manager, monkeypatch: pytest.MonkeyPatch, role: str, thread: str
 ) -> None:
     with cluster(tmp_path) as running:

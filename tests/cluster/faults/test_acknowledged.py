@@ -1,4 +1,4 @@
-"""Acknowledged changes outlive their leader: a share of `acknowledged.py`."""
+"""Acknowledged changes survive the loss of their leader: a short run of `acknowledged.py`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A wall clock that is wrong for a while, on any machine, ahead or behind, leaves nothing behind.
+"""A wall clock that is temporarily ahead or behind, on any machine, has no lasting effect.
 
 Real processes, each with a wall clock of its own; the monotonic clocks are real.
 """
@@ -195,7 +195,7 @@ def created(server: OneServer) -> dict[str, Any] | None:
 
 
 @pytest.mark.parametrize(("role", "jump"), CASES)
-def test_a_wrong_clock_leaves_nothing_behind(
+def test_a_temporarily_wrong_clock_has_no_lasting_effect(
     skewed: SkewedServers, role: str, jump: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     began = time.monotonic()

@@ -1,4 +1,4 @@
-"""Streams that are cut anywhere: each reader ends with exactly the truth, or is told of the gap.
+"""Interrupted streams: each reader ends with the correct state, or is notified of the gap.
 
 One server; every reader has a proxy of its own, which ends its connections after seeded numbers of
 bytes: in a listing, inside a transaction, inside a line. While the readers are away, the cluster
@@ -144,7 +144,9 @@ async def start(running: Cluster, stack: contextlib.AsyncExitStack, seed: int) -
 @pytest.mark.parametrize(
     "seed", [1, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 12))]
 )
-async def test_a_reader_ends_with_the_truth_wherever_it_is_cut(tmp_path: Path, seed: int) -> None:
+async def test_a_reader_ends_with_the_correct_state_wherever_its_stream_is_cut(
+    tmp_path: Path, seed: int
+) -> None:
     with cluster(tmp_path) as running:
         async with contextlib.AsyncExitStack() as stack:
             world = await start(running, stack, seed)
@@ -188,7 +190,7 @@ async def story(world: World, copy: Path) -> None:
     await world.agree("a restore")
 
 
-async def test_the_largest_value_is_written_listed_and_watched_by_every_way_in(
+async def test_the_largest_value_is_written_listed_and_watched_through_every_interface(
     tmp_path: Path,
 ) -> None:
     largest = b"\xff" * 65_536  # Slashes in base64, which some writers of JSON escape.

@@ -1,4 +1,4 @@
-"""S1: a token's uses are counted once for each key, whoever leads and whoever dies meanwhile."""
+"""S1: each key uses a token exactly once, also while leaders are killed."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ LANES = 8
         pytest.param(10_000, 20, marks=[pytest.mark.slow, pytest.mark.timeout(1800)], id="whole"),
     ],
 )
-async def test_s1_a_token_admits_as_many_machines_as_it_says_whatever_dies(
+async def test_s1_a_token_admits_exactly_its_number_of_uses_while_leaders_are_killed(
     tmp_path: Path, attempts: int, kills: int
 ):
     with servers(tmp_path) as running:

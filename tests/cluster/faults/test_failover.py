@@ -1,4 +1,4 @@
-"""The leader is lost under writes, again and again: how long nobody can write, and what is lost."""
+"""Repeated leader failures under writes: the time without writes, and that no write is lost."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ STEADY = 20
         ),
     ],
 )
-def test_a_killed_leader_costs_a_moment_and_no_acknowledged_write(
+def test_failover_after_a_leader_kill_is_quick_and_loses_no_acknowledged_write(
     tmp_path: Path, rounds: int, p50_max: float, p99_max: float
 ):
     took: list[float] = []
@@ -140,7 +140,7 @@ def network(request: pytest.FixtureRequest) -> Iterator[Network | None]:
         pytest.param(disk_stalled, 3.0, 6.0, marks=pytest.mark.slow),
     ],
 )
-def test_a_leader_that_is_lost_otherwise_costs_no_acknowledged_write(
+def test_other_kinds_of_leader_failure_lose_no_acknowledged_write(
     tmp_path: Path,
     network: Network | None,
     fault: Callable[..., contextlib.AbstractContextManager[None]],
@@ -218,7 +218,7 @@ def judge(
         pytest.param(600, marks=[pytest.mark.slow, pytest.mark.timeout(1200)], id="whole"),
     ],
 )
-def test_nobody_is_elected_while_the_leader_is_only_busy(tmp_path: Path, seconds: int):
+def test_a_busy_leader_causes_no_election(tmp_path: Path, seconds: int):
     with contextlib.closing(Servers(tmp_path, real_times=True)) as running:
         # The writes are to keep it busy, not other programs. Only root gets the priority.
         leader = running.form(["nice", "-n", "-15", *ZLAYERD])

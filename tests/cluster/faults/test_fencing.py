@@ -1,4 +1,4 @@
-"""No two replicas of a singleton act, whatever its worker suffers: a share of `fencing.py`."""
+"""A singleton never runs twice, whatever happens to its worker: a short run of `fencing.py`."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def _host_can_cut() -> None:
 
 
 @pytest.mark.usefixtures("_host_can_cut")
-def test_two_of_a_singleton_never_act_and_a_lost_one_is_stopped_in_time(tmp_path: Path):
+def test_a_singleton_never_runs_twice_and_a_lost_replica_is_stopped_in_time(tmp_path: Path):
     with fleet(tmp_path, pairs=3) as made:
         runs = Runs(made, seed=1)
         runs.run(len(FAULTS))

@@ -1,4 +1,4 @@
-"""Hundreds of silent sockets on every port of every server keep nobody out."""
+"""Hundreds of idle sockets on every port of every server lock no worker or client out."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ async def renews_at_each(asked: list[OneServer], line: str, store: IdentityStore
         old = new
 
 
-def test_silent_sockets_keep_nobody_from_the_cluster(tmp_path: Path) -> None:
+def test_a_flood_of_idle_sockets_locks_no_worker_or_client_out(tmp_path: Path) -> None:
     with servers(tmp_path, heartbeat_min_ttl=10, heartbeat_grace=20) as three:
         leader = three.leader()
         token = three.token(uses=3)

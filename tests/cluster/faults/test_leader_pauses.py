@@ -1,4 +1,4 @@
-"""A leader sleeps in the middle of a load: what it was told to do, and what it says, afterwards."""
+"""A leader is paused under load, and must not act on stale state when it resumes."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _NOT_DONE = {"no_leader", "not_leader", "overloaded"}
 
 
 @pytest.mark.parametrize("pause", [1, 5, pytest.param(60, marks=pytest.mark.slow)])
-def test_a_leader_that_slept_does_nothing_on_its_own(tmp_path: Path, pause: int):
+def test_a_paused_leader_does_not_act_on_stale_state_when_it_resumes(tmp_path: Path, pause: int):
     lease = {
         "heartbeat_min_ttl": TTL,
         "heartbeat_grace": GRACE,

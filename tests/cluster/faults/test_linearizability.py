@@ -1,4 +1,4 @@
-"""The checker of histories accepts what one register can do, and finds planted faults."""
+"""The linearizability checker accepts valid register histories and finds planted faults."""
 
 from __future__ import annotations
 
@@ -109,12 +109,12 @@ BAD = {
 
 
 @pytest.mark.parametrize("name", GOOD)
-def test_what_a_register_can_do_is_accepted(name: str):
+def test_linearizable_histories_are_accepted(name: str):
     assert is_linearizable(GOOD[name])
 
 
 @pytest.mark.parametrize("name", BAD)
-def test_what_no_register_can_do_is_refused(name: str):
+def test_non_linearizable_histories_are_rejected(name: str):
     assert not is_linearizable(BAD[name])
     assert not is_linearizable(smallest_failure(BAD[name]))
 

@@ -1,4 +1,4 @@
-"""Values and locks stay linearizable while servers are lost: a share of `linearizable.py`."""
+"""Values and locks stay linearizable while servers are lost: a short run of `linearizable.py`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Servers that are cut from each other: one side goes on, and nobody says what is not so."""
+"""Network partitions between servers: the majority continues, and no server answers wrongly."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ def mute(network: Network, server: int, others: list[int]) -> None:
 
 
 @pytest.mark.parametrize("cut", [alone, deaf, pytest.param(mute, marks=pytest.mark.slow)])
-def test_a_leader_that_is_cut_off_acknowledges_nothing_and_another_one_leads(
+def test_a_partitioned_leader_acknowledges_nothing_and_is_replaced(
     tmp_path: Path, network: Network, cut: Callable[[Network, int, list[int]], None]
 ):
     with (
@@ -112,9 +112,7 @@ def test_a_leader_that_is_cut_off_acknowledges_nothing_and_another_one_leads(
         assert not [name for name in made if name.startswith("cut-off-")]
 
 
-def test_a_bridge_between_two_servers_that_do_not_hear_each_other_is_enough(
-    tmp_path: Path, network: Network
-):
+def test_writes_continue_when_only_one_server_reaches_both_others(tmp_path: Path, network: Network):
     with servers(tmp_path, SERVERS, network, real_times=True) as running:
         trails = [Trail(server) for server in running.all]
         # The leader is one end: the other end hears nobody who leads, and wants to.
@@ -147,7 +145,7 @@ def elections(server: OneServer) -> int:
         pytest.param(10, 10, 60, marks=pytest.mark.slow, id="whole"),
     ],
 )
-def test_workers_of_a_leader_that_is_cut_off_go_on_with_another_server(
+def test_workers_of_a_partitioned_leader_move_to_another_server(
     tmp_path: Path, network: Network, ttl: int, grace: int, seconds: int
 ):
     lease = {
@@ -200,7 +198,7 @@ def wait_ready(running: Servers, among: list[OneServer], count: int) -> None:
 
 
 @pytest.mark.parametrize("seconds", [20, pytest.param(120, marks=pytest.mark.slow)])
-def test_cuts_that_come_and_go_cost_no_acknowledged_write(
+def test_flapping_partitions_lose_no_acknowledged_write(
     tmp_path: Path, network: Network, seconds: int
 ):
     with servers(tmp_path, SERVERS, network, real_times=True) as running:

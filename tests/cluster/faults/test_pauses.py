@@ -1,4 +1,4 @@
-"""A paused server declares nobody dead."""
+"""A server that was paused does not expire the leases of live workers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Power cuts on a real file system: what was acknowledged is there, and no vote goes back."""
+"""Power cuts on a real file system lose no acknowledged write and no vote."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def program(_disk_can_be_cut: None) -> Path:
 
 
 @pytest.mark.usefixtures("_disk_can_be_cut")
-def test_a_mount_namespace_made_meanwhile_keeps_nothing_of_the_disk(tmp_path: Path):
+def test_another_mount_namespace_does_not_prevent_remounting_the_disk(tmp_path: Path):
     with Disk(tmp_path) as disk:
         disk.mount()
         (disk.folder / "kept").write_text("")
@@ -56,7 +56,7 @@ def test_no_acknowledged_write_is_lost(program: Path, tmp_path: Path, subject: s
 
 
 @pytest.mark.parametrize("subject", LEDGERS)
-def test_a_sync_that_does_nothing_is_seen(program: Path, tmp_path: Path, subject: str):
+def test_writes_without_fsync_are_detected_as_lost(program: Path, tmp_path: Path, subject: str):
     run = Cuts(program, subject, tmp_path, seed=1, extra=["--unsynced"])
     with pytest.raises(LostWriteError):
         run.run(3)

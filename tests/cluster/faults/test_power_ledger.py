@@ -1,4 +1,4 @@
-"""What the ledgers of the power cuts take for a loss; needs no disk."""
+"""What the ledgers of the power cut tests count as a lost write. These tests need no disk."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def after(ledger: Ledger, text: str, tmp_path: Path) -> Ledger:
         pytest.param(["4 0", "1 0 1 1", "2 3 3 1"], id="and all of them"),
     ],
 )
-def test_a_raft_log_may_say_what_was_begun(tmp_path: Path, found: list[str]):
+def test_a_raft_log_may_contain_unacknowledged_writes(tmp_path: Path, found: list[str]):
     ledger = after(RaftLogLedger(), RAFT_LOG, tmp_path)
     ledger.check([line.split() for line in found])
 
@@ -61,7 +61,7 @@ def test_a_raft_log_may_say_what_was_begun(tmp_path: Path, found: list[str]):
         pytest.param(["3 1"], id="nobody purged"),
     ],
 )
-def test_a_raft_log_that_says_anything_else_is_a_loss(tmp_path: Path, found: list[str]):
+def test_any_other_raft_log_content_counts_as_a_lost_write(tmp_path: Path, found: list[str]):
     ledger = after(RaftLogLedger(), RAFT_LOG, tmp_path)
     with pytest.raises(LostWriteError):
         ledger.check([line.split() for line in found])
@@ -76,7 +76,7 @@ def test_a_raft_log_that_says_anything_else_is_a_loss(tmp_path: Path, found: lis
         pytest.param(["1", "1 1", "2 1"], id="the term did not grow"),
     ],
 )
-def test_a_control_log_that_says_anything_else_is_a_loss(tmp_path: Path, found: list[str]):
+def test_unexpected_control_log_content_counts_as_a_lost_write(tmp_path: Path, found: list[str]):
     ledger = ControlLedger()
     ledger.check([["1"]])
     after(ledger, "found 1\nopen\n+ 1\n+ 2\n= 1\n= 2\n+ 3\n", tmp_path)
@@ -84,7 +84,7 @@ def test_a_control_log_that_says_anything_else_is_a_loss(tmp_path: Path, found: 
         ledger.check([line.split() for line in found])
 
 
-def test_what_is_acknowledged_during_the_cut_is_counted_and_not_promised(tmp_path: Path):
+def test_a_write_acknowledged_during_the_power_cut_is_counted_but_may_be_lost(tmp_path: Path):
     ledger = ControlLedger()
     ledger.next_life()
     path = tmp_path / "journal"

@@ -1,4 +1,4 @@
-"""A client whose server stands still, while the others go on."""
+"""A client fails over when its server hangs while the other servers keep running."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.harness import eventually
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300), pytest.mark.timing]
 
 
-async def test_a_client_leaves_a_server_that_answers_nothing(tmp_path: Path) -> None:
+async def test_a_client_fails_over_from_an_unresponsive_server(tmp_path: Path) -> None:
     with servers(tmp_path) as running:
         server = running.follower()
         token = running.token("--role", "client", "--allow", "kv:rw:", "--allow", "lock:")

@@ -1,4 +1,4 @@
-"""A follower that stands still, and workers that were given no other server."""
+"""A follower stalls while it is the only server that its workers were configured with."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300), pytest.mark.timing]
 TTL = GRACE = 3
 
 
-def test_the_workers_of_a_follower_that_stands_still_are_not_declared_dead(tmp_path: Path) -> None:
+def test_the_workers_of_a_stalled_follower_are_not_declared_dead(tmp_path: Path) -> None:
     with servers(
         tmp_path, heartbeat_min_ttl=TTL, heartbeat_grace=GRACE, real_times=True
     ) as cluster:

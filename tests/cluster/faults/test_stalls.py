@@ -57,7 +57,7 @@ def test_stalls_of_all_servers_cause_no_election_and_lose_no_write(
     assert not {"suspect", "unreachable"} & {event["kind"] for event in trails[0].events}
 
 
-def test_a_long_election_timeout_spares_a_stalled_leader_and_not_a_killed_one(
+def test_a_long_election_timeout_keeps_a_stalled_leader_but_replaces_a_killed_one(
     tmp_path: Path,
 ) -> None:
     timeout = 60

@@ -28,7 +28,9 @@ RECONNECT = 30.0
         pytest.param(2000, 10, marks=[pytest.mark.slow, pytest.mark.timeout(1800)], id="whole"),
     ],
 )
-def test_a_killed_leader_costs_no_worker_its_life(tmp_path: Path, workers: int, kills: int):
+def test_no_worker_is_declared_dead_when_the_leader_is_killed(
+    tmp_path: Path, workers: int, kills: int
+):
     whole: list[float] = []
     hit: list[int] = []
     with servers(tmp_path, max_heartbeats_per_second=CAP, real_times=True) as running:
@@ -97,7 +99,7 @@ def test_a_killed_leader_costs_no_worker_its_life(tmp_path: Path, workers: int, 
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)
-def test_a_whole_fleet_is_back_in_time_after_the_loss_of_the_server_that_held_it(tmp_path: Path):
+def test_a_whole_fleet_reconnects_in_time_after_its_server_is_killed(tmp_path: Path):
     workers = 10_000
     with servers(tmp_path, max_heartbeats_per_second=CAP, real_times=True) as running:
         leader = running.leader()
@@ -137,7 +139,7 @@ def test_a_whole_fleet_is_back_in_time_after_the_loss_of_the_server_that_held_it
 
 
 @pytest.mark.timeout(300)
-def test_a_server_that_is_back_gets_its_share_of_workers_and_no_worker_is_suspect(tmp_path: Path):
+def test_a_restarted_server_gets_its_share_of_workers_and_no_worker_is_suspect(tmp_path: Path):
     workers = 60
     with servers(tmp_path, max_heartbeats_per_second=CAP, real_times=True) as running:
         trail = Trail(running.all[0])
@@ -175,7 +177,7 @@ def test_a_server_that_is_back_gets_its_share_of_workers_and_no_worker_is_suspec
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("workers", [100, pytest.param(10_000, marks=pytest.mark.slow)])
-def test_a_killed_server_makes_no_worker_suspect_and_takes_no_endpoint(tmp_path, workers):
+def test_a_killed_server_makes_no_worker_suspect_and_removes_no_endpoint(tmp_path, workers):
     report = fleet.run(tmp_path, workers, 3, hold=1, settle=0)
     assert fleet.is_unnoticed(report), report
 

@@ -82,7 +82,9 @@ def copy(request: pytest.FixtureRequest, caller: Caller):
     return run
 
 
-def test_a_file_goes_there_and_back_by_relative_names(caller: Caller, near: Path) -> None:
+def test_a_file_is_copied_to_a_replica_and_back_by_relative_paths(
+    caller: Caller, near: Path
+) -> None:
     (near / "tool").write_bytes(BYTES)
     (near / "tool").chmod(0o750)
     caller.shown("cp", "tool", "web:", cwd=near)
@@ -124,12 +126,12 @@ def test_odd_names_are_kept(copy, near: Path, far: Path) -> None:
     assert tree(far / "all") == files
 
 
-def test_a_name_that_is_not_utf_8_is_refused_with_a_way_out(caller: Caller, near: Path) -> None:
+def test_a_name_that_is_not_utf_8_is_refused_with_advice(caller: Caller, near: Path) -> None:
     with pytest.raises(InvalidRequest, match="is not UTF-8: copy the folder"):
         caller.api.cp(os.fsdecode(b"web:\xff"), near)
 
 
-def test_what_is_missing_or_in_the_way_is_named(copy, near: Path, far: Path) -> None:
+def test_missing_and_conflicting_paths_are_named_in_the_error(copy, near: Path, far: Path) -> None:
     write_tree(near, {"file": "new", "folder/file": "new"})
     write_tree(far, before := {"file/kept": "old", "folder": "old"})
     for source, destination, why in [
@@ -163,7 +165,7 @@ def test_a_link_that_leads_outside_is_left_out(copy, near: Path, far: Path, targ
 
 
 @pytest.mark.parametrize("way", ["to", "from"])
-def test_what_is_excluded_or_no_file_is_no_error(
+def test_excluded_and_special_files_are_skipped_without_an_error(
     caller: Caller, near: Path, far: Path, way: str
 ) -> None:
     wanted = {"model": "m", "logs/keep": "k", "b/c": "c", "a\\b": "b"}
@@ -308,7 +310,7 @@ def stalling(caller: Caller, root: Path) -> str:
 
 
 @pytest.mark.parametrize(("way", "number"), [("to", signal.SIGKILL), ("from", signal.SIGTERM)])
-def test_a_copy_that_is_cut_leaves_nothing(
+def test_an_interrupted_copy_leaves_no_partial_file(
     caller: Caller, stalling: str, near: Path, far: Path, way: str, number: int
 ) -> None:
     (near / "file").write_bytes(BYTES)

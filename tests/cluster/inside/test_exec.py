@@ -57,7 +57,7 @@ def test_bytes_pass_unchanged_and_the_exit_code_is_the_commands(caller: Caller) 
         (["sh", "-c", "sleep 600 & exit 3"], 3, b""),  # The child keeps the pipes open.
     ],
 )
-def test_a_command_ends_as_in_a_shell(
+def test_exit_codes_follow_shell_conventions(
     caller: Caller, command: list[str], code: int, err: bytes
 ) -> None:
     done = caller.api.exec("web", command, input=BYTES)
@@ -65,7 +65,7 @@ def test_a_command_ends_as_in_a_shell(
     assert err in done.stderr
 
 
-def test_no_word_of_a_command_is_taken_for_an_option(caller: Caller) -> None:
+def test_a_commands_arguments_are_never_taken_for_options_of_exec(caller: Caller) -> None:
     for command in (("sed", "-i", "s/a/b/", "own"), ("echo", "--", "a"), ("echo", "a", "-t")):
         code, out, err = caller.cli("exec", "web", *command)
         assert (code, out) == (2, b"")
@@ -126,13 +126,13 @@ def test_a_command_ends_with_its_caller(caller: Caller) -> None:
         wait_gone(child)
 
 
-def test_exec_says_that_it_has_stopped_what_a_command_left(caller: Caller) -> None:
+def test_exec_reports_that_it_stopped_a_commands_leftover_processes(caller: Caller) -> None:
     code, out, err = caller.cli("exec", "web", "--", "sh", "-c", "nohup sleep 600 >&- & echo $!")
     assert (code, "stopped 1 process that the command left running" in err) == (0, True), err
     wait_gone(int(out))
 
 
-def test_run_takes_a_folder_of_the_node(caller: Caller, tmp_path: Path) -> None:
+def test_run_accepts_a_host_folder_as_a_volume(caller: Caller, tmp_path: Path) -> None:
     (tmp_path / "data").write_text("here")
     assert caller.shown("run", "-v", tmp_path, "--", "cat", "${VOLUME_1}/data") == "here"
     code, _, err = caller.cli("run", "--volume", f"{tmp_path}:/mnt:ro", "--", "true")
@@ -156,7 +156,9 @@ def test_a_command_ends_with_its_replica(caller: Caller) -> None:
         wait_gone(child)
 
 
-def test_it_needs_operate_and_is_an_event_with_the_callers_name(caller: Caller) -> None:
+def test_exec_needs_the_operate_scope_and_records_an_event_with_the_callers_name(
+    caller: Caller,
+) -> None:
     server = caller.server
 
     def connected(name: str, scope: str) -> blocking.Connection:
@@ -256,7 +258,7 @@ def test_the_escape_ends_a_session_and_the_screen_is_restored(caller: Caller) ->
         assert "ended with ~." in screen.text
 
 
-def test_a_run_that_fails_for_want_of_input_names_the_option(caller: Caller) -> None:
+def test_a_run_that_fails_for_lack_of_input_suggests_the_interactive_option(caller: Caller) -> None:
     for program, is_named in (("input()", True), ("1 / 0", False)):
         code, _, err = caller.cli("run", "--", sys.executable, "-c", program)
         assert (code, "`zlayerd run -it` passes on" in err) == (1, is_named)
@@ -298,7 +300,7 @@ def test_run_takes_a_services_variables_a_node_and_hard_limits(caller: Caller) -
     assert (spec["resources"]["limit"], spec["place"]["node"]) == ("hard", closed)
 
 
-def test_run_says_which_files_it_leaves_on_a_terminal_or_not(caller: Caller) -> None:
+def test_run_lists_leftover_files_with_and_without_a_terminal(caller: Caller) -> None:
     words = ("--", "touch", "model.pt")
     for options in ((), ("-it",)):
         with caller.terminal("run", *options, *words) as screen:
@@ -317,7 +319,7 @@ def test_a_command_is_stopped_after_its_timeout(caller: Caller) -> None:
     wait_gone(int(written))
 
 
-def test_run_ends_as_a_local_command_when_its_reader_goes(caller: Caller) -> None:
+def test_run_exits_as_on_sigpipe_when_its_output_is_closed(caller: Caller) -> None:
     with caller.started("run", "--name", "piped", "--", "yes") as verb:
         assert verb.stdout.readline() == b"y\n"
         verb.stdout.close()

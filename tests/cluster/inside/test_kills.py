@@ -27,7 +27,7 @@ until [ -e $SHARED/open-$((TASK_INDEX * {len(FAULTS) + 1} / TASK_COUNT)) ]; do s
 """
 
 
-def test_each_success_has_the_files_of_its_attempt(tmp_path: Path) -> None:
+def test_each_successful_task_has_the_outputs_of_its_successful_attempt(tmp_path: Path) -> None:
     (ran := tmp_path / "ran").touch()
     limits = {"keep_unused": 30}
     with closing(ServersWithLimits(tmp_path, 3, limits, failover_heartbeat_ttl=30)) as cluster:

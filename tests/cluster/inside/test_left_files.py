@@ -1,4 +1,4 @@
-"""What tasks leave on their node: it is named, can be copied, and goes with its run or for room."""
+"""Files that tasks leave on their node are listed, can be copied, and are deleted later."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def on_worker(running: Servers, name: str) -> list[Path]:
     return [*services.glob(f"kept/{name}.*"), *services.glob(f"work/kept/{name}.*")]
 
 
-def test_of_an_artifact_only_new_and_changed_files_stay_until_the_job_is_removed(
+def test_only_new_and_changed_artifact_files_are_kept_until_the_job_is_removed(
     running: Servers, caller: Caller, tmp_path: Path
 ) -> None:
     shipped = {"same": "same", "lib/same": "same", "edited": "old", "data/moved": "moved"}
@@ -84,7 +84,7 @@ def test_of_an_artifact_only_new_and_changed_files_stay_until_the_job_is_removed
     eventually(lambda: not on_worker(running, "train"), within=PATIENCE, what="it is deleted")
 
 
-def test_a_run_that_leaves_nothing_says_and_keeps_nothing(
+def test_a_run_without_new_files_reports_and_keeps_none(
     running: Servers, caller: Caller, tmp_path: Path
 ) -> None:
     code = write_tree(tmp_path, {"same": "same"})
@@ -96,7 +96,7 @@ def test_a_run_that_leaves_nothing_says_and_keeps_nothing(
         caller.api.cp("quiet.0:same", tmp_path)
 
 
-def test_outputs_keep_a_run_until_they_are_fetched(caller: Caller, tmp_path: Path) -> None:
+def test_a_run_is_kept_until_its_outputs_are_fetched(caller: Caller, tmp_path: Path) -> None:
     words = ("--name", "friday", "--keep-for", "30d", "--fetch", "model", "--", "touch", "model")
     caller.shown("run", "--detach", *words)
     assert "left" not in caller.ended("friday")["run"]
@@ -135,7 +135,9 @@ def test_a_cancelled_task_keeps_its_files(caller: Caller, tmp_path: Path) -> Non
     assert copied(caller, "lab.0:.", tmp_path / "back") == {"notebook": "cells\n"}
 
 
-def test_a_name_is_taken_again_beside_the_kept_run(caller: Caller, tmp_path: Path) -> None:
+def test_a_job_name_can_be_reused_while_the_earlier_runs_files_are_kept(
+    caller: Caller, tmp_path: Path
+) -> None:
     keys = {"temporary": True, "keep_for": "1s", "keep_results_for": "1d"}
     caller.job("again", "echo $JOB_RUN >>model", **keys)
     words = ("run", "--name", "again", "--", "sh", "-c", "echo $JOB_RUN | tee -a model")
@@ -165,7 +167,7 @@ def test_in_a_project_files_are_read_with_its_account(caller: Caller, tmp_path: 
     assert tree(tmp_path) == {"model": "m\n"}
 
 
-def test_files_outlive_a_killed_worker_and_the_oldest_make_room(
+def test_files_survive_a_killed_worker_and_the_oldest_are_deleted_to_free_space(
     running: Servers, caller: Caller, tmp_path: Path
 ) -> None:
     code = str(write_tree(tmp_path / "code", {"a": "a"}))

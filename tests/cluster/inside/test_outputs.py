@@ -1,4 +1,4 @@
-"""The outputs of tasks: from their folder to the servers, to the caller, and away again."""
+"""Task outputs are stored on the servers, fetched by the caller, and deleted."""
 
 from __future__ import annotations
 
@@ -106,7 +106,9 @@ def test_a_file_that_the_task_did_not_change_replaces_no_local_one(
     assert err.endswith("not replaced by the uploaded copy, which differs: r/edited")
 
 
-def test_run_says_what_a_local_script_lacks(caller: Caller, tmp_path: Path) -> None:
+def test_run_hints_at_sbatch_and_artifact_for_a_local_script(
+    caller: Caller, tmp_path: Path
+) -> None:
     write_tree(tmp_path, {"job.sh": "#!/bin/sh\n#SBATCH --mem 1G\nexit 2\n"})
     directives, shipping = "lines of job.sh; `zlayerd sbatch` reads them", "add `--artifact .`"
     for words in ((), ("--artifact", ".")):
@@ -144,7 +146,7 @@ def test_a_task_is_named_as_for_exec_and_an_exact_name_wins(caller: Caller, tmp_
     assert caller.shown("job", "logs", "sweep.1") == caller.shown("job", "logs", "sweep", "1")
 
 
-def test_a_change_stands_for_its_run(caller: Caller, tmp_path: Path) -> None:
+def test_fetch_and_logs_accept_a_change_in_place_of_its_run(caller: Caller, tmp_path: Path) -> None:
     jobs = caller.api.jobs
     job = {"name": "twice", "exec": ["sh", "-c", "echo $RANDOM$$ | tee out"], "outputs": ["out"]}
     jobs.wait(first := jobs.apply(job))
@@ -214,7 +216,7 @@ def test_a_cancelled_task_keeps_what_it_saved_on_its_signal(caller: Caller, tmp_
     assert tree(tmp_path / "cut") == {"0/model": "saved\n"}
 
 
-def test_a_changed_step_reaches_one_that_is_declared_before_it(
+def test_changing_a_step_reruns_a_dependent_step_that_is_declared_before_it(
     caller: Caller, tmp_path: Path
 ) -> None:
     def apply(word: str, option: str) -> str:
@@ -233,7 +235,7 @@ def test_a_changed_step_reaches_one_that_is_declared_before_it(
     assert fetched(caller, "last", tmp_path) == {"0/out": "new\n"}
 
 
-def test_results_of_another_run_are_not_passed_off_as_this_ones(
+def test_fetch_warns_about_local_results_of_another_run(
     caller: Caller, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     for count in (2, 1):
@@ -276,7 +278,7 @@ def test_outputs_are_read_with_the_rights_of_the_task(
 
 
 @pytest.mark.parametrize("number", [signal.SIGUSR2, signal.SIGKILL])
-def test_the_next_process_of_a_worker_stores_what_the_last_one_began(
+def test_a_restarted_worker_finishes_storing_outputs(
     running: Servers, caller: Caller, tmp_path: Path, number: signal.Signals
 ) -> None:
     name, worker = number.name.lower(), running.started_workers["a"]
@@ -312,7 +314,7 @@ def test_a_backup_has_the_outputs(caller: Caller, tmp_path: Path) -> None:
             assert fetched(other, "saved", tmp_path) == {"0/out": "saved\n"}
 
 
-def test_a_step_whose_needed_outputs_are_gone_is_not_well_and_its_advice_works(
+def test_missing_outputs_of_a_needed_step_raise_an_alarm_whose_advice_works(
     running: Servers, caller: Caller, tmp_path: Path
 ) -> None:
     job = caller.job("prep", "echo $JOB_RUN >out", outputs=["out"])
@@ -333,7 +335,7 @@ def test_a_step_whose_needed_outputs_are_gone_is_not_well_and_its_advice_works(
     assert fetched(caller, "report", tmp_path) == {"0/out": "2\n"}
 
 
-def test_only_the_removed_job_leaves_nothing_on_any_disk(
+def test_removing_a_job_deletes_its_files_everywhere_and_keeps_those_of_others(
     running: Servers, caller: Caller, tmp_path: Path
 ) -> None:
     running[1].kill()  # It keeps outputs for the backup of another test.

@@ -98,7 +98,7 @@ def test_several_connections_are_carried_at_once_until_ctrl_c(caller: Caller) ->
             connections[0].recv(1)
 
 
-def test_the_answer_follows_the_callers_half_close(caller: Caller) -> None:
+def test_the_response_arrives_after_the_callers_half_close(caller: Caller) -> None:
     def hashed(data: bytes) -> bytes:
         with connected(forward.port, b"h") as one, one.makefile("rb") as answer:
             one.sendall(data)
@@ -132,7 +132,9 @@ def test_only_declared_ports_are_reached(caller: Caller) -> None:
             caller.api.port_forward("echo", main, forward.port)
 
 
-def test_a_port_on_which_nothing_listens_closes_the_connection_and_is_told(caller: Caller) -> None:
+def test_forwarding_to_a_port_without_a_listener_closes_the_connection_and_reports_it(
+    caller: Caller,
+) -> None:
     with caller.started("port-forward", "echo", "0:unused") as verb:
         port = int(verb.stdout.readline().split()[0].partition(b":")[2])
         with connected(port, b"") as one:

@@ -1,4 +1,4 @@
-"""Going on instead of starting over: checkpoints, `--only`, and a retry through a pipeline.
+"""Resuming work instead of starting over: checkpoints, `--only`, and retries in a pipeline.
 
 The rules are tested in the core's `job_tests/resuming.rs`.
 """
@@ -47,7 +47,7 @@ def caller(running: Cluster) -> Iterator[Caller]:
         yield found
 
 
-def test_a_task_goes_on_after_a_drain_a_killed_guard_and_a_stopped_worker(
+def test_a_task_resumes_after_a_drain_a_killed_guard_and_a_stopped_worker(
     running: Cluster, workers: dict[str, Process], caller: Caller, tmp_path: Path
 ) -> None:
     script = f"""
@@ -77,7 +77,7 @@ def test_a_task_goes_on_after_a_drain_a_killed_guard_and_a_stopped_worker(
     running.wait_placeable("a", "b", within=PATIENCE)
 
 
-def test_a_checkpoint_outlasts_an_attempt_without_one_and_a_backup_and_is_missed_aloud(
+def test_a_checkpoint_survives_an_attempt_without_one_and_its_loss_raises_an_alarm(
     running: Cluster, caller: Caller, tmp_path: Path
 ) -> None:
     script = """
@@ -112,7 +112,7 @@ def test_a_checkpoint_outlasts_an_attempt_without_one_and_a_backup_and_is_missed
     assert caller.ended("fragile")["run"]["state"] == "succeeded"
 
 
-def test_a_retry_goes_on_from_the_checkpoint_and_through_the_pipeline(
+def test_a_retry_resumes_from_the_checkpoint_and_reruns_dependent_steps(
     caller: Caller, tmp_path: Path
 ) -> None:
     # Its first attempt exits with 0, and fails for lack of its output.

@@ -102,7 +102,7 @@ def committed(folder: Path) -> str:
     return subprocess.check_output([*git, "rev-parse", "HEAD"], text=True).strip()
 
 
-def test_the_life_of_an_application(
+def test_an_application_is_deployed_updated_and_removed(
     cluster: TemporaryCluster, remote: zl.blocking.Connection, tmp_path: Path
 ):
     shop, order = written(tmp_path, SHOP), []
@@ -230,7 +230,7 @@ def test_a_fault_in_the_last_document_changes_nothing(
     assert "good" not in [one.name for one in remote.services.list()]
 
 
-def test_an_order_can_be_turned_round_but_not_closed(
+def test_a_dependency_can_be_reversed_but_a_cycle_is_refused(
     remote: zl.blocking.Connection, tmp_path: Path
 ):
     job = "---\nname: {}\nkind: job\nexec: ['true']\nneeds: [{}]\n".format
@@ -250,7 +250,7 @@ def test_an_order_can_be_turned_round_but_not_closed(
         ("kind: job", "${A_B_HOST}, ${A_B_PORT_SQL}: a-b is a job"),
     ],
 )
-def test_an_address_that_a_need_does_not_give_is_pointed_out(
+def test_apply_warns_about_an_address_variable_that_a_dependency_does_not_provide(
     remote: zl.blocking.Connection, tmp_path: Path, keys: str, told: str | None
 ):
     user = "name: user\nneeds: [a-b]\nexec: [a, '${A_B_HOST}:${A_B_PORT_SQL}']"
@@ -271,7 +271,7 @@ def test_the_fixture_reports_a_refused_service_as_an_api_error(cluster: Temporar
         cluster.apply({"name": "lone", "exec": ["a"], "needs": ["gone"]})
 
 
-def test_no_verb_calls_the_result_of_another_a_change(
+def test_the_apply_commands_agree_on_what_is_unchanged(
     cluster: TemporaryCluster, remote: zl.blocking.Connection, tmp_path: Path
 ):
     declared = "name: {}\nartifact: .\nenv_file: a.env\nexec: [a]\nreplicas: 0\n".format
@@ -306,7 +306,7 @@ def test_no_verb_calls_the_result_of_another_a_change(
     assert state() == (3, without_sources)
 
 
-def test_job_apply_leaves_a_job_of_apply_alone(
+def test_job_apply_does_not_rerun_an_unchanged_job_that_apply_created(
     cluster: TemporaryCluster, remote: zl.blocking.Connection, tmp_path: Path
 ):
     folder = written(tmp_path, "name: once\nkind: job\nartifact: .\nexec: ['false']\nretries: 0")
@@ -329,7 +329,7 @@ def test_service_apply_checks_all_before_it_changes_any(
     assert "fine" not in [one.name for one in remote.services.list()]
 
 
-def test_service_apply_hands_a_route_over(cluster: TemporaryCluster):
+def test_service_apply_moves_a_route_to_another_service(cluster: TemporaryCluster):
     plain = "---\nname: {}\nexec: [a]\nreplicas: 0\nports: {{http: auto}}\n".format
     route = "route: {host: shop.example.com}\n"
     for files in (plain("giver") + route, plain("giver") + plain("taker") + route):
@@ -351,7 +351,7 @@ update: {healthy_for: 0s}
 """
 
 
-def test_a_failed_release_is_undone_as_a_whole_and_said(
+def test_a_failed_release_is_rolled_back_as_a_whole_and_reported(
     cluster: TemporaryCluster, remote: zl.blocking.Connection, tmp_path: Path
 ):
     unit = written(tmp_path, UNIT.replace("HEALTHY_FOR", "0s"))
@@ -383,7 +383,9 @@ def test_a_failed_release_is_undone_as_a_whole_and_said(
     assert "unit-worker.0.data" in [one.name for one in remote.volumes.list()]
 
 
-def test_apply_names_what_has_left_the_same_files(remote: zl.blocking.Connection, tmp_path: Path):
+def test_apply_warns_about_services_that_were_removed_from_its_files(
+    remote: zl.blocking.Connection, tmp_path: Path
+):
     def warnings(*paths: Path) -> list[str]:
         with mock.patch("zlayer_native.client.library.connection.get_logger") as logger:
             remote.apply(*paths)
@@ -406,7 +408,7 @@ def test_apply_names_what_has_left_the_same_files(remote: zl.blocking.Connection
     assert warnings(first.parent) == []
 
 
-def test_an_apply_whose_service_is_stopped_before_it_has_run_is_not_done(
+def test_a_waiting_apply_fails_when_its_service_is_stopped_before_it_has_run(
     remote: zl.blocking.Connection, tmp_path: Path
 ):
     folder = written(tmp_path, "name: unplaced\nselect: a=b\nexec: ['true']")

@@ -163,7 +163,7 @@ def test_a_gang_names_the_rank_that_failed(fleet: Fleet, tmp_path: Path) -> None
     assert other["text"] == "rank 2 failed: exit code 7"
 
 
-def test_a_run_leaves_a_broken_node_and_says_why(fleet: Fleet, tmp_path: Path) -> None:
+def test_a_run_avoids_a_broken_node_and_reports_why(fleet: Fleet, tmp_path: Path) -> None:
     script = f"[ $ZLAYER_NODE_ID = {fleet.node_id('a')} ] || exit 2; {TRAINS}"
     keys = {"count": 8, "retries": 1, "place": {"max_per_node": 1}, "parallel": 2}
     fleet.apply("tiles", tmp_path, exec=["sh", "-c", script], **keys)

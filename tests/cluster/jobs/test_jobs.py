@@ -87,7 +87,7 @@ def test_run_passes_bytes_unchanged_and_says_that_it_takes_no_input(
     assert done.stderr.count(b"standard input is not passed") == 1
 
 
-def test_a_retry_is_told_and_a_removed_job_leaves_nothing(running: Cluster) -> None:
+def test_a_retry_is_reported_and_removing_the_job_deletes_its_files(running: Cluster) -> None:
     script = "echo $REPLICA_DIR; [ -e tried ] || { touch tried; exit 1; }"
     done = run_piped(running, "--name", "twice", "--retries", "1", "sh", "-c", script, input=b"")
     first, second = done.stdout.decode().split()
@@ -109,7 +109,7 @@ def test_a_retry_is_told_and_a_removed_job_leaves_nothing(running: Cluster) -> N
     eventually(lambda: not matching(kept, "*/twice.*"), within=90, what="its files are gone")
 
 
-def test_ctrl_c_cancels_the_run_and_shows_its_last_words(running: Cluster) -> None:
+def test_ctrl_c_cancels_the_run_and_shows_its_final_output(running: Cluster) -> None:
     script = "trap 'echo bye; exit 1' TERM; echo up; while :; do sleep 1 & wait; done"
     env = {"ZLAYER_ADDR": running.url, "ZLAYER_TOKEN_FILE": str(running.data / "admin.token")}
     command = [*ZLAYERD, "run", "--name", "stopped", "sh", "-c", script]
@@ -207,7 +207,7 @@ def test_a_schedule_starts_runs(running: Cluster) -> None:
     assert running.client.delete(f"{JOBS}/often").is_success
 
 
-def test_a_wrong_schedule_is_told_with_its_file_and_nothing_is_applied(
+def test_an_invalid_schedule_is_reported_with_its_file_and_nothing_is_applied(
     running: Cluster, tmp_path: Path
 ) -> None:
     job = "kind: job\nexec: ['true']\nname: "
@@ -218,7 +218,7 @@ def test_a_wrong_schedule_is_told_with_its_file_and_nothing_is_applied(
     assert running.client.get(f"{JOBS}/good").json()["code"] == "job_not_found"
 
 
-def test_jobs_from_python(tmp_path: Path) -> None:
+def test_jobs_are_applied_awaited_and_inspected_from_python(tmp_path: Path) -> None:
     (config,) = configs("single-node", tmp_path)
     job = zl.Job(name="pair", count=2, exec=["sh", "-c", "echo of $TASK_INDEX; exit $TASK_INDEX"])
     try:

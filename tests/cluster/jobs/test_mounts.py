@@ -13,7 +13,9 @@ from tests.patience import PATIENCE
 pytestmark = pytest.mark.cluster
 
 
-def test_an_event_names_the_folder_and_it_goes_after_the_unmount(tmp_path: Path) -> None:
+def test_a_folder_with_a_mount_is_named_in_an_event_and_deleted_after_the_unmount(
+    tmp_path: Path,
+) -> None:
     with data_set(tmp_path) as data, cluster(tmp_path) as server:
         server.start_worker("a", server.token())
         script = f'echo "$TMPDIR" >{tmp_path}/note; mkdir "$TMPDIR/in"'

@@ -120,7 +120,7 @@ def test_a_project_sees_its_own_entries_and_only_demand_within_a_quota_counts(
     assert "there is no project green" in running.cli_result("queue", "--project", "green").stderr
 
 
-def test_a_preempted_task_saves_its_work_and_goes_on_without_a_retry(
+def test_a_preempted_task_saves_its_work_and_resumes_without_a_retry(
     running: Cluster, tmp_path: Path
 ) -> None:
     saved, started = tmp_path / "saved", tmp_path / "started"
@@ -146,7 +146,9 @@ def test_an_embedded_cluster_has_the_queue_too(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_full_queues_get_their_weights(running: Cluster, tmp_path: Path) -> None:
+def test_backlogged_projects_get_shares_in_proportion_to_their_weights(
+    running: Cluster, tmp_path: Path
+) -> None:
     done, shares = tmp_path / "done", {"one": 1, "other": 1, "double": 2}
     done.touch()
     members = {name: member(running, name, "--weight", str(part)) for name, part in shares.items()}
@@ -159,7 +161,7 @@ def test_full_queues_get_their_weights(running: Cluster, tmp_path: Path) -> None
     assert counts == pytest.approx({name: 100 * part for name, part in shares.items()}, rel=0.1)
 
 
-def test_a_job_selects_a_model_of_gpu_and_one_that_cannot_fit_says_so_before_its_needs(
+def test_a_job_selects_a_gpu_model_and_an_oversized_job_is_flagged_before_its_needs_end(
     running: Cluster,
 ) -> None:
     (node,) = running.get("/api/v1/cluster/nodes", label="zlayer.io/gpu-model=L40S")["items"]

@@ -121,7 +121,9 @@ def test_tables_have_the_names_and_indices_of_scripts(running: Cluster, jobs: An
     assert running.client.get(f"{JOBS}?tasks=true&q=9").status_code == 400
 
 
-def test_a_page_that_is_cut_for_its_size_goes_on(running: Cluster, jobs: Any) -> None:
+def test_a_listing_continues_after_a_page_that_was_cut_for_its_size(
+    running: Cluster, jobs: Any
+) -> None:
     class Pages:
         def get(self, path: str, query: Any) -> Any:
             return running.client.get(path, params=query).json()

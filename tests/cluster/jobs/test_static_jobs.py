@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 JOB = "/api/v1/jobs/array"
 
 
-def test_an_array_runs_and_what_needs_a_majority_is_refused(tmp_path: Path) -> None:
+def test_an_array_runs_and_gangs_and_schedules_are_refused(tmp_path: Path) -> None:
     with closing(StaticNodes(tmp_path, count=2, threshold=60)) as nodes:
         nodes.form()
         follower = nodes[2]

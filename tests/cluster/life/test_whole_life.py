@@ -32,7 +32,9 @@ _RELEASE = "274068e"
         for mode in (SingleNode, WorkerTier, Raft, Static)
     ],
 )
-def test_the_whole_life(mode: type[Life], tmp_path: Path) -> None:
+def test_services_survive_every_stage_from_setup_to_restore(
+    mode: type[Life], tmp_path: Path
+) -> None:
     require(ip="iproute2", unshare="util-linux", flock="util-linux", hostname="hostname")
     if reason := why_not():
         pytest.skip(f"not run, there are no network namespaces here: {reason}")

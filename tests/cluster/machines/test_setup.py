@@ -37,7 +37,7 @@ def failures(host: Machine) -> dict[str, str]:
     return {f"{one['daemon']} {one['name']}": one["fix"] for one in failed}
 
 
-def test_two_commands_make_a_cluster_and_the_doctor_mends_it(host: Machine):
+def test_two_commands_set_up_a_cluster_and_the_doctors_fixes_work(host: Machine):
     said = host.run(f"umask 077; {SERVER}")
     assert "the server is ready" in said
     assert "zlayerd context add" in said
@@ -107,7 +107,7 @@ def test_bad_input_changes_nothing(host: Machine):
 
 
 @pytest.mark.slow
-def test_the_units_of_the_manual_are_taken_over_with_their_volumes(host: Machine):
+def test_setup_takes_over_manually_installed_units_and_keeps_their_volumes(host: Machine):
     host.run(
         "useradd --system zlayer; cd /etc/systemd/system;"
         " zlayerd systemd print server > zlayerd.service; systemctl enable zlayerd;"
@@ -142,7 +142,7 @@ def test_the_units_of_the_manual_are_taken_over_with_their_volumes(host: Machine
 
 
 @pytest.mark.slow
-def test_a_further_server_joins_and_an_interrupted_setup_goes_on(host: Machine):
+def test_another_server_joins_and_an_interrupted_setup_resumes(host: Machine):
     first = "--data-dir /var/lib/first --http 127.0.0.1:4669 --workers 10.0.0.1:4670"
     operator = "ZLAYER_ADDR=127.0.0.1:4669 ZLAYER_TOKEN_FILE=/var/lib/first/admin.token zlayerd"
     host.run(f"zlayerd server {first} --raft 10.0.0.1:4671 >first.log 2>&1 &")

@@ -101,7 +101,9 @@ class Moving(Servers):
 
 @pytest.mark.parametrize("way", ["file", "flag"])
 @pytest.mark.parametrize("kind", ["listed", "joined"])
-def test_every_address_moves(tmp_path: Path, kind: str, way: str) -> None:
+def test_every_port_of_every_server_can_change_its_address(
+    tmp_path: Path, kind: str, way: str
+) -> None:
     three = Moving(tmp_path, is_joined=kind == "joined", by_file=way == "file")
     with contextlib.closing(three):
         three.form()

@@ -50,7 +50,9 @@ async def visit(three: Servers, data_dir: Path, **options: Any) -> int | None:
         return worker.node_id
 
 
-async def test_a_copy_stays_out_under_another_leader_until_it_is_chosen(three, tmp_path):
+async def test_a_cloned_worker_is_refused_under_a_new_leader_until_its_machine_is_chosen(
+    three, tmp_path
+):
     three.lead(three[3])
     original = three.start_worker("a", three.token(), [three[1]])
     before = wait_state(three, "a", "Ready")
@@ -71,7 +73,9 @@ async def test_a_copy_stays_out_under_another_leader_until_it_is_chosen(three, t
         await visit(three, three.root / "a")
 
 
-async def test_a_node_with_volumes_may_reboot_and_move_but_not_alternate(three, monkeypatch):
+async def test_a_node_with_volumes_may_reboot_and_move_but_alternating_machines_raise_an_alarm(
+    three, monkeypatch
+):
     worker = three.start_worker("b", three.token())
     wait_state(three, "b", "Ready")
     async with connect(three[1].url, token=three[1].admin_token.read_text().strip()) as api:

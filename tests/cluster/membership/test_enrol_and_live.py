@@ -1,4 +1,4 @@
-"""One server, twenty real workers, one token: who joins, who dies, who is never touched."""
+"""Enrolment and liveness with one server, twenty real workers and one token."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def start_workers(running: Cluster, count: int) -> dict[str, object]:
 
 
 @pytest.mark.timeout(300)
-def test_twenty_workers_five_deaths_and_a_killed_server(running: Cluster):
+def test_twenty_workers_enrol_and_only_the_five_killed_ones_expire(running: Cluster):
     token = running.token(uses=WORKERS)
     names = [f"w{i:02d}" for i in range(WORKERS)]
     workers = {name: running.start_worker(name, token) for name in names}
@@ -100,7 +100,7 @@ def test_a_stopped_worker_expires_and_recovers_with_the_same_id(running: Cluster
 
 
 @pytest.mark.timeout(300)
-def test_sigterm_is_a_farewell_and_a_restart_needs_no_token(patient: Cluster):
+def test_a_worker_leaves_on_sigterm_and_restarts_without_a_token(patient: Cluster):
     workers = start_workers(patient, 2)
     node_id = patient.nodes()["w00"]["id"]
     revision = patient.revision()

@@ -1,4 +1,4 @@
-"""A cluster grows from one server to five and back to three with tokens, under its workers."""
+"""A cluster grows from one server to five with tokens and shrinks to three, while workers run."""
 
 from __future__ import annotations
 
@@ -41,7 +41,9 @@ def no_key_but_in_its_folder(growing: Growing) -> None:
 
 
 @pytest.mark.timeout(300)
-def test_one_becomes_three_five_and_three_again_under_its_workers(tmp_path: Path) -> None:
+def test_a_cluster_grows_to_five_servers_and_shrinks_to_three_while_workers_run(
+    tmp_path: Path,
+) -> None:
     growing = Growing(tmp_path)
     try:
         first = growing.start()
@@ -93,7 +95,7 @@ def test_one_becomes_three_five_and_three_again_under_its_workers(tmp_path: Path
         growing.close()
 
 
-def test_a_token_lets_no_more_servers_in_than_it_says(tmp_path: Path) -> None:
+def test_a_token_admits_no_more_servers_than_its_number_of_uses(tmp_path: Path) -> None:
     growing = Growing(tmp_path)
     try:
         first = growing.start()
@@ -118,7 +120,7 @@ def test_a_token_lets_no_more_servers_in_than_it_says(tmp_path: Path) -> None:
         growing.close()
 
 
-def test_a_backup_begins_another_cluster_that_trusts_nobody_of_the_old(tmp_path: Path) -> None:
+def test_a_new_cluster_restored_from_a_backup_trusts_no_old_identity(tmp_path: Path) -> None:
     growing = Growing(tmp_path)
     try:
         first = growing.start()

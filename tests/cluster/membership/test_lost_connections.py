@@ -1,4 +1,4 @@
-"""What is known of a worker whose connection ended is the same at every server."""
+"""Every server reports the same details about a worker whose connection has ended."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def shown_as(server: OneServer, **fields: Any) -> dict[str, Any]:
     return eventually(found, within=PATIENCE, what=lambda: f"{fields}, not {only(server)}")
 
 
-def test_every_server_says_how_a_connection_ended_and_when_the_last_beat_came(
+def test_every_server_reports_how_a_connection_ended_and_the_last_heartbeat(
     tmp_path: Path,
 ) -> None:
     # The node stays Suspect until all have been asked.

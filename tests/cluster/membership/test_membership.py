@@ -1,4 +1,4 @@
-"""Servers that are lost, removed and moved: nothing wedges, and everything can be left again."""
+"""Servers are lost, removed and moved, and the cluster can recover from each case."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def test_a_removal_that_would_lose_the_quorum_is_refused_and_a_removed_server_en
             assert line in leader.process.text()
 
 
-def test_of_two_servers_the_one_that_is_left_goes_on_alone(tmp_path: Path) -> None:
+def test_the_survivor_of_two_servers_is_recovered_as_a_cluster_of_one(tmp_path: Path) -> None:
     growing = Growing(tmp_path)
     try:
         first = growing.start()
@@ -180,7 +180,9 @@ def test_listed_servers_move_one_at_a_time_and_all_at_once(tmp_path: Path) -> No
         )
 
 
-def test_a_server_that_joined_moves_by_flag_and_stays_there(tmp_path: Path) -> None:
+def test_a_joined_server_changes_its_address_by_flag_and_keeps_it_without_the_flag(
+    tmp_path: Path,
+) -> None:
     growing = Growing(tmp_path)
     try:
         first = growing.start()

@@ -1,4 +1,4 @@
-"""`cluster.node_retention`: workers that said goodbye are removed by the server itself."""
+"""`cluster.node_retention`: the server removes workers some time after they have left."""
 
 from __future__ import annotations
 

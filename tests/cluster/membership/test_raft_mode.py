@@ -28,7 +28,7 @@ def first_event(server: OneServer, of: OneServer, after: int) -> tuple[str, str]
     return event["kind"], event["reason"]
 
 
-def test_peers_are_nodes_and_one_that_dies_is_noticed(tmp_path: Path) -> None:
+def test_servers_are_nodes_and_a_killed_one_becomes_suspect(tmp_path: Path) -> None:
     voters = Voters(tmp_path, 3)
     try:
         leader = voters.form()

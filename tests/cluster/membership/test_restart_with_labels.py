@@ -1,4 +1,4 @@
-"""A worker that starts again with other labels or another name has them, if its token allows."""
+"""A worker that restarts with new labels or a new name gets them, if its token allows that."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.harness import Process, cluster, eventually
 pytestmark = pytest.mark.cluster
 
 
-def test_other_labels_of_a_restart_are_taken_or_refused_by_name(tmp_path: Path) -> None:
+def test_labels_changed_at_a_restart_are_accepted_or_refused_by_name(tmp_path: Path) -> None:
     with cluster(tmp_path) as running:
         token = running.token(args=["--allow-label", "gpu"])
 
@@ -41,7 +41,7 @@ def test_other_labels_of_a_restart_are_taken_or_refused_by_name(tmp_path: Path) 
         assert labels() == {"gpu": "h100"}
 
 
-def test_another_name_of_a_restart_is_taken(tmp_path: Path) -> None:
+def test_a_worker_restarted_with_another_name_is_renamed(tmp_path: Path) -> None:
     with cluster(tmp_path) as running:
         worker = running.start_worker("w1", running.token())
         running.wait_states({"w1": "Ready"}, within=60)

@@ -1,4 +1,4 @@
-"""A cluster whose servers are all lost goes on from a backup and a copy of its keys."""
+"""A cluster that has lost all servers is restored from a backup and a copy of its keys."""
 
 from __future__ import annotations
 
@@ -32,7 +32,9 @@ def renew(server: OneServer, folder: Path) -> None:
 
 
 @pytest.mark.timeout(300)
-def test_workers_come_back_to_a_cluster_that_goes_on_from_its_backup(tmp_path: Path) -> None:
+def test_workers_reconnect_to_a_cluster_that_is_restored_as_the_same_cluster(
+    tmp_path: Path,
+) -> None:
     growing = Growing(tmp_path)
     try:
         first = growing.start()

@@ -1,4 +1,4 @@
-"""A fleet of real mTLS workers, paced by a real server: nobody is suspected, the cap holds."""
+"""A real server paces the heartbeats of an mTLS fleet: no worker is suspected, the cap holds."""
 
 from __future__ import annotations
 

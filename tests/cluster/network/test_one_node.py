@@ -92,7 +92,7 @@ def test_exec_and_port_forward_enter_the_namespace(site: Site, kind: str) -> Non
         assert fetch("127.0.0.1", forward.port, timeout=PATIENCE) == "web"
 
 
-def test_a_replica_reaches_its_node_and_the_world(site: Site) -> None:
+def test_a_replica_reaches_its_node_and_outside_hosts(site: Site) -> None:
     site.service("plain", network=None, **PROBED, user="root")
     replica = site.service("web")
     assert site.sh("web", "wget -qO- http://host.docker.internal") == "plain"
@@ -105,7 +105,7 @@ def test_allow_reaches_a_server_on_the_nodes_loopback(site: Site) -> None:
     eventually(lambda: site.api.values.get("app/seen"), within=PATIENCE, what="its write")
 
 
-def test_a_port_that_a_process_holds_is_not_taken_from_it(site: Site) -> None:
+def test_publishing_does_not_take_a_port_from_a_process_on_the_node(site: Site) -> None:
     with site.on("a"), socket.create_server(("", 8080)) as holder:
         site.declare("web", publish=["8080:80"], **PROBED)
         wait_told(site, "web", "8080")

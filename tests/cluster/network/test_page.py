@@ -24,7 +24,7 @@ START = [
 ]
 
 
-def test_its_example_prints_what_it_shows(tmp_path: Path) -> None:
+def test_the_guides_example_prints_the_output_shown(tmp_path: Path) -> None:
     require(by="test-programs-setup", crun="crun", curl="curl")
     (example,) = blocks((ROOT / "docs/guides/network.md").read_text())
     with Network(1) as network, network.inside(1):

@@ -1,4 +1,4 @@
-"""A sandbox sees the host's /etc, but has its own files for names."""
+"""A sandbox sees the host's /etc, but has its own files for name resolution."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from tests.cluster.network.site import MARKS, running_site
 pytestmark = MARKS
 
 
-def test_its_names_do_not_depend_on_the_hosts_files() -> None:
+def test_name_resolution_in_a_sandbox_does_not_depend_on_the_hosts_files() -> None:
     with running_site(a=1) as site:
         boot = site.boots["a"]
         boot.sh(

@@ -117,7 +117,7 @@ def test_only_what_the_file_allows_connects(site: Site, stages: list[Stage]) -> 
     check_every_pair(site, stages)
 
 
-def test_nothing_is_in_clear_between_nodes(site: Site, production: Stage) -> None:
+def test_traffic_between_nodes_is_encrypted(site: Site, production: Stage) -> None:
     with site.on("a"), captured() as frames:
         # Far more than a packet holds, so a wrong MTU would show too.
         assert production.sql("SELECT repeat('private', 50000)") == "private" * 50000

@@ -33,7 +33,7 @@ def lab() -> Iterator[SimpleNamespace]:
         yield SimpleNamespace(admin=admin, ada=ada, bob=bob, eve=admin.invite("eve", "lab"))
 
 
-def test_a_shared_job_runs_as_its_author_and_hands_over_no_files(
+def test_a_shared_job_runs_as_its_author_and_its_files_stay_private(
     lab: SimpleNamespace, tmp_path: Path
 ) -> None:
     script = "id -un; ls; echo private > note"
@@ -48,7 +48,7 @@ def test_a_shared_job_runs_as_its_author_and_hands_over_no_files(
     assert [one.name for one in tmp_path.iterdir()] == ["own"]
 
 
-def test_only_its_owner_or_an_admin_gets_into_a_service_and_its_volume(
+def test_only_the_owner_or_an_admin_can_access_a_service_and_its_volume(
     lab: SimpleNamespace, tmp_path: Path
 ) -> None:
     lab.ada.serve("notebook", volumes={"data": {}})
@@ -72,7 +72,7 @@ def test_only_its_owner_or_an_admin_gets_into_a_service_and_its_volume(
     assert (answer.status_code, "?project=" in answer.text) == (403, True), answer.text
 
 
-def test_a_volume_stays_its_owners_when_no_version_declares_it(
+def test_a_volume_keeps_its_owner_when_no_version_declares_it(
     lab: SimpleNamespace, tmp_path: Path
 ) -> None:
     lab.ada.serve("diary", volumes={"data": {}})
@@ -86,7 +86,7 @@ def test_a_volume_stays_its_owners_when_no_version_declares_it(
     assert lab.ada.http.delete("/api/v1/volumes/diary.0.data").is_success
 
 
-def test_a_shared_volume_is_its_owners_too(lab: SimpleNamespace) -> None:
+def test_a_shared_volume_is_also_restricted_to_its_owner(lab: SimpleNamespace) -> None:
     volumes = {"notes": {"shared": True}}
     assert lab.ada.run("note", "stat -c %U $VOLUME_NOTES", volumes=volumes) == ["daemon"]
     assert lab.bob.http.delete("/api/v1/volumes/notes").status_code == 403
@@ -140,7 +140,7 @@ def test_a_service_that_a_colleague_waits_for_is_removed_only_by_force(
     lab.ada.api.services.remove("db", force=True)
 
 
-def test_the_policy_reaches_jobs_and_an_update_keeps_what_it_does_not_name(
+def test_the_project_policy_applies_to_jobs_and_an_update_keeps_other_settings(
     lab: SimpleNamespace,
 ) -> None:
     policy = ("--max-time", "2h", "--default", "cpu=0.1,memory=8MiB", "--owner-quota", "gpu=2")

@@ -147,7 +147,7 @@ def of_the_core(project: str) -> Iterator[tuple[Any, list[str]]]:
                 yield advice, shlex.split(one)
 
 
-def test_the_collection_is_complete():
+def test_all_suggested_commands_are_collected_from_the_source():
     assert sorted(row.verb for row in core_rows()) == sorted(get_args(AdviceVerb))
     outside = {place for place, text in rust_texts() if "zlayerd " in text}
     # Released messages, which the API and the command line complete like those of Python.
@@ -230,9 +230,7 @@ def contents(admin: Person, project: str) -> dict[str, Any]:
     }
 
 
-def test_every_command_works_and_leaves_the_same_names_of_another_project_alone(
-    site, tmp_path, monkeypatch
-):
+def test_every_suggested_command_works_and_changes_no_other_project(site, tmp_path, monkeypatch):
     _, admin, ada = site
     monkeypatch.chdir(tmp_path)
     for name, text in FILES.items():
@@ -282,7 +280,7 @@ def test_every_command_works_and_leaves_the_same_names_of_another_project_alone(
     assert contents(admin, "default")["volumes"] == []
 
 
-def test_each_front_end_words_the_advice_for_its_reader(site):
+def test_http_python_and_the_cli_add_the_callers_options_to_advice(site):
     _, admin, _ = site
     lacking = {"name": "shop", "exec": ["true"], "env_from_secret": {"A": "none"}}
     put = "zlayerd secret put none --project lab"
@@ -303,7 +301,7 @@ def test_each_front_end_words_the_advice_for_its_reader(site):
     assert f"`zlayerd job ls --project default --addr {admin.url}`" in said
 
 
-def test_a_run_that_takes_a_colleagues_run_says_so_once(site):
+def test_a_run_that_depends_on_a_colleagues_run_reports_that_once(site):
     _, admin, ada = site
     ada.run("prep", "true")
     ada.run("report", "true", needs=["prep"])
@@ -331,7 +329,7 @@ def test_a_verdict_has_its_advice_as_data(site):
     assert advice.command in json.dumps(admin.ask("GET", "cluster/health"))
 
 
-def test_options_go_before_the_command_of_a_task_and_only_where_they_are_taken():
+def test_options_are_inserted_before_a_tasks_command_and_only_where_accepted():
     message = "`zlayerd run -- ls --project x` or `zlayerd init --keys FILE`, not zlayerd job ls"
     done = suggestion.with_connection(suggestion.with_project(message, "lab"), {"--ca": "a b"})
     assert done == message.replace("run --", "run --project lab --ca 'a b' --")

@@ -77,7 +77,7 @@ def test_python_lists_all_projects_also_with_one_chosen(site):
         assert len(api.usage(all_projects=True)) == 3
 
 
-def test_people_read_and_type_a_slash_and_programs_keep_the_dots(site):
+def test_qualified_names_have_a_slash_in_text_output_and_dots_in_machine_output(site):
     cli = site.admin.cli
     assert cli("service", "ls", "-A", "-o", "name") == (0, "blue..db db red..db")
     words = cli("service", "ls", "-A", ZLAYERD_PROJECT="red")[1].split()
@@ -93,7 +93,7 @@ def test_people_read_and_type_a_slash_and_programs_keep_the_dots(site):
     assert site.blue.cli("service", "ps", "red/db")[0] == 5
 
 
-def test_a_limited_list_says_so_to_those_who_may_see_more(site):
+def test_a_list_of_one_project_mentions_the_others_only_to_callers_who_may_see_them(site):
     note = "this covers only the project {}; there are 2 others: add -A for all"
     assert site.admin.cli("job", "ls", "--owner", "ada")[1].endswith(note.format("default"))
     assert note.format("red") in site.admin.cli("status", "--check", "--project", "red")[1]
@@ -129,7 +129,7 @@ def test_nodes_and_backups_ignore_a_chosen_project(site, tmp_path):
     assert [file.name for file in (tmp_path / "files").iterdir()] == [stored["sha256"]]
 
 
-def test_revoking_a_token_names_the_work_that_goes_on(site):
+def test_revoking_a_token_lists_its_remaining_work(site):
     work = site.admin.ask("DELETE", "cluster/api-tokens/ada")["work"]
     found = [(one["name"], one["runs"], bool(one["next_run_ms"])) for one in work["items"]]
     assert found == [("red..db", [], False), ("red..nightly", [], True), ("red..train", [1], False)]

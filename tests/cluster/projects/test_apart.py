@@ -1,4 +1,4 @@
-"""The token of blue gets nothing of red or default, by any route, stream or verb."""
+"""A token of project `blue` gets no data of `red` or `default` by any route, stream or verb."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ def test_every_route_refuses_another_project(site):
         assert request(site, *each, project="*").status_code == 400, each[:2]
 
 
-def test_no_route_shows_or_changes_what_others_have(site):
+def test_no_route_shows_or_changes_another_projects_data(site):
     before = site.admin.ask("GET", "cluster/events?class=audit&limit=1000")["items"]
     for method, path, operation in OPERATIONS:
         for prefix in ("", "red..", "..", "default.."):
@@ -130,7 +130,7 @@ def test_no_route_shows_or_changes_what_others_have(site):
     assert site.admin.ask("GET", "cluster/events?class=audit&limit=1000")["items"] == before
 
 
-def test_the_same_routes_do_show_red_its_own_by_local_names(site):
+def test_the_same_routes_show_a_project_its_own_data_under_local_names(site):
     lists = "services jobs secrets artifacts locks queue volumes routes usage cluster/events"
     lists += " cluster/health dashboard/services dashboard/jobs dashboard/events accounting"
     for path in [*lists.split(), "discovery/prometheus?port=http", "discovery/traefik"]:
@@ -166,7 +166,7 @@ def streamed(site):
     return seen
 
 
-def test_no_event_stream_has_what_others_have(site):
+def test_no_event_stream_shows_another_projects_data(site):
     def has_own():
         seen = streamed(site)
         assert NAMED not in seen
@@ -185,7 +185,7 @@ def first_message(who, path):
         return refusal.response.status_code
 
 
-def test_no_websocket_reaches_what_others_have(site):
+def test_no_websocket_reaches_another_projects_data(site):
     routes = create_app(Mock(), Mock(), Mock(), ApiOptions()).routes
     for path in (filled(site, one.path) for one in routes if isinstance(one, WebSocketRoute)):
         assert first_message(site.blue, f"{path}?project=red") == 403, path

@@ -36,7 +36,7 @@ def api(admin) -> zl.blocking.RemoteConnection:
     return admin.api
 
 
-def test_the_examples_of_the_guide(site, api, tmp_path, monkeypatch, capsys):
+def test_the_examples_of_the_guide_run(site, api, tmp_path, monkeypatch, capsys):
     for name, value in site[0].env.items():
         monkeypatch.setenv(name, value)
     monkeypatch.chdir(tmp_path)
@@ -49,7 +49,7 @@ def test_the_examples_of_the_guide(site, api, tmp_path, monkeypatch, capsys):
     assert stat.S_IMODE((tmp_path / "backup.zlb").stat().st_mode) == 0o600
 
 
-def test_projects_and_their_tokens(admin, api):
+def test_connect_manages_projects_and_their_tokens(admin, api):
     made = api.projects.create("staging", quota={"gpu": 4, "memory": "1GiB"}, weight=2)
     assert (made.quota, made.weight) == ({"gpu": 4, "memory": 1 << 30}, 2)
     assert api.projects.update("staging", quota={"gpu": None}).quota == {"memory": 1 << 30}
@@ -77,7 +77,7 @@ def test_projects_and_their_tokens(admin, api):
         api.projects.get("staging")
 
 
-def test_a_qualified_name_leads_to_its_project_and_so_does_advice(admin, api):
+def test_a_qualified_name_selects_its_project_in_calls_and_in_advice(admin, api):
     api.projects.create("vision")
     ada = admin.invite("vera", "vision")
     ada.serve("web", "echo of vision", volumes={"data": {}})
@@ -117,7 +117,7 @@ def test_a_call_in_another_project_ends_with_its_connection(admin):
     asyncio.run(close_meanwhile())
 
 
-def test_join_tokens_nodes_and_clients(site, api, tmp_path):
+def test_connect_manages_join_tokens_nodes_and_clients(site, api, tmp_path):
     made = api.tokens.create(role="client", allow=["kv:r:a/"], name="reports")
     assert made.token not in repr(made)
     (file := tmp_path / "token").write_text(made.token)
@@ -145,7 +145,7 @@ def test_join_tokens_nodes_and_clients(site, api, tmp_path):
     assert api.prune_nodes(0) == []
 
 
-def test_servers_certificates_and_backups(admin, api, tmp_path):
+def test_connect_manages_servers_certificates_and_backups(admin, api, tmp_path):
     (server,) = api.raft.peers()
     assert server.role == "leader"
     with pytest.raises(zl.MembershipChangeRefused):

@@ -44,7 +44,7 @@ def top() -> Iterator[Path]:
         (True, (0, 0), 0o755, False),
     ],
 )
-def test_a_link_of_root_counts_by_the_folders_above_it(
+def test_a_root_owned_link_is_followed_only_if_replicas_cannot_write_above_it(
     top: Path, has_all_rights: bool | None, owner: tuple[int, int], mode: int, is_followed: bool
 ) -> None:
     os.chown(top / "team", *owner)
@@ -65,7 +65,7 @@ def test_a_link_of_the_replicas_account_is_refused_in_any_folder(top: Path) -> N
         Reach([], USER).resolve(f"{top}/team/sub/link")
 
 
-def test_a_link_directly_in_a_sticky_folder_and_a_circle_are_refused(top: Path) -> None:
+def test_a_link_directly_in_a_sticky_folder_and_a_link_loop_are_refused(top: Path) -> None:
     (top / "team/sub").chmod(0o1777)
     (top / "circle").symlink_to("circle")
     for name, why in (("team/sub/link", "is a link"), ("circle", "Too many levels")):
@@ -98,21 +98,23 @@ async def resolved(top: Path, servers: Servers, name: str, **keys: Any) -> str:
     return found[spec["workdir"]]
 
 
-async def test_the_paths_of_all_projects_count(top: Path) -> None:
+async def test_a_link_under_any_projects_allowed_path_is_refused(top: Path) -> None:
     servers = Servers({"/nowhere": True}, {f"{top}/team": True})
     with pytest.raises(Unsupported, match="name the path that it leads to"):
         await resolved(top, servers, "team/sub/link")
     assert servers.asked == ["", "/nowhere"]
 
 
-async def test_a_folder_that_a_container_has_had_counts_after_a_restart(top: Path) -> None:
+async def test_a_folder_once_given_to_a_container_stays_untrusted_after_a_restart(
+    top: Path,
+) -> None:
     assert await resolved(top, Servers({}), "team/sub/link") == f"{top}/disk"
     assert await resolved(top, Servers(), "team") == f"{top}/team"
     with pytest.raises(Unsupported, match=f"replicas can write in {top}/team"):
         await resolved(top, Servers({}), "team/sub/link")
 
 
-async def test_no_link_is_trusted_because_the_servers_cannot_say(top: Path) -> None:
+async def test_a_link_is_not_trusted_just_because_the_servers_do_not_answer(top: Path) -> None:
     with pytest.raises(CannotStart) as raised:
         await resolved(top, Servers(NoLeader("no leader")), "team/sub/link")
     assert raised.value.is_early

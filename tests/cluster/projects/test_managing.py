@@ -96,7 +96,7 @@ def test_only_an_empty_project_is_removed(admin):
     assert admin.cli("project", "rm", "old") == (0, "removed old")
 
 
-def test_the_option_wins_over_the_variable_and_that_over_the_context(admin, tmp_path):
+def test_the_option_overrides_the_variable_which_overrides_the_context(admin, tmp_path):
     for name in ("one", "two", "three"):
         admin.ask("POST", "projects", {"name": name})
         with blocking.connect(admin.url, token=admin.secret, project=name) as within:
@@ -147,7 +147,7 @@ def test_another_owners_outputs_are_neither_hidden_nor_deleted_silently(admin, t
     joe.api.jobs.remove("exp", force=True)
 
 
-def test_hints_stay_in_the_project(admin):
+def test_hints_include_the_project_option(admin):
     admin.ask("POST", "projects", {"name": "far"})
     told = admin.cli("job", "ls", "--project", "far")[1]
     assert "in this project; start one with `zlayerd run --project far -- COMMAND`" in told
@@ -162,7 +162,7 @@ def test_options_of_run_reach_the_job_and_its_errors(admin):
     assert admin.ask("GET", "jobs/one?project=small")["spec"]["stop"]["signal"] == "SIGINT"
 
 
-def test_a_project_is_whole_after_a_restore(site, tmp_path):
+def test_a_project_is_complete_after_a_restore(site, tmp_path):
     cluster, admin = site
     admin.ask("POST", "projects", {"name": "kept", "weight": 3})
     kim = admin.invite("kim", "kept")

@@ -1,4 +1,4 @@
-"""A project gets the same through every server, whether 0.2.0 leads or today's build does."""
+"""Projects behave the same through every server, whether 0.2.0 or the current build leads."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def assert_apart(red: Person, blue: Person) -> None:
     assert blue.http.get("/api/v1/services/medlar").status_code == 404
 
 
-def test_a_project_is_apart_under_a_leader_of_either_release(tmp_path: Path):
+def test_a_project_is_isolated_under_a_leader_of_either_release(tmp_path: Path):
     with contextlib.ExitStack() as stack:
         running = stack.enter_context(contextlib.closing(Servers(tmp_path, heartbeat_grace=60)))
         running.form(release(RELEASE).zlayerd, level=5)

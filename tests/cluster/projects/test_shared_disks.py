@@ -50,7 +50,9 @@ def test_the_artifacts_of_one_project_leave_room_for_another(caller: Caller) -> 
     assert upload("default", 9).is_success
 
 
-def test_a_failed_task_gives_the_disk_back_and_a_successful_one_is_named(caller: Caller) -> None:
+def test_a_failed_tasks_files_are_deleted_from_a_full_disk_and_a_successful_job_is_named(
+    caller: Caller,
+) -> None:
     def fill(name: str, size: str) -> None:
         job = {"name": name, "exec": ["sh", "-c", f"head -c {size} /dev/zero >out"], "retries": 0}
         caller.api.jobs.wait(caller.api.jobs.apply(job), LONG_PATIENCE, check=False)

@@ -1,4 +1,4 @@
-"""Text that looks like qualified names comes back as it was written, by every way in."""
+"""User text that looks like a qualified name is returned unchanged through every interface."""
 
 from __future__ import annotations
 
@@ -173,7 +173,7 @@ def assert_soon_has(who, path: str, wanted: dict[str, str]) -> None:
     eventually(has_all, within=PATIENCE, what=lambda: f"{path}: {wanted} {who.ask('GET', path)}")
 
 
-def test_over_http(site):
+def test_text_is_unchanged_over_http(site):
     version = site.red.ask("GET", "services/web")["version"]
     routes = ROUTES | {f"services/web/versions/{version}": ("web.spec",)}
     for path, fields in routes.items():
@@ -183,7 +183,7 @@ def test_over_http(site):
         assert_soon_has(site.admin, path, site.text.of("lost.program"))
 
 
-def test_over_websockets(site):
+def test_text_is_unchanged_over_websockets(site):
     for path in ("services/web/logs", "jobs/job/logs", "cluster/events"):
         url, seen = f"ws{site.red.url[4:]}/api/v1/{path}", ""
         wanted = site.text.of(*ROUTES.get(path, ("lost.program",))).values()
@@ -192,7 +192,7 @@ def test_over_websockets(site):
                 seen += "\n".join(strings(json.loads(socket.recv(PATIENCE))))
 
 
-def test_in_python(site):
+def test_text_is_unchanged_in_python(site):
     with blocking.connect(site.admin.url, token=site.admin.secret, project="red") as chosen:
         for api in (site.red.api, chosen):
             for name in ("web", "idle"):
@@ -212,7 +212,7 @@ def test_in_python(site):
     assert site.red.api.exec("web", ["echo", said]).stdout.decode() == f"{said}\n"
 
 
-def test_on_the_command_line(site):
+def test_text_is_unchanged_on_the_command_line(site):
     verbs = {
         "service inspect {}web": ("web.",),
         "service inspect {}idle -o json": ("idle.",),
@@ -239,7 +239,7 @@ def test_an_error_quotes_what_was_written(site):
         assert (answer.status_code, wrong in answer.json()["detail"]) == (400, True), answer.text
 
 
-def test_what_an_operator_writes_of_a_node_reaches_a_project_unchanged(site):
+def test_an_operators_drain_reason_reaches_a_project_unchanged(site):
     (node,) = (one for one in site.admin.api.nodes() if one.name == "worker-1")
     reason, path = site.text("reason"), f"cluster/nodes/{node.id}"
     site.admin.ask("PUT", f"{path}/drain", {"draining": True, "reason": reason})

@@ -1,4 +1,4 @@
-"""Secrets and artifacts outlive what happens to a cluster, and work in each mode."""
+"""Secrets and artifacts survive rotations, new servers and restores, and work in each mode."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def lose(server: OneServer) -> None:
 
 
 @pytest.mark.slow
-def test_a_rotation_new_servers_and_both_restores(tmp_path: Path) -> None:
+def test_secrets_survive_a_rotation_new_servers_and_both_kinds_of_restore(tmp_path: Path) -> None:
     app = App(tmp_path)
     backup, keys, kept = tmp_path / "backup.zlb", tmp_path / "keys", tmp_path / "artifacts"
     passphrase = tmp_path / "passphrase"

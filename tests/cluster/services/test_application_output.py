@@ -64,7 +64,7 @@ def test_every_way_to_apply_gives_the_same_warnings(
     assert counts == {way: [1, 1, 1] for way in said}
 
 
-def test_a_volume_of_another_application_is_warned_of(remote: zl.blocking.Connection) -> None:
+def test_apply_warns_about_a_volume_of_another_application(remote: zl.blocking.Connection) -> None:
     db, media = service("db", volumes={"data": {}}), {"media": {"shared": True}}
     web, other = service("web", volumes=media), service("other", volumes=media)
     assert warnings(remote, "blog", db, web) == ""
@@ -81,7 +81,9 @@ def test_a_volume_of_another_application_is_warned_of(remote: zl.blocking.Connec
     assert warnings(remote, "wiki", db, other) == ""
 
 
-def test_a_volume_of_another_project_is_not(remote: zl.blocking.Connection) -> None:
+def test_apply_does_not_warn_about_a_volume_of_another_project(
+    remote: zl.blocking.Connection,
+) -> None:
     remote.projects.create("staging")
     store = service("store", volumes={"data": {}})
     with zl.blocking.connect(project="staging") as staging:
@@ -91,7 +93,9 @@ def test_a_volume_of_another_project_is_not(remote: zl.blocking.Connection) -> N
     assert warnings(remote, "second", store, dry_run=True) == ""
 
 
-def test_the_logs_of_an_application(operator: Operator, remote: zl.blocking.Connection) -> None:
+def test_application_logs_cover_its_services_and_jobs_and_follow_a_release(
+    operator: Operator, remote: zl.blocking.Connection
+) -> None:
     job = {"name": "migrate", "kind": "job", "exec": ["echo", "migrated"]}
     unstarted = {**job, "name": "report", "schedule": {"cron": "0 0 29 2 *"}}
     others = (job, unstarted, service("idle", replicas=0), service("gone"))

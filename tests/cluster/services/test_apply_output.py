@@ -7,7 +7,9 @@ import yaml
 from tests.cluster.support.operating import Operator
 
 
-def test_it_shows_why_a_job_failed_and_no_order_without_an_update(operator: Operator) -> None:
+def test_apply_shows_why_a_job_failed_and_omits_the_update_order_when_unchanged(
+    operator: Operator,
+) -> None:
     store = {"name": "store", "exec": ["true"], "replicas": 0, "volumes": {"data": {}}}
     script = "seq 30; printf 'no such table'; exit 1"
     files = yaml.safe_dump_all([store, {"name": "up", "kind": "job", "exec": ["sh", "-c", script]}])

@@ -150,7 +150,7 @@ def test_programs_run_the_replicas_that_they_asked_for(running: Cluster) -> None
         assert running.states()["b"] == "Left"
 
 
-def test_a_program_that_asks_no_more_gets_nothing(running: Cluster) -> None:
+def test_a_program_restarted_without_a_handler_gets_no_replica(running: Cluster) -> None:
     token = running.token()
     program = Program(running, "a", token)
     declare(running, replicas=1)
@@ -170,7 +170,7 @@ def test_a_program_that_asks_no_more_gets_nothing(running: Cluster) -> None:
         wait_healthy(running)
 
 
-def test_the_program_of_the_page_runs(running: Cluster) -> None:
+def test_the_example_program_of_the_manual_runs(running: Cluster) -> None:
     service, program = re.findall(r"```(?:yaml|python)\n(.*?)```", PAGE.read_text(), re.DOTALL)
     declared = running.root / "embedder.yaml"
     declared.write_text(f"{service}update: {{parallel: 6, healthy_for: 0s}}\n")

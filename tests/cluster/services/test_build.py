@@ -39,7 +39,7 @@ def test_a_build_runs_once_for_each_worker_and_content(operator: Operator, app: 
     assert operator.zlayerd("exec", "site", "--", "cat", "out") == "two"
 
 
-def test_the_old_replica_outlasts_a_build_that_fails(operator: Operator, app: Path) -> None:
+def test_the_old_replica_keeps_running_when_a_build_fails(operator: Operator, app: Path) -> None:
     keys = {"artifact": str(app), "volumes": {"data": {}}, "exec": ["sleep", "600"]}
     (old,) = operator.deploy("single", **keys).replicas
     gate = app.with_name("gate")

@@ -1,4 +1,4 @@
-"""Changes of a service wait their turn, and go through a change of the leader."""
+"""Concurrent changes of a service are serialized, and survive a change of leader."""
 
 from __future__ import annotations
 

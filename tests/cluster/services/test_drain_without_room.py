@@ -26,7 +26,7 @@ def wait_healthy(cluster, **wanted):
     eventually(lambda: counts() == wanted, within=PATIENCE, what=lambda: f"{counts()} is {wanted}")
 
 
-def test_what_stops_first_is_listed_as_down_until_undrain(zlayer_cluster):
+def test_stop_first_services_are_listed_as_down_until_undrain(zlayer_cluster):
     apply(zlayer_cluster, "single", singleton=True)
     apply(zlayer_cluster, "first", update=STOP_FIRST)
     apply(zlayer_cluster, "pinned", place={"affinity": "pin"})

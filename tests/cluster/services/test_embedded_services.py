@@ -1,4 +1,4 @@
-"""Services of programs that are the cluster themselves: real guards and processes, no daemon."""
+"""Services in a cluster that is embedded in programs: real guards and processes, no daemon."""
 
 from __future__ import annotations
 
@@ -76,7 +76,9 @@ async def answers(replica: Replica) -> bool:
     return answer.status_code == 200
 
 
-async def test_any_program_of_a_cluster_runs_services_on_all(clusters: list[Cluster]) -> None:
+async def test_any_embedded_node_can_run_services_across_the_cluster(
+    clusters: list[Cluster],
+) -> None:
     first, *others = clusters
     await first.services.apply(WEB)
     web = await others[0].services.wait("web", PATIENCE)
@@ -110,7 +112,7 @@ async def test_any_program_of_a_cluster_runs_services_on_all(clusters: list[Clus
         await first.services.wait("web", PATIENCE)
 
 
-def test_a_program_without_asyncio_does_the_same(tmp_path: Path) -> None:
+def test_the_blocking_api_runs_services_too(tmp_path: Path) -> None:
     script = "import time; print('here', flush=True); time.sleep(1000)"
     job = {"name": "job", "exec": [sys.executable, "-c", script], "select": "zone=a"}
     service, config = tmp_path / "job.json", tmp_path / "cluster.json"

@@ -26,7 +26,7 @@ _WEB = {
 
 
 @pytest.mark.parametrize("mode", ["single-node", "raft", "static"])
-async def test_every_server_tells_the_endpoints_that_the_replicas_were_given(mode, tmp_path):
+async def test_every_server_reports_the_endpoints_that_the_replicas_were_given(mode, tmp_path):
     async with contextlib.AsyncExitStack() as exits:
         exits.callback(end_guards, tmp_path)
         clusters = []

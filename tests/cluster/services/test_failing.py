@@ -67,7 +67,7 @@ def test_a_fixed_port_keeps_its_node_through_an_update_and_a_rollback(running: C
     assert healthy_on(service) == nodes[:1]
 
 
-def test_the_same_file_does_not_clear_a_restart_that_has_failed(running: Cluster):
+def test_applying_the_same_file_does_not_clear_a_failed_restart(running: Cluster):
     broken = running.root / "broken"
     script = ["sh", "-c", f"[ -e {broken} ] && exit 1; exec sleep 600"]
     keys: dict[str, Any] = {"exec": script, "update": OUTLASTS_A_STALL}
@@ -80,7 +80,9 @@ def test_the_same_file_does_not_clear_a_restart_that_has_failed(running: Cluster
     assert running.get("/api/v1/services/fragile")["phase"] == "rolled_back"
 
 
-def test_a_first_version_ends_the_wait_and_comes_up_with_its_database(running: Cluster):
+def test_a_crashing_first_version_fails_the_wait_and_recovers_once_its_database_is_up(
+    running: Cluster,
+):
     database = running.root / "database"
     script = ["sh", "-c", f"[ -e {database} ] && exec sleep 600; exit 1"]
     update = OUTLASTS_A_STALL
@@ -99,7 +101,7 @@ def test_a_replica_leaves_the_node_on_which_only_it_fails(running: Cluster):
     wait(running, "pair", lambda found: found["phase"] == "done" and healthy_on(found) == ["a"] * 2)
 
 
-def test_a_reason_names_the_holder_in_the_same_words_everywhere(running: Cluster):
+def test_the_wait_reason_names_the_ports_holder_in_the_same_words_everywhere(running: Cluster):
     port = free_port()
     keys: dict[str, Any] = {"exec": SLEEP, "ports": {"http": port}, "select": "name=b"}
     assert apply(running, "holder", **keys).returncode == 0

@@ -150,7 +150,9 @@ def test_routes_are_listed_with_the_middlewares_that_an_ingress_lacks(operator: 
         assert "guarded.test/admin go to front, and no longer pass staff, other@docker" in done.text
 
 
-def test_half_a_certificate_stops_no_replica(operator: Operator, tmp_path: Path) -> None:
+def test_a_certificate_and_key_that_do_not_match_stop_no_replica(
+    operator: Operator, tmp_path: Path
+) -> None:
     def put(name: str, number: int) -> None:
         operator.zlayerd("secret", "put", name, str(tmp_path / f"{number}.{name}"))
 
@@ -180,7 +182,9 @@ def test_half_a_certificate_stops_no_replica(operator: Operator, tmp_path: Path)
     assert once("done", 5)["replicas"][0]["version"] == 5
 
 
-def test_commands_say_when_they_open_a_path_or_undo_a_scale(operator: Operator) -> None:
+def test_commands_warn_when_they_expose_a_protected_path_or_undo_a_scale(
+    operator: Operator,
+) -> None:
     def release(*declarations: dict[str, Any]) -> str:
         body = {"declarations": declarations}
         done = operator.call("POST", "applications/open/releases", json=body).raise_for_status()

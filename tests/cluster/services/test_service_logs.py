@@ -29,7 +29,7 @@ signal.pause()
 """
 
 
-def test_output_arrives_whole_and_a_lost_worker_is_told(tmp_path: Path) -> None:
+def test_output_arrives_complete_and_a_lost_worker_is_reported(tmp_path: Path) -> None:
     with cluster(tmp_path) as running:
         worker = running.start_worker("a", running.token(), ["--set", "services.stop_timeout=0"])
         running.wait_states({"a": "Ready"}, within=60)

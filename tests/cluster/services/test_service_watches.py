@@ -1,4 +1,4 @@
-"""Watches of services: what a client is told while leaders, replicas and services come and go."""
+"""Service watches: what a client receives while leaders, replicas and services change."""
 
 from __future__ import annotations
 
@@ -69,7 +69,9 @@ def declare(running: Servers, root: Path) -> None:
     assert applied.returncode == 0, applied.stderr
 
 
-async def test_a_watch_tells_what_changes_and_nothing_when_the_leader_does(tmp_path: Path) -> None:
+async def test_a_watch_reports_service_changes_and_is_silent_about_a_leader_change(
+    tmp_path: Path,
+) -> None:
     with servers(tmp_path, heartbeat_min_ttl=2, heartbeat_grace=60) as running:
         token = running.token("--allow-label", "zone", uses=2)
         for name in "ab":

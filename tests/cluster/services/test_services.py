@@ -1,4 +1,4 @@
-"""Services with real daemons, guards and processes: what people see of them."""
+"""Services with real daemons, guards and processes, as an operator sees them."""
 
 from __future__ import annotations
 
@@ -102,7 +102,7 @@ def fleet(tmp_path: Path) -> Iterator[Fleet]:
 
 
 @pytest.mark.timing
-def test_a_service_lives_on_through_what_happens_to_its_workers(fleet: Fleet):
+def test_a_service_survives_killed_lost_and_stopped_workers(fleet: Fleet):
     zlayerd = fleet.cluster.cli
     web = fleet.declare(disconnect={"lost_after": "10s"})  # A daemon may be slow to start.
     said = zlayerd("service", "apply", "-f", str(web), "--wait", "--timeout", "60s")
@@ -207,7 +207,7 @@ def test_updates_and_moves_keep_the_spread_without_room_to_spare(fleet: Fleet):
     assert sorted(nodes()) == list(WORKERS)
 
 
-def test_one_on_each_node_follows_labels_and_drains(fleet: Fleet):
+def test_a_per_node_service_follows_labels_and_drains(fleet: Fleet):
     zlayerd = fleet.cluster.cli
     agent = fleet.declare(kind="per_node", replicas=None, select="zone in (a,b,c)", place={})
     assert "3 wanted" in zlayerd("service", "apply", "-f", str(agent), "--wait")
@@ -221,7 +221,7 @@ def test_one_on_each_node_follows_labels_and_drains(fleet: Fleet):
 
 
 @pytest.mark.parametrize("seconds", [8, pytest.param(3600, marks=HOUR)])
-def test_without_a_control_plane_replicas_go_on_and_none_restarts_when_it_is_back(
+def test_replicas_keep_running_without_a_server_and_none_restarts_when_it_returns(
     fleet: Fleet, seconds: float
 ):
     running = fleet.cluster

@@ -42,7 +42,7 @@ def folder_on(operator: Operator, node: str) -> Path:
     return operator.folder / node / "worker/services/work/volumes/_media.0/media"
 
 
-def test_one_folder_through_a_move_an_import_a_loss_and_the_end_of_its_users(
+def test_a_shared_volume_is_moved_imported_lost_and_removed_after_its_last_user(
     operator: Operator, tmp_path: Path
 ) -> None:
     operator.zlayerd("node", "label", "worker-2", "disk=ssd")
@@ -105,7 +105,7 @@ def test_one_folder_through_a_move_an_import_a_loss_and_the_end_of_its_users(
 
 
 @pytest.mark.slow
-def test_in_mode_static_every_node_learns_of_it_and_of_its_move(tmp_path: Path) -> None:
+def test_in_mode_static_every_node_learns_of_a_shared_volume_and_its_move(tmp_path: Path) -> None:
     with closing(StaticNodes(tmp_path, 2, threshold=60)) as nodes:
         nodes.form()
         first, second = nodes.all

@@ -41,7 +41,9 @@ def test_a_volume_outlives_versions_and_its_service_until_it_is_removed(operator
     started(operator, "kept", 1)
 
 
-def test_a_change_says_what_its_counts_do_not(operator: Operator, tmp_path: Path) -> None:
+def test_the_notes_of_a_change_explain_rollbacks_and_kept_volumes(
+    operator: Operator, tmp_path: Path
+) -> None:
     def notes(*words: str) -> str:
         return " ".join(operator.shown("service", *words, "--wait")["notes"])
 

@@ -1,4 +1,4 @@
-"""Servers keep only the services that are watched, and no watcher notices that."""
+"""Servers cache only the services that are watched, and watchers see no difference."""
 
 from __future__ import annotations
 
@@ -19,7 +19,9 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 LARGE = 5_000
 
 
-def test_what_is_watched_outlasts_the_leaders_and_the_rest_is_not_kept(tmp_path: Path) -> None:
+def test_watches_survive_leader_changes_and_unwatched_services_are_not_cached(
+    tmp_path: Path,
+) -> None:
     with contextlib.closing(DnsServers(tmp_path)) as running:
         running.form()
         ports = ["--set", f"services.ports={free_ports_for_replicas()}"]

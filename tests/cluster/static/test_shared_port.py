@@ -1,4 +1,4 @@
-"""In mode `static`, probes and the HTTP API share a port, and secrets are good at every node."""
+"""In mode `static`, probes and the HTTP API share a port, and tokens work at every node."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.patience import PATIENCE
 API_TOKENS = "/api/v1/cluster/api-tokens"
 
 
-def test_one_port_and_tokens_for_all_nodes(tmp_path):
+def test_probes_and_the_api_share_a_port_and_tokens_work_at_every_node(tmp_path):
     # A probe has one interval for its answer, and a late one makes a node Suspect.
     nodes = StaticNodes(tmp_path, 2, interval=3, threshold=30)
     one, two = nodes.all

@@ -1,4 +1,4 @@
-"""Nodes of mode `static` whose wall clocks are wrong: who is alive and who leads stays the same."""
+"""In mode `static`, wrong wall clocks change neither node health nor the leader."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def skewed(tmp_path: Path) -> Iterator[SkewedNodes]:
         running.close()
 
 
-def test_wrong_clocks_make_nobody_unhealthy_and_no_other_leader(skewed: SkewedNodes):
+def test_wrong_clocks_change_neither_node_health_nor_the_leader(skewed: SkewedNodes):
     seen = {node.node_id: node.revision() for node in skewed.all}
     for wrong in (SKEWS, dict.fromkeys(SKEWS, 0)):
         for node_id, skew in wrong.items():

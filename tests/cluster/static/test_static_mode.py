@@ -62,7 +62,7 @@ def declare(nodes: StaticNodes, through: OneServer) -> None:
 
 
 @pytest.mark.timing
-def test_services_outlive_the_leader_and_it_leads_again_with_what_was_changed(
+def test_services_survive_the_leaders_death_and_it_catches_up_when_it_returns(
     nodes: StaticNodes,
 ) -> None:
     declare(nodes, through=nodes[3])

@@ -1,4 +1,4 @@
-"""The leader of a static cluster is killed under changes: what it acknowledged outlives it."""
+"""In mode `static`, acknowledged changes survive a leader that is killed while they arrive."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600), pytest.mark.timing]
 
 
 @pytest.mark.parametrize("kills", [2, pytest.param(20, marks=pytest.mark.slow)])
-def test_what_a_killed_leader_acknowledged_is_there(tmp_path: Path, kills: int):
+def test_changes_acknowledged_by_a_killed_leader_survive(tmp_path: Path, kills: int):
     nodes = StaticNodes(tmp_path)
     try:
         nodes.form()

@@ -140,7 +140,7 @@ def last_word(socket: ClientConnection) -> dict[str, Any]:
             return end
 
 
-def test_tail_of_several_services(server: OneServer) -> None:
+def test_tail_prints_the_last_lines_of_each_replica_of_several_services(server: OneServer) -> None:
     done = server.cli("service", "logs", "a", "b", "--tail", "3", "-o", "json")
     assert done.returncode == 0, done.stderr
     by_replica: dict[str, list[str]] = {}
@@ -150,14 +150,16 @@ def test_tail_of_several_services(server: OneServer) -> None:
     assert by_replica == dict.fromkeys(("a.0", "a.1", "b.0"), last)
 
 
-def test_a_tail_longer_than_one_read_and_a_service_that_is_missing(server: OneServer) -> None:
+def test_a_long_tail_is_complete_and_a_missing_service_is_reported(server: OneServer) -> None:
     done = server.cli("service", "logs", "none", "b", "--tail", str(LINES - 5))
     assert done.stdout.splitlines() == [f"b.0 | {number}" for number in range(6, LINES + 1)]
     assert done.returncode != 0
     assert "none" in done.stderr
 
 
-def test_a_stalled_run_loses_nothing_and_holds_up_nobody(server: OneServer, tmp_path: Path) -> None:
+def test_a_run_with_a_stalled_reader_loses_no_output_and_blocks_no_other_stream(
+    server: OneServer, tmp_path: Path
+) -> None:
     """Of two tasks, because the log of a single one keeps 500 MiB."""
     count, note = 25_000, tmp_path / "note"
     command = [sys.executable, "-c", WRITER, str(count), str(note)]
@@ -200,7 +202,7 @@ def test_a_revoked_token_ends_its_sockets_and_says_why(server: OneServer) -> Non
     eventually(lambda: not psutil.pid_exists(pid), within=PATIENCE, what="the command has ended")
 
 
-def test_a_handshake_needs_a_token_its_scope_and_the_own_origin(server: OneServer) -> None:
+def test_a_handshake_needs_a_token_the_right_scope_and_the_same_origin(server: OneServer) -> None:
     secret, stream = new_secret(server, "reader", "read"), stream_path(server, "exec")
     assert refusal(server, EVENTS, secret, origin=server.url) == (101, "")
     assert refusal(server, EVENTS, secret, origin="http://other.invalid") == (403, "cross_origin")
@@ -214,7 +216,7 @@ def test_a_handshake_needs_a_token_its_scope_and_the_own_origin(server: OneServe
     assert "ASGI" not in server.log.read_text()
 
 
-async def test_a_token_has_a_limit_and_connections_are_given_back(server: OneServer) -> None:
+async def test_connections_per_token_are_limited_and_released_on_close(server: OneServer) -> None:
     def connections() -> float:
         return server.metric("zlayer_http_connections")
 

@@ -37,7 +37,9 @@ def ours(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Run]:
 
 
 @pytest.mark.parametrize("name", scenarios.NAMES)
-def test_a_script_does_the_same(name: str, slurm: Run, ours: Run, tmp_path: Path) -> None:
+def test_a_script_behaves_the_same_as_under_slurm(
+    name: str, slurm: Run, ours: Run, tmp_path: Path
+) -> None:
     with ThreadPoolExecutor(1) as pool:
         there = pool.submit(slurm, name, tmp_path / "slurm")
         here = ours(name, tmp_path / "ours")

@@ -73,7 +73,7 @@ def test_a_job_on_two_nodes_is_one_row(shell: Shell) -> None:
     assert shell(nodes) == ["node1", "node2"]
 
 
-def test_the_calls_of_nextflow(shell: Shell) -> None:
+def test_the_commands_that_nextflow_uses_work(shell: Shell) -> None:
     header = ["-J nf-count_(1)", f"-o {Path.cwd()}/.command.log", "--no-requeue"]
     header += ["--signal B:USR2@30", "-c 2", "-t 01:00:00", "--mem 100M", "-p main"]
     lines = ["#!/bin/bash", *(f"#SBATCH {option}" for option in header), "exec sleep 600\n"]

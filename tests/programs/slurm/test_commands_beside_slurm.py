@@ -33,7 +33,7 @@ def transcript(folder: Path, env: Mapping[str, str], enter: Sequence[str] = ()) 
     return [pattern.sub(lambda found: f"#{numbers.index(found[0]):02}", line) for line in lines]
 
 
-def test_the_commands_print_the_same(
+def test_the_commands_print_the_same_as_under_slurm(
     tmp_path: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     (numbering := tmp_path / "numbering.sh").write_text(

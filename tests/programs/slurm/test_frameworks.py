@@ -50,7 +50,7 @@ def output(site: Site, number: str) -> str:
     return text
 
 
-def test_torchrun_on_two_nodes(site: Site) -> None:
+def test_torchrun_runs_on_two_nodes(site: Site) -> None:
     number = submit(site, _TORCHRUN, ROOT / "target/engines/bin")
     hosts = re.findall(r"sum 3 on (\S+)", output(site, number))
     assert len(set(hosts)) == len(hosts) == 2
@@ -67,7 +67,7 @@ def test_lightning_on_two_nodes_saves_requeues_and_resumes(site: Site) -> None:
 @pytest.mark.parametrize(
     ("program", "package"), [("mpichversion", "mpich"), ("ompi_info", "openmpi")]
 )
-def test_mpirun_on_one_node_and_on_two(site: Site, program: str, package: str) -> None:
+def test_mpirun_runs_on_one_node_and_on_two(site: Site, program: str, package: str) -> None:
     require(by="test-engines-setup", **{program: package})
     programs = Path(shutil.which(program)).resolve().parent
     site.shared.mkdir(exist_ok=True)

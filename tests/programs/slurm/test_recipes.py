@@ -77,7 +77,7 @@ def test_submitit_runs_the_array_of_the_manual(shell: Shell) -> None:
 
 
 @pytest.mark.parametrize("case", ["array", "failure", "cancellation", "timeout"])
-def test_submitit(shell: Shell, case: str) -> None:
+def test_each_submitit_scenario_passes(shell: Shell, case: str) -> None:
     assert shell(f"python {TOOLS}/with_submitit.py {case} {CORES}")[-1] == f"{case} passed"
 
 

@@ -44,12 +44,16 @@ def stored(person: Person) -> set[str]:
 
 
 @pytest.mark.parametrize("name", scenarios.RECORDED)
-def test_a_script_does_what_it_did_under_slurm(name: str, site: Site, tmp_path: Path) -> None:
+def test_a_script_gives_the_result_recorded_under_slurm(
+    name: str, site: Site, tmp_path: Path
+) -> None:
     found = scenarios.outcome(name, tmp_path / "work", scenarios.our_variables(site[0]))
     assert found == scenarios.RECORDED[name]
 
 
-def test_a_members_variables_are_sealed_and_go_with_the_job(admin: Person, root: Path) -> None:
+def test_a_members_variables_are_stored_as_a_secret_and_removed_with_the_job(
+    admin: Person, root: Path
+) -> None:
     account = pwd.getpwnam("nobody") if os.geteuid() == 0 else pwd.getpwuid(os.geteuid())
     shutil.chown(root, account.pw_uid)
     settings = ("--user", account.pw_name, "--allow-path", str(root))

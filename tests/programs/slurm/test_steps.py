@@ -66,7 +66,7 @@ def has_ended(pid: str) -> bool:
     return True
 
 
-def test_srun_outside_a_job_runs_one(cluster: TemporaryCluster) -> None:
+def test_srun_outside_a_job_starts_its_own_job(cluster: TemporaryCluster) -> None:
     done = slurm(
         cluster, "srun", "-lN2", "sh", "-c", "echo $OWN $(pwd); exit $((SLURM_NODEID * 7))"
     )
@@ -81,7 +81,7 @@ def test_srun_outside_a_job_runs_one(cluster: TemporaryCluster) -> None:
     assert not [*Path.cwd().iterdir()]
 
 
-def test_a_job_on_two_nodes_goes_through_the_leaders_death(cluster: TemporaryCluster) -> None:
+def test_a_job_on_two_nodes_survives_the_leaders_death(cluster: TemporaryCluster) -> None:
     number, tasks = started(cluster)
     assert tasks[0][1] != tasks[1][1]
     leader = cluster.kill_leader()
@@ -92,7 +92,9 @@ def test_a_job_on_two_nodes_goes_through_the_leaders_death(cluster: TemporaryClu
 
 
 @pytest.mark.parametrize("rank", [1, 0])
-def test_it_ends_whole_with_a_node_and_starts_again(cluster: TemporaryCluster, rank: int) -> None:
+def test_losing_a_node_stops_the_whole_job_and_restarts_it(
+    cluster: TemporaryCluster, rank: int
+) -> None:
     number, tasks = started(cluster)
     nodes = json.loads(cluster.zlayerd("node", "ls", "-o", "json"))["items"]
     (lost,) = (node["name"] for node in nodes if str(node["id"]) == tasks[rank][1])
