@@ -88,7 +88,8 @@ def test_a_crashing_first_version_fails_the_wait_and_recovers_once_its_database_
     update = OUTLASTS_A_STALL
     failed = apply(running, "api", "--wait", "--timeout", "90s", exec=script, update=update)
     assert failed.returncode == 3, failed.stderr
-    assert "exit code 1; it is still being restarted" in failed.stderr
+    assert "exit code 1" in failed.stderr
+    assert "is still being restarted" in failed.stderr
     database.touch()
     wait(running, "api", lambda found: found["phase"] == "done" and found["ready"] == 1)
 

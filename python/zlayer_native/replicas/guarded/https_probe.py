@@ -32,7 +32,8 @@ def probe(address: str, port: int, path: str, request: str = "") -> str:
             line = response.readline(80).decode("latin-1").strip()
     except OSError as error:
         return f"{target}: {error}"
-    return "" if re.match(r"HTTP/1\.[01] [23][0-9][0-9]", line) else f"it answered {line!a}"
+    is_healthy = re.match(r"HTTP/1\.[01] [23][0-9][0-9]", line)
+    return "" if is_healthy else f"the health check got {line!a}"
 
 
 if __name__ == "__main__":

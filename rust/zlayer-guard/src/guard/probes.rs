@@ -308,8 +308,8 @@ fn verdict(answer: &[u8]) -> Result<(), String> {
         .and_then(|code| code.parse::<u16>().ok());
     match code {
         Some(200..=399) => Ok(()),
-        Some(_) => Err(format!("it answered {text:?}")),
-        None => Err(format!("it answered {text:?}, which is not HTTP")),
+        Some(_) => Err(format!("the health check got {text:?}")),
+        None => Err(format!("the health check got {text:?}, which is not HTTP")),
     }
 }
 

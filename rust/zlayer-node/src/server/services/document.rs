@@ -238,7 +238,7 @@ pub(super) fn hold_note(service: &ServiceRecord) -> Option<String> {
     let policy = service.spec(service.rollout.target()).ok()?.update.on_failure;
     let note = match service.rollout.phase {
         _ if service.rollout.keeps_trying() => {
-            "it is still being restarted, and the hold ends once it is healthy"
+            "the replica is still being restarted, and the update continues once it is healthy"
         }
         Phase::Held(HoldReason::Policy) if policy == OnFailure::Rollback => {
             "the version works on other nodes, but this replica can't move"
