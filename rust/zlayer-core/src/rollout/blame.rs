@@ -17,7 +17,7 @@ use super::serving::Stage;
 use super::slot::{Mobility, ReplicaView, SlotView};
 
 /// Time for which a replica has to be healthy, without an exit, to show that its version works, milliseconds.
-const SOUND_MS: u64 = 3_000;
+const PROVEN_AFTER_MS: u64 = 3_000;
 
 /// Nodes that one slot may leave in an update before the version is blamed.
 const MOVES_MAX: u32 = 3;
@@ -25,9 +25,9 @@ const MOVES_MAX: u32 = 3;
 /// Time on a node before a replica that keeps exiting leaves it outside an update, milliseconds.
 /// It doubles with each move of the slot, so that a fault which follows the slot does not move it
 /// around the whole fleet.
-const STAY_MS: u64 = 4_000;
+const MOVE_AFTER_MS: u64 = 4_000;
 
-/// Maximum number of doublings of [`STAY_MS`]: about an hour.
+/// Maximum number of doublings of [`MOVE_AFTER_MS`]: about an hour.
 const DOUBLINGS_MAX: u32 = 10;
 
 /// What a failure is blamed on.
@@ -54,7 +54,7 @@ pub(super) struct Evidence {
 }
 
 impl Evidence {
-    pub(super) fn of(slots: &[SlotView], version: u64) -> Self {
+    pub(super) fn gather(slots: &[SlotView], version: u64) -> Self {
         let (mut healthy, mut failing) = (BTreeMap::new(), BTreeSet::new());
         let replicas = || slots.iter().flat_map(|view| &view.replicas);
         for replica in replicas().filter(|replica| replica.version == version && replica.node_ready)
@@ -83,16 +83,19 @@ impl Evidence {
 
     /// Return the nodes on which the version worked when a replica failed last. A node that has
     /// recovered since proves nothing: this replica may only be waiting for its next start.
-    fn sound(&self, replica: &ReplicaView, now: MonoMs) -> impl Iterator<Item = NodeId> {
-        let at = replica.exits.map_or(now, |exits| exits.last);
-        let sound = self.healthy.iter().filter(move |(_, since)| at.since(**since) >= SOUND_MS);
-        sound.map(|(node, _)| *node)
+    fn proven_nodes(&self, replica: &ReplicaView, now: MonoMs) -> impl Iterator<Item = NodeId> {
+        let last_exit = replica.exits.map_or(now, |exits| exits.last);
+        let proven = self
+            .healthy
+            .iter()
+            .filter(move |(_, since)| last_exit.since(**since) >= PROVEN_AFTER_MS);
+        proven.map(|(node, _)| *node)
     }
 
     /// Whether the version works on other nodes, and not on that of this replica.
     fn works_only_elsewhere(&self, replica: &ReplicaView, now: MonoMs) -> bool {
-        self.sound(replica, now).next().is_some()
-            && self.sound(replica, now).all(|node| node != replica.node)
+        self.proven_nodes(replica, now).next().is_some()
+            && self.proven_nodes(replica, now).all(|node| node != replica.node)
     }
 }
 
@@ -106,7 +109,7 @@ impl Rollout {
     ) -> bool {
         let is_trial =
             self.memory.suspect.is_some_and(|suspect| replica.fence > suspect.highest_fence)
-                && evidence.sound(replica, now).next().is_none();
+                && evidence.proven_nodes(replica, now).next().is_none();
         replica.recent_exits(now).is_some_and(|exits| exits.is_loop() || is_trial)
     }
 
@@ -140,7 +143,7 @@ impl Rollout {
         let is_only_node = suspect.node == replica.node
             && replica.fence <= suspect.highest_fence
             && evidence.failing.iter().all(|node| *node == replica.node)
-            && evidence.sound(replica, now).next().is_none();
+            && evidence.proven_nodes(replica, now).next().is_none();
         if can_try && is_persistent && is_only_node && (lacks_program || evidence.slots > 1) {
             self.memory.suspect = Some(suspect);
             return Blame::Node;
@@ -159,14 +162,14 @@ impl Rollout {
         let moves = self.memory.moves.get(&slot).map_or(0, |(_, moves)| *moves);
         let exits = replica.recent_exits(now).filter(Exits::is_loop);
         replica.mobility == Mobility::Free
-            && now.since(replica.placed) >= STAY_MS << moves.min(DOUBLINGS_MAX)
+            && now.since(replica.placed) >= MOVE_AFTER_MS << moves.min(DOUBLINGS_MAX)
             && exits.is_some_and(|exits| {
                 exits.lacks_program || evidence.works_only_elsewhere(replica, now)
             })
     }
 
     /// Note that a slot's replica is given up because its program fails on this node.
-    pub(super) fn note_move(&mut self, slot: u32, node: NodeId) {
+    pub(super) fn record_move(&mut self, slot: u32, node: NodeId) {
         let (last, moves) = self.memory.moves.entry(slot).or_insert((node, 0));
         (*last, *moves) = (node, moves.saturating_add(1));
         if self.is_updating() {

@@ -17,15 +17,16 @@ pub(super) struct Parts<'a> {
 }
 
 impl<'a> Parts<'a> {
-    pub(super) fn of(view: &'a SlotView, version: u64, failed: &BTreeSet<u64>) -> Self {
+    pub(super) fn new(view: &'a SlotView, version: u64, failed: &BTreeSet<u64>) -> Self {
         let (ending, live): (Vec<_>, Vec<_>) = view.replicas.iter().partition(|replica| {
             replica.stopping_since().is_some() || failed.contains(&replica.fence)
         });
         let target =
             live.iter().copied().filter(|replica| replica.version == version && !replica.leaves);
         let target = target.max_by_key(|replica| replica.fence);
-        let others =
-            live.into_iter().filter(|replica| Some(replica.fence) != target.map(|t| t.fence));
+        let others = live
+            .into_iter()
+            .filter(|replica| Some(replica.fence) != target.map(|target| target.fence));
         Self { slot: view.slot, target, others: others.collect(), ending }
     }
 

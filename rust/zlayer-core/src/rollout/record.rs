@@ -126,7 +126,7 @@ impl fmt::Display for Phase {
             Self::Done => f.write_str("done"),
             Self::RollingBack => f.write_str("rolling back"),
             Self::RolledBack => f.write_str("rolled back"),
-            Self::Held(why) => write!(f, "held: {why}"),
+            Self::Held(reason) => write!(f, "held: {reason}"),
         }
     }
 }

@@ -51,7 +51,7 @@ impl<'a> Round<'a> {
         step: Step,
     ) -> Self {
         let version = rollout.target();
-        let parts = slots.iter().map(|view| Parts::of(view, version, failed)).collect();
+        let parts = slots.iter().map(|view| Parts::new(view, version, failed)).collect();
         let mut replicas = slots.iter().flat_map(|view| &view.replicas);
         let is_move = !rollout.is_updating() && replicas.all(|replica| replica.version == version);
         let mut round = Self {
@@ -66,12 +66,12 @@ impl<'a> Round<'a> {
             is_move,
             is_complete: true,
         };
-        round.count();
+        round.count_slots();
         round
     }
 
     /// Count the slots that are in flight and those that are down, and forget those that were begun and have their replica.
-    fn count(&mut self) {
+    fn count_slots(&mut self) {
         let parts = std::mem::take(&mut self.parts);
         // Use a set, because a new service has begun all of its slots, up to 100,000.
         let lacks_target =
@@ -80,19 +80,19 @@ impl<'a> Round<'a> {
             parts.iter().filter(lacks_target).map(|parts| parts.slot).collect();
         self.rollout.memory.begun.retain(|slot, _| lacking.contains(slot));
         for parts in &parts {
-            let is_aside = self.is_aside(parts);
+            let is_uninvolved = self.is_uninvolved(parts);
             // A move that has found no room must not block an update.
             let is_stuck = self.rollout.is_updating() && parts.leaver().is_some();
             let is_begun = self.rollout.is_begun(parts.slot) && !is_stuck;
-            let is_open = parts.target.is_some_and(|target| {
+            let is_unfinished = parts.target.is_some_and(|target| {
                 target.node_ready && (!self.is_settled(target) || !parts.others.is_empty())
             });
-            let is_changed = is_begun || is_open;
-            self.in_flight += u32::from(is_changed && !is_aside);
+            let is_changed = is_begun || is_unfinished;
+            self.in_flight += u32::from(is_changed && !is_uninvolved);
             let is_empty = parts.target.is_none() && parts.others.is_empty();
             let is_down = parts.serving() != Serving::Yes && !parts.is_away(self.policy.order);
-            let is_down_by_itself = is_aside && !is_empty && !self.comes_up(parts);
-            self.stops.slots_down += u32::from(is_down && !is_down_by_itself);
+            let is_down_independently = is_uninvolved && !is_empty && !self.is_starting_up(parts);
+            self.stops.slots_down += u32::from(is_down && !is_down_independently);
             let has_two = parts.target.is_some() || parts.others.len() > 1;
             self.relocating += u32::from(parts.leaver().is_some() && has_two);
         }
@@ -100,18 +100,18 @@ impl<'a> Round<'a> {
     }
 
     /// Whether a slot has no part in the moves that are under way, so that they do not wait for it.
-    fn is_aside(&self, parts: &Parts<'_>) -> bool {
+    fn is_uninvolved(&self, parts: &Parts<'_>) -> bool {
         let is_unseen = parts.target.is_none() && !self.rollout.is_begun(parts.slot);
         self.is_move
             && parts.others.is_empty()
             && !self.rollout.memory.interrupted.contains(&parts.slot)
             && !parts.ending.iter().any(|ending| ending.leaves && ending.node_ready)
-            && !(self.policy.order == Order::StopFirst && (is_unseen || self.comes_up(parts)))
+            && !(self.policy.order == Order::StopFirst && (is_unseen || self.is_starting_up(parts)))
     }
 
     /// Whether a slot's replica is new and has not failed. It may be the successor of one that was stopped first: a new
     /// leader does not know.
-    fn comes_up(&self, parts: &Parts<'_>) -> bool {
+    fn is_starting_up(&self, parts: &Parts<'_>) -> bool {
         parts.target.is_some_and(|target| {
             !matches!(target.stage, Stage::Unhealthy { .. })
                 && self.now.since(target.placed) <= target.healthy_within_ms(self.policy)
@@ -129,11 +129,11 @@ impl<'a> Round<'a> {
             (parts.serving() != Serving::No, unlucky.contains(&parts.slot), parts.slot)
         });
         for parts in &parts {
-            self.end(parts);
+            self.await_stopping(parts);
             match parts.target {
-                Some(target) => self.follow(parts, target),
-                None if parts.others.is_empty() => self.fill(parts),
-                None => self.begin(parts, room_for),
+                Some(target) => self.finish_update(parts, target),
+                None if parts.others.is_empty() => self.fill_empty(parts),
+                None => self.begin_update(parts, room_for),
             }
         }
         // If the rollout ended now, a version that fails when it first runs would not be rolled
@@ -147,9 +147,9 @@ impl<'a> Round<'a> {
                 let since = self.rollout.memory.phase_since.unwrap_or(self.now);
                 self.step.waits.push(Wait { what: WaitFor::FirstRun, since, deadline: None });
             }
-            Phase::Held(why) => {
+            Phase::Held(reason) => {
                 let since = self.rollout.memory.phase_since.unwrap_or(self.now);
-                let what = WaitFor::Decision(why);
+                let what = WaitFor::Decision(reason);
                 self.step.waits.push(Wait { what, since, deadline: None });
             }
             _ if self.rollout.paused && !self.is_complete => {
@@ -162,7 +162,7 @@ impl<'a> Round<'a> {
     }
 
     /// Wait for the stopping replicas of a slot, and kill those that take too long.
-    fn end(&mut self, parts: &Parts<'_>) {
+    fn await_stopping(&mut self, parts: &Parts<'_>) {
         for replica in &parts.ending {
             if !replica.node_ready {
                 continue;
@@ -185,7 +185,7 @@ impl<'a> Round<'a> {
 
     /// Handle a slot that has a replica of the target: wait until that replica is healthy, then
     /// stop the older ones.
-    fn follow(&mut self, parts: &Parts<'_>, target: &ReplicaView) {
+    fn finish_update(&mut self, parts: &Parts<'_>, target: &ReplicaView) {
         if !target.node_ready {
             return;
         }
@@ -227,7 +227,7 @@ impl<'a> Round<'a> {
     }
 
     /// Handle a slot that has replicas, but none of the target.
-    fn begin(&mut self, parts: &Parts<'_>, room_for: &mut RoomFor<'_>) {
+    fn begin_update(&mut self, parts: &Parts<'_>, room_for: &mut RoomFor<'_>) {
         if parts.is_away(self.policy.order) {
             return;
         }
@@ -318,7 +318,7 @@ impl<'a> Round<'a> {
     }
 
     /// Handle a slot that is empty, or has only stopping replicas.
-    fn fill(&mut self, parts: &Parts<'_>) {
+    fn fill_empty(&mut self, parts: &Parts<'_>) {
         // Two replicas of one slot may not run together.
         let must_wait = self.policy.order == Order::StopFirst && !parts.ending.is_empty();
         if parts.is_away(self.policy.order) {
@@ -329,17 +329,17 @@ impl<'a> Round<'a> {
             return self.rollout.defer(parts.slot, self.now);
         }
         let is_begun = self.rollout.is_begun(parts.slot);
-        if self.is_aside(parts) {
+        if self.is_uninvolved(parts) {
             // Filling this slot does not count against the parallelism of moves.
             self.rollout.memory.begun.entry(parts.slot).or_insert(self.now);
         }
-        let unproven = match self.rollout.phase {
+        let is_unproven = match self.rollout.phase {
             Phase::Held(_) => !self.rollout.goes_back,
             Phase::Rolling => !is_begun && !self.may_begin(),
             Phase::Done | Phase::RollingBack | Phase::RolledBack => false,
         };
         match self.rollout.from {
-            Some(former) if unproven => {
+            Some(former) if is_unproven => {
                 // Start the former version, so that the slot serves until its turn comes.
                 self.step.starts.push((parts.slot, former));
             }

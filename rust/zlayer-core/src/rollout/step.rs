@@ -17,7 +17,7 @@ use super::wait::{Wait, WaitFor};
 
 /// Time for which a worker may wait for a transient fault before another node is tried,
 /// milliseconds.
-const PATIENCE_MS: u64 = 30_000;
+const TRANSIENT_FAULT_WAIT_MS: u64 = 30_000;
 
 /// The failures that one step finds.
 #[derive(Default)]
@@ -78,17 +78,18 @@ impl Rollout {
         policy: &UpdatePolicy,
     ) -> Vec<Wait> {
         let can_fail = self.phase == Phase::Rolling && self.from.is_some() && stops.slots_down == 0;
-        let is_blocked = |what: &WaitFor| can_fail && matches!(what, WaitFor::OtherReplicas { .. });
+        let is_blocked =
+            |wait_for: &WaitFor| can_fail && matches!(wait_for, WaitFor::OtherReplicas { .. });
         let held_since = self.memory.held_since.unwrap_or(now);
         let blocked_since = self.memory.blocked_since.unwrap_or(now);
         self.memory.held_since = (!stops.waits.is_empty()).then_some(held_since);
         self.memory.blocked_since = stops.waits.iter().any(is_blocked).then_some(blocked_since);
         let deadline = Some(blocked_since.plus(policy.healthy_within_ms));
-        let wait = |what| {
-            if is_blocked(&what) {
-                Wait { what, since: blocked_since, deadline }
+        let wait = |wait_for| {
+            if is_blocked(&wait_for) {
+                Wait { what: wait_for, since: blocked_since, deadline }
             } else {
-                Wait { what, since: held_since, deadline: None }
+                Wait { what: wait_for, since: held_since, deadline: None }
             }
         };
         stops.waits.drain(..).map(wait).collect()
@@ -110,7 +111,7 @@ impl Rollout {
         }
         let target = self.target();
         let is_first = self.from.is_none() && self.phase == Phase::Rolling;
-        let evidence = LazyCell::new(|| Evidence::of(slots, target));
+        let evidence = LazyCell::new(|| Evidence::gather(slots, target));
         for view @ SlotView { slot, replicas } in slots {
             // A replica that is replaced outside an update has failed on its own, and its node is
             // avoided for a while.
@@ -147,19 +148,22 @@ impl Rollout {
                     _ if !is_update && should_move(self) => Cause::Version,
                     _ => continue,
                 };
-                let is_of_program = cause == Cause::Version && !is_lost;
+                let is_program_fault = cause == Cause::Version && !is_lost;
                 let mut blame = match cause {
                     Cause::Node | Cause::Passing => Blame::Node,
-                    _ if is_of_program && is_update => self.blame(view, replica, &evidence, now),
-                    _ if is_of_program && !has_ended && should_move(self) => Blame::Node,
+                    _ if is_program_fault && is_update => self.blame(view, replica, &evidence, now),
+                    _ if is_program_fault && !has_ended && should_move(self) => Blame::Node,
                     Cause::Version => Blame::Version,
                 };
                 // A replica that failed before an operator resumed is replaced, and not counted
                 // again.
-                let is_of_phase =
-                    keeps_trying || self.memory.phase_since.is_none_or(|at| replica.placed >= at);
+                let is_in_this_phase = keeps_trying
+                    || self
+                        .memory
+                        .phase_since
+                        .is_none_or(|phase_start| replica.placed >= phase_start);
                 let is_counted = self.memory.counted.contains(&replica.fence);
-                if blame != Blame::Node && is_update && is_of_phase && !is_counted {
+                if blame != Blame::Node && is_update && is_in_this_phase && !is_counted {
                     step.culprit = step.culprit.or(Some(replica.fence));
                     if is_first && !has_ended {
                         failed.is_first_failing = true;
@@ -181,8 +185,8 @@ impl Rollout {
                 step.timed_out.extend((!has_ended && !is_lost).then_some(replica.node));
                 if blame == Blame::Node {
                     self.memory.unlucky.insert(*slot);
-                    if is_of_program {
-                        self.note_move(*slot, replica.node);
+                    if is_program_fault {
+                        self.record_move(*slot, replica.node);
                     }
                 }
             }
@@ -192,8 +196,9 @@ impl Rollout {
 
     /// Count each failed attempt to prepare the target once, in the slots that wait for one.
     fn count_unprepared(&mut self, policy: &UpdatePolicy, slots: &[SlotView]) {
-        let waits = |view: &&SlotView| policy.order == Order::StopFirst || self.is_begun(view.slot);
-        let replicas = slots.iter().filter(waits).flat_map(|view| &view.replicas);
+        let is_waiting =
+            |view: &&SlotView| policy.order == Order::StopFirst || self.is_begun(view.slot);
+        let replicas = slots.iter().filter(is_waiting).flat_map(|view| &view.replicas);
         let failed = replicas.filter(|replica| replica.successor == Preparation::Failed);
         let failed: BTreeSet<u64> = failed.map(|replica| replica.fence).collect();
         self.failures += failed.difference(&self.memory.unprepared).count() as u32;
@@ -211,7 +216,9 @@ impl Rollout {
         let waited = now.since(self.unhealthy_since(replica));
         match replica.cause {
             Cause::Version => is_awaited && waited > replica.healthy_within_ms(policy),
-            Cause::Node | Cause::Passing => waited > PATIENCE_MS.min(policy.healthy_within_ms),
+            Cause::Node | Cause::Passing => {
+                waited > TRANSIENT_FAULT_WAIT_MS.min(policy.healthy_within_ms)
+            }
         }
     }
 

@@ -138,10 +138,11 @@ impl Stops {
         room: impl FnOnce() -> Room,
     ) -> Result<(), HeldStop> {
         let require = |is_met: bool, held: HeldStop| if is_met { Ok(()) } else { Err(held) };
-        let itself = u32::from(replica.serves());
-        let others_serving = self.serving - itself;
-        let slot_serves_on = self.serving_in_pair.get(&slot).is_some_and(|count| *count > itself);
-        if replica.serving() == Serving::No || slot_serves_on {
+        let own_count = u32::from(replica.serves());
+        let others_serving = self.serving - own_count;
+        let slot_keeps_serving =
+            self.serving_in_pair.get(&slot).is_some_and(|count| *count > own_count);
+        if replica.serving() == Serving::No || slot_keeps_serving {
             return Ok(());
         }
         let has_budget = self.slots_down < self.policy.parallel;
@@ -200,7 +201,7 @@ impl Stops {
             return Ok(());
         }
         if let Err(held) = self.decide(slot, replica, reason, room) {
-            self.note_wait(slot, replica, reason, held);
+            self.record_wait(slot, replica, reason, held);
             return Err(held);
         }
         self.granted.insert(replica.fence, reason);
@@ -219,7 +220,13 @@ impl Stops {
     }
 
     /// Note what a held stop waits for, unless another wait says so: that for a place, a stop, a lost node or a replica's health.
-    fn note_wait(&mut self, slot: u32, replica: &ReplicaView, reason: StopReason, held: HeldStop) {
+    fn record_wait(
+        &mut self,
+        slot: u32,
+        replica: &ReplicaView,
+        reason: StopReason,
+        held: HeldStop,
+    ) {
         let node = replica.node;
         let wait = match held {
             HeldStop::NoPlace => return self.unplaced.push(slot),

@@ -34,9 +34,9 @@ impl Rollout {
         let mut waits = self.wait_for_stops(&mut stops, now, policy);
         waits.extend(step.waits);
         let slot_of = |fence: u64| {
-            let has_it =
+            let has_fence =
                 |view: &&SlotView| view.replicas.iter().any(|replica| replica.fence == fence);
-            slots.iter().find(has_it).unwrap().slot
+            slots.iter().find(has_fence).unwrap().slot
         };
         let stops =
             stops.granted().keys().map(|&fence| Action::Stop { slot: slot_of(fence), fence });

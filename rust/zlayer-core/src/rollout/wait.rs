@@ -125,29 +125,29 @@ impl Wait {
 
     /// Describe the wait, and return its advice as data too. `service` is a qualified name.
     pub fn explain(&self, service: &str, names: &NodeNames, now: MonoMs) -> Explanation {
-        let what = Named { service, names, what: &self.what };
+        let subject = NamedWait { service, names, what: &self.what };
         let waited = now.since(self.since) / 1_000;
         let text = match self.deadline {
             Some(deadline) => {
-                format!("{what}, {waited} s of {} s", deadline.since(self.since).div_ceil(1_000))
+                format!("{subject}, {waited} s of {} s", deadline.since(self.since).div_ceil(1_000))
             }
-            None => format!("{what}, {waited} s"),
+            None => format!("{subject}, {waited} s"),
         };
-        let (advice, start) = match self.what {
+        let (advice, lead_in) = match self.what {
             WaitFor::Volumes { .. } => (Advice::new(AdviceVerb::ServiceWhy, service), "see"),
             WaitFor::Restore { node, .. } => (
                 Advice::new(AdviceVerb::NodeRemove, node),
                 "if that machine is off, an admin can run",
             ),
             WaitFor::OtherReplicas { insist, .. } => {
-                let how = match insist {
+                let remedy = match insist {
                     Override::ForceDrain(node) => {
                         format!("drain node {} with --force", names.of(node))
                     }
                     Override::Parallel(replicas) => format!("set update.parallel to {replicas}"),
                     Override::Restart => "restart the service".to_owned(),
                 };
-                return format!("{text} (to accept an outage, {how})").into();
+                return format!("{text} (to accept an outage, {remedy})").into();
             }
             WaitFor::Remaining { .. } => {
                 return format!("{text} (to accept an outage, scale to 0 first)").into();
@@ -157,17 +157,17 @@ impl Wait {
             }
             _ => return text.into(),
         };
-        Explanation::new(format!("{text} ({start} {advice})")).advising(advice)
+        Explanation::new(format!("{text} ({lead_in} {advice})")).advising(advice)
     }
 }
 
-struct Named<'a> {
+struct NamedWait<'a> {
     service: &'a str,
     names: &'a NodeNames,
     what: &'a WaitFor,
 }
 
-impl fmt::Display for Named<'_> {
+impl fmt::Display for NamedWait<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (service, name) = (local_name(self.service), |node: &NodeId| self.names.of(*node));
         match self.what {
@@ -209,7 +209,9 @@ impl fmt::Display for Named<'_> {
                 write!(f, "node {node}{more} to stop what ran before the restore")
             }
             WaitFor::Resume => write!(f, "an operator to resume {service}"),
-            WaitFor::Decision(why) => write!(f, "an operator to decide about {service}: {why}"),
+            WaitFor::Decision(reason) => {
+                write!(f, "an operator to decide about {service}: {reason}")
+            }
         }
     }
 }

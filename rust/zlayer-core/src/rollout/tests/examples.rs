@@ -71,16 +71,20 @@ fn start_first_stops_the_old_replica_once_the_new_one_has_been_healthy_for_long_
 #[test]
 fn stop_first_keeps_a_replica_until_its_worker_has_prepared_the_new_version() {
     let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StopFirst));
-    let with = |successor| slots(vec![vec![ReplicaView { successor, ..old(1) }]]);
-    assert_eq!(rollout.advance(NOW, &policy, &with(Preparation::UnderWay)).actions, []);
+    let slots_with = |successor| slots(vec![vec![ReplicaView { successor, ..old(1) }]]);
+    assert_eq!(rollout.advance(NOW, &policy, &slots_with(Preparation::UnderWay)).actions, []);
     let later = NOW.plus(2 * policy.healthy_within_ms);
-    let Outcome { actions, waits } = rollout.advance(later, &policy, &with(Preparation::UnderWay));
+    let Outcome { actions, waits } =
+        rollout.advance(later, &policy, &slots_with(Preparation::UnderWay));
     assert_eq!((actions, rollout.failures), (vec![], 0));
     assert_eq!(
         waits[0].describe("web", &NodeNames::default(), later),
         "node 1001 to prepare the new version of web.0, 600 s"
     );
-    assert_eq!(rollout.advance(later, &policy, &with(Preparation::Ready)).actions, [stop(0, 1)]);
+    assert_eq!(
+        rollout.advance(later, &policy, &slots_with(Preparation::Ready)).actions,
+        [stop(0, 1)]
+    );
 }
 
 #[test]
@@ -148,7 +152,7 @@ fn stop_first_leaves_enough_slots_healthy() {
 }
 
 #[test]
-fn a_failed_version_is_rolled_back_and_what_is_healthy_is_not_touched() {
+fn a_failed_version_is_rolled_back_without_stopping_healthy_replicas() {
     let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StartFirst));
     let failed = replica(3, 2, Stage::Failed);
     let step = rollout.advance(NOW, &policy, &slots(vec![vec![old(1), failed], vec![old(2)]]));
@@ -160,7 +164,7 @@ fn a_failed_version_is_rolled_back_and_what_is_healthy_is_not_touched() {
 }
 
 #[test]
-fn a_failed_rollback_is_held_and_a_person_may_try_again() {
+fn a_failed_rollback_is_held_and_can_be_resumed() {
     let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StopFirst));
     assert!(rollout.roll_back());
     let mut broken = replica(4, 1, Stage::Failed);
@@ -174,15 +178,15 @@ fn a_failed_rollback_is_held_and_a_person_may_try_again() {
 }
 
 #[test]
-fn a_version_holds_where_the_policy_says_so_and_where_there_is_none_before() {
-    for (from, on_failure, why) in [
+fn a_failed_version_is_held_by_policy_or_without_a_former_version() {
+    for (from, on_failure, reason) in [
         (Some(1), OnFailure::Hold, HoldReason::Policy),
         (None, OnFailure::Rollback, HoldReason::NoFormerVersion),
     ] {
         let policy = UpdatePolicy { on_failure, ..UpdatePolicy::default() };
         let mut rollout = Rollout::new(from, 2);
         rollout.advance(NOW, &policy, &slots(vec![vec![replica(3, 2, Stage::Failed)]]));
-        assert_eq!(rollout.phase, Phase::Held(why));
+        assert_eq!(rollout.phase, Phase::Held(reason));
         assert_eq!(rollout.roll_back(), from.is_some());
     }
 }
@@ -202,8 +206,7 @@ fn a_replica_that_never_gets_healthy_fails_at_its_deadline() {
 }
 
 #[test]
-fn the_second_node_lost_soon_after_it_got_the_version_is_a_failure_and_one_lost_before_is_passed_over()
- {
+fn nodes_lost_before_an_update_are_skipped_and_a_second_loss_during_it_is_a_failure() {
     let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StartFirst));
     let mut away = old(1);
     away.node_ready = false;
@@ -227,7 +230,7 @@ fn the_second_node_lost_soon_after_it_got_the_version_is_a_failure_and_one_lost_
 }
 
 #[test]
-fn a_pause_begins_no_further_slot_and_finishes_those_begun() {
+fn a_paused_rollout_finishes_started_slots_and_starts_no_others() {
     let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StartFirst));
     rollout.pause();
     let settled = replica(3, 2, Stage::Healthy { since: MonoMs(1) });
@@ -245,7 +248,7 @@ fn a_pause_begins_no_further_slot_and_finishes_those_begun() {
 }
 
 #[test]
-fn no_place_within_the_deadline_is_a_failure() {
+fn a_slot_that_is_not_placed_by_its_deadline_fails_the_update() {
     let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StartFirst));
     let view = slots(vec![vec![old(1)]]);
     let step = rollout.advance(NOW, &policy, &view);
@@ -259,7 +262,7 @@ fn no_place_within_the_deadline_is_a_failure() {
 }
 
 #[test]
-fn a_replica_that_does_not_end_is_killed_and_then_held() {
+fn a_replica_that_does_not_exit_is_killed_and_then_holds_the_rollout() {
     let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StopFirst));
     let view = slots(vec![vec![replica(1, 1, Stage::Stopping { since: NOW })]]);
     assert_eq!(rollout.advance(NOW.plus(60_000), &policy, &view).actions, []);
@@ -278,7 +281,7 @@ fn the_first_version_starts_in_all_slots_at_once() {
 }
 
 #[test]
-fn of_two_replicas_that_may_not_run_together_the_highest_fence_stays() {
+fn stop_first_keeps_only_the_replica_with_the_highest_fence() {
     let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StopFirst));
     let step =
         rollout.advance(NOW, &policy, &slots(vec![vec![old(1), replica(2, 2, Stage::Starting)]]));
@@ -286,7 +289,7 @@ fn of_two_replicas_that_may_not_run_together_the_highest_fence_stays() {
 }
 
 #[test]
-fn an_update_during_another_one_stops_what_was_not_healthy_yet() {
+fn a_second_update_stops_the_replica_that_the_first_was_still_starting() {
     let (mut rollout, policy) = (Rollout::new(Some(1), 3), policy(Order::StartFirst));
     let superseded = replica(2, 2, Stage::Starting);
     let step = rollout.advance(NOW, &policy, &slots(vec![vec![old(1), superseded]]));

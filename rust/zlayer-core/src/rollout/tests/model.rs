@@ -165,8 +165,8 @@ impl World {
             self.rollout.paused = false;
         }
         if in_trouble && self.dice.percent(2) {
-            let kept = serde_json::to_string(&self.rollout).unwrap();
-            self.rollout = serde_json::from_str(&kept).unwrap();
+            let persisted = serde_json::to_string(&self.rollout).unwrap();
+            self.rollout = serde_json::from_str(&persisted).unwrap();
         }
         let now = self.now;
         for (slot, replicas) in (0..).zip(&mut self.slots) {
@@ -200,7 +200,8 @@ impl World {
     }
 
     fn views(&self) -> Vec<SlotView> {
-        let view = |replicas: &Vec<Replica>| replicas.iter().map(|r| r.view.clone()).collect();
+        let view =
+            |replicas: &Vec<Replica>| replicas.iter().map(|replica| replica.view.clone()).collect();
         let views = (0..).zip(&self.slots);
         views.map(|(slot, replicas)| SlotView { slot, replicas: view(replicas) }).collect()
     }
@@ -283,17 +284,25 @@ impl World {
             Order::StartFirst => reachable,
             Order::StopFirst => reachable.saturating_sub(self.policy.parallel as usize),
         };
-        let (was, is) = (healthy(before), healthy(&after));
-        assert!(is >= was.min(floor), "{is} healthy after a step, {was} before, floor {floor}");
+        let (healthy_before, healthy_after) = (healthy(before), healthy(&after));
+        assert!(
+            healthy_after >= healthy_before.min(floor),
+            "{healthy_after} healthy after a step, {healthy_before} before, floor {floor}"
+        );
         let accepts_gap = self.policy.parallel as usize >= before.len();
-        assert!(is > 0 || was == 0 || accepts_gap, "the last healthy replica was stopped");
+        assert!(
+            healthy_after > 0 || healthy_before == 0 || accepts_gap,
+            "the last healthy replica was stopped"
+        );
     }
 
     fn check_slots(&self) {
         let target = self.rollout.target();
         let mut changing = 0;
         for (slot, replicas) in (0..).zip(&self.slots) {
-            let live = replicas.iter().filter(|r| !matches!(r.view.stage, Stage::Stopping { .. }));
+            let live = replicas
+                .iter()
+                .filter(|replica| !matches!(replica.view.stage, Stage::Stopping { .. }));
             match self.policy.order {
                 Order::StartFirst => assert!(live.count() <= 2, "slot {slot}"),
                 Order::StopFirst => assert!(replicas.len() <= 1, "slot {slot} runs twice"),
@@ -347,16 +356,19 @@ fn run(seed: u64) -> Phase {
 }
 
 #[test]
-fn any_history_keeps_the_promises_and_comes_to_an_end() {
-    let (mut done, mut back, mut held) = (0, 0, 0);
+fn any_history_keeps_the_invariants_and_finishes() {
+    let (mut done, mut rolled_back, mut held) = (0, 0, 0);
     for seed in 0..400 {
         let end = std::panic::catch_unwind(|| run(seed));
         match end.unwrap_or_else(|_| panic!("seed {seed}")) {
             Phase::Done => done += 1,
-            Phase::RolledBack => back += 1,
+            Phase::RolledBack => rolled_back += 1,
             _ => held += 1,
         }
     }
     // Each way out is taken often.
-    assert!(done > 80 && back > 60 && held > 30, "{done} done, {back} rolled back, {held} held");
+    assert!(
+        done > 80 && rolled_back > 60 && held > 30,
+        "{done} done, {rolled_back} rolled back, {held} held"
+    );
 }
