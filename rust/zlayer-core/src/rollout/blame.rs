@@ -1,10 +1,12 @@
-//! Whether a program fails because of its version or because of its node.
+//! Decides whether a replica fails because of its version or because of its node.
 //!
 //! A worker can't tell: it sees an exit code either way. The leader compares nodes.
 //!
-//! * The node is to blame if the version was healthy on another node meanwhile, and not on this one.
-//! * Without such evidence, a crash loop in an update gets one start on a second node. A single replica gets it only if its
-//!   program is missing: it could otherwise succeed there just because its folder is empty.
+//! * The node is to blame if the version was healthy on another node meanwhile, and not on this
+//!   one.
+//! * Without such evidence, a replica that crash-loops during an update is tried once on a second
+//!   node. A service with a single replica gets that trial only if its program is missing: it could
+//!   otherwise succeed there just because its directory is empty.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,15 +18,16 @@ use super::record::{Rollout, Suspect};
 use super::serving::Stage;
 use super::slot::{Mobility, ReplicaView, SlotView};
 
-/// Time for which a replica has to be healthy, without an exit, to show that its version works, milliseconds.
+/// Time for which a replica has to be healthy, without an exit, to show that its version works,
+/// milliseconds.
 const PROVEN_AFTER_MS: u64 = 3_000;
 
 /// Nodes that one slot may leave in an update before the version is blamed.
 const MOVES_MAX: u32 = 3;
 
-/// Time on a node before a replica that keeps exiting leaves it outside an update, milliseconds.
-/// It doubles with each move of the slot, so that a fault which follows the slot does not move it
-/// around the whole fleet.
+/// Minimum time on a node before a crash-looping replica is moved outside an update, milliseconds.
+/// The time doubles with each move of the slot, so that a fault which follows the slot does not
+/// move it around the whole fleet.
 const MOVE_AFTER_MS: u64 = 4_000;
 
 /// Maximum number of doublings of [`MOVE_AFTER_MS`]: about an hour.
@@ -41,7 +44,7 @@ pub(super) enum Blame {
     Stuck,
 }
 
-/// How the target version does on each node.
+/// The nodes on which the target version works, and those on which it fails.
 pub(super) struct Evidence {
     /// Nodes with a replica that is healthy without an exit, and since when.
     healthy: BTreeMap<NodeId, MonoMs>,
@@ -81,8 +84,9 @@ impl Evidence {
         }
     }
 
-    /// Return the nodes on which the version worked when a replica failed last. A node that has
-    /// recovered since proves nothing: this replica may only be waiting for its next start.
+    /// Return the nodes on which the version worked at the time of the replica's last exit. A node
+    /// that has recovered since proves nothing: this replica may only be waiting for its next
+    /// start.
     fn proven_nodes(&self, replica: &ReplicaView, now: MonoMs) -> impl Iterator<Item = NodeId> {
         let last_exit = replica.exits.map_or(now, |exits| exits.last);
         let proven = self
@@ -92,7 +96,7 @@ impl Evidence {
         proven.map(|(node, _)| *node)
     }
 
-    /// Whether the version works on other nodes, and not on that of this replica.
+    /// Whether the version works on other nodes, but not on this replica's node.
     fn works_only_elsewhere(&self, replica: &ReplicaView, now: MonoMs) -> bool {
         self.proven_nodes(replica, now).next().is_some()
             && self.proven_nodes(replica, now).all(|node| node != replica.node)
@@ -100,7 +104,8 @@ impl Evidence {
 }
 
 impl Rollout {
-    /// Whether a replica's exits are a failure: it keeps exiting, or it has exited on the second node that the version got.
+    /// Whether a replica's exits count as a failure: it is in a crash loop, or it has exited during
+    /// the version's trial on a second node.
     pub(super) fn has_crashed(
         &self,
         replica: &ReplicaView,
@@ -113,7 +118,7 @@ impl Rollout {
         replica.recent_exits(now).is_some_and(|exits| exits.is_loop() || is_trial)
     }
 
-    /// Judge the failure of a replica's program in an update.
+    /// Decide what is to blame for the failure of a replica's program during an update.
     pub(super) fn blame(
         &mut self,
         view: &SlotView,
@@ -151,7 +156,8 @@ impl Rollout {
         Blame::Version
     }
 
-    /// Whether a replica that keeps exiting should try another node, where no version is at stake.
+    /// Whether a crash-looping replica should try another node. Used when no rollback depends on
+    /// the answer.
     pub(super) fn should_move(
         &self,
         slot: u32,
@@ -168,7 +174,7 @@ impl Rollout {
             })
     }
 
-    /// Note that a slot's replica is given up because its program fails on this node.
+    /// Record that a slot's replica is abandoned because its program fails on this node.
     pub(super) fn record_move(&mut self, slot: u32, node: NodeId) {
         let (last, moves) = self.memory.moves.entry(slot).or_insert((node, 0));
         (*last, *moves) = (node, moves.saturating_add(1));

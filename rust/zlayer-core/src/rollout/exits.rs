@@ -2,7 +2,8 @@
 
 use crate::time::MonoMs;
 
-/// Exits in a row that make a crash loop. Two are tolerated: the program may have started before its database.
+/// Consecutive exits that make a crash loop. Two are tolerated: the program may have started before
+/// its database.
 const LOOP_EXITS: u32 = 3;
 
 /// Minimum time from the first exit of a crash loop to its last, milliseconds. With the default

@@ -4,16 +4,19 @@
 //! called at any time, and never repeats a request that is in progress. These rules hold in every
 //! step:
 //!
-//! * `start_first`: a replica that runs well is stopped only after its successor in the same slot was healthy for `healthy_for`.
+//! * `start_first`: a replica that runs well is stopped only after its successor in the same slot
+//!   was healthy for `healthy_for`.
 //! * No more than `parallel` slots are changed at a time.
-//! * Failures above `max_failures` roll back, or hold. A rollback that fails is held, unless an operator has reversed a completed
-//!   update whose replicas serve: then the slots return to that version.
+//! * Failures above `max_failures` roll back, or hold. A rollback that fails is held, unless an
+//!   operator has reversed a completed update whose replicas serve: then the slots return to that
+//!   version.
 //! * A rollback waits for `healthy_for` only while it replaces replicas that serve.
 //! * Only the version's failures count. A replica that fails because of its node, or for a
 //!   transient reason, is retried.
 //! * A replica that keeps exiting has failed. A replica that fails only on its node moves; if it
 //!   can't, the update is held.
-//! * A first version that fails is reported as held, but its replicas are still restarted: it is done once they are healthy.
+//! * A first version that fails is reported as held, but its replicas are still restarted: it is
+//!   done once they are healthy.
 //! * A move is not an update: it continues while the rollout is paused or held, its failures are
 //!   not counted, and slots that are down for other reasons do not block it.
 //! * Slots on nodes that were not ready before are skipped, and updated once their nodes are back.

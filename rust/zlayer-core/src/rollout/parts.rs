@@ -35,7 +35,7 @@ impl<'a> Parts<'a> {
         live.map(|replica| replica.serving()).max().unwrap_or(Serving::No)
     }
 
-    /// The replica that serves, and has to leave its node.
+    /// Return the healthy replica that has to leave its node, if there is one.
     pub(super) fn leaver(&self) -> Option<&'a ReplicaView> {
         self.others.iter().copied().find(|other| other.leaves && other.is_healthy())
     }

@@ -11,7 +11,8 @@ pub struct UpdatePolicy {
     pub parallel: u32,
     /// Which of a slot's two replicas comes first.
     pub order: Order,
-    /// Time for which a new replica must be healthy before its slot counts as updated, milliseconds.
+    /// Time for which a new replica must be healthy before its slot counts as updated,
+    /// milliseconds.
     pub healthy_for_ms: u64,
     /// Time within which a slot's new replica must become healthy, counted from the start of the
     /// slot's update, in milliseconds.
@@ -27,7 +28,7 @@ pub struct UpdatePolicy {
     pub unready_first_ms: u64,
 }
 
-#[allow(clippy::trivially_copy_pass_by_ref)] // As serde calls it.
+#[allow(clippy::trivially_copy_pass_by_ref)] // serde passes a reference.
 fn is_zero(number: &u64) -> bool {
     *number == 0
 }

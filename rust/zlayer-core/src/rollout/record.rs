@@ -25,7 +25,8 @@ pub struct Rollout {
     pub goes_back: bool,
     /// Whether an operator has paused the rollout.
     pub paused: bool,
-    /// Failures in this phase. In a hold they are 0, except where [`Rollout::keeps_trying`].
+    /// Failures in this phase. The count is 0 during a hold, unless [`Rollout::keeps_trying`] is
+    /// true.
     pub failures: u32,
     /// The service has had more replicas than `parallel` since this update or rollback began.
     /// Requires feature level 7.
@@ -42,7 +43,7 @@ pub(super) struct Memory {
     /// Slots whose update has begun but that have no replica of the target yet, with the time at
     /// which each began.
     pub(super) begun: BTreeMap<u32, MonoMs>,
-    /// Fences of the target that were healthy for long enough.
+    /// Fences of the target version's replicas that have been healthy for `healthy_for`.
     pub(super) settled: BTreeSet<u64>,
     /// Fences of replicas that are being killed.
     pub(super) killed: BTreeSet<u64>,
@@ -54,15 +55,15 @@ pub(super) struct Memory {
     pub(super) unlucky: BTreeSet<u32>,
     /// Fences whose workers have failed to prepare the target, until they try again.
     pub(super) unprepared: BTreeSet<u64>,
-    /// The first node that was lost in this phase soon after it got the target.
+    /// The first node that was lost in this phase soon after it got a replica of the target.
     pub(super) first_lost: Option<NodeId>,
-    /// Since when the fleet has had no room for some slots.
+    /// When the fleet ran out of capacity for some slots.
     pub(super) short_since: Option<MonoMs>,
     /// When this leader first stepped the current phase.
     pub(super) phase_since: Option<MonoMs>,
-    /// Since when a stop has been held.
+    /// When the current wait for held stops started.
     pub(super) held_since: Option<MonoMs>,
-    /// Since when an update has waited for other replicas to serve, with none starting.
+    /// When the update started to wait for other replicas to serve, with none starting.
     pub(super) blocked_since: Option<MonoMs>,
     /// The rollback replaces replicas that serve, so it is checked like an update.
     pub(super) is_rollback_checked: bool,
@@ -72,9 +73,10 @@ pub(super) struct Memory {
     pub(super) counted: BTreeSet<u64>,
     /// The only node on which the target has failed in this phase, while another one is tried.
     pub(super) suspect: Option<Suspect>,
-    /// For slots whose program has failed on a node in this phase: the last such node, and how often that happened.
+    /// For each slot whose program has failed on a node in this phase: the last such node, and the
+    /// number of moves.
     pub(super) moves: BTreeMap<u32, (NodeId, u32)>,
-    /// The node that each of those slots left first. The former version returns there.
+    /// The original node of each slot in `moves`. A rollback returns the slot there.
     pub(super) homes: BTreeMap<u32, NodeId>,
 }
 
@@ -184,7 +186,8 @@ impl Rollout {
         true
     }
 
-    /// Record whether this rollout reverses `previous` after that had completed. Only an operator does that.
+    /// Record whether this rollout reverses the completed rollout `previous`. Only an operator can
+    /// request such a rollback.
     pub fn record_reversal(&mut self, previous: &Self) {
         self.memory.reverses_completed_update = self.phase == Phase::RollingBack
             && previous.phase == Phase::Done
@@ -200,12 +203,13 @@ impl Rollout {
         }
     }
 
-    /// Whether a replica of the target counts only once it has been healthy for `healthy_for`. A rollback out of an outage does not wait.
+    /// Whether a replica of the target counts only once it has been healthy for `healthy_for`. A
+    /// rollback out of an outage does not wait.
     pub fn checks_target(&self) -> bool {
         !self.goes_back || self.memory.is_rollback_checked
     }
 
-    /// Forget an update that was rolled back: the version that runs is the one that is wanted.
+    /// Forget an update that was rolled back: the running version becomes the desired version.
     pub fn withdraw(&mut self) {
         if self.phase == Phase::RolledBack {
             (self.to, self.from, self.goes_back) = (self.target(), None, false);
@@ -219,7 +223,7 @@ impl Rollout {
         self.from.filter(|_| !self.goes_back)
     }
 
-    /// Whether both have the same persisted state; the leader's memory is ignored.
+    /// Whether two rollouts have the same persisted state; the leader's memory is ignored.
     pub fn is_same_record(&self, other: &Self) -> bool {
         self.to_record() == other.to_record()
     }
@@ -240,7 +244,7 @@ impl Rollout {
         }
     }
 
-    /// The version that slots are brought to.
+    /// Return the version that slots are being moved to: `to`, or `from` in a rollback.
     pub fn target(&self) -> u64 {
         match self.from {
             Some(from) if self.goes_back => from,
@@ -281,12 +285,13 @@ impl Rollout {
         self.phase == Phase::Held(HoldReason::NoFormerVersion) && self.failures > 0
     }
 
-    /// Return the node that a slot had before it tried this update on other ones; none for a replica of the new version.
+    /// Return the node that a slot was on before it tried this update on other nodes. Returns
+    /// `None` if `version` is the new version.
     pub fn home(&self, slot: u32, version: u64) -> Option<NodeId> {
         self.memory.homes.get(&slot).copied().filter(|_| version != self.to)
     }
 
-    /// Whether a slot's turn has come, and it has no replica of the target yet.
+    /// Whether a slot's update has started, and the slot has no replica of the target yet.
     pub fn is_begun(&self, slot: u32) -> bool {
         self.memory.begun.contains_key(&slot)
     }
@@ -296,13 +301,13 @@ impl Rollout {
         self.is_updating() && self.is_begun(slot) || self.memory.interrupted.contains(&slot)
     }
 
-    /// Restart a slot's placement deadline, because its place becomes free only when a replica has
-    /// ended.
+    /// Restart a slot's placement deadline, because the capacity that it needs becomes free only
+    /// when a replica has exited.
     pub fn defer(&mut self, slot: u32, now: MonoMs) {
         self.memory.begun.entry(slot).and_modify(|since| *since = now);
     }
 
-    /// Give a slot's turn back, so that other slots can go ahead.
+    /// Mark a slot's update as not started, so that other slots can go first.
     pub fn postpone(&mut self, slot: u32) {
         self.memory.begun.remove(&slot);
         self.memory.interrupted.remove(&slot);
@@ -313,18 +318,18 @@ impl Rollout {
         !self.memory.interrupted.is_empty()
     }
 
-    /// Note that a slot's healthy replica is stopped before its successor starts.
+    /// Record that a slot's healthy replica is stopped before its successor starts.
     pub fn interrupt(&mut self, slot: u32) {
         self.memory.interrupted.insert(slot);
     }
 
-    /// Note whether the fleet lacks room for some slots; return since when.
+    /// Record whether the fleet lacks capacity for some slots. Returns when the shortage started.
     pub fn note_shortage(&mut self, is_short: bool, now: MonoMs) -> MonoMs {
         self.memory.short_since = is_short.then(|| self.memory.short_since.unwrap_or(now));
         self.memory.short_since.unwrap_or(now)
     }
 
-    /// Whether an update or its rollback is under way.
+    /// Whether an update or its rollback is in progress.
     pub fn is_updating(&self) -> bool {
         matches!(self.phase, Phase::Rolling | Phase::RollingBack) || self.keeps_trying()
     }
@@ -334,7 +339,7 @@ impl Rollout {
         !self.is_held() || self.keeps_trying()
     }
 
-    /// Whether its phase is a hold.
+    /// Whether the rollout is held.
     pub(crate) fn is_held(&self) -> bool {
         matches!(self.phase, Phase::Held(_))
     }

@@ -1,4 +1,4 @@
-//! All slots in one step of a rollout.
+//! The pass over all slots that each rollout step makes, to choose the replicas to start and stop.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -15,15 +15,15 @@ use super::slot::{ReplicaView, SlotView};
 use super::stops::{HeldStop, Room, StopReason, Stops};
 use super::wait::{Wait, WaitFor};
 
-/// Time in which a killed replica has to be gone, milliseconds. The kernel ends it in milliseconds, unless it hangs in
-/// a driver.
+/// Time within which a killed replica must have exited, milliseconds. That normally takes
+/// milliseconds, unless the process hangs in a driver.
 pub const KILLED_WITHIN_MS: u64 = 30_000;
 
 /// Callback that says where the successor of a slot's replica would fit, given the slot, the
 /// replica's node and the successor's version.
 pub(super) type RoomFor<'a> = dyn FnMut(u32, NodeId, u64) -> Room + 'a;
 
-/// All slots in one step.
+/// State of one pass over all slots.
 pub(super) struct Round<'a> {
     rollout: &'a mut Rollout,
     now: MonoMs,
@@ -70,10 +70,11 @@ impl<'a> Round<'a> {
         round
     }
 
-    /// Count the slots that are in flight and those that are down, and forget those that were begun and have their replica.
+    /// Count the slots that are in flight and those that are down. Remove from `begun` the slots
+    /// that now have a replica of the target.
     fn count_slots(&mut self) {
         let parts = std::mem::take(&mut self.parts);
-        // Use a set, because a new service has begun all of its slots, up to 100,000.
+        // Use a set, because a new service starts all of its slots together, up to 100,000.
         let lacks_target =
             |parts: &&Parts<'_>| parts.target.is_none() && !parts.is_away(self.policy.order);
         let lacking: BTreeSet<u32> =
@@ -81,7 +82,7 @@ impl<'a> Round<'a> {
         self.rollout.memory.begun.retain(|slot, _| lacking.contains(slot));
         for parts in &parts {
             let is_uninvolved = self.is_uninvolved(parts);
-            // A move that has found no room must not block an update.
+            // A move that has found no capacity must not block an update.
             let is_stuck = self.rollout.is_updating() && parts.leaver().is_some();
             let is_begun = self.rollout.is_begun(parts.slot) && !is_stuck;
             let is_unfinished = parts.target.is_some_and(|target| {
@@ -99,7 +100,7 @@ impl<'a> Round<'a> {
         self.parts = parts;
     }
 
-    /// Whether a slot has no part in the moves that are under way, so that they do not wait for it.
+    /// Whether a slot is not involved in the moves in progress, so that they do not wait for it.
     fn is_uninvolved(&self, parts: &Parts<'_>) -> bool {
         let is_unseen = parts.target.is_none() && !self.rollout.is_begun(parts.slot);
         self.is_move
@@ -109,8 +110,8 @@ impl<'a> Round<'a> {
             && !(self.policy.order == Order::StopFirst && (is_unseen || self.is_starting_up(parts)))
     }
 
-    /// Whether a slot's replica is new and has not failed. It may be the successor of one that was stopped first: a new
-    /// leader does not know.
+    /// Whether a slot's replica is new and has not failed. It may be the successor of a replica
+    /// that was stopped first, which a new leader cannot know.
     fn is_starting_up(&self, parts: &Parts<'_>) -> bool {
         parts.target.is_some_and(|target| {
             !matches!(target.stage, Stage::Unhealthy { .. })
@@ -168,7 +169,7 @@ impl<'a> Round<'a> {
                 continue;
             }
             self.is_complete = false;
-            // A failed replica is only being stopped by this step.
+            // A replica that has just failed has no stop time yet: this step requests its stop.
             let Some(since) = replica.stopping_since() else { continue };
             let killed_at = since.plus(self.policy.stop_within_ms);
             let deadline = killed_at.plus(KILLED_WITHIN_MS);
@@ -257,10 +258,10 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Move a replica in the version that it has, while the rollout is paused or held.
+    /// Move a replica without changing its version, while the rollout is paused or held.
     fn relocate(&mut self, parts: &Parts<'_>) {
         let slot = parts.slot;
-        // A slot that is stopped first could come back in a version that nobody has decided on.
+        // With `stop_first`, the slot could restart in a version that no operator has chosen.
         let leaver = parts.leaver().filter(|_| self.policy.order == Order::StartFirst);
         let Some(leaver) = leaver else { return };
         let Some(next) = parts.others.iter().find(|other| other.fence != leaver.fence) else {
@@ -289,11 +290,12 @@ impl<'a> Round<'a> {
     /// In a slot without a replica of the target, stop all but the best replica, and return that
     /// replica.
     ///
-    /// An update that came during another one leaves two replicas. The slot has no room for a
-    /// third, and other slots may need what they hold.
+    /// An update that interrupts another update leaves two replicas in a slot. A slot cannot have a
+    /// third, and other slots may need the resources that the two hold.
     fn stop_all_but_best<'p>(&mut self, parts: &Parts<'p>) -> Option<&'p ReplicaView> {
         let former = self.rollout.from;
-        // If the successor can't run beside the other replica, it is better to free that one's node.
+        // If the successor can't run beside the old replica, keep the replica that has to leave its
+        // node: stopping it later frees that node.
         let keeps_leaver = self.policy.order == Order::StopFirst;
         // A replica that has only just started, or started again, may be about to exit.
         let is_steady = |other: &ReplicaView| match other.stage {
@@ -371,7 +373,7 @@ impl<'a> Round<'a> {
         *begun.entry(slot).or_insert(self.now)
     }
 
-    /// Ask to stop a replica whose slot has a better one.
+    /// Request the stop of a replica that another replica of its slot supersedes.
     fn stop(&mut self, slot: u32, replica: &ReplicaView) {
         self.stops.request(slot, replica, StopReason::Superseded);
     }
@@ -380,7 +382,8 @@ impl<'a> Round<'a> {
         self.step.waits.push(Wait { what, since, deadline: Some(deadline) });
     }
 
-    /// Whether one more slot may be changed. A service's first version has nothing to protect.
+    /// Whether one more slot may be changed. A service's first version is not limited, because no
+    /// replica serves yet.
     fn may_begin(&self) -> bool {
         let is_first = self.rollout.from.is_none() && self.rollout.phase == Phase::Rolling;
         !self.rollout.paused && (is_first || self.in_flight < self.policy.parallel.max(1))

@@ -1,4 +1,5 @@
-//! The one definition of whether a replica serves. The stop rule, health verdicts, tables and metrics all use it.
+//! The one definition of whether a replica serves. The stop rule, health verdicts, tables and
+//! metrics all use it.
 
 use crate::time::MonoMs;
 
@@ -42,7 +43,8 @@ impl Serving {
     ///
     /// # Arguments
     /// * `is_in_doubt` - the replica's worker is lost, out of contact or stalled.
-    /// * `is_crash_looping` - the replica keeps exiting. Without a probe, it is reported as healthy between two exits.
+    /// * `is_crash_looping` - the replica keeps exiting. Without a probe, it is reported as healthy
+    ///   between two exits.
     pub fn judge(stage: Stage, is_in_doubt: bool, is_crash_looping: bool) -> Self {
         match stage {
             Stage::Failed | Stage::Stopping { .. } => Self::No,

@@ -1,4 +1,4 @@
-//! What a rollout sees of a service's slots.
+//! The view of a service's slots and replicas that a rollout works on.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,7 +9,8 @@ use super::exits::Exits;
 use super::policy::UpdatePolicy;
 use super::serving::{Serving, Stage};
 
-/// Time after an exit in which a replica still counts as down, milliseconds: one report may show both the exit and the restart.
+/// Time after an exit in which a replica still counts as down, milliseconds: one report may show
+/// both the exit and the restart.
 const JUST_EXITED_MS: u64 = 1_000;
 
 /// A slot with its replicas, as the leader knows them.
@@ -25,33 +26,35 @@ pub struct SlotView {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[allow(clippy::struct_excessive_bools)] // They are independent of each other.
 pub struct ReplicaView {
-    /// Fence that it was started under.
+    /// Fence that the replica was started under.
     pub fence: u64,
-    /// Version that it runs.
+    /// Version that the replica runs.
     pub version: u64,
-    /// Where it runs.
+    /// Node on which the replica runs.
     pub node: NodeId,
     /// Whether that node holds a lease.
     pub node_ready: bool,
-    /// Its worker is out of contact or stalled, or has not reported on it since.
+    /// The replica's worker is out of contact or stalled, or has not reported on the replica since
+    /// it was.
     pub is_in_doubt: bool,
     /// The replica was restarted repeatedly, and recently.
     pub is_crash_looping: bool,
-    /// When it was placed.
+    /// When the replica was placed.
     pub placed: MonoMs,
-    /// Time that it may take to start even if `healthy_within` is shorter, milliseconds. 0 while its declaration is untried.
+    /// Time that the replica may take to start even if `healthy_within` is shorter, milliseconds.
+    /// It is 0 while the replica's declaration is untried.
     pub start_allowance_ms: u64,
     /// Lifecycle stage of the replica.
     pub stage: Stage,
     /// The replica has to leave its node, whatever version it runs.
     pub leaves: bool,
-    /// What happens if it has to leave, and has no other place.
+    /// What happens if the replica has to leave, and no other node can take it.
     pub eviction: Eviction,
-    /// What is to blame if it does not run.
+    /// What is to blame if the replica does not run.
     pub cause: Cause,
-    /// How far its worker has prepared the version that replaces it.
+    /// How far the replica's worker has prepared the version that replaces it.
     pub successor: Preparation,
-    /// Its exits since its last good run.
+    /// The replica's exits since its last good run.
     pub exits: Option<Exits>,
     /// Whether the replica could move to another node. Only filled in for a failing replica.
     pub mobility: Mobility,
@@ -65,18 +68,18 @@ pub enum Eviction {
     Waits,
     /// A drain without `--keep-serving`.
     PlainDrain,
-    /// Its worker is shutting down, and will stop it anyway.
+    /// The replica's worker is shutting down, and will stop it anyway.
     Shutdown,
 }
 
 /// Whether a replica could go to another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mobility {
-    /// A node on which its version has not failed has room for it.
+    /// A node on which the version has not failed has capacity for the replica.
     Free,
-    /// No such node has room.
+    /// No node on which the version has not failed has capacity for the replica.
     NoRoom,
-    /// Its slot belongs to its node.
+    /// The replica's slot is tied to its node.
     Bound,
 }
 
@@ -106,33 +109,33 @@ pub enum Cause {
 }
 
 impl ReplicaView {
-    /// Whether it serves.
+    /// Return whether the replica serves, does not serve, or is in an unknown state.
     pub fn serving(&self) -> Serving {
         Serving::judge(self.stage, self.is_in_doubt || !self.node_ready, self.is_crash_looping)
     }
 
-    /// Return the time within which it has to become healthy, milliseconds.
+    /// Return the time within which the replica has to become healthy, milliseconds.
     pub fn healthy_within_ms(&self, policy: &UpdatePolicy) -> u64 {
         policy.healthy_within_ms.max(self.start_allowance_ms)
     }
 
-    /// Whether it is known to serve.
+    /// Whether the replica is known to serve.
     pub fn serves(&self) -> bool {
         self.serving() == Serving::Yes
     }
 
-    /// Whether it was healthy at the last report, and its node is not lost.
+    /// Whether the replica was healthy at the last report, and its node is not lost.
     pub fn is_healthy(&self) -> bool {
         self.node_ready && matches!(self.stage, Stage::Healthy { .. })
     }
 
-    /// Return its exits, unless it is running again.
+    /// Return the replica's exits, unless it is running again.
     pub(super) fn recent_exits(&self, now: MonoMs) -> Option<Exits> {
         let is_down = matches!(self.stage, Stage::Unhealthy { .. });
         self.exits.filter(|exits| is_down || now.since(exits.last) <= JUST_EXITED_MS)
     }
 
-    /// Since when it has been stopping.
+    /// Return when the replica started stopping, if it is stopping.
     pub(super) fn stopping_since(&self) -> Option<MonoMs> {
         match self.stage {
             Stage::Stopping { since } => Some(since),
@@ -142,7 +145,7 @@ impl ReplicaView {
 }
 
 impl SlotView {
-    /// Whether one of its replicas is healthy.
+    /// Whether any replica of the slot is healthy.
     pub fn is_healthy(&self) -> bool {
         self.replicas.iter().any(ReplicaView::is_healthy)
     }

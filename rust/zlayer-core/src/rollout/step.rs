@@ -1,4 +1,5 @@
-//! One step of a rollout.
+//! One step of a rollout: counts failures, decides whether to roll back or hold, and then processes
+//! the slots.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,14 +25,15 @@ const TRANSIENT_FAULT_WAIT_MS: u64 = 30_000;
 struct Failed {
     /// Fences of the failed replicas that are stopped.
     fences: BTreeSet<u64>,
-    /// A replica of a first version fails, and is left to its restarts.
+    /// A replica of the service's first version is failing, and its worker keeps restarting it.
     is_first_failing: bool,
     /// A replica fails on a node that its slot can't leave, though the version works elsewhere.
     is_stuck: bool,
 }
 
 impl Rollout {
-    /// Decide what follows from the slots as they are. The next step is taken on the slots as the actions of this one left them.
+    /// Decide the next actions from the current state of the slots. The caller must apply them
+    /// before the next step.
     pub fn step(
         &mut self,
         now: MonoMs,
@@ -68,9 +70,10 @@ impl Rollout {
         step
     }
 
-    /// Return the waits of the stops that are held, once a step has asked for all of them.
+    /// Return the waits of the held stops. Call this after the step has requested all of its stops.
     ///
-    /// Only an update can fail by such a wait, and only while no slot is down: those have deadlines of their own.
+    /// Such a wait has a deadline only in an update, and only while no slot is down: a slot that is
+    /// down has its own deadline.
     pub fn wait_for_stops(
         &mut self,
         stops: &mut Stops,
@@ -95,7 +98,7 @@ impl Rollout {
         stops.waits.drain(..).map(wait).collect()
     }
 
-    /// Count each failure of a replica of the target once, and ask to stop the replica.
+    /// Count each failure of a replica of the target once, and request the replica's stop.
     fn count_failures(
         &mut self,
         now: MonoMs,
@@ -194,7 +197,8 @@ impl Rollout {
         failed
     }
 
-    /// Count each failed attempt to prepare the target once, in the slots that wait for one.
+    /// Count each failed attempt to prepare the target once, in the slots that are waiting for the
+    /// preparation.
     fn count_unprepared(&mut self, policy: &UpdatePolicy, slots: &[SlotView]) {
         let is_waiting =
             |view: &&SlotView| policy.order == Order::StopFirst || self.is_begun(view.slot);
@@ -222,14 +226,15 @@ impl Rollout {
         }
     }
 
-    /// Judge a node that was lost soon after it got the version. One loss counts as chance; from
-    /// the second on, the version may be taking machines down.
+    /// Decide what is to blame for a node that was lost soon after it got the version. The first
+    /// loss counts as chance; from the second on, the version may be taking machines down.
     fn cause_of_loss(&mut self, replica: &ReplicaView) -> Cause {
         let first = *self.memory.first_lost.get_or_insert(replica.node);
         if first == replica.node { Cause::Node } else { Cause::Version }
     }
 
-    /// Count the slots of an update that found no place in time, or too few healthy others.
+    /// Count as failures the slots of an update that were not placed in time, and a stop that has
+    /// waited too long for other replicas to serve.
     fn count_overdue(
         &mut self,
         now: MonoMs,
@@ -262,7 +267,8 @@ impl Rollout {
         }
     }
 
-    /// Whether a replica of another version than the target serves, or served until this rollout stopped it.
+    /// Whether a replica of another version than the target serves, or served until this rollout
+    /// stopped it.
     fn replaces_serving(&self, slots: &[SlotView]) -> bool {
         let mut replicas = slots.iter().flat_map(|view| &view.replicas);
         self.phase == Phase::RollingBack && self.has_interrupted()

@@ -1,14 +1,17 @@
 //! The one place that decides whether a replica of a service may stop.
 //!
-//! Updates, rollbacks, drains, scaling and all the rest only ask, with a [`StopReason`]. [`Stops::decide`] is the rule:
+//! Updates, rollbacks, drains, scaling and all other callers only request a stop, with a
+//! [`StopReason`]. [`Stops::decide`] applies these rules:
 //!
-//! * A replica that is known not to serve may stop. So may any replica if the user has asked for the gap.
-//! * Any other replica stops only if another one serves. A replica whose state is unknown is protected as if it served, and
-//!   never counts as that other one.
-//! * A replica stops ahead of its successor only if the successor has a place and is prepared, and fewer than `update.parallel`
-//!   slots are down. If `parallel` covers all replicas, as it does for a single one, no other replica has to serve.
+//! * A replica that is known not to serve may stop. So may any replica if the user has asked for
+//!   the gap.
+//! * Any other replica stops only if another one serves. A replica whose state is unknown is
+//!   protected as if it served, and never counts as that other one.
+//! * A replica stops ahead of its successor only if the successor has a place and is prepared, and
+//!   fewer than `update.parallel` slots are down. If `parallel` covers all replicas, as it does for
+//!   a single one, no other replica has to serve.
 //!
-//! A stop that is refused is a [`HeldStop`]. It is shown as a wait, and asked for again in the next step.
+//! A rejected stop is a [`HeldStop`]. It is shown as a wait, and requested again in the next step.
 
 use std::collections::BTreeMap;
 
@@ -16,25 +19,25 @@ use super::serving::Serving;
 use super::slot::{Eviction, Preparation, ReplicaView, SlotView};
 use super::wait::{Override, WaitFor};
 
-/// Why a stop is asked for.
+/// Why a stop is requested.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StopReason {
-    /// The user has asked for it, gap included: `rm`, `service stop`, scaling to 0, `--force`, a copy of a volume, or the drain
-    /// of a `per_node` service's node.
+    /// The user has requested the stop and accepts the outage: `rm`, `service stop`, scaling to 0,
+    /// `--force`, a copy of a volume, or the drain of a `per_node` service's node.
     Ordered,
-    /// Its node is drained, and its slot can't go to another one.
+    /// The replica's node is drained, and its slot can't move to another node.
     Pinned,
-    /// A `per_node` service leaves its node.
+    /// The node is no longer eligible for the replica's `per_node` service.
     NodeUnsuited,
-    /// It has failed.
+    /// The replica has failed.
     Failed,
-    /// Its slot is beyond the number of replicas.
+    /// The replica's slot is beyond the desired number of replicas.
     Surplus,
-    /// Another replica takes its slot.
+    /// Another replica takes over the slot.
     Superseded,
-    /// Its slot has a newer replica, and the service forbids that two run together.
+    /// The slot has a newer replica, and the service forbids running two together.
     Duplicate,
-    /// Its successor can start only once it has ended.
+    /// The replica's successor can start only after the replica has exited.
     BeforeSuccessor,
 }
 
@@ -52,32 +55,33 @@ pub enum Room {
 /// Why a replica keeps running.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HeldStop {
-    /// Nobody knows whether it serves, or whether its replacement does.
+    /// It is unknown whether the replica serves, or whether its replacement does.
     Unreported,
     /// Too few other replicas serve.
     TooFewServe,
-    /// It is surplus, and stands in for the remaining slots.
+    /// The replica is surplus, but serves in place of the remaining slots.
     StandsIn,
-    /// Its slot has a second replica, whose end the successor would have to wait for.
+    /// The slot has a second replica, whose exit the successor would have to wait for.
     SlotFull,
-    /// Its worker has not prepared the new version yet.
+    /// The replica's worker has not prepared the new version yet.
     Unprepared,
-    /// Its successor would have no place.
+    /// No node has capacity for the successor.
     NoPlace,
-    /// Its successor goes to another node, so it can start first after all.
+    /// The successor goes to another node, so it can start first after all.
     SuccessorFirst,
 }
 
 /// What a service has declared about its availability.
 #[derive(Debug, Clone, Copy)]
 pub struct StopPolicy {
-    /// Number of replicas that it should have.
+    /// Desired number of replicas.
     pub replicas: u32,
-    /// It has more than `parallel`, or had when the change began.
+    /// The service has more replicas than `parallel`, or had when the change began.
     pub forbids_gap: bool,
     /// `update.parallel`, at least 1.
     pub parallel: u32,
-    /// A slot never runs two replicas, not even on two nodes: a singleton, a named volume, or `order: stop_first`.
+    /// A slot never runs two replicas, not even on two nodes: a singleton, a named volume, or
+    /// `order: stop_first`.
     pub is_exclusive: bool,
 }
 
@@ -93,13 +97,14 @@ pub struct Stops {
     pub(super) policy: StopPolicy,
     /// Replicas that serve, and are not stopped by this step.
     serving: u32,
-    /// The same by slot, for the few slots that have two replicas.
+    /// The `serving` count by slot, for the few slots that have two replicas.
     serving_in_pair: BTreeMap<u32, u32>,
     /// Slots that count against `update.parallel`.
     pub slots_down: u32,
-    /// A remaining slot serves, and will go on serving without the surplus ones.
+    /// A remaining slot serves, and will keep serving without the surplus slots.
     pub remaining_stay_up: bool,
-    /// This step has given its target up, so what workers have prepared is of no use.
+    /// This step has abandoned the target version, so the workers' preparations are for the wrong
+    /// version.
     pub(super) has_new_target: bool,
     /// The stops that are granted, by fence.
     granted: BTreeMap<u64, StopReason>,
@@ -110,7 +115,7 @@ pub struct Stops {
 }
 
 impl Stops {
-    /// Begin a step. `slots` are all of the service's, the surplus ones too.
+    /// Begin a step. `slots` must include the service's surplus slots.
     pub fn new(policy: StopPolicy, slots: &[SlotView]) -> Self {
         let serving = |slot: &SlotView| {
             slot.replicas.iter().filter(|replica| replica.serves()).count() as u32
@@ -129,7 +134,7 @@ impl Stops {
         }
     }
 
-    /// The rule. `room` costs a search, so it is called last.
+    /// Decide whether a replica may stop. `room` runs a placement search, so it is called last.
     fn decide(
         &self,
         slot: u32,
@@ -172,7 +177,8 @@ impl Stops {
         }
     }
 
-    /// Whether a replica has to leave its node even if it has no other place. Scripts rely on the end of a plain drain.
+    /// Whether a replica has to leave its node even if no other node can take it. Scripts rely on a
+    /// plain drain finishing.
     fn leaves_anyway(&self, replica: &ReplicaView) -> bool {
         match replica.eviction {
             Eviction::Waits => false,
@@ -181,15 +187,15 @@ impl Stops {
         }
     }
 
-    /// Ask to stop a replica; return whether it stops.
+    /// Request a replica's stop. Returns whether the stop is granted.
     pub fn request(&mut self, slot: u32, replica: &ReplicaView, reason: StopReason) -> bool {
         self.request_with_room(slot, replica, reason, || Room::Nowhere).is_ok()
     }
 
-    /// Ask to stop a replica, and say where its successor would have a place.
+    /// Request a replica's stop. `room` reports where its successor would fit.
     ///
     /// # Errors
-    /// Why it keeps running.
+    /// Returns the reason why the replica keeps running.
     pub fn request_with_room(
         &mut self,
         slot: u32,
@@ -219,7 +225,8 @@ impl Stops {
         &self.granted
     }
 
-    /// Note what a held stop waits for, unless another wait says so: that for a place, a stop, a lost node or a replica's health.
+    /// Record what a held stop waits for, unless another wait already covers it: a wait for a
+    /// placement, a stop, a lost node or a replica's health.
     fn record_wait(
         &mut self,
         slot: u32,

@@ -13,7 +13,7 @@ enum Action {
     Start { slot: u32, version: u64 },
 }
 
-/// All that a step asks for.
+/// The actions and waits that a step requests.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Outcome {
     actions: Vec<Action>,

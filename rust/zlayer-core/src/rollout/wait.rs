@@ -47,21 +47,21 @@ pub enum WaitFor {
     Health {
         /// Slot of the replica.
         slot: u32,
-        /// Where it runs.
+        /// Node of the replica.
         node: NodeId,
     },
     /// The time for which a new replica has to be healthy.
     Settled {
         /// Slot of the replica.
         slot: u32,
-        /// Where it runs.
+        /// Node of the replica.
         node: NodeId,
     },
-    /// The end of a stopping replica.
+    /// The exit of a stopping replica.
     Stop {
         /// Slot of the replica.
         slot: u32,
-        /// Where it runs.
+        /// Node of the replica.
         node: NodeId,
     },
     /// More replicas have to serve before this one may stop.
@@ -92,8 +92,8 @@ pub enum WaitFor {
         /// The node.
         node: NodeId,
     },
-    /// Every node has to report that nothing from before a restore is left, before a singleton may
-    /// start.
+    /// Before a singleton may start, every node has to report that it runs no replica from before a
+    /// restore.
     Restore {
         /// One of the nodes that have not reported it.
         node: NodeId,
@@ -106,7 +106,7 @@ pub enum WaitFor {
     Decision(HoldReason),
 }
 
-/// How a user gets past a held stop.
+/// How a user can force a held stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Override {
     /// Drain this node with `--force`.

@@ -1,4 +1,4 @@
-//! Rules one by one.
+//! One example for each rule of a rollout.
 
 use super::super::{
     Cause, Eviction, HoldReason, Mobility, OnFailure, Order, Override, Phase, Preparation,

@@ -1,4 +1,4 @@
-//! Seeded histories: replicas that fail, nodes that go, people who pause, leaders that change.
+//! Seeded random histories with failing replicas, lost nodes, pauses and leader changes.
 
 use std::collections::BTreeSet;
 
@@ -11,13 +11,14 @@ use crate::record::NodeId;
 use crate::record::node_names::NodeNames;
 use crate::time::MonoMs;
 
-/// Time of trouble, seconds. Afterwards nodes stay, everything finds its place, and nobody pauses.
+/// Duration of fault injection, seconds. Afterwards no node is lost, every placement succeeds, and
+/// the rollout is not paused.
 const TROUBLE_SECS: u64 = 400;
 
-/// Time after which a rollout has come to an end, seconds.
+/// Time by which a rollout must have finished, seconds.
 const END_SECS: u64 = 6_000;
 
-/// xorshift64*.
+/// A xorshift64* random number generator.
 struct Dice(u64);
 
 impl Dice {
@@ -36,7 +37,7 @@ impl Dice {
 #[derive(Clone, Copy, PartialEq)]
 enum Fate {
     Healthy,
-    /// It ends before it was healthy for long enough.
+    /// The replica exits before it has been healthy for long enough.
     Fails {
         after_ms: u64,
     },
@@ -130,7 +131,7 @@ impl World {
         let node = nodes[self.dice.below(nodes.len() as u64) as usize];
         let fence = self.next_fence;
         self.next_fence += 1;
-        // Some would outlive the signal, and are killed.
+        // Some replicas ignore the stop signal, and have to be killed.
         let stops_within_ms = if self.dice.percent(10) { u64::MAX } else { self.dice.below(8_000) };
         let view = ReplicaView {
             fence,
@@ -264,7 +265,7 @@ impl World {
         }
         let is_final = matches!(self.rollout.phase, Phase::Done | Phase::RolledBack);
         let is_idle = step.actions.is_empty() && step.waits.is_empty();
-        // All that is left is on nodes that are away, or has to have its turn.
+        // An unfinished rollout must act, or report what it waits for.
         assert!(is_final || !is_idle, "{:?} waits for nothing", self.rollout);
     }
 
@@ -329,7 +330,8 @@ impl World {
             phase => panic!("still {phase:?}"),
         };
         for replicas in &self.slots {
-            // One that fails after its rollout is replaced for ever, so one that ends may be left beside the next.
+            // A replica that fails after the rollout is replaced again and again, so a stopping
+            // replica may be left beside its successor.
             let is_live =
                 |replica: &&Replica| !matches!(replica.view.stage, Stage::Stopping { .. });
             let live = replicas.iter().filter(is_live).count();
@@ -346,7 +348,8 @@ fn run(seed: u64) -> Phase {
         world.step();
         let is_over =
             matches!(world.rollout.phase, Phase::Done | Phase::RolledBack | Phase::Held(_));
-        // Some more for what was told to stop in the last step, and for slots that were away.
+        // Allow extra time for replicas that were stopped in the last step, and for slots on lost
+        // nodes.
         if is_over && second > TROUBLE_SECS + 300 {
             break;
         }
