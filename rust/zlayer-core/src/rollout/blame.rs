@@ -58,7 +58,8 @@ pub(super) struct Evidence {
 
 impl Evidence {
     pub(super) fn gather(slots: &[SlotView], version: u64) -> Self {
-        let (mut healthy, mut failing) = (BTreeMap::new(), BTreeSet::new());
+        let mut healthy = BTreeMap::new();
+        let mut failing = BTreeSet::new();
         let replicas = || slots.iter().flat_map(|view| &view.replicas);
         for replica in replicas().filter(|replica| replica.version == version && replica.node_ready)
         {
@@ -177,7 +178,8 @@ impl Rollout {
     /// Record that a slot's replica is abandoned because its program fails on this node.
     pub(super) fn record_move(&mut self, slot: u32, node: NodeId) {
         let (last, moves) = self.memory.moves.entry(slot).or_insert((node, 0));
-        (*last, *moves) = (node, moves.saturating_add(1));
+        *last = node;
+        *moves = moves.saturating_add(1);
         if self.is_updating() {
             self.memory.homes.entry(slot).or_insert(node);
         }

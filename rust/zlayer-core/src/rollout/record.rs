@@ -212,7 +212,9 @@ impl Rollout {
     /// Forget an update that was rolled back: the running version becomes the desired version.
     pub fn withdraw(&mut self) {
         if self.phase == Phase::RolledBack {
-            (self.to, self.from, self.goes_back) = (self.target(), None, false);
+            self.to = self.target();
+            self.from = None;
+            self.goes_back = false;
             self.phase = Phase::Done;
         }
     }
@@ -253,7 +255,8 @@ impl Rollout {
     }
 
     pub(super) fn go_back(&mut self) {
-        (self.goes_back, self.forbids_gap) = (true, false);
+        self.goes_back = true;
+        self.forbids_gap = false;
         self.enter(Phase::RollingBack);
     }
 

@@ -190,7 +190,8 @@ impl<'a> Round<'a> {
         if !target.node_ready {
             return;
         }
-        let (slot, node) = (parts.slot, target.node);
+        let slot = parts.slot;
+        let node = target.node;
         if self.stops.policy.is_exclusive {
             // Two replicas of one slot may not run together: the highest fence stays.
             for other in &parts.others {
@@ -237,7 +238,8 @@ impl<'a> Round<'a> {
         if !self.rollout.is_active() || self.rollout.paused && !is_begun {
             return self.relocate(parts);
         }
-        let (slot, best) = (parts.slot, self.stop_all_but_best(parts));
+        let slot = parts.slot;
+        let best = self.stop_all_but_best(parts);
         if !is_begun && !self.may_begin() {
             return;
         }
@@ -271,7 +273,8 @@ impl<'a> Round<'a> {
             }
             return;
         };
-        let (node, deadline) = (next.node, next.placed.plus(next.healthy_within_ms(self.policy)));
+        let node = next.node;
+        let deadline = next.placed.plus(next.healthy_within_ms(self.policy));
         match next.stage {
             _ if !next.node_ready => {}
             _ if next.leaves => self.stop(slot, next),

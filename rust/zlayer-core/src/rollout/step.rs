@@ -47,7 +47,8 @@ impl Rollout {
         // were still rolling.
         let keeps_trying = self.keeps_trying();
         if keeps_trying {
-            (self.phase, self.failures) = (Phase::Rolling, 0);
+            self.phase = Phase::Rolling;
+            self.failures = 0;
         }
         self.memory.phase_since.get_or_insert(now);
         let failed = self.count_failures(now, policy, slots, keeps_trying, stops, &mut step);
@@ -65,7 +66,8 @@ impl Rollout {
             Round::new(self, now, policy, slots, &failed.fences, stops, step).run(room_for);
         self.finish_phase(is_complete);
         if self.phase == Phase::Rolling && (keeps_trying || failed.is_first_failing) {
-            (self.phase, self.failures) = (Phase::Held(HoldReason::NoFormerVersion), 1);
+            self.phase = Phase::Held(HoldReason::NoFormerVersion);
+            self.failures = 1;
         }
         step
     }

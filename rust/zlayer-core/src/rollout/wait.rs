@@ -169,7 +169,8 @@ struct NamedWait<'a> {
 
 impl fmt::Display for NamedWait<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (service, name) = (local_name(self.service), |node: &NodeId| self.names.of(*node));
+        let service = local_name(self.service);
+        let name = |node: &NodeId| self.names.of(*node);
         match self.what {
             WaitFor::Place { slot } => write!(f, "a node for {service}.{slot}"),
             WaitFor::Preparation { slot, node } => {

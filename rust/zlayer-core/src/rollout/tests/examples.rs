@@ -16,7 +16,8 @@ fn policy(order: Order) -> UpdatePolicy {
 
 fn replica(fence: u64, version: u64, stage: Stage) -> ReplicaView {
     let placed = if version == 1 { MonoMs(0) } else { NOW };
-    let (node, cause) = (1_000 + fence, Cause::Version);
+    let node = 1_000 + fence;
+    let cause = Cause::Version;
     ReplicaView {
         fence,
         version,
@@ -54,7 +55,8 @@ fn stop(slot: u32, fence: u64) -> Action {
 
 #[test]
 fn start_first_stops_the_old_replica_once_the_new_one_has_been_healthy_for_long_enough() {
-    let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StartFirst));
+    let mut rollout = Rollout::new(Some(1), 2);
+    let policy = policy(Order::StartFirst);
     let mut step =
         |now, new| rollout.advance(now, &policy, &slots(vec![vec![old(1), new], vec![old(2)]]));
     assert_eq!(step(NOW, replica(3, 2, Stage::Starting)).actions, []);
@@ -70,7 +72,8 @@ fn start_first_stops_the_old_replica_once_the_new_one_has_been_healthy_for_long_
 
 #[test]
 fn stop_first_keeps_a_replica_until_its_worker_has_prepared_the_new_version() {
-    let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StopFirst));
+    let mut rollout = Rollout::new(Some(1), 2);
+    let policy = policy(Order::StopFirst);
     let slots_with = |successor| slots(vec![vec![ReplicaView { successor, ..old(1) }]]);
     assert_eq!(rollout.advance(NOW, &policy, &slots_with(Preparation::UnderWay)).actions, []);
     let later = NOW.plus(2 * policy.healthy_within_ms);
@@ -107,7 +110,8 @@ fn each_failed_preparation_counts_once_and_stops_nothing() {
 fn stop_first_keeps_the_last_healthy_slot_while_the_node_of_another_is_lost() {
     let lost = ReplicaView { node_ready: false, ..replica(3, 2, Stage::Stopping { since: NOW }) };
     let view = slots(vec![vec![lost], vec![old(2)]]);
-    let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StopFirst));
+    let mut rollout = Rollout::new(Some(1), 2);
+    let policy = policy(Order::StopFirst);
     let step = rollout.advance(NOW, &policy, &view);
     assert_eq!(step.actions, []);
     assert_eq!(
@@ -129,7 +133,8 @@ fn stop_first_keeps_the_last_healthy_slot_while_the_node_of_another_is_lost() {
 #[test]
 fn stop_first_is_not_done_while_the_nodes_of_all_slots_are_lost() {
     let lost = |fence| vec![ReplicaView { node_ready: false, ..old(fence) }];
-    let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StopFirst));
+    let mut rollout = Rollout::new(Some(1), 2);
+    let policy = policy(Order::StopFirst);
     for now in [NOW, NOW.plus(2 * policy.healthy_within_ms)] {
         rollout.advance(now, &policy, &slots(vec![lost(1), lost(2)]));
         assert_eq!(rollout.phase, Phase::Rolling);
@@ -138,7 +143,8 @@ fn stop_first_is_not_done_while_the_nodes_of_all_slots_are_lost() {
 
 #[test]
 fn stop_first_leaves_enough_slots_healthy() {
-    let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StopFirst));
+    let mut rollout = Rollout::new(Some(1), 2);
+    let policy = policy(Order::StopFirst);
     let unhealthy = replica(2, 1, Stage::Unhealthy { since: NOW });
     let step =
         rollout.advance(NOW, &policy, &slots(vec![vec![old(1)], vec![unhealthy], vec![old(3)]]));
@@ -153,7 +159,8 @@ fn stop_first_leaves_enough_slots_healthy() {
 
 #[test]
 fn a_failed_version_is_rolled_back_without_stopping_healthy_replicas() {
-    let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StartFirst));
+    let mut rollout = Rollout::new(Some(1), 2);
+    let policy = policy(Order::StartFirst);
     let failed = replica(3, 2, Stage::Failed);
     let step = rollout.advance(NOW, &policy, &slots(vec![vec![old(1), failed], vec![old(2)]]));
     assert_eq!(step.actions, [stop(0, 3)]);
@@ -165,7 +172,8 @@ fn a_failed_version_is_rolled_back_without_stopping_healthy_replicas() {
 
 #[test]
 fn a_failed_rollback_is_held_and_can_be_resumed() {
-    let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StopFirst));
+    let mut rollout = Rollout::new(Some(1), 2);
+    let policy = policy(Order::StopFirst);
     assert!(rollout.roll_back());
     let mut broken = replica(4, 1, Stage::Failed);
     broken.placed = NOW;
@@ -193,7 +201,8 @@ fn a_failed_version_is_held_by_policy_or_without_a_former_version() {
 
 #[test]
 fn a_replica_that_never_gets_healthy_fails_at_its_deadline() {
-    let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StartFirst));
+    let mut rollout = Rollout::new(Some(1), 2);
+    let policy = policy(Order::StartFirst);
     let view = slots(vec![vec![old(1), replica(3, 2, Stage::Starting)]]);
     let step = rollout.advance(NOW, &policy, &view);
     assert_eq!(
@@ -207,7 +216,8 @@ fn a_replica_that_never_gets_healthy_fails_at_its_deadline() {
 
 #[test]
 fn nodes_lost_before_an_update_are_skipped_and_a_second_loss_during_it_is_a_failure() {
-    let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StartFirst));
+    let mut rollout = Rollout::new(Some(1), 2);
+    let policy = policy(Order::StartFirst);
     let mut away = old(1);
     away.node_ready = false;
     let step = rollout.advance(NOW, &policy, &slots(vec![vec![away.clone()], vec![old(2)]]));
@@ -231,7 +241,8 @@ fn nodes_lost_before_an_update_are_skipped_and_a_second_loss_during_it_is_a_fail
 
 #[test]
 fn a_paused_rollout_finishes_started_slots_and_starts_no_others() {
-    let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StartFirst));
+    let mut rollout = Rollout::new(Some(1), 2);
+    let policy = policy(Order::StartFirst);
     rollout.pause();
     let settled = replica(3, 2, Stage::Healthy { since: MonoMs(1) });
     let view = slots(vec![vec![old(1), settled], vec![old(2)]]);
@@ -249,7 +260,8 @@ fn a_paused_rollout_finishes_started_slots_and_starts_no_others() {
 
 #[test]
 fn a_slot_that_is_not_placed_by_its_deadline_fails_the_update() {
-    let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StartFirst));
+    let mut rollout = Rollout::new(Some(1), 2);
+    let policy = policy(Order::StartFirst);
     let view = slots(vec![vec![old(1)]]);
     let step = rollout.advance(NOW, &policy, &view);
     assert_eq!(
@@ -263,7 +275,8 @@ fn a_slot_that_is_not_placed_by_its_deadline_fails_the_update() {
 
 #[test]
 fn a_replica_that_does_not_exit_is_killed_and_then_holds_the_rollout() {
-    let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StopFirst));
+    let mut rollout = Rollout::new(Some(1), 2);
+    let policy = policy(Order::StopFirst);
     let view = slots(vec![vec![replica(1, 1, Stage::Stopping { since: NOW })]]);
     assert_eq!(rollout.advance(NOW.plus(60_000), &policy, &view).actions, []);
     let kill = Action::Kill { slot: 0, fence: 1 };
@@ -275,14 +288,16 @@ fn a_replica_that_does_not_exit_is_killed_and_then_holds_the_rollout() {
 
 #[test]
 fn the_first_version_starts_in_all_slots_at_once() {
-    let (mut rollout, policy) = (Rollout::new(None, 1), policy(Order::StartFirst));
+    let mut rollout = Rollout::new(None, 1);
+    let policy = policy(Order::StartFirst);
     let step = rollout.advance(NOW, &policy, &slots(vec![vec![], vec![], vec![]]));
     assert_eq!(step.actions, [start(0, 1), start(1, 1), start(2, 1)]);
 }
 
 #[test]
 fn stop_first_keeps_only_the_replica_with_the_highest_fence() {
-    let (mut rollout, policy) = (Rollout::new(Some(1), 2), policy(Order::StopFirst));
+    let mut rollout = Rollout::new(Some(1), 2);
+    let policy = policy(Order::StopFirst);
     let step =
         rollout.advance(NOW, &policy, &slots(vec![vec![old(1), replica(2, 2, Stage::Starting)]]));
     assert_eq!(step.actions, [stop(0, 1)]);
@@ -290,7 +305,8 @@ fn stop_first_keeps_only_the_replica_with_the_highest_fence() {
 
 #[test]
 fn a_second_update_stops_the_replica_that_the_first_was_still_starting() {
-    let (mut rollout, policy) = (Rollout::new(Some(1), 3), policy(Order::StartFirst));
+    let mut rollout = Rollout::new(Some(1), 3);
+    let policy = policy(Order::StartFirst);
     let superseded = replica(2, 2, Stage::Starting);
     let step = rollout.advance(NOW, &policy, &slots(vec![vec![old(1), superseded]]));
     assert_eq!(step.actions, [stop(0, 2), start(0, 3)]);

@@ -285,7 +285,8 @@ impl World {
             Order::StartFirst => reachable,
             Order::StopFirst => reachable.saturating_sub(self.policy.parallel as usize),
         };
-        let (healthy_before, healthy_after) = (healthy(before), healthy(&after));
+        let healthy_before = healthy(before);
+        let healthy_after = healthy(&after);
         assert!(
             healthy_after >= healthy_before.min(floor),
             "{healthy_after} healthy after a step, {healthy_before} before, floor {floor}"
@@ -360,7 +361,9 @@ fn run(seed: u64) -> Phase {
 
 #[test]
 fn any_history_keeps_the_invariants_and_finishes() {
-    let (mut done, mut rolled_back, mut held) = (0, 0, 0);
+    let mut done = 0;
+    let mut rolled_back = 0;
+    let mut held = 0;
     for seed in 0..400 {
         let end = std::panic::catch_unwind(|| run(seed));
         match end.unwrap_or_else(|_| panic!("seed {seed}")) {
