@@ -14,7 +14,7 @@ use super::breach::{Breach, Checked, require};
 use super::copy::{SLOT, VolumeCopy};
 use super::leader::Leader;
 use super::machine::{Admission, Machine, Worker};
-use super::process::{Life, Process};
+use super::process::{Phase, Process};
 use super::promises::{Gap, Observations, Requests};
 use super::release::{LARGE_GIB, MACHINE_GIB, OVERSIZED_GIB, Program, Release, SMALL_GIB};
 use super::shape::{SECRET, SERVICE, Setting, Shape};
@@ -84,7 +84,7 @@ impl World {
     }
 
     /// Return the next step with which an operator brings a cluster at rest back to normal.
-    pub(super) fn repair(&self) -> Option<Step> {
+    pub(super) fn next_repair(&self) -> Option<Step> {
         let new_version = self.scene().is_version_obsolete().then_some(Step::Apply(Program::Good));
         let repairs = [Step::Heal, Step::Reopen, Step::RemoveRivals].into_iter();
         repairs.chain(new_version).chain([Step::Resume]).find(|step| self.allows(*step))
@@ -118,9 +118,9 @@ impl World {
             Step::CutAll => machines.iter().filter(|machine| machine.is_working()).count() > 1,
             Step::Heal => machines.iter().any(Machine::has_fault),
             Step::Reopen => machines.iter().any(|machine| machine.admission != Admission::Open),
-            Step::On(index, step) => {
-                machines.get(usize::from(index)).is_some_and(|own| self.allows_on(own, step))
-            }
+            Step::On(index, step) => machines
+                .get(usize::from(index))
+                .is_some_and(|machine| self.allows_on(machine, step)),
         }
     }
 
@@ -145,15 +145,17 @@ impl World {
             // A model replica would stop crashing while its worker is away.
             NodeStep::Restart => {
                 let is_looping = |process: &Process| {
-                    process.life == Life::UpBriefly && !process.seems_to_serve()
+                    process.phase == Phase::UpBriefly && !process.seems_to_serve()
                 };
-                is_up && machine.has(Life::Healthy) && !machine.processes.iter().any(is_looping)
+                is_up
+                    && machine.has_process_in(Phase::Healthy)
+                    && !machine.processes.iter().any(is_looping)
             }
             NodeStep::Unhealthy | NodeStep::CrashLoop => {
                 is_up && machine.processes.iter().any(is_healthy)
             }
             // Until the stall is noticed, a flaky replica would pass for a good one.
-            NodeStep::Stall => is_up && !machine.has(Life::UpBriefly),
+            NodeStep::Stall => is_up && !machine.has_process_in(Phase::UpBriefly),
             NodeStep::Back => {
                 let faulty = self.machines.iter().filter(|other| other.has_fault());
                 machine.has_fault() && faulty.count() > 1
@@ -162,20 +164,20 @@ impl World {
     }
 
     /// Take a step, and check what follows from it at once.
-    pub(super) fn take(&mut self, step: Step) -> Checked {
+    pub(super) fn take_step(&mut self, step: Step) -> Checked {
         let result = if step == Step::Wait {
             self.wait()
         } else {
-            self.note(|_| step.to_string());
+            self.log(|_| step.to_string());
             self.recent_states.clear();
             (self.is_at_rest, self.requests.has_just_resumed) = (false, step == Step::Resume);
-            self.carry_out(step).and_then(|()| self.react())
+            self.execute(step).and_then(|()| self.react())
         };
-        self.note(Self::describe);
+        self.log(Self::describe);
         result
     }
 
-    fn carry_out(&mut self, step: Step) -> Checked {
+    fn execute(&mut self, step: Step) -> Checked {
         let (now, usual_gib) = (self.now, self.shape.first_release().memory_gib);
         match step {
             Step::Wait => {}
@@ -217,20 +219,22 @@ impl World {
             Step::Heal => self.machines.iter_mut().for_each(|machine| machine.heal(now)),
             Step::Reopen => {
                 (0..self.machines.len())
-                    .try_for_each(|index| self.admit(index, Admission::Open))?;
+                    .try_for_each(|index| self.set_admission(index, Admission::Open))?;
             }
-            Step::On(index, step) => self.carry_out_on(index.into(), step)?,
+            Step::On(index, step) => self.execute_on(index.into(), step)?,
         }
         Ok(())
     }
 
-    fn carry_out_on(&mut self, index: usize, step: NodeStep) -> Checked {
+    fn execute_on(&mut self, index: usize, step: NodeStep) -> Checked {
         let (now, node) = (self.now, self.machines[index].node);
         let machine = &mut self.machines[index];
         match step {
-            NodeStep::Cordon => return self.admit(index, Admission::Cordoned),
-            NodeStep::Drain => return self.admit(index, Admission::Drained),
-            NodeStep::DrainKeepServing => return self.admit(index, Admission::DrainedKeepServing),
+            NodeStep::Cordon => return self.set_admission(index, Admission::Cordoned),
+            NodeStep::Drain => return self.set_admission(index, Admission::Drained),
+            NodeStep::DrainKeepServing => {
+                return self.set_admission(index, Admission::DrainedKeepServing);
+            }
             NodeStep::MoveTo => return self.begin_copy(Some(node)),
             NodeStep::Restart => {
                 machine.enter(Worker::Restarting, now);
@@ -239,16 +243,18 @@ impl World {
             NodeStep::Cut => machine.enter(Worker::Silent, now),
             NodeStep::PowerOff => {
                 machine.enter(Worker::Silent, now);
-                machine.processes.iter_mut().for_each(Process::vanish);
+                machine.processes.iter_mut().for_each(Process::lose_power);
             }
             NodeStep::ShutDown => machine.enter(Worker::ShuttingDown, now),
             NodeStep::Stall => machine.enter(Worker::Stalling, now),
             NodeStep::Unhealthy => {
                 let healthy = machine.processes.iter_mut().filter(|process| is_healthy(process));
-                healthy.for_each(|process| process.life = Life::Unhealthy);
+                healthy.for_each(|process| process.phase = Phase::Unhealthy);
             }
             NodeStep::CrashLoop => {
-                if let Some(process) = machine.processes.iter_mut().find(|own| is_healthy(own)) {
+                if let Some(process) =
+                    machine.processes.iter_mut().find(|candidate| is_healthy(candidate))
+                {
                     process.is_damaged = true;
                     process.exit(now);
                 }
@@ -259,10 +265,10 @@ impl World {
         Ok(())
     }
 
-    fn admit(&mut self, index: usize, admission: Admission) -> Checked {
+    fn set_admission(&mut self, index: usize, admission: Admission) -> Checked {
         let node_id = self.machines[index].node;
-        let before = std::mem::replace(&mut self.machines[index].admission, admission);
-        if before.is_drain() || admission.is_drain() {
+        let previous = std::mem::replace(&mut self.machines[index].admission, admission);
+        if previous.is_drain() || admission.is_drain() {
             self.append(Command::SetDraining {
                 node_id,
                 draining: admission.is_drain(),
@@ -271,7 +277,7 @@ impl World {
                 reason: String::new(),
             })?;
         }
-        if [before, admission].contains(&Admission::Cordoned) {
+        if [previous, admission].contains(&Admission::Cordoned) {
             let cordoned = admission == Admission::Cordoned;
             self.append(Command::SetCordoned { node_id, cordoned })?;
         }
@@ -319,7 +325,7 @@ impl World {
             match self.leader.decide_request(self.now, name, verb.clone()) {
                 Ok(decision) => return decision.map_or(Ok(()), |decision| self.commit(&decision)),
                 Err(Undecided::Refused(refusal)) => {
-                    self.note(|_| format!("    refused: {refusal:?}"));
+                    self.log(|_| format!("    refused: {refusal:?}"));
                     let may_refuse = matches!(verb, ServiceVerb::RollBack { .. });
                     return require(may_refuse, "the leader refuses a valid request");
                 }
@@ -340,7 +346,7 @@ impl World {
 
     fn begin_copy(&mut self, target: Option<NodeId>) -> Checked {
         let Some(source) = self.copy_source() else { return Ok(()) };
-        let (token, due) = (self.leader.state.applied_index(), self.now + VolumeCopy::LENGTH_MS);
+        let (token, due) = (self.leader.state.applied_index(), self.now + VolumeCopy::DURATION_MS);
         let copy = VolumeCopy { token, source, target: target.unwrap_or(source), due };
         (self.copy, self.requests.is_copying) = (Some(copy), true);
         for process in self.machines.iter_mut().flat_map(|machine| &mut machine.processes) {
@@ -353,7 +359,7 @@ impl World {
 }
 
 fn is_healthy(process: &Process) -> bool {
-    process.serves() && process.life == Life::Healthy
+    process.serves() && process.phase == Phase::Healthy
 }
 
 fn enrol(journal: &mut Journal, key: u8) -> Option<Machine> {

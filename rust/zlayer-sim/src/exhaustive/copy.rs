@@ -27,7 +27,7 @@ pub(super) struct VolumeCopy {
 
 impl VolumeCopy {
     /// Time for the stop and the copy.
-    pub(super) const LENGTH_MS: Ms = 3 * WORK_MS;
+    pub(super) const DURATION_MS: Ms = 3 * WORK_MS;
 
     pub(super) fn command(self, change: VolumeChange) -> Command {
         Command::ChangeVolumes {

@@ -23,8 +23,8 @@ impl Findings {
 
     pub(super) fn record(&mut self, breach: Breach, shape: Shape, history: History) {
         let examples = self.breaches.entry(breach).or_default();
-        match examples.iter_mut().find(|(known, _)| *known == shape) {
-            Some((_, known)) if history.length() < known.length() => *known = history,
+        match examples.iter_mut().find(|(recorded, _)| *recorded == shape) {
+            Some((_, recorded)) if history.length() < recorded.length() => *recorded = history,
             Some(_) => {}
             None => examples.push((shape, history)),
         }

@@ -9,7 +9,7 @@ use std::mem::discriminant;
 
 use super::copy::SLOT;
 use super::machine::Machine;
-use super::process::Life;
+use super::process::Phase;
 use super::release::Release;
 use super::shape::{SERVICE, Setting};
 use super::world::World;
@@ -20,23 +20,31 @@ impl World {
         let shape = self.shape;
         let hasher = &mut DefaultHasher::new();
         // The slots of a `per_node` service are the ids of its nodes.
-        let number = |slot: u32| if shape.has(Setting::PerNode) { 0 } else { slot };
+        let slot_key = |slot: u32| if shape.has(Setting::PerNode) { 0 } else { slot };
         // Elsewhere, nothing waits for a successor to be prepared, and a failure does not change the order of stop and start.
         let may_stop_first = shape.stops_first() || shape.is_tight();
         let is_copy_target = self.copy.map(|copy| copy.target == machine.node);
         (machine.worker, machine.admission, machine.has_reported, is_copy_target).hash(hasher);
         (machine.has_failed && may_stop_first).hash(hasher);
         for process in &machine.processes {
-            ('p', number(process.slot), process.version, process.life, process.order).hash(hasher);
+            ('p', slot_key(process.slot), process.version, process.phase, process.order)
+                .hash(hasher);
             (process.may_stop, process.is_damaged).hash(hasher);
-            (process.life == Life::UpBriefly).then_some(process.watched_restarts).hash(hasher);
+            (process.phase == Phase::UpBriefly).then_some(process.watched_restarts).hash(hasher);
             let successor = process.successor.filter(|_| may_stop_first);
             successor.map(|successor| discriminant(&successor.state)).hash(hasher);
         }
         machine.rivals.values().for_each(|rival| ('r', rival).hash(hasher));
-        for (slot, seen) in &self.observations.slots {
-            if seen.home == machine.node {
-                ('h', number(*slot), seen.gap, seen.keeps_room, seen.has_lost_machine).hash(hasher);
+        for (slot, observed) in &self.observations.slots {
+            if observed.home == machine.node {
+                (
+                    'h',
+                    slot_key(*slot),
+                    observed.gap,
+                    observed.is_reserved,
+                    observed.has_lost_machine,
+                )
+                    .hash(hasher);
             }
         }
         machine.disk.keys().for_each(|slot| ('v', slot).hash(hasher));
@@ -53,7 +61,7 @@ impl World {
         (self.is_at_rest, self.is_leader_new).hash(hasher);
         (&self.observations.served_versions, self.observations.replicas_before_change).hash(hasher);
         for version in self.leader.service().iter().flat_map(|service| service.versions.values()) {
-            Release::of(&version.spec).hash(hasher);
+            Release::from_spec(&version.spec).hash(hasher);
         }
         let volumes = self.leader.state.volumes().of_slot(SERVICE, SLOT);
         volumes.map(|volumes| volumes.hold.is_some()).hash(hasher);

@@ -99,7 +99,7 @@ impl Leader {
         let service = self.service()?;
         let version = service.rollout.target();
         let spec = service.spec(version).map_err(|error| Breach(error.to_string()))?;
-        Ok(Declared { version, release: Release::of(spec), replicas: service.wanted })
+        Ok(Declared { version, release: Release::from_spec(spec), replicas: service.wanted })
     }
 
     /// Answer the rest of `service ls`, with the function that the API uses.

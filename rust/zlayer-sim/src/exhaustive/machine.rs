@@ -10,7 +10,7 @@ use zlayer_core::service::DiskVolume;
 use zlayer_core::state::State;
 use zlayer_scheduler::scheduling::{NodeReport, ReplicaStatus};
 
-use super::process::{Life, Order, Process, WORK_MS};
+use super::process::{Order, Phase, Process, WORK_MS};
 use super::release::LARGE_GIB;
 use super::shape::{SERVICE, VOLUME};
 use super::step::Rival;
@@ -133,8 +133,8 @@ impl Machine {
         self.is_out_of_order() || self.processes.iter().any(Process::has_fault)
     }
 
-    pub(super) fn has(&self, life: Life) -> bool {
-        self.processes.iter().any(|process| process.life == life)
+    pub(super) fn has_process_in(&self, phase: Phase) -> bool {
+        self.processes.iter().any(|process| process.phase == phase)
     }
 
     /// Return the processes that clients can count on reaching.
@@ -159,7 +159,7 @@ impl Machine {
 
     /// Put the worker into a state, which ends by itself if it is a passing one.
     pub(super) fn enter(&mut self, worker: Worker, now: Ms) {
-        let length_ms = match worker {
+        let duration_ms = match worker {
             Worker::Connecting | Worker::Exiting => WORK_MS,
             Worker::Restarting => RESTART_MS,
             Worker::Stalling => STALL_MS,
@@ -167,11 +167,13 @@ impl Machine {
             Worker::Silent => LEASE_MS,
             Worker::Up | Worker::Stalled | Worker::Left | Worker::Lost => 0,
         };
-        (self.worker, self.worker_due) = (worker, now + length_ms);
+        (self.worker, self.worker_due) = (worker, now + duration_ms);
         match worker {
             Worker::Up => self.has_reported = false,
-            Worker::Exiting => self.processes.iter_mut().for_each(|own| own.life = Life::Ended),
-            Worker::Left => self.processes.iter_mut().for_each(Process::vanish),
+            Worker::Exiting => {
+                self.processes.iter_mut().for_each(|process| process.phase = Phase::Ended)
+            }
+            Worker::Left => self.processes.iter_mut().for_each(Process::lose_power),
             _ => {}
         }
     }
@@ -184,7 +186,7 @@ impl Machine {
     /// End its faults. A shutdown is cut short by a reboot.
     pub(super) fn heal(&mut self, now: Ms) {
         if self.is_shutting_down() {
-            self.processes.iter_mut().for_each(Process::vanish);
+            self.processes.iter_mut().for_each(Process::lose_power);
         }
         self.processes.iter_mut().for_each(|process| process.heal(now));
         if self.is_out_of_order() {
@@ -219,8 +221,8 @@ impl Machine {
             let is_killed = self.killed_at(&self.processes[index]).is_some_and(|at| now >= at);
             let process = &mut self.processes[index];
             if is_killed && process.is_alive() {
-                process.life = Life::Ended;
-            } else if process.life == Life::Stopping {
+                process.phase = Phase::Ended;
+            } else if process.phase == Phase::Stopping {
                 process.advance(now);
             }
         }
@@ -259,7 +261,7 @@ impl Machine {
     pub(super) fn work(&mut self, now: Ms, state: &State, data_format: u64) -> Option<NodeReport> {
         let report = match self.worker {
             Worker::Up | Worker::ShuttingDown | Worker::Exiting => {
-                self.carry_out_assignments(now, state, data_format);
+                self.apply_assignments(now, state, data_format);
                 self.report(state)
             }
             Worker::Stalling => self.last_report.clone(),
@@ -275,23 +277,24 @@ impl Machine {
         Some(report)
     }
 
-    fn carry_out_assignments(&mut self, now: Ms, state: &State, data_format: u64) {
+    fn apply_assignments(&mut self, now: Ms, state: &State, data_format: u64) {
         for process in self.processes.iter_mut().filter(|process| process.order != Order::Run) {
             process.stop(now);
         }
         self.processes.retain(|process| process.order == Order::Run || process.is_alive());
         for index in 0..self.processes.len() {
-            let Process { fence, slot, order, life, .. } = self.processes[index];
+            let Process { fence, slot, order, phase, .. } = self.processes[index];
             if order != Order::Run {
                 continue;
             }
-            let may_start = life == Life::Waiting && self.may_start(state, slot);
+            let may_start = phase == Phase::Waiting && self.may_start(state, slot);
             let process = &mut self.processes[index];
             if may_start {
                 process.start(now, data_format);
             }
             process.advance(now);
-            let assignment = state.assignments(self.node).and_then(|all| all.get(fence));
+            let assignment =
+                state.assignments(self.node).and_then(|assignments| assignments.get(fence));
             process.prepare(now, assignment.and_then(|assignment| assignment.successor));
         }
     }
@@ -318,7 +321,7 @@ impl Machine {
         let rivals = self.rivals.keys().filter(|_| self.worker != Worker::Exiting);
         let rivals = rivals.map(|fence| ReplicaStatus::healthy(*fence));
         NodeReport {
-            revision: state.assignments(self.node).map_or(0, |all| all.revision()),
+            revision: state.assignments(self.node).map_or(0, |assignments| assignments.revision()),
             replicas: self.processes.iter().map(Process::status).chain(rivals).collect(),
             volumes: volumes.collect(),
             draining: self.is_shutting_down(),

@@ -22,7 +22,7 @@ const EVIDENT_RESTARTS: u8 = 2;
 
 /// Where a process is in its life.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Life {
+pub(super) enum Phase {
     /// It waits for its worker, for its volume, or for the end of an earlier replica.
     Waiting,
     Starting,
@@ -54,7 +54,7 @@ pub(crate) struct Process {
     pub(super) slot: u32,
     pub(super) version: u64,
     pub(super) release: Release,
-    pub(super) life: Life,
+    pub(super) phase: Phase,
     pub(super) order: Order,
     /// The promises allow its stop.
     pub(super) may_stop: bool,
@@ -76,13 +76,13 @@ pub(crate) struct Process {
 
 impl Process {
     pub(super) fn new(assignment: &Assignment, spec: &Spec) -> Self {
-        let release = Release::of(spec);
+        let release = Release::from_spec(spec);
         Self {
             fence: assignment.fence,
             slot: assignment.slot,
             version: assignment.version,
             release,
-            life: Life::Waiting,
+            phase: Phase::Waiting,
             order: Order::Run,
             may_stop: false,
             is_damaged: false,
@@ -97,23 +97,23 @@ impl Process {
     }
 
     pub(super) fn is_alive(&self) -> bool {
-        !matches!(self.life, Life::Waiting | Life::Ended)
+        !matches!(self.phase, Phase::Waiting | Phase::Ended)
     }
 
     pub(super) fn has_fault(&self) -> bool {
-        self.order == Order::Run && (self.is_damaged || self.life == Life::Unhealthy)
+        self.order == Order::Run && (self.is_damaged || self.phase == Phase::Unhealthy)
     }
 
     /// Whether it answers requests reliably, and is not about to be stopped.
     pub(super) fn serves(&self) -> bool {
-        self.order == Order::Run && matches!(self.life, Life::Healthy | Life::Recovering)
+        self.order == Order::Run && matches!(self.phase, Phase::Healthy | Phase::Recovering)
     }
 
     /// Whether it serves, or nobody can know yet that it is about to exit.
     pub(super) fn seems_to_serve(&self) -> bool {
         self.serves()
             || self.order == Order::Run
-                && self.life == Life::UpBriefly
+                && self.phase == Phase::UpBriefly
                 && self.watched_restarts < EVIDENT_RESTARTS
     }
 
@@ -126,10 +126,10 @@ impl Process {
     pub(super) fn start(&mut self, now: Ms, data_format: u64) {
         let is_obsolete = self.release.build < data_format;
         self.program = if is_obsolete { Program::Flaky } else { self.release.program };
-        (self.life, self.due) = match self.program {
-            Program::Crashing => (Life::Exited, now + WORK_MS),
-            Program::Slow => (Life::Starting, now + SLOW_START_MS),
-            Program::Good | Program::Flaky | Program::Migrating => (Life::Starting, now + WORK_MS),
+        (self.phase, self.due) = match self.program {
+            Program::Crashing => (Phase::Exited, now + WORK_MS),
+            Program::Slow => (Phase::Starting, now + SLOW_START_MS),
+            Program::Good | Program::Flaky | Program::Migrating => (Phase::Starting, now + WORK_MS),
         };
     }
 
@@ -139,55 +139,55 @@ impl Process {
             return;
         }
         let is_flaky = self.is_damaged || self.program == Program::Flaky;
-        match self.life {
-            Life::Starting if is_flaky => self.enter(Life::UpBriefly, now + BRIEF_RUN_MS),
-            Life::Starting | Life::Recovering => {
-                (self.life, self.watched_restarts) = (Life::Healthy, 0);
+        match self.phase {
+            Phase::Starting if is_flaky => self.enter(Phase::UpBriefly, now + BRIEF_RUN_MS),
+            Phase::Starting | Phase::Recovering => {
+                (self.phase, self.watched_restarts) = (Phase::Healthy, 0);
             }
-            Life::UpBriefly => self.exit(now),
-            Life::Exited => {
+            Phase::UpBriefly => self.exit(now),
+            Phase::Exited => {
                 self.restarts += 1;
                 self.watched_restarts = EVIDENT_RESTARTS.min(self.watched_restarts + 1);
                 match self.program {
                     Program::Crashing => self.exit(now),
-                    _ if is_flaky => self.enter(Life::UpBriefly, now + BRIEF_RUN_MS),
-                    _ => self.enter(Life::Recovering, now + RECOVERY_MS),
+                    _ if is_flaky => self.enter(Phase::UpBriefly, now + BRIEF_RUN_MS),
+                    _ => self.enter(Phase::Recovering, now + RECOVERY_MS),
                 }
             }
-            Life::Stopping => self.life = Life::Ended,
-            Life::Waiting | Life::Healthy | Life::Unhealthy | Life::Ended => {}
+            Phase::Stopping => self.phase = Phase::Ended,
+            Phase::Waiting | Phase::Healthy | Phase::Unhealthy | Phase::Ended => {}
         }
     }
 
-    fn enter(&mut self, life: Life, until: Ms) {
-        (self.life, self.due) = (life, until);
+    fn enter(&mut self, phase: Phase, until: Ms) {
+        (self.phase, self.due) = (phase, until);
     }
 
     /// Exit, and wait for a restart. The delay doubles each time.
     pub(super) fn exit(&mut self, now: Ms) {
-        self.enter(Life::Exited, now + (WORK_MS << self.restarts.min(5)));
+        self.enter(Phase::Exited, now + (WORK_MS << self.restarts.min(5)));
     }
 
     pub(super) fn stop(&mut self, now: Ms) {
         self.successor = None;
-        match self.life {
-            Life::Stopping | Life::Ended => {}
-            Life::Waiting => self.life = Life::Ended,
-            _ => self.enter(Life::Stopping, now + WORK_MS),
+        match self.phase {
+            Phase::Stopping | Phase::Ended => {}
+            Phase::Waiting => self.phase = Phase::Ended,
+            _ => self.enter(Phase::Stopping, now + WORK_MS),
         }
     }
 
     /// Vanish with the machine. After the boot, the worker starts it again if it is still assigned.
-    pub(super) fn vanish(&mut self) {
-        self.life = if self.order == Order::Run { Life::Waiting } else { Life::Ended };
+    pub(super) fn lose_power(&mut self) {
+        self.phase = if self.order == Order::Run { Phase::Waiting } else { Phase::Ended };
         (self.is_damaged, self.successor, self.restarts) = (false, None, 0);
     }
 
     /// End its faults.
     pub(super) fn heal(&mut self, now: Ms) {
-        match (std::mem::take(&mut self.is_damaged), self.life) {
-            (_, Life::Unhealthy) => self.life = Life::Healthy,
-            (true, Life::UpBriefly) => self.enter(Life::Recovering, now + RECOVERY_MS),
+        match (std::mem::take(&mut self.is_damaged), self.phase) {
+            (_, Phase::Unhealthy) => self.phase = Phase::Healthy,
+            (true, Phase::UpBriefly) => self.enter(Phase::Recovering, now + RECOVERY_MS),
             _ => {}
         }
     }
@@ -204,13 +204,17 @@ impl Process {
 
     /// Return what its worker reports of it.
     pub(super) fn status(&self) -> ReplicaStatus {
-        let (state, detail, cause) = match self.life {
-            Life::Waiting | Life::Starting => (ReplicaState::Starting, "", None),
-            Life::Healthy | Life::UpBriefly | Life::Recovering => (ReplicaState::Healthy, "", None),
-            Life::Unhealthy => (ReplicaState::Unhealthy, "", None),
-            Life::Exited => (ReplicaState::Unhealthy, "exit code 1", Some(ReplicaCause::Version)),
-            Life::Stopping => (ReplicaState::Stopping, "", None),
-            Life::Ended => (ReplicaState::Ended, "stopped by its worker", Some(ReplicaCause::Node)),
+        let (state, detail, cause) = match self.phase {
+            Phase::Waiting | Phase::Starting => (ReplicaState::Starting, "", None),
+            Phase::Healthy | Phase::UpBriefly | Phase::Recovering => {
+                (ReplicaState::Healthy, "", None)
+            }
+            Phase::Unhealthy => (ReplicaState::Unhealthy, "", None),
+            Phase::Exited => (ReplicaState::Unhealthy, "exit code 1", Some(ReplicaCause::Version)),
+            Phase::Stopping => (ReplicaState::Stopping, "", None),
+            Phase::Ended => {
+                (ReplicaState::Ended, "stopped by its worker", Some(ReplicaCause::Node))
+            }
         };
         let Self { fence, restarts, successor, .. } = *self;
         ReplicaStatus { fence, state, restarts, detail: detail.to_owned(), cause, successor }

@@ -44,9 +44,9 @@ pub(super) struct Release {
 
 impl Release {
     /// Read the release that [`Release::to_spec`] has declared.
-    pub(super) fn of(spec: &Spec) -> Self {
-        let is_run = |name: &str| matches!(&spec.run, Run::Exec(words) if words[0] == name);
-        let program = PROGRAMS.into_iter().find(|(_, name)| is_run(name));
+    pub(super) fn from_spec(spec: &Spec) -> Self {
+        let runs_program = |name: &str| matches!(&spec.run, Run::Exec(argv) if argv[0] == name);
+        let program = PROGRAMS.into_iter().find(|(_, name)| runs_program(name));
         Self {
             program: program.map_or(Program::Good, |(program, _)| program),
             build: spec.artifact.as_ref().map_or(0, |artifact| artifact.size),

@@ -15,7 +15,7 @@ const REPAIRS_MAX: usize = 10;
 pub fn replay(shape: Shape, history: &History) -> Result<String, String> {
     let mut world = World::new(shape).map_err(|breach| breach.0)?;
     world.trace = Some(String::new());
-    world.note(World::describe);
+    world.log(World::describe);
     let result = world.run(history);
     let trace = world.trace.unwrap_or_default();
     match result {
@@ -29,14 +29,14 @@ impl World {
     pub(super) fn run(&mut self, history: &History) -> Checked {
         for step in &history.0 {
             require(self.allows(*step), format_args!("the step {step} is not possible here"))?;
-            self.take_and_check(*step)?;
+            self.step_and_check(*step)?;
         }
         self.recover()
     }
 
     /// Take a step. If the cluster comes to rest, check the promises about that too.
-    pub(super) fn take_and_check(&mut self, step: Step) -> Checked {
-        self.take(step)?;
+    pub(super) fn step_and_check(&mut self, step: Step) -> Checked {
+        self.take_step(step)?;
         if self.is_at_rest { self.check_rest() } else { Ok(()) }
     }
 
@@ -44,10 +44,10 @@ impl World {
     pub(super) fn recover(&mut self) -> Checked {
         for _ in 0..REPAIRS_MAX {
             while !self.is_at_rest {
-                self.take_and_check(Step::Wait)?;
+                self.step_and_check(Step::Wait)?;
             }
-            let Some(repair) = self.repair() else { return Ok(()) };
-            self.take(repair)?;
+            let Some(repair) = self.next_repair() else { return Ok(()) };
+            self.take_step(repair)?;
         }
         Err(Breach("the cluster needs repairs without end".to_owned()))
     }

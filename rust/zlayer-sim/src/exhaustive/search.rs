@@ -55,7 +55,7 @@ impl Path {
     ) -> Checked<bool> {
         loop {
             self.history.0.push(step);
-            self.world.take(step)?;
+            self.world.take_step(step)?;
             // The promises at rest are checked even in a known state, since the planner's memory may differ.
             if self.world.is_at_rest {
                 self.world.check_rest()?;
@@ -74,7 +74,7 @@ impl Path {
     /// Take the last step of a history, and then the operator's repairs.
     fn finish(&mut self, mut step: Step, seen: &mut HashSet<u64>) -> Checked {
         while self.follow(step, seen, |_| ())?
-            && let Some(repair) = self.world.repair()
+            && let Some(repair) = self.world.next_repair()
         {
             step = repair;
         }

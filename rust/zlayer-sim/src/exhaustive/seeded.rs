@@ -47,7 +47,7 @@ fn run_random(mut world: World, rng: &mut SimRng, history: &mut History) -> Chec
         let waits = std::iter::repeat_n(Step::Wait, rng.skewed(1, WAITS_MAX + 1) as usize - 1);
         for step in [step].into_iter().chain(waits) {
             history.0.push(step);
-            world.take_and_check(step)?;
+            world.step_and_check(step)?;
             if world.is_at_rest {
                 break;
             }

@@ -124,7 +124,7 @@ impl Shape {
     }
 
     /// Whether a slot can't go to another node by itself.
-    pub(super) fn is_bound(self) -> bool {
+    pub(super) fn is_node_bound(self) -> bool {
         self.has(Setting::Volume) || self.has(Setting::Pinned) || self.has(Setting::PerNode)
     }
 

@@ -10,7 +10,7 @@ use super::breach::{Breach, Checked};
 use super::copy::VolumeCopy;
 use super::leader::Leader;
 use super::machine::{Machine, Worker};
-use super::process::{Life, Order};
+use super::process::{Order, Phase};
 use super::promises::{self, Observations, Requests, Scene};
 use super::release::Program;
 use super::shape::{HEALTHY_FOR_MS, START_WITHIN_MS, Shape};
@@ -72,13 +72,13 @@ impl World {
         }
         while self.now < start + QUIET_MS {
             // The planner gets a turn soon after a change, and then ever more rarely.
-            let turn = if self.leader.has_timer() {
+            let planner_due = if self.leader.has_timer() {
                 self.now + (self.now - start).clamp(HEALTHY_FOR_MS, JUMP_MS)
             } else {
                 start + QUIET_MS
             };
             let changes = self.machines.iter().filter_map(|machine| machine.next_change(self.now));
-            self.now = changes.chain(self.copy.map(|copy| copy.due)).fold(turn, Ms::min);
+            self.now = changes.chain(self.copy.map(|copy| copy.due)).fold(planner_due, Ms::min);
             self.react()?;
             let state = self.fingerprint();
             if !self.recent_states.contains(&state) {
@@ -118,7 +118,7 @@ impl World {
         if let Some(copy) = self.copy.take_if(|copy| now >= copy.due) {
             self.requests.is_copying = false;
             for change in copy.finish(&self.leader.state, &mut self.machines) {
-                self.note(|_| format!("    volume: {change:?}"));
+                self.log(|_| format!("    volume: {change:?}"));
                 self.append(copy.command(change))?;
             }
         }
@@ -146,17 +146,17 @@ impl World {
     /// Append a command to the log, and check what that changes for the machines.
     pub(super) fn append(&mut self, command: Command) -> Checked {
         self.leader.append(self.now, command)?;
-        self.follow_log()
+        self.sync_with_log()
     }
 
     /// The same for a decision of the planner.
     pub(super) fn commit(&mut self, decision: &Decision) -> Checked {
-        self.note(|_| describe_entry(decision));
+        self.log(|_| describe_entry(decision));
         self.leader.commit(self.now, decision)?;
-        self.follow_log()
+        self.sync_with_log()
     }
 
-    fn follow_log(&mut self) -> Checked {
+    fn sync_with_log(&mut self) -> Checked {
         let declared = self.leader.declared()?;
         if declared.version != self.declared.version {
             self.observations.replicas_before_change = self.scene().replicas();
@@ -172,7 +172,7 @@ impl World {
         for (index, position) in withdrawn {
             let machine = &self.machines[index];
             let process = &machine.processes[position];
-            if process.life == Life::Healthy && !process.may_stop {
+            if process.phase == Phase::Healthy && !process.may_stop {
                 // The stop of a replica on a lost machine is judged when that machine returns.
                 if machine.worker == Worker::Lost {
                     continue;
@@ -190,7 +190,7 @@ impl World {
     /// Take note of what runs now.
     fn observe(&mut self) -> Checked {
         for process in self.machines.iter().flat_map(|machine| &machine.processes) {
-            if process.life == Life::Healthy && process.release.program == Program::Migrating {
+            if process.phase == Phase::Healthy && process.release.program == Program::Migrating {
                 self.data_format = self.data_format.max(process.release.build);
             }
         }
@@ -211,7 +211,7 @@ impl World {
     }
 
     /// Add a line to the trace, if there is one.
-    pub(super) fn note(&mut self, line: impl FnOnce(&Self) -> String) {
+    pub(super) fn log(&mut self, line: impl FnOnce(&Self) -> String) {
         if let Some(mut trace) = self.trace.take() {
             let _ = writeln!(trace, "{:8.1} s  {}", self.now as f64 / 1e3, line(self));
             self.trace = Some(trace);
@@ -222,10 +222,10 @@ impl World {
     pub(super) fn describe(&self) -> String {
         let mut line = " ".to_owned();
         for Machine { node, worker, admission, processes, rivals, .. } in &self.machines {
-            let _ = write!(line, " {}[{worker:?} {admission:?}", name_of(*node));
+            let _ = write!(line, " {}[{worker:?} {admission:?}", node_name(*node));
             for process in processes {
                 let (fence, slot, version) = (process.fence, process.slot, process.version);
-                let _ = write!(line, ", #{fence} slot {slot} v{version} {:?}", process.life);
+                let _ = write!(line, ", #{fence} slot {slot} v{version} {:?}", process.phase);
             }
             for (fence, rival) in rivals {
                 let _ = write!(line, ", #{fence} {}", rival.name());
@@ -238,7 +238,7 @@ impl World {
     }
 }
 
-fn name_of(node: NodeId) -> char {
+fn node_name(node: NodeId) -> char {
     machine_name((node - FIRST_WORKER_ID) as u8)
 }
 
@@ -253,7 +253,7 @@ fn describe_entry(Decision { change, service, .. }: &Decision) -> String {
         }
     }
     for start in &change.start {
-        let machine = name_of(start.grant.node);
+        let machine = node_name(start.grant.node);
         let _ = write!(line, "; start slot {} v{} on {machine}", start.slot, start.version);
     }
     line

@@ -6,9 +6,12 @@ use zlayer_sim::{Findings, Shape, replay};
 
 fn search(shapes: impl Iterator<Item = Shape>, depth: u32) {
     let mut findings = Findings::default();
-    let fewest = shapes.map(|shape| findings.search(shape, depth)).min();
+    let fewest_states = shapes.map(|shape| findings.search(shape, depth)).min();
     assert!(findings.is_clean(), "{findings}");
-    assert!(fewest > Some(8_usize.pow(depth)), "a search ended after {fewest:?} states");
+    assert!(
+        fewest_states > Some(8_usize.pow(depth)),
+        "a search ended after {fewest_states:?} states"
+    );
 }
 
 fn sample(seeds: RangeInclusive<u64>) {
@@ -17,13 +20,14 @@ fn sample(seeds: RangeInclusive<u64>) {
     assert!(findings.is_clean(), "{findings}");
 }
 
-fn named(names: &[&str]) -> impl Iterator<Item = Shape> {
+fn shapes_named(names: &[&str]) -> impl Iterator<Item = Shape> {
     Shape::all().filter(|shape| names.contains(&shape.to_string().as_str()))
 }
 
 /// Run one history, and return its trace.
 fn run(shape: &str, history: &str) -> Result<String, String> {
-    let shape = named(&[shape]).next().ok_or_else(|| format!("there is no shape {shape}"))?;
+    let shape =
+        shapes_named(&[shape]).next().ok_or_else(|| format!("there is no shape {shape}"))?;
     replay(shape, &history.parse()?)
 }
 
@@ -33,13 +37,13 @@ fn assert_holds(shape: &str, history: &str) -> String {
 }
 
 /// Return the shapes with these numbers of replicas and nodes.
-fn sized(sizes: &[&str]) -> impl Iterator<Item = Shape> {
+fn shapes_of_sizes(sizes: &[&str]) -> impl Iterator<Item = Shape> {
     Shape::all().filter(|shape| sizes.iter().any(|size| shape.to_string().ends_with(size)))
 }
 
 #[test]
 fn no_two_steps_break_a_promise() {
-    search(sized(&["1on1", "1on2", "2on2"]), 2);
+    search(shapes_of_sizes(&["1on1", "1on2", "2on2"]), 2);
 }
 
 #[test]
@@ -50,7 +54,7 @@ fn no_random_history_breaks_a_promise() {
 #[test]
 fn no_two_steps_break_a_promise_in_a_wider_search() {
     search(
-        sized(&["2on1", "1on3"]).chain(named(&[
+        shapes_of_sizes(&["2on1", "1on3"]).chain(shapes_named(&[
             "max-per-node/2on3",
             "stop-first/2on3",
             "parallel/3on2",
@@ -61,7 +65,7 @@ fn no_two_steps_break_a_promise_in_a_wider_search() {
 
 #[test]
 fn no_three_steps_break_a_promise_in_a_wider_search() {
-    search(named(&["start-first/1on1", "port/1on1", "singleton-volume/1on1"]), 3);
+    search(shapes_named(&["start-first/1on1", "port/1on1", "singleton-volume/1on1"]), 3);
 }
 
 #[test]
@@ -70,13 +74,13 @@ fn no_random_history_breaks_a_promise_in_a_wider_search() {
 }
 
 #[test]
-fn a_rollback_finds_its_room_although_a_rival_waits_for_it() {
+fn a_rollback_gets_its_memory_back_although_a_rival_waits_for_it() {
     assert_holds("crowded-volume/1on1", "job,small-crashing");
     assert_holds("crowded-volume/1on1", "second-service,small-crashing");
 }
 
 #[test]
-fn a_crashing_replica_does_not_count_as_the_other_one() {
+fn scaling_down_waits_while_the_remaining_replica_crashes() {
     for history in ["crash-loop:a,wait,wait,scale:1", "crash-loop:a,scale:1"] {
         let trace = assert_holds("volume/2on1", history);
         let (during_fault, _) = trace.split_once(" heal\n").unwrap_or((&trace, ""));
@@ -85,7 +89,7 @@ fn a_crashing_replica_does_not_count_as_the_other_one() {
 }
 
 #[test]
-fn a_rollback_does_not_trust_a_version_that_no_longer_runs() {
+fn a_rollback_to_a_version_broken_by_a_migration_causes_no_outage() {
     assert_holds("start-first/1on1", "migrating,wait,wait,rollback");
     assert_holds("start-first/3on1", &format!("migrating,{}rollback", "wait,".repeat(12)));
 }
@@ -106,7 +110,7 @@ fn a_replica_on_a_stalled_node_is_not_stopped() {
 }
 
 #[test]
-fn a_stalled_node_is_no_place_for_the_successor_of_a_serving_replica() {
+fn the_successor_of_a_serving_replica_is_not_placed_on_a_stalled_node() {
     assert_holds("singleton/1on2", "stall:b,wait,keep-serving:a");
     let trace = assert_holds("singleton/1on2", "stall:b,wait,cordon:a,secret");
     assert!(trace.contains("start slot 0 v2 on a"), "{trace}");
@@ -118,7 +122,7 @@ fn a_new_version_does_not_pass_its_trial_while_its_worker_restarts() {
 }
 
 #[test]
-fn a_rival_does_not_take_the_room_of_a_replica_whose_node_reboots() {
+fn a_rival_does_not_take_the_memory_of_a_replica_whose_node_reboots() {
     assert_holds("crowded/1on1", "second-service,shut-down:a");
 }
 
@@ -161,7 +165,7 @@ fn a_slot_of_a_held_update_starts_again_on_its_cordoned_node() {
 }
 
 #[test]
-fn a_slot_with_a_volume_keeps_its_room_on_a_lost_node() {
+fn a_slot_with_a_volume_keeps_its_reservation_on_a_lost_node() {
     assert_holds("crowded-volume/1on3", "second-service,slow,wait,wait,wait,off:a");
 }
 
@@ -171,7 +175,7 @@ fn a_further_update_keeps_the_steadier_replica_of_a_slot() {
 }
 
 #[test]
-fn after_an_election_freed_room_goes_to_the_slot_that_freed_it() {
+fn after_an_election_freed_capacity_goes_to_the_slot_that_freed_it() {
     assert_holds("max-per-node/3on3", "secret,wait,wait,wait,off:b,wait,wait,new-leader");
 }
 

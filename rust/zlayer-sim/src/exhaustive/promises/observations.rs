@@ -23,7 +23,7 @@ pub(crate) enum Gap {
 
 /// A slot that has served.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct SeenSlot {
+pub(crate) struct ObservedSlot {
     /// The machine on which it serves, or to which it was last assigned.
     pub(crate) home: NodeId,
     /// The machine on which it served last.
@@ -31,14 +31,14 @@ pub(crate) struct SeenSlot {
     /// Why it is down. The gap stays open until the slot serves again or is no longer wanted, whatever else happens.
     pub(crate) gap: Option<Gap>,
     /// Room must be kept for it. That ends when a drain, a fault or the move of its volume sends it away.
-    pub(crate) keeps_room: bool,
+    pub(crate) is_reserved: bool,
     /// Its machine has been out of order during the gap.
     pub(crate) has_lost_machine: bool,
 }
 
-impl SeenSlot {
+impl ObservedSlot {
     fn new(home: NodeId, gap: Option<Gap>) -> Self {
-        Self { home, origin: home, gap, keeps_room: true, has_lost_machine: false }
+        Self { home, origin: home, gap, is_reserved: true, has_lost_machine: false }
     }
 
     /// Whether its home takes it back. A cordon keeps only new slots away. A drain that waits for serving replicas takes back a slot
@@ -53,7 +53,7 @@ impl SeenSlot {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Observations {
     /// The wanted slots that have served.
-    pub(crate) slots: BTreeMap<u32, SeenSlot>,
+    pub(crate) slots: BTreeMap<u32, ObservedSlot>,
     /// The versions that have served.
     pub(crate) served_versions: BTreeSet<u64>,
     /// Number of replicas when the declared version changed; once no other version serves, the present number.
@@ -63,28 +63,31 @@ pub(crate) struct Observations {
 impl Observations {
     /// Note that a slot is taken down on purpose.
     pub(crate) fn open_gap(&mut self, slot: u32, home: NodeId, gap: Gap) {
-        self.slots.entry(slot).and_modify(|seen| *seen = SeenSlot::new(home, Some(gap)));
+        self.slots
+            .entry(slot)
+            .and_modify(|observed| *observed = ObservedSlot::new(home, Some(gap)));
     }
 
     /// Take note of what runs now.
     pub(crate) fn update(&mut self, scene: Scene<'_>) {
-        for (slot, seen) in &mut self.slots {
-            seen.gap = seen.gap.or(Some(Gap::Fault));
+        for (slot, observed) in &mut self.slots {
+            observed.gap = observed.gap.or(Some(Gap::Fault));
             let assigned = scene
                 .replicas_on_machines()
                 .filter(|(_, process)| process.slot == *slot && process.order == Order::Run);
             let newest = assigned.max_by_key(|(_, process)| process.fence);
             let with_volume = scene.machines.iter().find(|machine| machine.disk.contains_key(slot));
             let home = with_volume.or(newest.map(|(machine, _)| machine));
-            seen.home = home.map_or(seen.home, |machine| machine.node);
+            observed.home = home.map_or(observed.home, |machine| machine.node);
             if let (Some(home), Some(origin)) =
-                (scene.machine(seen.home), scene.machine(seen.origin))
+                (scene.machine(observed.home), scene.machine(observed.origin))
             {
-                seen.has_lost_machine |= home.is_out_of_order() || origin.is_out_of_order();
-                let cannot_return =
-                    seen.has_lost_machine || origin.admission.is_drain() || with_volume.is_some();
-                seen.keeps_room &= seen.is_admitted(scene, home);
-                seen.keeps_room &= seen.home == seen.origin || !cannot_return;
+                observed.has_lost_machine |= home.is_out_of_order() || origin.is_out_of_order();
+                let cannot_return = observed.has_lost_machine
+                    || origin.admission.is_drain()
+                    || with_volume.is_some();
+                observed.is_reserved &= observed.is_admitted(scene, home);
+                observed.is_reserved &= observed.home == observed.origin || !cannot_return;
             }
         }
         for machine in scene.machines {
@@ -92,7 +95,7 @@ impl Observations {
                 self.served_versions.insert(process.version);
                 // A replica that is about to stop for a copy closes no gap.
                 if !(process.may_stop && scene.requests.is_copying) {
-                    self.slots.insert(process.slot, SeenSlot::new(machine.node, None));
+                    self.slots.insert(process.slot, ObservedSlot::new(machine.node, None));
                 }
             }
         }

@@ -1,6 +1,6 @@
 //! The promises about a cluster that has come to rest: no slot is left down, and no change is left unfinished.
 
-use super::observations::{Gap, Observations, SeenSlot};
+use super::observations::{Gap, Observations, ObservedSlot};
 use super::rivals::check_rival_has_free_memory;
 use super::scene::Scene;
 use crate::exhaustive::breach::{Breach, Checked, require};
@@ -15,8 +15,8 @@ pub(crate) fn check_rest(scene: Scene<'_>, observations: &Observations, status: 
         return Ok(());
     }
     let mut slots = observations.slots.iter();
-    if let Some(gap) =
-        slots.find_map(|(slot, seen)| seen.gap.filter(|_| could_serve(scene, *slot, *seen)))
+    if let Some(gap) = slots
+        .find_map(|(slot, observed)| observed.gap.filter(|_| could_serve(scene, *slot, *observed)))
     {
         let reason = match gap {
             Gap::Update => "an update",
@@ -32,7 +32,7 @@ pub(crate) fn check_rest(scene: Scene<'_>, observations: &Observations, status: 
         return Ok(());
     }
     for machine in scene.machines.iter().filter(|machine| machine.admission.is_drain()) {
-        let may_stay = !scene.has_other_place(machine) && !scene.shape.has(Setting::PerNode);
+        let may_stay = !scene.has_room_elsewhere(machine) && !scene.shape.has(Setting::PerNode);
         require(may_stay || machine.processes.is_empty(), "a drain never ends, though it could")?;
     }
     if scene.machines.iter().any(|machine| machine.admission != Admission::Open) {
@@ -45,10 +45,10 @@ pub(crate) fn check_rest(scene: Scene<'_>, observations: &Observations, status: 
 }
 
 /// Whether a slot that is down could serve, given the faults, cordons and drains of this moment.
-pub(super) fn could_serve(scene: Scene<'_>, slot: u32, seen: SeenSlot) -> bool {
+pub(super) fn could_serve(scene: Scene<'_>, slot: u32, observed: ObservedSlot) -> bool {
     let shape = scene.shape;
     let waits_for_lost_machine =
-        shape.is_bound() || shape.has(Setting::Singleton) && !shape.has(Setting::Fenced);
+        shape.is_node_bound() || shape.has(Setting::Singleton) && !shape.has(Setting::Fenced);
     let mut replicas = scene.replicas_on_machines().filter(|(_, process)| process.slot == slot);
     let is_kept_down = replicas.any(|(machine, process)| {
         process.has_fault()
@@ -56,25 +56,25 @@ pub(super) fn could_serve(scene: Scene<'_>, slot: u32, seen: SeenSlot) -> bool {
             || machine.is_out_of_order()
                 && (machine.worker != Worker::Lost || waits_for_lost_machine)
     });
-    let Some(home) = scene.machine(seen.home).filter(|_| !is_kept_down) else { return false };
+    let Some(home) = scene.machine(observed.home).filter(|_| !is_kept_down) else { return false };
     // Until its turn in an update, an empty slot gets the former version, which may be larger.
     let sizes = scene.replicas_on_machines().map(|(_, process)| process.release.memory_gib);
     let mut with_largest = scene;
     with_largest.declared.release.memory_gib =
         sizes.fold(scene.declared.release.memory_gib, u64::max);
-    can_return(scene, slot, seen, home) || with_largest.has_other_place(home)
+    can_return(scene, slot, observed, home) || with_largest.has_room_elsewhere(home)
 }
 
 /// Whether a slot can start again on its own machine. While it keeps its room there, rivals are no excuse.
-fn can_return(scene: Scene<'_>, slot: u32, seen: SeenSlot, home: &Machine) -> bool {
+fn can_return(scene: Scene<'_>, slot: u32, observed: ObservedSlot, home: &Machine) -> bool {
     let others = || home.assigned().filter(|process| process.slot != slot);
-    let rivals_gib = if seen.keeps_room { 0 } else { home.used_gib() - home.service_gib() };
+    let rivals_gib = if observed.is_reserved { 0 } else { home.used_gib() - home.service_gib() };
     let others_gib: u64 = others().map(|process| process.release.memory_gib).sum();
     let is_full = rivals_gib + others_gib + scene.declared.release.memory_gib > MACHINE_GIB
         || scene.shape.is_one_per_machine() && others().next().is_some();
     // After a fault, it makes no difference to a client which slot of the service gets the room.
-    let is_promised_room = seen.keeps_room && seen.gap == Some(Gap::Update);
-    !home.is_out_of_order() && seen.is_admitted(scene, home) && (is_promised_room || !is_full)
+    let is_promised_room = observed.is_reserved && observed.gap == Some(Gap::Update);
+    !home.is_out_of_order() && observed.is_admitted(scene, home) && (is_promised_room || !is_full)
 }
 
 /// Whether a change could go on only by stopping the last serving replica, of a service that the operator has declared with more.

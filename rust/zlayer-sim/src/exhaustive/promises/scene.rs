@@ -101,8 +101,8 @@ impl<'a> Scene<'a> {
     }
 
     /// Whether a slot of this machine could start on another one now, as far as anybody can know.
-    pub(super) fn has_other_place(self, home: &Machine) -> bool {
-        !self.shape.is_bound()
+    pub(super) fn has_room_elsewhere(self, home: &Machine) -> bool {
+        !self.shape.is_node_bound()
             && self.machines.iter().any(|other| {
                 other.node != home.node
                     && other.admission == Admission::Open

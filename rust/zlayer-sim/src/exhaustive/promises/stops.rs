@@ -8,7 +8,7 @@ use super::rest::could_serve;
 use super::scene::Scene;
 use crate::exhaustive::breach::{Breach, Checked, require};
 use crate::exhaustive::machine::{Admission, Machine};
-use crate::exhaustive::process::{Life, Order, Process};
+use crate::exhaustive::process::{Order, Phase, Process};
 use crate::exhaustive::release::MACHINE_GIB;
 use crate::exhaustive::shape::Setting;
 
@@ -19,7 +19,7 @@ pub(crate) fn check_stop(
     machine: &Machine,
     process: &Process,
 ) -> Checked<Option<Gap>> {
-    judge_stop(scene, observations, machine, process).map_err(|breach| {
+    classify_stop(scene, observations, machine, process).map_err(|breach| {
         let occasion = match () {
             () if !scene.wants_slot(process.slot) => "scaling down",
             () if machine.admission.is_drain() => "a drain",
@@ -31,7 +31,7 @@ pub(crate) fn check_stop(
     })
 }
 
-fn judge_stop(
+fn classify_stop(
     scene: Scene<'_>,
     observations: &Observations,
     machine: &Machine,
@@ -57,11 +57,11 @@ fn judge_stop(
         .ok_or_else(|| Breach("stops a replica before its successor serves".to_owned()))?;
 
     // A slot that a fault or a drain keeps down must not hold up the others for ever.
-    let other_gaps = observations.slots.iter().filter(|&(&slot, seen)| {
+    let other_gaps = observations.slots.iter().filter(|&(&slot, observed)| {
         slot != process.slot
-            && matches!(seen.gap, Some(Gap::Update | Gap::Move))
-            && could_serve(scene, slot, *seen)
-            && scene.machine(seen.home).is_some_and(|home| !home.is_out_of_order())
+            && matches!(observed.gap, Some(Gap::Update | Gap::Move))
+            && could_serve(scene, slot, *observed)
+            && scene.machine(observed.home).is_some_and(|home| !home.is_out_of_order())
     });
     require(
         (other_gaps.count() as u32) < shape.parallel(),
@@ -84,14 +84,14 @@ fn has_remaining_replica(scene: Scene<'_>) -> bool {
 /// Return why a replica has to end before its successor starts, if it has to.
 fn reason_to_stop_first(scene: Scene<'_>, machine: &Machine, process: &Process) -> Option<Gap> {
     let shape = scene.shape;
-    let has_other_place = scene.has_other_place(machine);
+    let has_room_elsewhere = scene.has_room_elsewhere(machine);
     let is_outdated = process.version != scene.declared.version;
     let is_to_move = machine.admission.is_drain() || scene.requests.has_rebalanced && !is_outdated;
-    if is_to_move && shape.moves_stop_first() && has_other_place {
+    if is_to_move && shape.moves_stop_first() && has_room_elsewhere {
         return Some(Gap::Move);
     }
     // Another slot may need the free machine more, and a machine that has had a fault may be avoided.
-    let can_start_elsewhere = has_other_place
+    let can_start_elsewhere = has_room_elsewhere
         && scene.replicas() == 1
         && scene.machines.iter().all(|machine| !machine.has_failed);
     let lacks_room = !scene.has_room(machine) && !can_start_elsewhere;
@@ -113,7 +113,7 @@ fn check_last_stop(
     let is_prepared =
         process.release.build == scene.declared.release.build || process.successor == Some(ready);
     // Only the worker that runs a replica can prepare its successor.
-    let moves = machine.admission != Admission::Open && scene.has_other_place(machine);
+    let moves = machine.admission != Admission::Open && scene.has_room_elsewhere(machine);
     require(is_prepared || moves, "stops the last replica before its successor is prepared")
 }
 
@@ -140,7 +140,7 @@ pub(crate) fn is_replaced(scene: Scene<'_>, machine: &Machine, process: &Process
 /// Check the stops that a worker is about to carry out.
 pub(crate) fn check_stops_on_return(machine: &Machine) -> Checked {
     let is_kept = |process: &Process| {
-        process.life != Life::Healthy || process.order == Order::Run || process.may_stop
+        process.phase != Phase::Healthy || process.order == Order::Run || process.may_stop
     };
     require(
         machine.processes.iter().all(is_kept),
