@@ -170,7 +170,8 @@ impl World {
         } else {
             self.log(|_| step.to_string());
             self.recent_states.clear();
-            (self.is_at_rest, self.requests.has_just_resumed) = (false, step == Step::Resume);
+            self.is_at_rest = false;
+            self.requests.has_just_resumed = step == Step::Resume;
             self.execute(step).and_then(|()| self.react())
         };
         self.log(Self::describe);
@@ -178,7 +179,8 @@ impl World {
     }
 
     fn execute(&mut self, step: Step) -> Checked {
-        let (now, usual_gib) = (self.now, self.shape.first_release().memory_gib);
+        let now = self.now;
+        let usual_gib = self.shape.first_release().memory_gib;
         match step {
             Step::Wait => {}
             Step::Apply(program) => self.apply(program, usual_gib, None)?,
@@ -200,11 +202,15 @@ impl World {
             }
             Step::Resume => self.request(SERVICE, &ServiceVerb::Resume)?,
             Step::Export => self.begin_copy(None)?,
-            Step::AbortCopy => (self.copy, self.requests.is_copying) = (None, false),
+            Step::AbortCopy => {
+                self.copy = None;
+                self.requests.is_copying = false;
+            }
             Step::Submit(rival) => self.submit(rival)?,
             Step::RemoveRivals => self.remove_rivals()?,
             Step::NewLeader => {
-                (self.leader, self.is_leader_new) = (Leader::new(self.leader.state.clone()), true);
+                self.leader = Leader::new(self.leader.state.clone());
+                self.is_leader_new = true;
                 for machine in &mut self.machines {
                     machine.has_reported = false;
                     if machine.is_working() {
@@ -227,7 +233,8 @@ impl World {
     }
 
     fn execute_on(&mut self, index: usize, step: NodeStep) -> Checked {
-        let (now, node) = (self.now, self.machines[index].node);
+        let now = self.now;
+        let node = self.machines[index].node;
         let machine = &mut self.machines[index];
         match step {
             NodeStep::Cordon => return self.set_admission(index, Admission::Cordoned),
@@ -346,9 +353,11 @@ impl World {
 
     fn begin_copy(&mut self, target: Option<NodeId>) -> Checked {
         let Some(source) = self.copy_source() else { return Ok(()) };
-        let (token, due) = (self.leader.state.applied_index(), self.now + VolumeCopy::DURATION_MS);
+        let token = self.leader.state.applied_index();
+        let due = self.now + VolumeCopy::DURATION_MS;
         let copy = VolumeCopy { token, source, target: target.unwrap_or(source), due };
-        (self.copy, self.requests.is_copying) = (Some(copy), true);
+        self.copy = Some(copy);
+        self.requests.is_copying = true;
         for process in self.machines.iter_mut().flat_map(|machine| &mut machine.processes) {
             if process.slot == SLOT && !std::mem::replace(&mut process.may_stop, true) {
                 self.observations.open_gap(SLOT, source, Gap::Copy);
@@ -377,7 +386,8 @@ fn enrol(journal: &mut Journal, key: u8) -> Option<Machine> {
 }
 
 fn put_secret(number: u64) -> Command {
-    let (id, key_id) = (format!("{number:032x}"), "0".repeat(32));
+    let id = format!("{number:032x}");
+    let key_id = "0".repeat(32);
     let value = SealedSecret { id, key_id, is_text: true, for_job: false, sealed: Value(vec![0]) };
     Command::PutSecret { name: SECRET.to_owned(), value }
 }

@@ -167,7 +167,8 @@ impl Machine {
             Worker::Silent => LEASE_MS,
             Worker::Up | Worker::Stalled | Worker::Left | Worker::Lost => 0,
         };
-        (self.worker, self.worker_due) = (worker, now + duration_ms);
+        self.worker = worker;
+        self.worker_due = now + duration_ms;
         match worker {
             Worker::Up => self.has_reported = false,
             Worker::Exiting => {
@@ -315,7 +316,8 @@ impl Machine {
 
     fn report(&self, state: &State) -> NodeReport {
         let volumes = self.disk.iter().map(|(&slot, &id)| {
-            let (service, name) = (SERVICE.to_owned(), VOLUME.to_owned());
+            let service = SERVICE.to_owned();
+            let name = VOLUME.to_owned();
             DiskVolume { service, slot, name, id, superseded_at: None, is_staged: false }
         });
         let rivals = self.rivals.keys().filter(|_| self.worker != Worker::Exiting);

@@ -142,7 +142,8 @@ impl Process {
         match self.phase {
             Phase::Starting if is_flaky => self.enter(Phase::UpBriefly, now + BRIEF_RUN_MS),
             Phase::Starting | Phase::Recovering => {
-                (self.phase, self.watched_restarts) = (Phase::Healthy, 0);
+                self.phase = Phase::Healthy;
+                self.watched_restarts = 0;
             }
             Phase::UpBriefly => self.exit(now),
             Phase::Exited => {
@@ -160,7 +161,8 @@ impl Process {
     }
 
     fn enter(&mut self, phase: Phase, until: Ms) {
-        (self.phase, self.due) = (phase, until);
+        self.phase = phase;
+        self.due = until;
     }
 
     /// Exit, and wait for a restart. The delay doubles each time.
@@ -180,7 +182,9 @@ impl Process {
     /// Vanish with the machine. After the boot, the worker starts it again if it is still assigned.
     pub(super) fn lose_power(&mut self) {
         self.phase = if self.order == Order::Run { Phase::Waiting } else { Phase::Ended };
-        (self.is_damaged, self.successor, self.restarts) = (false, None, 0);
+        self.is_damaged = false;
+        self.successor = None;
+        self.restarts = 0;
     }
 
     /// End its faults.

@@ -58,7 +58,8 @@ impl Release {
     pub(super) fn to_spec(self) -> Spec {
         let names = PROGRAMS.into_iter().filter(|(program, _)| *program == self.program);
         let mut spec = Spec::new(Run::Exec(names.map(|(_, name)| name.to_owned()).collect()));
-        let (sha256, name) = (format!("{:064x}", self.build), "build.tar".to_owned());
+        let sha256 = format!("{:064x}", self.build);
+        let name = "build.tar".to_owned();
         spec.artifact = Some(Artifact { sha256, size: self.build, name, url: None });
         spec.place.memory_bytes = self.memory_gib << 30;
         spec

@@ -11,7 +11,8 @@ use super::world::World;
 impl Findings {
     /// Search all histories of a shape with up to `depth` actions and faults; return the number of different states.
     pub fn search(&mut self, shape: Shape, depth: u32) -> usize {
-        let (mut seen, mut frontier) = (HashSet::new(), Vec::new());
+        let mut seen = HashSet::new();
+        let mut frontier = Vec::new();
         match World::new(shape) {
             Ok(world) => {
                 seen.insert(world.fingerprint());

@@ -86,7 +86,8 @@ impl World {
                 return Ok(());
             }
         }
-        (self.is_at_rest, self.is_leader_new) = (true, false);
+        self.is_at_rest = true;
+        self.is_leader_new = false;
         Ok(())
     }
 
@@ -224,7 +225,9 @@ impl World {
         for Machine { node, worker, admission, processes, rivals, .. } in &self.machines {
             let _ = write!(line, " {}[{worker:?} {admission:?}", node_name(*node));
             for process in processes {
-                let (fence, slot, version) = (process.fence, process.slot, process.version);
+                let fence = process.fence;
+                let slot = process.slot;
+                let version = process.version;
                 let _ = write!(line, ", #{fence} slot {slot} v{version} {:?}", process.phase);
             }
             for (fence, rival) in rivals {
@@ -232,7 +235,8 @@ impl World {
             }
             line.push(']');
         }
-        let (version, Status { health, ready, .. }) = (self.declared.version, self.status);
+        let version = self.declared.version;
+        let Status { health, ready, .. } = self.status;
         let _ = write!(line, " status: v{version} {health:?}, {ready} ready");
         line
     }
