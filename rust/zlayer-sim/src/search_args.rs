@@ -6,7 +6,8 @@ use zlayer_sim::{History, Shape};
 
 use crate::args::parse_seeds;
 
-/// Most actions and faults in a history. Each further one takes about thirty times the time and the memory.
+/// Maximum number of actions and faults in a history. Each additional step takes about thirty times
+/// the time and the memory.
 const DEPTH_MAX: u32 = 4;
 
 /// Parsed arguments.
@@ -43,7 +44,7 @@ impl SearchArgs {
     }
 }
 
-/// Return the shapes that a list names, each by its kind, its size or both.
+/// Return the shapes selected by a comma-separated list of kinds, sizes or full names.
 fn select(list: &str) -> Result<Vec<Shape>, String> {
     let matches = |shape: &Shape, word: &str| {
         let name = shape.to_string();

@@ -1,4 +1,4 @@
-//! How a world begins, which steps are possible in it, and what they do.
+//! The initial state of a world, the steps that are possible in it, and their effects.
 
 use zlayer_core::command::Command;
 use zlayer_core::feature_level;
@@ -23,13 +23,14 @@ use super::world::World;
 use crate::Ms;
 use crate::journal::{EPOCH_MS, Journal};
 
-/// Time after which a request is sent again to a leader that waits for reports. They have not arrived by then.
+/// Delay before a request is retried with a leader that still waits for reports. It is too short
+/// for those reports to arrive.
 const RETRY_MS: Ms = 600;
-/// Time in which the first version has to come to rest.
+/// Deadline for the first version to be deployed and the cluster to come to rest.
 const DEPLOY_MS: Ms = 600_000;
 
 impl World {
-    /// Make a cluster on which the first version serves.
+    /// Create a cluster on which the first version serves.
     pub(super) fn new(shape: Shape) -> Checked<Self> {
         let mut journal = Journal::new();
         journal.apply(0, Command::RaiseFeatureLevel { to: feature_level::MAX });
@@ -71,7 +72,8 @@ impl World {
         world.check_rest().map(|()| world)
     }
 
-    /// Return the steps to try. Of machines that are alike, only the first gets any.
+    /// Return the steps to try. If several machines are in the same state, only the first gets
+    /// steps.
     pub(super) fn steps(&self) -> impl Iterator<Item = Step> {
         let hashes: Vec<u64> =
             self.machines.iter().map(|machine| self.machine_fingerprint(machine)).collect();
@@ -90,7 +92,7 @@ impl World {
         repairs.chain(new_version).chain([Step::Resume]).find(|step| self.allows(*step))
     }
 
-    /// Whether a step is possible, and differs from the others.
+    /// Whether a step is possible now, and is not equivalent to another step.
     pub(super) fn allows(&self, step: Step) -> bool {
         let Self { shape, declared, requests, machines, .. } = self;
         let is_crowded = shape.has(Setting::Crowded);
@@ -101,7 +103,8 @@ impl World {
             Step::ApplySmall(_) => is_crowded,
             Step::ApplySingle | Step::Rebalance => declared.replicas > 1,
             Step::Rollback => self.newest_version() > 1,
-            // Several small replicas could share a machine, and then have no way back to a large version.
+            // Several small replicas could share a machine, and then have no way back to a large
+            // version.
             Step::Scale(replicas) if is_crowded => u32::from(replicas) < declared.replicas,
             Step::Scale(replicas) => {
                 let is_fixed = shape.has(Setting::PerNode) || shape.has(Setting::Singleton);
@@ -142,7 +145,8 @@ impl World {
             NodeStep::Cut => machine.is_working(),
             NodeStep::PowerOff => machine.is_working() && !machine.processes.is_empty(),
             NodeStep::ShutDown => is_up && !machine.processes.is_empty(),
-            // A model replica would stop crashing while its worker is away.
+            // The model's replicas do not crash while their worker is away, so a restart would
+            // interrupt a crash loop.
             NodeStep::Restart => {
                 let is_looping = |process: &Process| {
                     process.phase == Phase::UpBriefly && !process.seems_to_serve()
@@ -163,7 +167,7 @@ impl World {
         }
     }
 
-    /// Take a step, and check what follows from it at once.
+    /// Take a step, and check its immediate effects.
     pub(super) fn take_step(&mut self, step: Step) -> Checked {
         let result = if step == Step::Wait {
             self.wait()
@@ -326,7 +330,7 @@ impl World {
         Ok(())
     }
 
-    /// Send a request to the leader. Only a rollback may be refused, and then changes nothing.
+    /// Send a request to the leader. Only a rollback may be refused; any other refusal is a breach.
     fn request(&mut self, name: &str, verb: &ServiceVerb) -> Checked {
         for _ in 0..3 {
             match self.leader.decide_request(self.now, name, verb.clone()) {

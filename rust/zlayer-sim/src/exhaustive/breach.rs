@@ -1,11 +1,11 @@
-//! A broken promise.
+//! The error that reports a violated promise.
 
 use std::fmt;
 
-/// A value, or the promise that was broken on the way to it.
+/// The result of an operation that may violate a promise.
 pub(crate) type Checked<T = ()> = Result<T, Breach>;
 
-/// A kind of breach. The search keeps the shortest history of each.
+/// Description of a violated promise. The search keeps the shortest history for each description.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Breach(pub(super) String);
 

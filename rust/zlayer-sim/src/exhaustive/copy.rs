@@ -1,4 +1,4 @@
-//! An export or a move of a volume, after `api/operations/volume_transfers.py`.
+//! An export or a move of a volume, modelled on `api/operations/volume_transfers.py`.
 
 use zlayer_core::command::Command;
 use zlayer_core::record::NodeId;
@@ -13,20 +13,20 @@ use crate::Ms;
 /// The slot whose volume is copied.
 pub(super) const SLOT: u32 = 0;
 
-/// A copy that is under way.
+/// An export or a move that is in progress.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct VolumeCopy {
-    /// Identifies its hold, and the copy that it makes.
+    /// Identifies the hold on the volume, and becomes the id of the new copy.
     pub(super) token: u64,
     pub(super) source: NodeId,
-    /// For an export, the source.
+    /// Node that receives the data. For an export, this equals `source`.
     pub(super) target: NodeId,
-    /// When it is complete if the replica has stopped.
+    /// Time at which the copy completes, provided that the replica has stopped.
     pub(super) due: Ms,
 }
 
 impl VolumeCopy {
-    /// Time for the stop and the copy.
+    /// Time needed to stop the replica and copy its data.
     pub(super) const DURATION_MS: Ms = 3 * WORK_MS;
 
     pub(super) fn command(self, change: VolumeChange) -> Command {
@@ -38,7 +38,8 @@ impl VolumeCopy {
         }
     }
 
-    /// Move the data if that is asked for and possible; return the changes for the log.
+    /// Complete the copy, and return the changes to append to the log. The data moves only if this
+    /// is a move, both machines work, and the volume is not in use.
     pub(super) fn finish(self, state: &State, machines: &mut [Machine]) -> Vec<VolumeChange> {
         let is_missing = |machine: &Machine| {
             [self.source, self.target].contains(&machine.node) && !machine.is_working()

@@ -8,10 +8,11 @@ use super::replay::replay;
 use super::shape::Shape;
 use super::step::History;
 
-/// What searches have found. It prints the shortest history of each kind of breach.
+/// The breaches found so far. `Display` prints the shortest history for each kind of breach.
 #[derive(Debug, Default)]
 pub struct Findings {
-    /// For each kind of breach, the shortest history of each shape that has it. The shortest of all comes first.
+    /// For each kind of breach, the shortest history of each shape that has it. The shortest of all
+    /// comes first.
     breaches: BTreeMap<Breach, Vec<(Shape, History)>>,
 }
 

@@ -1,8 +1,9 @@
-//! Which states count as equal.
+//! Fingerprints of states, with which the search skips states that it has already visited.
 //!
-//! A fingerprint covers the machines, the service's versions and status, and what the promises remember. It leaves out the names of
-//! machines, the numbers of fences, the time left on timers, and the planner's memory. Of the states that differ only in those, the
-//! search continues from the first. That can hide a breach, but never invents one. The seeded histories merge no states.
+//! A fingerprint covers the machines, the service's versions and status, and the observations. It
+//! leaves out machine names, fence numbers, the time left on timers, and the planner's in-memory
+//! state. If states differ only in those, the search continues from the first of them. This can
+//! hide a breach, but never reports a false one. Random histories (`seeded`) skip no states.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::mem::discriminant;
@@ -15,13 +16,14 @@ use super::shape::{SERVICE, Setting};
 use super::world::World;
 
 impl World {
-    /// Hash a machine with all that refers to it, but without its name.
+    /// Hash a machine and everything that refers to it, except its name.
     pub(super) fn machine_fingerprint(&self, machine: &Machine) -> u64 {
         let shape = self.shape;
         let hasher = &mut DefaultHasher::new();
         // The slots of a `per_node` service are the ids of its nodes.
         let slot_key = |slot: u32| if shape.has(Setting::PerNode) { 0 } else { slot };
-        // Elsewhere, nothing waits for a successor to be prepared, and a failure does not change the order of stop and start.
+        // Prepared successors and past failures matter only if a replica may have to stop before
+        // its successor starts.
         let may_stop_first = shape.stops_first() || shape.is_tight();
         let is_copy_target = self.copy.map(|copy| copy.target == machine.node);
         (machine.worker, machine.admission, machine.has_reported, is_copy_target).hash(hasher);

@@ -1,5 +1,5 @@
-//! The code under test: the planner and the control state. The planner is only driven and asked, as a server does; nothing reads
-//! its memory.
+//! The code under test: the planner and the control state. The simulation calls the planner as a
+//! server does, and never reads its internal state.
 
 use zlayer_core::command::{Command, Entry, Outcome};
 use zlayer_core::record::NodeId;
@@ -23,7 +23,7 @@ pub(super) struct Leader {
 }
 
 impl Leader {
-    /// Elect a leader that has only the log.
+    /// Create a newly elected leader, which has the replicated state and an empty planner.
     pub(super) fn new(state: State) -> Self {
         Self { planner: Planner::default(), state }
     }
@@ -46,7 +46,7 @@ impl Leader {
         Ok(())
     }
 
-    /// Hand reports to the planner, and record the stalls that it has found.
+    /// Pass reports to the planner, and append the stalls that it detects to the log.
     pub(super) fn take_reports(&mut self, now: Ms, reports: &[(NodeId, NodeReport)]) -> Checked {
         self.planner.set_time(MonoMs(now), UnixMs(EPOCH_MS + now));
         self.planner.take_reports(&self.state, MonoMs(now), reports);
@@ -60,7 +60,7 @@ impl Leader {
         drafts.into_iter().filter_map(|draft| self.planner.decide(draft, MonoMs(now))).collect()
     }
 
-    /// Whether the planner has asked to be called again though nothing happens.
+    /// Whether the planner has a deadline at which it must run even if nothing else happens.
     pub(super) fn has_timer(&self) -> bool {
         self.planner.next_reconcile_at().is_some()
     }
@@ -94,7 +94,7 @@ impl Leader {
         service.ok_or_else(|| Breach("the service is gone".to_owned()))
     }
 
-    /// Answer the part of `service ls` that comes from the log.
+    /// Return the fields of `service ls` that come from the log.
     pub(super) fn declared(&self) -> Checked<Declared> {
         let service = self.service()?;
         let version = service.rollout.target();
@@ -102,7 +102,7 @@ impl Leader {
         Ok(Declared { version, release: Release::from_spec(spec), replicas: service.wanted })
     }
 
-    /// Answer the rest of `service ls`, with the function that the API uses.
+    /// Return the other fields of `service ls`, computed by the same function as in the API.
     pub(super) fn status(&self, now: Ms) -> Checked<Status> {
         let facts = ServiceFacts::of(&self.planner, self.service()?, MonoMs(now));
         let verdict = facts.verdict();

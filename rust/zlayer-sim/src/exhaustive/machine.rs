@@ -1,7 +1,8 @@
-//! A machine with its worker.
+//! Model of a machine and its worker.
 //!
-//! Unlike the workers of the other simulations, it draws no random numbers and knows when it will change next, so time can jump.
-//! Programs start and exit only while the worker is at work, so a report is never wrong when it is sent.
+//! Unlike the workers of the other simulations, this model uses no randomness and knows the time of
+//! its next change, so the clock can skip ahead. Programs start and exit only while the worker is
+//! running, so a report is accurate when it is sent.
 
 use std::collections::BTreeMap;
 
@@ -16,45 +17,46 @@ use super::shape::{SERVICE, VOLUME};
 use super::step::Rival;
 use crate::Ms;
 
-/// Time from the loss of a connection to the end of the lease. It is longer than a new leader waits for reports.
+/// Time from the loss of a connection until the lease expires. This is longer than a new leader
+/// waits for reports.
 const LEASE_MS: Ms = 20_000;
-/// Time for which a restarting daemon is away.
+/// Downtime of a restarting daemon.
 const RESTART_MS: Ms = 15_000;
 /// Time until a stall is reported.
 const STALL_MS: Ms = 30_000;
-/// Time that a worker which shuts down gives the cluster to move its replicas.
+/// Time that a worker waits, when it shuts down, for the cluster to move its replicas.
 const SHUTDOWN_MS: Ms = 10_000;
 
-/// What a machine's worker is doing.
+/// State of a machine's worker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Worker {
     Up,
-    /// It is connected, and has yet to get its assignments and to report.
+    /// Connected, but has not yet received its assignments or sent a report.
     Connecting,
-    /// It has announced a restart, and has left its replicas running.
+    /// Has announced a restart, and has left its replicas running.
     Restarting,
-    /// It does no work, and nobody knows yet.
+    /// Hung, but the stall has not been detected yet.
     Stalling,
-    /// It does no work, and has reported that.
+    /// Hung, and has reported the stall.
     Stalled,
-    /// It waits for its replicas to be moved.
+    /// Waiting for its replicas to be moved.
     ShuttingDown,
-    /// It has stopped the remaining replicas, and reports that.
+    /// Has stopped the remaining replicas, and sends a final report.
     Exiting,
-    /// It has shut down.
+    /// Has shut down.
     Left,
-    /// Its connection is broken, and its lease is still valid.
+    /// Disconnected, with a lease that is still valid.
     Silent,
-    /// Its lease has ended.
+    /// Disconnected, with an expired lease.
     Lost,
 }
 
-/// What an operator has decided for a node.
+/// Whether an operator has cordoned or drained a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Admission {
     Open,
     Cordoned,
-    /// It is drained with `--keep-serving`.
+    /// Drained with `--keep-serving`.
     DrainedKeepServing,
     Drained,
 }
@@ -70,15 +72,18 @@ pub(crate) struct Machine {
     pub(super) node: NodeId,
     pub(super) admission: Admission,
     pub(super) worker: Worker,
-    /// When `worker` changes by itself; if it is lost, when the lease ended.
+    /// Time at which the state in `worker` times out. For a lost worker, the time at which its
+    /// lease expired.
     worker_due: Ms,
-    /// The replicas of the service under test that are assigned to it, or still run.
+    /// The replicas of the service under test that are assigned to this machine, or still run on
+    /// it.
     pub(super) processes: Vec<Process>,
-    /// The replicas and tasks of rivals that it is to run, by fence. They start and stop at once, and never fail.
+    /// The rivals' replicas and tasks that are assigned to this machine, by fence. They start and
+    /// stop instantly, and never fail.
     pub(super) rivals: BTreeMap<u64, Rival>,
     /// Ids of the volumes, by slot.
     pub(super) disk: BTreeMap<u32, u64>,
-    /// A fault has hit a replica here, so other machines are better places for a while.
+    /// A replica has had a fault here, so the planner prefers other machines for a while.
     pub(super) has_failed: bool,
     last_report: NodeReport,
     /// The leader has got `last_report` over the present connection.
@@ -110,12 +115,12 @@ impl Machine {
         }
     }
 
-    /// Whether its worker carries out assignments, or is just about to.
+    /// Whether the worker is applying its assignments, or is about to.
     pub(super) fn is_working(&self) -> bool {
         matches!(self.worker, Worker::Up | Worker::Connecting)
     }
 
-    /// Whether nobody can tell what runs on it, and the cluster knows that.
+    /// Whether the cluster knows that it has no current information about this machine.
     pub(super) fn is_out_of_contact(&self) -> bool {
         matches!(self.worker, Worker::Silent | Worker::Lost | Worker::Stalled)
     }
@@ -124,7 +129,7 @@ impl Machine {
         matches!(self.worker, Worker::ShuttingDown | Worker::Exiting)
     }
 
-    /// Whether its worker has a fault that lasts until it is healed.
+    /// Whether the worker has a fault that lasts until it is healed.
     pub(super) fn is_out_of_order(&self) -> bool {
         !self.is_working() && self.worker != Worker::Restarting
     }
@@ -137,12 +142,13 @@ impl Machine {
         self.processes.iter().any(|process| process.phase == phase)
     }
 
-    /// Return the processes that clients can count on reaching.
+    /// Return the processes that clients can reliably reach.
     pub(super) fn reachable(&self) -> impl Iterator<Item = &Process> {
         self.processes.iter().filter(|_| !self.is_out_of_contact())
     }
 
-    /// Return the replicas that are assigned to it, including those that are to stop.
+    /// Return the replicas that are assigned to this machine, including those that are told to
+    /// stop.
     pub(super) fn assigned(&self) -> impl Iterator<Item = &Process> {
         self.processes.iter().filter(|process| process.order != Order::Unassigned)
     }
@@ -157,7 +163,7 @@ impl Machine {
         self.service_gib() + LARGE_GIB * self.rivals.len() as u64
     }
 
-    /// Put the worker into a state, which ends by itself if it is a passing one.
+    /// Put the worker into a state, and start the timer if that state is transient.
     pub(super) fn enter(&mut self, worker: Worker, now: Ms) {
         let duration_ms = match worker {
             Worker::Connecting | Worker::Exiting => WORK_MS,
@@ -184,7 +190,7 @@ impl Machine {
         NodeReport { restarting: true, ..self.last_report.clone() }
     }
 
-    /// End its faults. A shutdown is cut short by a reboot.
+    /// End the machine's faults. A shutdown in progress is cut short by a reboot.
     pub(super) fn heal(&mut self, now: Ms) {
         if self.is_shutting_down() {
             self.processes.iter_mut().for_each(Process::lose_power);
@@ -195,7 +201,7 @@ impl Machine {
         }
     }
 
-    /// Return when something happens next without the leader.
+    /// Return the time of the next change that does not depend on the leader.
     pub(super) fn next_change(&self, now: Ms) -> Option<Ms> {
         let timers = self.processes.iter().flat_map(Process::timers);
         let kills = self.processes.iter().filter_map(|process| self.killed_at(process));
@@ -207,7 +213,7 @@ impl Machine {
         Some(self.worker_due + after)
     }
 
-    /// Do what needs no connection.
+    /// Fire the timers that need no connection to the leader.
     pub(super) fn pass_time(&mut self, now: Ms) {
         match self.worker {
             _ if now < self.worker_due => {}
@@ -229,8 +235,8 @@ impl Machine {
         }
     }
 
-    /// Take note of its assignments, which the worker may hear of only later. Return the positions in `processes` of the replicas
-    /// that were to run, and no longer are.
+    /// Read the machine's assignments from the state; the worker may act on them only later. Return
+    /// the indexes in `processes` of the replicas that are no longer told to run.
     pub(super) fn read_assignments(&mut self, state: &State) -> Vec<usize> {
         let Some(assignments) = state.assignments(self.node) else { return Vec::new() };
         let mut withdrawn = Vec::new();
@@ -258,7 +264,8 @@ impl Machine {
         withdrawn
     }
 
-    /// Let the worker act; return its report if that is new. The data is in the format of the build `data_format`.
+    /// Run the worker once, and return its report if the leader does not have it yet. `data_format`
+    /// is the newest build that has migrated the data.
     pub(super) fn work(&mut self, now: Ms, state: &State, data_format: u64) -> Option<NodeReport> {
         let report = match self.worker {
             Worker::Up | Worker::ShuttingDown | Worker::Exiting => {
@@ -300,7 +307,7 @@ impl Machine {
         }
     }
 
-    /// Whether a slot's replica can start now. Makes the slot's volume if that is new.
+    /// Whether a slot's replica can start now. Creates the slot's volume if it is new.
     fn may_start(&mut self, state: &State, slot: u32) -> bool {
         let is_stray = |other: &Process| other.slot == slot && other.order == Order::Unassigned;
         if self.worker == Worker::Exiting || self.processes.iter().any(is_stray) {

@@ -1,4 +1,4 @@
-//! A replica of the service under test, as it really runs on its machine.
+//! Model of the process that runs a replica of the service under test.
 
 use zlayer_core::assignment::Assignment;
 use zlayer_core::rollout::Preparation;
@@ -15,36 +15,37 @@ pub(super) const WORK_MS: Ms = 1_000;
 const SLOW_START_MS: Ms = START_WITHIN_MS - 5_000;
 /// Time for which a flaky program passes its health check.
 const BRIEF_RUN_MS: Ms = HEALTHY_FOR_MS - 1_000;
-/// Time for which a program has to run after a crash loop until clients rely on it again.
+/// Time that a program has to run after a crash loop before clients rely on it again.
 const RECOVERY_MS: Ms = 15_000;
-/// Restarts after which anybody who watches a replica knows that it is in a crash loop.
+/// Number of restarts after which an observer can tell that a replica is in a crash loop.
 const EVIDENT_RESTARTS: u8 = 2;
 
-/// Where a process is in its life.
+/// Phase in the lifecycle of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Phase {
-    /// It waits for its worker, for its volume, or for the end of an earlier replica.
+    /// Waiting for its worker, for its volume, or for an earlier replica to exit.
     Waiting,
     Starting,
     Healthy,
-    /// It runs, and fails its health check.
+    /// Running, but failing its health check.
     Unhealthy,
-    /// It passes its health check, and is about to exit.
+    /// Passing its health check, but about to exit.
     UpBriefly,
-    /// It has exited, and will be restarted.
+    /// Has exited, and will be restarted.
     Exited,
-    /// It passes its health check, and its crash loop has only just ended.
+    /// Passing its health check shortly after a crash loop.
     Recovering,
     Stopping,
     Ended,
 }
 
-/// What the cluster tells a worker to do with a process. The worker may not have heard yet.
+/// What the cluster tells a worker to do with a process. The worker may not have received the order
+/// yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Order {
     Run,
     Stop,
-    /// It is no longer assigned. A worker stops such a process too.
+    /// The process is no longer assigned. The worker stops such a process too.
     Unassigned,
 }
 
@@ -56,20 +57,22 @@ pub(crate) struct Process {
     pub(super) release: Release,
     pub(super) phase: Phase,
     pub(super) order: Order,
-    /// The promises allow its stop.
+    /// The promises allow this process to be stopped.
     pub(super) may_stop: bool,
-    /// A fault makes it exit shortly after each start.
+    /// A fault makes the process exit shortly after each start.
     pub(super) is_damaged: bool,
-    /// The version that its worker prepares beside it.
+    /// The version that the worker is preparing to replace this process.
     pub(super) successor: Option<Successor>,
-    /// Restarts that the leader has been able to watch without interruption, up to `EVIDENT_RESTARTS`.
+    /// Restarts that the leader has seen since it last lost track of the worker, capped at
+    /// `EVIDENT_RESTARTS`.
     pub(super) watched_restarts: u8,
-    /// Time after the end of the lease at which its guard kills it.
+    /// Time from the expiry of the lease until the guard kills the process.
     pub(super) killed_after: Option<Ms>,
-    /// How it behaves since its start. A migration makes that differ from its release.
+    /// Behaviour since the last start. After a data migration, this can differ from
+    /// `release.program`.
     program: Program,
     restarts: u32,
-    /// When its life changes next.
+    /// Time of the next change of `phase`.
     due: Ms,
     prepared_at: Ms,
 }
@@ -104,12 +107,12 @@ impl Process {
         self.order == Order::Run && (self.is_damaged || self.phase == Phase::Unhealthy)
     }
 
-    /// Whether it answers requests reliably, and is not about to be stopped.
+    /// Whether the process answers requests reliably, and is not about to be stopped.
     pub(super) fn serves(&self) -> bool {
         self.order == Order::Run && matches!(self.phase, Phase::Healthy | Phase::Recovering)
     }
 
-    /// Whether it serves, or nobody can know yet that it is about to exit.
+    /// Whether the process serves, or is in a crash loop that is not evident yet.
     pub(super) fn seems_to_serve(&self) -> bool {
         self.serves()
             || self.order == Order::Run
@@ -117,12 +120,12 @@ impl Process {
                 && self.watched_restarts < EVIDENT_RESTARTS
     }
 
-    /// Return the times at which it may change by itself. They may be in the past.
+    /// Return the deadlines of the process's timers. They may be in the past.
     pub(super) fn timers(&self) -> [Ms; 2] {
         [self.due, self.prepared_at]
     }
 
-    /// Start the program. The data is in the format of the build `data_format`.
+    /// Start the program. `data_format` is the newest build that has migrated the data.
     pub(super) fn start(&mut self, now: Ms, data_format: u64) {
         let is_obsolete = self.release.build < data_format;
         self.program = if is_obsolete { Program::Flaky } else { self.release.program };
@@ -133,7 +136,7 @@ impl Process {
         };
     }
 
-    /// Move on in its life if that is due.
+    /// Enter the next phase if it is due.
     pub(super) fn advance(&mut self, now: Ms) {
         if now < self.due {
             return;
@@ -179,7 +182,8 @@ impl Process {
         }
     }
 
-    /// Vanish with the machine. After the boot, the worker starts it again if it is still assigned.
+    /// Kill the process by a power loss. After the reboot, the worker starts it again if it is
+    /// still assigned.
     pub(super) fn lose_power(&mut self) {
         self.phase = if self.order == Order::Run { Phase::Waiting } else { Phase::Ended };
         self.is_damaged = false;
@@ -187,7 +191,7 @@ impl Process {
         self.restarts = 0;
     }
 
-    /// End its faults.
+    /// End the process's faults.
     pub(super) fn heal(&mut self, now: Ms) {
         match (std::mem::take(&mut self.is_damaged), self.phase) {
             (_, Phase::Unhealthy) => self.phase = Phase::Healthy,
@@ -196,7 +200,7 @@ impl Process {
         }
     }
 
-    /// Fetch the version that is to replace it, if there is one.
+    /// Fetch the version that is to replace this process, if any.
     pub(super) fn prepare(&mut self, now: Ms, version: Option<u64>) {
         if version.is_some() && version != self.successor.map(|successor| successor.version) {
             self.prepared_at = now + WORK_MS;
@@ -206,7 +210,7 @@ impl Process {
         self.successor = version.map(|version| Successor { version, state });
     }
 
-    /// Return what its worker reports of it.
+    /// Return the status that the worker reports for this process.
     pub(super) fn status(&self) -> ReplicaStatus {
         let (state, detail, cause) = match self.phase {
             Phase::Waiting | Phase::Starting => (ReplicaState::Starting, "", None),

@@ -4,11 +4,12 @@ use zlayer_core::service::{Artifact, Run, Spec};
 
 /// Memory of each machine, GiB.
 pub(super) const MACHINE_GIB: u64 = 16;
-/// Memory of a rival, and of a replica on crowded machines, GiB. A machine has no room for two.
+/// Memory of a rival, and of a replica in a crowded shape, GiB. Two of them do not fit on one
+/// machine.
 pub(super) const LARGE_GIB: u64 = 10;
 /// Memory of a replica that fits beside a large one, GiB.
 pub(super) const SMALL_GIB: u64 = 5;
-/// Memory that no machine has, GiB.
+/// More memory than any machine has, GiB.
 pub(super) const OVERSIZED_GIB: u64 = 1_024;
 
 /// How a program behaves.
@@ -21,7 +22,7 @@ pub(super) enum Program {
     Crashing,
     /// Passes its health check, and always exits before `update.healthy_for` is over.
     Flaky,
-    /// Works, and migrates the data. From then on, an earlier build that starts is flaky.
+    /// Works, and migrates the data. An earlier build that starts after the migration is flaky.
     Migrating,
 }
 
@@ -43,7 +44,7 @@ pub(super) struct Release {
 }
 
 impl Release {
-    /// Read the release that [`Release::to_spec`] has declared.
+    /// Recover the release from a spec that [`Release::to_spec`] has built.
     pub(super) fn from_spec(spec: &Spec) -> Self {
         let runs_program = |name: &str| matches!(&spec.run, Run::Exec(argv) if argv[0] == name);
         let program = PROGRAMS.into_iter().find(|(_, name)| runs_program(name));
@@ -54,7 +55,7 @@ impl Release {
         }
     }
 
-    /// Declare this release with default settings.
+    /// Build a spec for this release, with default settings.
     pub(super) fn to_spec(self) -> Spec {
         let names = PROGRAMS.into_iter().filter(|(program, _)| *program == self.program);
         let mut spec = Spec::new(Run::Exec(names.map(|(_, name)| name.to_owned()).collect()));

@@ -1,17 +1,17 @@
-//! The run of a single history.
+//! Runs a single history.
 
 use super::breach::{Breach, Checked, require};
 use super::shape::Shape;
 use super::step::{History, Step};
 use super::world::World;
 
-/// Most repairs after a history. Each kind is needed at most twice.
+/// Maximum number of repairs after a history. Each kind of repair is needed at most twice.
 const REPAIRS_MAX: usize = 10;
 
 /// Run one history and the operator's repairs, and return the trace.
 ///
 /// # Errors
-/// The trace up to a breach, or up to a step that is not possible.
+/// Returns the trace up to a breach, or up to a step that is not possible.
 pub fn replay(shape: Shape, history: &History) -> Result<String, String> {
     let mut world = World::new(shape).map_err(|breach| breach.0)?;
     world.trace = Some(String::new());
@@ -34,13 +34,14 @@ impl World {
         self.recover()
     }
 
-    /// Take a step. If the cluster comes to rest, check the promises about that too.
+    /// Take a step. If the cluster comes to rest, also check the promises about a cluster at rest.
     pub(super) fn step_and_check(&mut self, step: Step) -> Checked {
         self.take_step(step)?;
         if self.is_at_rest { self.check_rest() } else { Ok(()) }
     }
 
-    /// Let the cluster come to rest, and again after each of the operator's repairs.
+    /// Wait until the cluster is at rest, then apply the operator's repairs one by one, waiting
+    /// again after each.
     pub(super) fn recover(&mut self) -> Checked {
         for _ in 0..REPAIRS_MAX {
             while !self.is_at_rest {

@@ -9,7 +9,8 @@ use super::step::{History, Step};
 use super::world::World;
 
 impl Findings {
-    /// Search all histories of a shape with up to `depth` actions and faults; return the number of different states.
+    /// Search all histories of a shape with up to `depth` actions and faults; return the number of
+    /// different states.
     pub fn search(&mut self, shape: Shape, depth: u32) -> usize {
         let mut seen = HashSet::new();
         let mut frontier = Vec::new();
@@ -39,7 +40,7 @@ impl Findings {
     }
 }
 
-/// A world, and how it came about.
+/// A world, and the history that led to it.
 #[derive(Clone)]
 struct Path {
     world: World,
@@ -47,7 +48,8 @@ struct Path {
 }
 
 impl Path {
-    /// Take a step, then wait and visit each new state. Return true at rest, and false at a state that was `seen` before.
+    /// Take a step, then wait and visit each new state. Return true if the cluster comes to rest,
+    /// and false on reaching a state that is in `seen`.
     fn follow(
         &mut self,
         mut step: Step,
@@ -57,7 +59,8 @@ impl Path {
         loop {
             self.history.0.push(step);
             self.world.take_step(step)?;
-            // The promises at rest are checked even in a known state, since the planner's memory may differ.
+            // A cluster at rest is checked even in a known state, because the fingerprint leaves
+            // out the planner's state.
             if self.world.is_at_rest {
                 self.world.check_rest()?;
             }

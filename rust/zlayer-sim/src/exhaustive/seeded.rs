@@ -9,20 +9,22 @@ use super::step::{History, Step};
 use super::world::World;
 use crate::rng::{SimRng, Stream};
 
-/// Actions and faults in a random history.
+/// Number of actions and faults in a random history.
 const LENGTHS: RangeInclusive<u64> = 3..=6;
-/// Most waits after one of them. That is enough for most changes to come to rest.
+/// Maximum number of waits after an action or a fault. This is enough for most changes to finish.
 const WAITS_MAX: u64 = 16;
 
 impl Findings {
-    /// Run one random history of a shape for each seed. A history that breaks a promise is shortened before it is recorded.
+    /// Run one random history of a shape for each seed. A history that breaks a promise is
+    /// shortened before it is recorded.
     pub fn sample(&mut self, shape: Shape, seeds: RangeInclusive<u64>) {
         let start = match World::new(shape) {
             Ok(world) => world,
             Err(breach) => return self.record(breach, shape, History::default()),
         };
         for seed in seeds {
-            // Otherwise shapes with the same steps would all get the same history.
+            // Mix the shape into the seed, so that shapes with the same steps get different
+            // histories.
             let mix = |mixed: u64, byte: u8| mixed.wrapping_mul(31).wrapping_add(byte.into());
             let mut rng = SimRng::new(shape.to_string().bytes().fold(seed, mix), Stream::Faults);
             let mut history = History::default();
@@ -34,10 +36,10 @@ impl Findings {
     }
 }
 
-/// Take random steps and note them in `history`; then let the cluster recover.
+/// Take random steps and record them in `history`; then let the cluster recover.
 fn run_random(mut world: World, rng: &mut SimRng, history: &mut History) -> Checked {
     for _ in 0..rng.between(*LENGTHS.start(), *LENGTHS.end()) {
-        // Faults of machines are the more numerous, and would crowd out the other steps.
+        // Steps on a machine are more numerous, and would crowd out the others in a uniform draw.
         let is_on_machine = rng.once_in(2);
         let is_candidate = |step: &Step| matches!(step, Step::On(..)) == is_on_machine;
         let candidates: Vec<Step> = world.steps().filter(is_candidate).collect();

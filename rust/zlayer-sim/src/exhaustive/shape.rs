@@ -1,4 +1,4 @@
-//! The service and the cluster that a history begins with.
+//! Shapes: the kind of service and the size of the cluster with which a history starts.
 
 use std::fmt;
 
@@ -13,11 +13,12 @@ use crate::Ms;
 pub(super) const SERVICE: &str = "web";
 pub(super) const VOLUME: &str = "data";
 pub(super) const SECRET: &str = "key";
-/// Most nodes, and most replicas.
+/// Maximum number of nodes, and of replicas.
 pub(super) const SIZE_MAX: u8 = 3;
 /// `update.healthy_for`.
 pub(super) const HEALTHY_FOR_MS: Ms = 3_000;
-/// `update.healthy_within`. As with the defaults, a lost node is replaced sooner.
+/// `update.healthy_within`. As with the default settings, a lost node is replaced before this
+/// deadline.
 const HEALTHY_WITHIN_MS: Ms = 40_000;
 /// `health.start_within`, the longest deadline of the service.
 pub(super) const START_WITHIN_MS: Ms = 60_000;
@@ -43,7 +44,8 @@ pub(super) enum Setting {
     Crowded,
 }
 
-/// The kinds of service. A singleton and a volume stop first in either order.
+/// The kinds of service. Singletons and services with a volume stop first, whatever `update.order`
+/// says.
 const SERVICES: [(&str, &[Setting]); 19] = [
     ("start-first", &[]),
     ("stop-first", &[Setting::StopFirst]),
@@ -101,19 +103,19 @@ impl Shape {
         self.settings.contains(&setting)
     }
 
-    /// Whether an old version always has to end before the new one starts.
+    /// Whether an old version must always stop before the new version starts.
     pub(super) fn stops_first(self) -> bool {
         let settings =
             [Setting::StopFirst, Setting::Singleton, Setting::Volume, Setting::FixedPort];
         settings.into_iter().any(|setting| self.has(setting))
     }
 
-    /// Whether a replica has to end before its successor starts, even on another machine.
+    /// Whether a replica must stop before its successor starts, even on another machine.
     pub(super) fn moves_stop_first(self) -> bool {
         self.has(Setting::StopFirst) || self.has(Setting::Singleton)
     }
 
-    /// Whether a machine takes only one replica, however little memory that needs.
+    /// Whether a machine can run only one replica, however little memory it needs.
     pub(super) fn is_one_per_machine(self) -> bool {
         self.has(Setting::FixedPort) || self.has(Setting::OnePerNode)
     }
@@ -123,12 +125,12 @@ impl Shape {
         self.is_one_per_machine() || self.has(Setting::Crowded)
     }
 
-    /// Whether a slot can't go to another node by itself.
+    /// Whether slots are bound to their nodes, so that the cluster never moves them automatically.
     pub(super) fn is_node_bound(self) -> bool {
         self.has(Setting::Volume) || self.has(Setting::Pinned) || self.has(Setting::PerNode)
     }
 
-    /// Return the most slots that can serve.
+    /// Return the maximum number of slots that can serve.
     pub(super) fn capacity(self) -> u32 {
         match () {
             () if self.has(Setting::Singleton) => 1,
@@ -150,7 +152,7 @@ impl Shape {
         }
     }
 
-    /// Declare a release with the settings of this shape.
+    /// Build the spec of a release with the settings of this shape.
     pub(super) fn spec(self, release: Release) -> Spec {
         let mut spec = release.to_spec();
         spec.env_from_secret.insert("KEY".to_owned(), SECRET.to_owned());

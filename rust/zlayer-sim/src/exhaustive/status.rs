@@ -4,21 +4,21 @@ use zlayer_scheduler::verdict::HealthState;
 
 use super::release::Release;
 
-/// What the service is declared to be.
+/// The service's declaration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Declared {
-    /// The version that its replicas should run. A rollback lowers it.
+    /// The version that the replicas should run. A rollback lowers it.
     pub(super) version: u64,
     pub(super) release: Release,
-    /// 0 for a `per_node` service.
+    /// Number of replicas, or 0 for a `per_node` service.
     pub(super) replicas: u32,
 }
 
-/// How the cluster says that the service is doing. The promises check it against the machines.
+/// The status that the cluster reports for the service. The promises compare it with the machines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Status {
     pub(super) health: HealthState,
-    /// It counts against the health of the cluster.
+    /// The service counts against the health of the cluster.
     pub(super) is_alarm: bool,
     /// Number of replicas that are shown as ready.
     pub(super) ready: usize,

@@ -6,14 +6,14 @@ use std::str::FromStr;
 use super::release::Program;
 use super::shape::SIZE_MAX;
 
-/// One thing that happens.
+/// An operator's action, a fault, or a wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
     /// Time passes until something changes, or until it is clear that nothing will.
     Wait,
     /// A new version is applied that asks for as much memory as the first.
     Apply(Program),
-    /// The same with less memory, so that a rival would fit beside it.
+    /// Like `Apply`, but with less memory, so that a rival fits beside the new version.
     ApplySmall(Program),
     /// A good version is applied that asks for more memory than any machine has.
     ApplyOversized,
@@ -42,7 +42,7 @@ pub(super) enum Step {
     Heal,
     /// All cordons and drains end.
     Reopen,
-    /// Something happens to the machine with this index.
+    /// An action or a fault on the machine with this index.
     On(u8, NodeStep),
 }
 
@@ -50,12 +50,13 @@ pub(super) enum Step {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Rival {
     Service,
-    /// Its tasks never end.
+    /// A job whose tasks never finish.
     Job,
 }
 
 impl Rival {
-    /// Return its name. Both sort before the service under test, so they win ties.
+    /// Return the rival's name. Both names sort before that of the service under test, so rivals
+    /// win ties.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Service => "api",
@@ -64,7 +65,7 @@ impl Rival {
     }
 }
 
-/// One thing that happens to a machine.
+/// An action or a fault on one machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum NodeStep {
     Cordon,
@@ -72,21 +73,22 @@ pub(super) enum NodeStep {
     DrainKeepServing,
     /// The volume of slot 0 is moved here.
     MoveTo,
-    /// Its connection breaks, and its replicas run on. It is silent at first, and lost once its lease ends.
+    /// The connection breaks, and the replicas keep running. The worker is silent at first, and
+    /// lost once its lease expires.
     Cut,
-    /// The same, but its replicas are gone.
+    /// Like `Cut`, but the replicas die too.
     PowerOff,
-    /// Its daemon announces a restart, and comes back by itself.
+    /// The daemon announces a restart, and comes back automatically.
     Restart,
-    /// The probes of its healthy replicas begin to fail.
+    /// The probes of the healthy replicas start to fail.
     Unhealthy,
-    /// Its first serving replica exits, and again shortly after each restart.
+    /// The first serving replica exits, and exits again shortly after each restart.
     CrashLoop,
-    /// Its worker keeps its lease, and does nothing else.
+    /// The worker hangs, but keeps renewing its lease.
     Stall,
-    /// Its worker asks for its replicas to be moved, stops those that are left, and leaves.
+    /// The worker asks for its replicas to be moved, stops those that remain, and leaves.
     ShutDown,
-    /// Its faults end, while those of another machine go on.
+    /// The machine's faults end, while another machine stays faulty.
     Back,
 }
 
@@ -160,12 +162,13 @@ impl fmt::Display for Step {
     }
 }
 
-/// Steps in their order, written as `off:a,wait,scale:1`.
+/// A sequence of steps, written as `off:a,wait,scale:1`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct History(pub(super) Vec<Step>);
 
 impl History {
-    /// Return the number of actions and faults, and then the number of all steps.
+    /// Return the key by which histories are compared: the number of actions and faults, then the
+    /// number of steps including waits.
     pub(super) fn length(&self) -> (usize, usize) {
         (self.0.iter().filter(|step| **step != Step::Wait).count(), self.0.len())
     }

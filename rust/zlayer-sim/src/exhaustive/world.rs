@@ -1,4 +1,4 @@
-//! A leader, its machines and an operator, and the passing of time.
+//! The simulated cluster: a leader, its machines, an operator and a clock.
 
 use std::fmt::Write;
 
@@ -19,13 +19,15 @@ use super::step::machine_name;
 use crate::Ms;
 use crate::journal::transition;
 
-/// Longest jump in time. The planner renews some deadlines whenever it runs, so it must run well before they pass.
+/// Longest jump of the clock. The planner renews some deadlines whenever it runs, so it must run
+/// well before they pass.
 const JUMP_MS: Ms = 12_000;
 /// Time without a new state after which the cluster is at rest.
 const QUIET_MS: Ms = START_WITHIN_MS + JUMP_MS;
-/// Further time that a cluster at rest gets to keep a promise: a node on which replicas failed is avoided for minutes.
+/// Extra time in which a cluster at rest may still fulfil a promise, because the planner avoids a
+/// node for minutes after replicas have failed on it.
 const PATIENCE_MS: Ms = 400_000;
-/// Most rounds of reports and decisions at one instant.
+/// Maximum number of rounds of reports and decisions at one instant.
 const ROUNDS_MAX: u32 = 30;
 
 #[derive(Clone)]
@@ -41,18 +43,19 @@ pub(super) struct World {
     pub(super) status: Status,
     pub(super) requests: Requests,
     pub(super) observations: Observations,
-    /// Nothing new will happen without a further step. A replica may still crash again and again.
+    /// No new state will occur without a further step. A replica may still be in a crash loop.
     pub(super) is_at_rest: bool,
-    /// The leader took over since the last rest, so it does not know how the present change began.
+    /// The leader was elected after the cluster was last at rest, so it does not know how the
+    /// current change started.
     pub(super) is_leader_new: bool,
     /// The fingerprints of the states since the last step.
     pub(super) recent_states: Vec<u64>,
-    /// What has happened, if it is recorded.
+    /// Log of the events so far, if tracing is on.
     pub(super) trace: Option<String>,
 }
 
 impl World {
-    /// Return all that the promises may look at.
+    /// Return the view of the cluster that the promises are checked against.
     pub(super) fn scene(&self) -> Scene<'_> {
         Scene {
             shape: self.shape,
@@ -63,7 +66,8 @@ impl World {
         }
     }
 
-    /// Let time pass until the cluster is in a state that is new since the last step, or is at rest.
+    /// Let time pass until the cluster is in a state that is new since the last step, or is at
+    /// rest.
     pub(super) fn wait(&mut self) -> Checked {
         let start = self.now;
         self.is_at_rest = false;
@@ -71,7 +75,7 @@ impl World {
             self.recent_states.push(self.fingerprint());
         }
         while self.now < start + QUIET_MS {
-            // The planner gets a turn soon after a change, and then ever more rarely.
+            // The planner runs soon after a change, and then at growing intervals.
             let planner_due = if self.leader.has_timer() {
                 self.now + (self.now - start).clamp(HEALTHY_FOR_MS, JUMP_MS)
             } else {
@@ -105,7 +109,8 @@ impl World {
         check(&later)
     }
 
-    /// Let the workers and the leader answer each other until neither has more to do at this instant.
+    /// Exchange reports and decisions between the workers and the leader until neither has more to
+    /// do at this instant.
     pub(super) fn react(&mut self) -> Checked {
         let now = self.now;
         for index in 0..self.machines.len() {
@@ -150,7 +155,7 @@ impl World {
         self.sync_with_log()
     }
 
-    /// The same for a decision of the planner.
+    /// Like `append`, for a decision of the planner.
     pub(super) fn commit(&mut self, decision: &Decision) -> Checked {
         self.log(|_| describe_entry(decision));
         self.leader.commit(self.now, decision)?;
@@ -174,7 +179,7 @@ impl World {
             let machine = &self.machines[index];
             let process = &machine.processes[position];
             if process.phase == Phase::Healthy && !process.may_stop {
-                // The stop of a replica on a lost machine is judged when that machine returns.
+                // The stop of a replica on a lost machine is checked when that machine returns.
                 if machine.worker == Worker::Lost {
                     continue;
                 }
@@ -188,7 +193,7 @@ impl World {
         Ok(())
     }
 
-    /// Take note of what runs now.
+    /// Record what runs now.
     fn observe(&mut self) -> Checked {
         for process in self.machines.iter().flat_map(|machine| &machine.processes) {
             if process.phase == Phase::Healthy && process.release.program == Program::Migrating {
@@ -211,7 +216,7 @@ impl World {
         promises::check_exclusive(self.scene())
     }
 
-    /// Add a line to the trace, if there is one.
+    /// Add a line to the trace, if tracing is on.
     pub(super) fn log(&mut self, line: impl FnOnce(&Self) -> String) {
         if let Some(mut trace) = self.trace.take() {
             let _ = writeln!(trace, "{:8.1} s  {}", self.now as f64 / 1e3, line(self));

@@ -1,4 +1,4 @@
-//! No history causes an outage that nobody asked for. `make release-check` searches deeper.
+//! Tests that no short history causes an avoidable outage. `make release-check` searches deeper.
 
 use std::ops::RangeInclusive;
 

@@ -1,4 +1,4 @@
-//! The promises about the status, checked whenever the leader has caught up with the reports.
+//! Promises about the reported status, checked whenever the leader has processed all reports.
 
 use zlayer_scheduler::verdict::HealthState;
 
@@ -9,7 +9,7 @@ use crate::exhaustive::machine::Worker;
 use crate::exhaustive::shape::Setting;
 use crate::exhaustive::status::Status;
 
-/// Check that the status claims no more than the machines do.
+/// Check that the status is no better than what actually runs on the machines.
 pub(crate) fn check_status(
     scene: Scene<'_>,
     observations: &Observations,
@@ -19,7 +19,7 @@ pub(crate) fn check_status(
         !status.is_done || observations.served_versions.contains(&scene.declared.version),
         "an update succeeds although its version has never served",
     )?;
-    // Such a worker may have rebooted, and has had no chance to say so.
+    // A connecting worker may have rebooted, and has not been able to report that yet.
     if scene.machines.iter().any(|machine| machine.worker == Worker::Connecting) {
         return Ok(());
     }

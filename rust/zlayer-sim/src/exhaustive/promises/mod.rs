@@ -1,13 +1,15 @@
-//! What the manual promises about a service, checked against what a client would see.
+//! Invariants: what the documentation promises about a service, checked from a client's point of
+//! view.
 //!
 //! | file | promise |
 //! |---|---|
-//! | `stops` | no stop causes a gap that the operator did not ask for, and exclusive replicas never run twice |
-//! | `rest` | a slot that has a place serves again, and the service recovers in full once the faults end |
-//! | `rivals` | no machine is overbooked, and the other workloads are neither stopped nor kept from free memory |
-//! | `honesty` | the status shows no more than what really serves |
+//! | `stops` | no stop causes unrequested downtime, and exclusive replicas never run twice |
+//! | `rest` | a slot serves again if a machine can run it, and the service recovers once the faults end |
+//! | `rivals` | no machine is overcommitted, and other workloads are neither stopped nor starved |
+//! | `honesty` | the status never counts a replica that does not serve |
 //!
-//! The checks get a [`Scene`] of the present and the [`Observations`] of the past. Neither contains the planner or the log.
+//! The checks receive a [`Scene`] of the present and [`Observations`] of the past. Neither contains
+//! the planner or the log. A *gap* is the time during which a slot that has served is down.
 
 mod honesty;
 mod observations;

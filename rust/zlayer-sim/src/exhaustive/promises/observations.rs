@@ -11,28 +11,30 @@ use crate::exhaustive::process::Order;
 /// Why a slot that has served is down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Gap {
-    /// The cluster has stopped it for another version.
+    /// The cluster has stopped the replica to run another version.
     Update,
-    /// The cluster has stopped it for a drain or a rebalance.
+    /// The cluster has stopped the replica for a drain or a rebalance.
     Move,
-    /// Its volume is being exported or moved.
+    /// The slot's volume is being exported or moved.
     Copy,
-    /// Its replica or its machine has failed, or the machine has shut down.
+    /// The replica or its machine has failed, or the machine has shut down.
     Fault,
 }
 
-/// A slot that has served.
+/// A slot that has served at least once.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ObservedSlot {
-    /// The machine on which it serves, or to which it was last assigned.
+    /// The machine on which the slot serves, or to which it was last assigned.
     pub(crate) home: NodeId,
-    /// The machine on which it served last.
+    /// The machine on which the slot last served.
     origin: NodeId,
-    /// Why it is down. The gap stays open until the slot serves again or is no longer wanted, whatever else happens.
+    /// Why the slot is down. The reason stays the same until the slot serves again or is no longer
+    /// wanted.
     pub(crate) gap: Option<Gap>,
-    /// Room must be kept for it. That ends when a drain, a fault or the move of its volume sends it away.
+    /// The slot's resources must stay reserved, until a drain, a fault or the move of its volume
+    /// sends the slot to another machine.
     pub(crate) is_reserved: bool,
-    /// Its machine has been out of order during the gap.
+    /// The slot's machine has been out of order during the gap.
     pub(crate) has_lost_machine: bool,
 }
 
@@ -41,8 +43,9 @@ impl ObservedSlot {
         Self { home, origin: home, gap, is_reserved: true, has_lost_machine: false }
     }
 
-    /// Whether its home takes it back. A cordon keeps only new slots away. A drain that waits for serving replicas takes back a slot
-    /// that is down only because the cluster has stopped it.
+    /// Whether the slot may start again on `home`. A cordon keeps only new slots away. A drain that
+    /// waits for serving replicas admits a slot that is down only because the cluster has stopped
+    /// it.
     pub(super) fn is_admitted(self, scene: Scene<'_>, home: &Machine) -> bool {
         let is_interrupted =
             matches!(self.gap, Some(Gap::Update | Gap::Copy)) && !self.has_lost_machine;
@@ -56,19 +59,20 @@ pub(crate) struct Observations {
     pub(crate) slots: BTreeMap<u32, ObservedSlot>,
     /// The versions that have served.
     pub(crate) served_versions: BTreeSet<u64>,
-    /// Number of replicas when the declared version changed; once no other version serves, the present number.
+    /// Number of replicas when the declared version changed. Once no other version serves, the
+    /// current number.
     pub(crate) replicas_before_change: u32,
 }
 
 impl Observations {
-    /// Note that a slot is taken down on purpose.
+    /// Record that a slot is taken down on purpose.
     pub(crate) fn open_gap(&mut self, slot: u32, home: NodeId, gap: Gap) {
         self.slots
             .entry(slot)
             .and_modify(|observed| *observed = ObservedSlot::new(home, Some(gap)));
     }
 
-    /// Take note of what runs now.
+    /// Record what runs now.
     pub(crate) fn update(&mut self, scene: Scene<'_>) {
         for (slot, observed) in &mut self.slots {
             observed.gap = observed.gap.or(Some(Gap::Fault));
@@ -93,7 +97,7 @@ impl Observations {
         for machine in scene.machines {
             for process in machine.reachable().filter(|process| process.serves()) {
                 self.served_versions.insert(process.version);
-                // A replica that is about to stop for a copy closes no gap.
+                // A replica that is about to stop for a volume copy does not close the gap.
                 if !(process.may_stop && scene.requests.is_copying) {
                     self.slots.insert(process.slot, ObservedSlot::new(machine.node, None));
                 }

@@ -1,4 +1,4 @@
-//! The promises about a cluster that has come to rest: no slot is left down, and no change is left unfinished.
+//! Promises about a cluster at rest: no slot is left down, and no change is left unfinished.
 
 use super::observations::{Gap, Observations, ObservedSlot};
 use super::rivals::check_rival_has_free_memory;
@@ -9,7 +9,7 @@ use crate::exhaustive::release::MACHINE_GIB;
 use crate::exhaustive::shape::Setting;
 use crate::exhaustive::status::Status;
 
-/// Check a cluster at rest. Faults, cordons, drains and rivals may still be there.
+/// Check a cluster at rest. It may still have faults, cordons, drains and rivals.
 pub(crate) fn check_rest(scene: Scene<'_>, observations: &Observations, status: Status) -> Checked {
     if scene.is_version_obsolete() {
         return Ok(());
@@ -26,7 +26,7 @@ pub(crate) fn check_rest(scene: Scene<'_>, observations: &Observations, status: 
         };
         return Err(Breach(format!("a slot that has a place stays down after {reason}")));
     }
-    // A change that has failed may wait for one `resume`.
+    // A failed change may wait until the operator has run `resume` once.
     let awaits_operator = status.is_alarm && !scene.requests.has_just_resumed;
     if awaits_operator || scene.machines.iter().any(Machine::has_fault) || needs_outage(scene) {
         return Ok(());
@@ -44,7 +44,7 @@ pub(crate) fn check_rest(scene: Scene<'_>, observations: &Observations, status: 
     check_recovery(scene, status)
 }
 
-/// Whether a slot that is down could serve, given the faults, cordons and drains of this moment.
+/// Whether a slot that is down could serve, given the current faults, cordons and drains.
 pub(super) fn could_serve(scene: Scene<'_>, slot: u32, observed: ObservedSlot) -> bool {
     let shape = scene.shape;
     let waits_for_lost_machine =
@@ -57,7 +57,8 @@ pub(super) fn could_serve(scene: Scene<'_>, slot: u32, observed: ObservedSlot) -
                 && (machine.worker != Worker::Lost || waits_for_lost_machine)
     });
     let Some(home) = scene.machine(observed.home).filter(|_| !is_kept_down) else { return false };
-    // Until its turn in an update, an empty slot gets the former version, which may be larger.
+    // Until the update reaches it, an empty slot gets the previous version, which may need more
+    // memory.
     let sizes = scene.replicas_on_machines().map(|(_, process)| process.release.memory_gib);
     let mut with_largest = scene;
     with_largest.declared.release.memory_gib =
@@ -65,19 +66,21 @@ pub(super) fn could_serve(scene: Scene<'_>, slot: u32, observed: ObservedSlot) -
     can_return(scene, slot, observed, home) || with_largest.has_room_elsewhere(home)
 }
 
-/// Whether a slot can start again on its own machine. While it keeps its room there, rivals are no excuse.
+/// Whether a slot can start again on its own machine. While its resources are reserved there, the
+/// memory used by rivals counts as free.
 fn can_return(scene: Scene<'_>, slot: u32, observed: ObservedSlot, home: &Machine) -> bool {
     let others = || home.assigned().filter(|process| process.slot != slot);
     let rivals_gib = if observed.is_reserved { 0 } else { home.used_gib() - home.service_gib() };
     let others_gib: u64 = others().map(|process| process.release.memory_gib).sum();
     let is_full = rivals_gib + others_gib + scene.declared.release.memory_gib > MACHINE_GIB
         || scene.shape.is_one_per_machine() && others().next().is_some();
-    // After a fault, it makes no difference to a client which slot of the service gets the room.
+    // After a fault, clients do not care which slot of the service gets the free memory.
     let is_promised_room = observed.is_reserved && observed.gap == Some(Gap::Update);
     !home.is_out_of_order() && observed.is_admitted(scene, home) && (is_promised_room || !is_full)
 }
 
-/// Whether a change could go on only by stopping the last serving replica, of a service that the operator has declared with more.
+/// Whether an update could continue only by stopping the last serving replica of a service that was
+/// declared with several.
 fn needs_outage(scene: Scene<'_>) -> bool {
     let shape = scene.shape;
     let is_outdated = scene.serving().any(|process| process.version != scene.declared.version);
@@ -87,7 +90,7 @@ fn needs_outage(scene: Scene<'_>) -> bool {
         && (scene.requests.has_scaled_down || scene.replicas() > shape.capacity())
 }
 
-/// Check a cluster in which nothing stands in the service's way.
+/// Check that the service has recovered fully, once no fault, cordon, drain or rival remains.
 fn check_recovery(scene: Scene<'_>, status: Status) -> Checked {
     let wanted = scene.replicas().min(scene.shape.capacity()) as usize;
     let mut serving: Vec<u32> = scene.serving().map(|process| process.slot).collect();

@@ -1,4 +1,4 @@
-//! The promises about memory, and to the workloads that compete for it.
+//! Promises about memory, and about the workloads that compete for it.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,8 @@ use crate::exhaustive::release::{LARGE_GIB, MACHINE_GIB};
 use crate::exhaustive::status::Status;
 use crate::exhaustive::step::Rival;
 
-/// Check a machine's new assignments. It was to run `rivals_before` until now.
+/// Check a machine's new assignments. `rivals_before` holds the rivals that were assigned to it
+/// until now.
 pub(crate) fn check_capacity(
     machine: &Machine,
     rivals_before: &BTreeMap<u64, Rival>,
@@ -25,7 +26,8 @@ pub(crate) fn check_capacity(
     )
 }
 
-/// Check that no memory stays reserved once a change is done. All machines are open and well.
+/// Check that no memory stays reserved once a change is done. Requires that no machine is cordoned,
+/// drained or faulty.
 pub(super) fn check_rival_has_free_memory(scene: Scene<'_>, status: Status) -> Checked {
     // The second service wants a replica for each machine, and a machine has room for only one.
     let has_free_memory = |machine: &Machine| machine.used_gib() + LARGE_GIB <= MACHINE_GIB;

@@ -1,4 +1,4 @@
-//! The cluster at one instant, as its operator and its clients know it.
+//! A snapshot of the cluster, as its operator and its clients see it.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::exhaustive::shape::{Setting, Shape};
 use crate::exhaustive::status::Declared;
 use crate::exhaustive::step::Rival;
 
-/// What the operator has asked for, beyond the declaration and the cordons and drains.
+/// The operator's requests, apart from the declaration, cordons and drains.
 #[derive(Debug, Clone, Default, Hash)]
 #[allow(clippy::struct_excessive_bools)] // They are independent of each other.
 pub(crate) struct Requests {
@@ -35,7 +35,7 @@ impl Requests {
     }
 }
 
-/// What is asked for, and what really runs.
+/// The desired state, and the processes that actually run.
 #[derive(Clone, Copy)]
 pub(crate) struct Scene<'a> {
     pub(crate) shape: Shape,
@@ -58,7 +58,7 @@ impl<'a> Scene<'a> {
         self.machines.iter().flat_map(Machine::reachable).filter(|process| process.serves())
     }
 
-    /// Return those, and the replicas whose crash loop is not evident yet.
+    /// Return the serving replicas, and those whose crash loop is not evident yet.
     pub(super) fn seemingly_serving(self) -> impl Iterator<Item = &'a Process> {
         self.machines.iter().flat_map(Machine::reachable).filter(|process| process.seems_to_serve())
     }
@@ -76,7 +76,8 @@ impl<'a> Scene<'a> {
         }
     }
 
-    /// Whether the operator wants a replica in this slot. The slots of a `per_node` service are the ids of its nodes.
+    /// Whether the operator wants a replica in this slot. The slots of a `per_node` service are the
+    /// ids of its nodes.
     pub(super) fn wants_slot(self, slot: u32) -> bool {
         if self.shape.has(Setting::PerNode) {
             self.machine(slot.into()).is_some_and(|machine| !machine.admission.is_drain())
@@ -100,7 +101,7 @@ impl<'a> Scene<'a> {
             && !(self.shape.is_one_per_machine() && machine.assigned().next().is_some())
     }
 
-    /// Whether a slot of this machine could start on another one now, as far as anybody can know.
+    /// Whether a slot on `home` could start on another machine now, as far as the leader can know.
     pub(super) fn has_room_elsewhere(self, home: &Machine) -> bool {
         !self.shape.is_node_bound()
             && self.machines.iter().any(|other| {
@@ -111,7 +112,8 @@ impl<'a> Scene<'a> {
             })
     }
 
-    /// Whether a plain drain of this machine asks for its replicas to stop even if they have no other place.
+    /// Whether this machine has a plain drain that stops its replicas even if they can run nowhere
+    /// else.
     pub(super) fn drain_accepts_gap(self, machine: &Machine) -> bool {
         let is_single = self.shape.moves_stop_first() && self.replicas() == 1;
         machine.admission == Admission::Drained

@@ -1,4 +1,4 @@
-//! The promises about stops, checked after each entry of the log.
+//! Promises about stopping replicas, checked after each log entry.
 
 use zlayer_core::rollout::Preparation;
 use zlayer_scheduler::scheduling::Successor;
@@ -56,7 +56,7 @@ fn classify_stop(
     let gap = reason_to_stop_first(scene, machine, process)
         .ok_or_else(|| Breach("stops a replica before its successor serves".to_owned()))?;
 
-    // A slot that a fault or a drain keeps down must not hold up the others for ever.
+    // A slot that a fault or a drain keeps down must not block the update of the others forever.
     let other_gaps = observations.slots.iter().filter(|&(&slot, observed)| {
         slot != process.slot
             && matches!(observed.gap, Some(Gap::Update | Gap::Move))
@@ -81,7 +81,7 @@ fn has_remaining_replica(scene: Scene<'_>) -> bool {
     scene.seemingly_serving().any(|process| scene.wants_slot(process.slot))
 }
 
-/// Return why a replica has to end before its successor starts, if it has to.
+/// Return the reason why a replica must stop before its successor starts, or `None` if it need not.
 fn reason_to_stop_first(scene: Scene<'_>, machine: &Machine, process: &Process) -> Option<Gap> {
     let shape = scene.shape;
     let has_room_elsewhere = scene.has_room_elsewhere(machine);
@@ -90,7 +90,8 @@ fn reason_to_stop_first(scene: Scene<'_>, machine: &Machine, process: &Process) 
     if is_to_move && shape.moves_stop_first() && has_room_elsewhere {
         return Some(Gap::Move);
     }
-    // Another slot may need the free machine more, and a machine that has had a fault may be avoided.
+    // Another slot may need the free machine more, and a machine that has had a fault may be
+    // avoided.
     let can_start_elsewhere = has_room_elsewhere
         && scene.replicas() == 1
         && scene.machines.iter().all(|machine| !machine.has_failed);
@@ -117,7 +118,8 @@ fn check_last_stop(
     require(is_prepared || moves, "stops the last replica before its successor is prepared")
 }
 
-/// Whether a healthy replica that was given up on a lost machine may stop when that machine returns.
+/// Whether a healthy replica that was given up on a lost machine may stop when that machine
+/// returns.
 pub(crate) fn is_replaced(scene: Scene<'_>, machine: &Machine, process: &Process) -> bool {
     if scene.drain_accepts_gap(machine) {
         return true;
