@@ -178,7 +178,7 @@ impl Machine {
         match worker {
             Worker::Up => self.has_reported = false,
             Worker::Exiting => {
-                self.processes.iter_mut().for_each(|process| process.phase = Phase::Ended)
+                self.processes.iter_mut().for_each(|process| process.phase = Phase::Ended);
             }
             Worker::Left => self.processes.iter_mut().for_each(Process::lose_power),
             _ => {}
