@@ -86,7 +86,7 @@ pub(crate) struct Machine {
     /// A replica has had a fault here, so the planner prefers other machines for a while.
     pub(super) has_failed: bool,
     last_report: NodeReport,
-    /// The leader has got `last_report` over the present connection.
+    /// The leader has received `last_report` over the current connection.
     pub(super) has_reported: bool,
 }
 
