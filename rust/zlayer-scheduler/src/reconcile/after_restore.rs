@@ -27,25 +27,27 @@ pub(super) fn wait_after_restore(plan: &Plan<'_>) -> Option<Wait> {
     if !is_held || view.planted.is(PlanBug::BackupTrusted) {
         return None;
     }
-    let open: Vec<(NodeId, MonoMs, Option<MonoMs>)> = view
+    let awaited: Vec<(NodeId, MonoMs, Option<MonoMs>)> = view
         .unconfirmed
         .iter()
-        .map(|(node, doubt)| (*node, doubt.since, given_up_at(plan, *node, *doubt)))
+        .map(|(node, unconfirmed)| {
+            (*node, unconfirmed.since, presumed_stopped_at(plan, *node, *unconfirmed))
+        })
         .filter(|(_, _, deadline)| deadline.is_none_or(|at| now < at))
         .collect();
     // Name the node with the latest deadline, preferring a lost node, which may need an operator.
     let rank = |(node, _, deadline): &&(NodeId, MonoMs, Option<MonoMs>)| {
         (deadline.is_none(), *deadline, view.lost.contains_key(node))
     };
-    let (node, since, deadline) = *open.iter().max_by_key(rank)?;
-    Some(Wait { what: WaitFor::Restore { node, others: open.len() - 1 }, since, deadline })
+    let (node, since, deadline) = *awaited.iter().max_by_key(rank)?;
+    Some(Wait { what: WaitFor::Restore { node, others: awaited.len() - 1 }, since, deadline })
 }
 
 /// Return when a lost node's worker will have stopped the singleton on its own; none if the node
 /// is not lost, or may never do so.
-fn given_up_at(plan: &Plan<'_>, node: NodeId, doubt: Unconfirmed) -> Option<MonoMs> {
+fn presumed_stopped_at(plan: &Plan<'_>, node: NodeId, unconfirmed: Unconfirmed) -> Option<MonoMs> {
     let loss = plan.view.lost.get(&node)?;
     let mut times = plan.service.current_specs().map(Spec::given_up_after_ms);
     let longest = times.try_fold(0, |longest: u64, time| Some(longest.max(time?)))?;
-    Some(loss.since.plus(doubt.ttl_ms).plus(OLD_LEASE_MS).plus(longest))
+    Some(loss.since.plus(unconfirmed.ttl_ms).plus(OLD_LEASE_MS).plus(longest))
 }

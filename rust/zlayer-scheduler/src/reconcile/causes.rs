@@ -8,17 +8,17 @@ use super::slots::Plan;
 
 impl Plan<'_> {
     /// Add the stops that were granted so far. Nothing else stops a replica of a service.
-    pub(super) fn record(&self, stops: &Stops, change: &mut Change) {
+    pub(super) fn record_stops(&self, stops: &Stops, change: &mut Change) {
         for (slot, replica) in self.service.replicas_among(stops.granted().keys()) {
             if !replica.stopping {
                 let reason = stops.granted()[&replica.fence];
-                let cause = self.cause_of(slot, replica, reason, &change.rollout);
+                let cause = self.stop_cause(slot, replica, reason, &change.rollout);
                 change.add_stop(replica.fence, cause);
             }
         }
     }
 
-    pub(super) fn cause_of(
+    pub(super) fn stop_cause(
         &self,
         slot: u32,
         replica: &ReplicaRecord,
@@ -38,7 +38,7 @@ impl Plan<'_> {
             _ if self.is_surplus(slot) => StopCause::ScaleDown,
             _ if self.loses_volume(slot, replica.version, node) => StopCause::VolumeCopy,
             _ if reason != StopReason::Ordered && !self.leaves(replica) => {
-                self.cause_of_replacement(replica.version, rollout)
+                self.replacement_cause(replica.version, rollout)
             }
             _ if self.view.shutting_down.contains(&node) => StopCause::WorkerShutdown,
             _ if self.view.draining.contains(&node) => StopCause::Drain,
@@ -47,7 +47,7 @@ impl Plan<'_> {
     }
 
     /// Return the stop cause that describes how the rollout's target differs from this version.
-    fn cause_of_replacement(&self, version: u64, rollout: &Rollout) -> StopCause {
+    fn replacement_cause(&self, version: u64, rollout: &Rollout) -> StopCause {
         let (versions, target) = (&self.service.versions, rollout.target());
         match versions.get(&version).zip(versions.get(&target)) {
             _ if version == target => StopCause::Replaced,

@@ -95,7 +95,7 @@ impl Change {
         let (mut change, mut later) = (Self::none(service), later.into_iter());
         let versions = service.versions.iter();
         let demands: BTreeMap<_, _> =
-            versions.map(|(at, version)| (*at, version.spec.demand())).collect();
+            versions.map(|(number, version)| (*number, version.spec.demand())).collect();
         while change.start.len() < STARTS_MAX
             && let Some(new) = later.next()
         {
@@ -175,8 +175,8 @@ pub(crate) fn release<'a>(
     fleet: &mut Fleet,
 ) {
     for NewReplica { version, grant, .. } in starts {
-        if let Some(known) = service.versions.get(version) {
-            fleet.release(service.id, &known.spec.place, grant);
+        if let Some(record) = service.versions.get(version) {
+            fleet.release(service.id, &record.spec.place, grant);
         }
     }
 }

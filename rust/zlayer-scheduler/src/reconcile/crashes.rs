@@ -6,7 +6,7 @@ use zlayer_core::time::MonoMs;
 
 /// Longest time between two restarts of a crash loop, milliseconds. This is twice the longest
 /// default delay of a restart.
-const APART_MS: u64 = 120_000;
+const RESTART_GAP_MS_MAX: u64 = 120_000;
 
 /// Time after a restart in a crash loop until the replica counts as recovered, milliseconds.
 const RECOVERED_MS: u64 = 10_000;
@@ -20,11 +20,11 @@ pub struct Crashes {
 
 impl Crashes {
     /// Note that a replica has been restarted this many times since its last report.
-    pub(crate) fn note(&mut self, fence: u64, restarts: u32, now: MonoMs) {
+    pub(crate) fn record_restarts(&mut self, fence: u64, restarts: u32, now: MonoMs) {
         if restarts > 0 {
-            let is_recent = |(at, _): &(MonoMs, bool)| now.since(*at) <= APART_MS;
-            let is_again = restarts > 1 || self.last.get(&fence).is_some_and(is_recent);
-            self.last.insert(fence, (now, is_again));
+            let is_recent = |(at, _): &(MonoMs, bool)| now.since(*at) <= RESTART_GAP_MS_MAX;
+            let is_repeated = restarts > 1 || self.last.get(&fence).is_some_and(is_recent);
+            self.last.insert(fence, (now, is_repeated));
         }
     }
 
@@ -45,7 +45,9 @@ impl Crashes {
 
     /// Whether a replica was restarted repeatedly, the last time a moment ago.
     pub fn is_looping(&self, fence: u64, now: MonoMs) -> bool {
-        self.last.get(&fence).is_some_and(|(at, again)| *again && now.since(*at) < RECOVERED_MS)
+        self.last
+            .get(&fence)
+            .is_some_and(|(at, is_repeated)| *is_repeated && now.since(*at) < RECOVERED_MS)
     }
 }
 
@@ -54,15 +56,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_restart_is_no_loop_and_a_loop_ends_with_a_quiet_time() {
+    fn crash_loop_needs_repeated_restarts_and_ends_after_a_quiet_period() {
         let mut crashes = Crashes::default();
-        crashes.note(1, 1, MonoMs(1_000));
+        crashes.record_restarts(1, 1, MonoMs(1_000));
         assert!(!crashes.is_looping(1, MonoMs(1_000)));
-        crashes.note(1, 1, MonoMs(3_000));
-        crashes.note(1, 0, MonoMs(9_000));
+        crashes.record_restarts(1, 1, MonoMs(3_000));
+        crashes.record_restarts(1, 0, MonoMs(9_000));
         assert!(crashes.is_looping(1, MonoMs(12_999)));
         assert!(!crashes.is_looping(1, MonoMs(13_000)));
-        crashes.note(1, 1, MonoMs(900_000));
+        crashes.record_restarts(1, 1, MonoMs(900_000));
         assert!(!crashes.is_looping(1, MonoMs(900_000)), "long after the last one");
     }
 }

@@ -23,7 +23,7 @@ pub(super) struct Departures<'a> {
 impl<'a> Departures<'a> {
     /// Find the departures, given the change so far. `renewed` are the slots that are about to get
     /// a new replica.
-    pub(super) fn of(plan: &Plan<'a>, change: &Change, renewed: &[u32]) -> Self {
+    pub(super) fn find(plan: &Plan<'a>, change: &Change, renewed: &[u32]) -> Self {
         let Plan { service, view, .. } = *plan;
         let renewed: BTreeSet<u32> = renewed.iter().copied().collect();
         let started: BTreeSet<u32> = change.start.iter().map(|new| new.slot).collect();
@@ -69,7 +69,7 @@ impl<'a> Departures<'a> {
 /// Whether a stopping replica has exceeded its stop deadline.
 fn is_overdue(plan: &Plan<'_>, replica: &ReplicaRecord) -> bool {
     let Some(Stage::Stopping { since }) =
-        plan.view.replicas.get(&replica.fence).map(|seen| seen.stage)
+        plan.view.replicas.get(&replica.fence).map(|observed| observed.stage)
     else {
         return false;
     };

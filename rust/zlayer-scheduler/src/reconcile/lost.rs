@@ -20,7 +20,7 @@ use super::observed::Loss;
 use super::slots::Plan;
 
 /// Time that a new leader still waits for a node that was lost before, milliseconds: it may have had no server to return to.
-const RETURN_MS: u64 = 5_000;
+const RECONNECT_WAIT_MS: u64 = 5_000;
 
 impl Loss {
     /// When `disconnect` lets a replica of this version be replaced; none if it never does.
@@ -28,7 +28,10 @@ impl Loss {
         let after_ms = spec.given_up_after_ms()?;
         // The time before an election is known from wall clocks, and a singleton's safety must not depend on those.
         let earlier_ms = if spec.singleton { 0 } else { self.earlier_ms };
-        Some(self.since.plus(after_ms.saturating_sub(earlier_ms).max(after_ms.min(RETURN_MS))))
+        Some(
+            self.since
+                .plus(after_ms.saturating_sub(earlier_ms).max(after_ms.min(RECONNECT_WAIT_MS))),
+        )
     }
 }
 
@@ -124,7 +127,7 @@ impl<'a> Plan<'a> {
                     || self.spec.place.max_per_zone != 0 && zone_of(*new_node) == zone_of(node)
             });
             // A singleton's worker has stopped it by now.
-            let is_singleton = self.service.spec(replica.version).is_ok_and(|own| own.singleton);
+            let is_singleton = self.service.spec(replica.version).is_ok_and(|spec| spec.singleton);
             let reason = match self.reason_to_retire(slot, &view) {
                 _ if collides || is_singleton => StopReason::Duplicate,
                 Some(reason) => reason,
@@ -137,7 +140,7 @@ impl<'a> Plan<'a> {
                 if !replica.stopping {
                     let cause = match reason {
                         StopReason::Duplicate | StopReason::Superseded => StopCause::Replaced,
-                        _ => self.cause_of(slot, replica, reason, &change.rollout),
+                        _ => self.stop_cause(slot, replica, reason, &change.rollout),
                     };
                     change.causes.insert(replica.fence, cause);
                 }
@@ -156,9 +159,9 @@ pub(super) fn keep_room_for(
 ) {
     let due: BTreeSet<u32> = due.iter().map(|(slot, _)| *slot).collect();
     starts.retain(|(slot, _)| {
-        let at =
+        let index =
             due.get(slot).and_then(|_| slots.binary_search_by_key(slot, |view| view.slot).ok());
-        let other = at.and_then(|at| slots[at].replicas.first());
+        let other = index.and_then(|index| slots[index].replicas.first());
         !other.is_some_and(|other| {
             other.node_ready
                 && other.serving() == Serving::No

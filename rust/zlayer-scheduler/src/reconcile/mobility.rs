@@ -9,7 +9,7 @@ use super::planted_bug::PlanBug;
 use super::slots::Plan;
 
 /// Fill in the mobility of the target's replicas that fail. Only nodes on which the version has not failed count.
-pub(super) fn note_mobility(plan: &Plan<'_>, slots: &mut [SlotView], fleet: &mut Fleet) {
+pub(super) fn set_mobility(plan: &Plan<'_>, slots: &mut [SlotView], fleet: &mut Fleet) {
     let Plan { service, spec, view, now, .. } = *plan;
     let fails = |replica: &&mut ReplicaView| {
         replica.version == service.rollout.target()
@@ -29,7 +29,9 @@ pub(super) fn note_mobility(plan: &Plan<'_>, slots: &mut [SlotView], fleet: &mut
     if spec.kind == Kind::PerNode || spec.is_pinned() {
         return failing.into_iter().for_each(|replica| replica.mobility = Mobility::Bound);
     }
-    failing.retain(|replica| !replica.is_healthy() || replica.exits.is_some_and(|e| e.is_loop()));
+    failing.retain(|replica| {
+        !replica.is_healthy() || replica.exits.is_some_and(|exits| exits.is_loop())
+    });
     let nodes = view.avoid.keys().copied().chain(failing.iter().map(|replica| replica.node));
     let closed = nodes.map(|node| (node, Avoid { failures: 0, retry_in_ms: 1 })).collect();
     // The failing replicas count towards the limit of their zones only until they have left.

@@ -133,7 +133,7 @@ impl View {
     /// Return a replica's stage, from its record and its worker's reports.
     pub(crate) fn stage_of(&self, replica: &ReplicaRecord, now: MonoMs) -> Stage {
         let has_ended = self.ended.contains(&replica.fence);
-        match self.replicas.get(&replica.fence).map(|seen| seen.stage) {
+        match self.replicas.get(&replica.fence).map(|observed| observed.stage) {
             // A replica that its worker has stopped without a request has failed.
             Some(stage @ Stage::Stopping { .. }) if replica.stopping || !has_ended => stage,
             _ if has_ended => Stage::Failed,
@@ -143,7 +143,7 @@ impl View {
     }
 
     /// Whether its volumes keep a slot from starting this version.
-    pub(super) fn bars(&self, slot: u32, spec: &Spec) -> bool {
+    pub(super) fn volumes_block(&self, slot: u32, spec: &Spec) -> bool {
         self.held.contains(&slot) || self.withheld.contains(&slot) && spec.has_named_volumes()
     }
 
@@ -151,7 +151,8 @@ impl View {
     pub(crate) fn shared_node(&self, service: &str, spec: &Spec) -> Option<NodeId> {
         let is_held = self.holds_shared(spec).then_some(NOWHERE);
         let new = spec.shared_volumes().filter_map(|name| self.shared.new.get(name));
-        let recorded = self.volumes.shared(service, spec.shared_volumes()).map(|(_, own)| own.node);
+        let recorded =
+            self.volumes.shared(service, spec.shared_volumes()).map(|(_, volume)| volume.node);
         let mut nodes = new.map(|node| node.unwrap_or(NOWHERE)).chain(recorded).chain(is_held);
         let first = nodes.next()?;
         Some(if nodes.chain(spec.place.node).all(|node| node == first) { first } else { NOWHERE })
@@ -176,7 +177,7 @@ impl View {
     pub(super) fn evicts(&self, service: &ServiceRecord, version: u64, node: NodeId) -> bool {
         service.spec(version).is_ok_and(|spec| {
             let mut recorded = self.volumes.shared(&service.name, spec.shared_volumes());
-            self.holds_shared(spec) || recorded.any(|(_, own)| own.node != node)
+            self.holds_shared(spec) || recorded.any(|(_, volume)| volume.node != node)
         })
     }
 
@@ -184,7 +185,7 @@ impl View {
     pub fn exits_of(&self, fence: u64, spec: &Spec, now: MonoMs) -> Option<Exits> {
         let exits = *self.exits.get(&fence)?;
         let good_ms = spec.update.healthy_for_ms.max(GOOD_RUN_MS);
-        match self.replicas.get(&fence).map(|seen| seen.stage) {
+        match self.replicas.get(&fence).map(|observed| observed.stage) {
             Some(Stage::Healthy { since }) if now.since(since) >= good_ms => None,
             _ => Some(exits),
         }

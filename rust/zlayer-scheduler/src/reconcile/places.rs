@@ -25,7 +25,7 @@ pub(super) struct Places<'a> {
 }
 
 /// A slot that may go to any node.
-struct Seeker<'a> {
+struct Unplaced<'a> {
     slot: u32,
     predecessor: Option<&'a ReplicaRecord>,
     /// Node that has the slot's folder.
@@ -41,26 +41,28 @@ impl<'a> Places<'a> {
         self.pause_deadlines();
         // A stopping replica fills its slot until its end.
         let (slots, full): (Vec<u32>, Vec<u32>) = slots.iter().partition(|slot| {
-            service.has_room(**slot, spec, &gone) && !self.plan.view.bars(**slot, spec)
+            service.has_room(**slot, spec, &gone) && !self.plan.view.volumes_block(**slot, spec)
         });
         self.change.pending.extend(full);
         if slots.is_empty() {
             return;
         }
-        let Departures { outgoing, predecessors } = Departures::of(self.plan, self.change, &slots);
-        let (demand, mut seekers) = (self.plan.view.demand(service, spec), Vec::new());
+        let Departures { outgoing, predecessors } =
+            Departures::find(self.plan, self.change, &slots);
+        let (demand, mut candidates) = (self.plan.view.demand(service, spec), Vec::new());
         let avoid = self.avoided(version);
         for slot in self.within_quota(slots, (version, &demand), &predecessors, &outgoing) {
             let (predecessor, home) =
-                (predecessors.get(&slot).copied(), self.home_of(slot, version));
-            let seeker = Seeker { slot, predecessor, home };
-            let own = outgoing.get(&slot).map_or(&[][..], Vec::as_slice);
+                (predecessors.get(&slot).copied(), self.home_node(slot, version));
+            let candidate = Unplaced { slot, predecessor, home };
+            let held = outgoing.get(&slot).map_or(&[][..], Vec::as_slice);
             let publishes = !spec.published().is_empty();
-            let published_on = home
-                .filter(|home| publishes && self.keeps_port(*home, &seeker, &demand, &avoid, own));
+            let published_on = home.filter(|home| {
+                publishes && self.keeps_port(*home, &candidate, &demand, &avoid, held)
+            });
             match node_of(service, slot, spec, self.fleet, self.plan.view).or(published_on) {
-                Some(node) => self.find_on(node, version, &demand, &avoid, &seeker, own),
-                None if self.awaits_home(&seeker, &demand, &avoid, &gone) => {
+                Some(node) => self.find_on(node, version, &demand, &avoid, &candidate, held),
+                None if self.awaits_home(&candidate, &demand, &avoid, &gone) => {
                     self.change.pending.push(slot);
                     self.change.awaited_homes.extend(home);
                     self.change.rollout.defer(slot, self.plan.now);
@@ -70,26 +72,28 @@ impl<'a> Places<'a> {
                         // The node has room again in the next decision.
                         self.change.pending.push(slot);
                         self.change.rollout.defer(slot, self.plan.now);
-                    } else if !self.start_again(&seeker, version, &demand, &avoid) {
-                        seekers.push(seeker);
+                    } else if !self.restart_on_closed_node(&candidate, version, &demand, &avoid) {
+                        candidates.push(candidate);
                     }
                 }
-                None => seekers.push(seeker),
+                None => candidates.push(candidate),
             }
         }
-        if seekers.is_empty() {
+        if candidates.is_empty() {
             return;
         }
         // Slots that serve nothing come first.
-        seekers.sort_by_key(|seeker| seeker.predecessor.is_some());
+        candidates.sort_by_key(|candidate| candidate.predecessor.is_some());
         let outgoing: Vec<Outgoing<'_>> = outgoing.into_values().flatten().collect();
-        let homes: Vec<NodeId> = seekers.iter().filter_map(|seeker| seeker.home).collect();
-        let (id, wanted) = (service.id, seekers.len() as u32);
+        let homes: Vec<NodeId> = candidates.iter().filter_map(|candidate| candidate.home).collect();
+        let (id, wanted) = (service.id, candidates.len() as u32);
         let mut succession =
             self.fleet.place_successors(id, &demand, wanted, &avoid, &outgoing, &homes);
-        let mut left = self.hand_out(version, seekers, std::mem::take(&mut succession.grants));
-        left.retain(|seeker| !self.start_again(seeker, version, &demand, &avoid));
-        self.make_room(&demand, &left, &succession);
+        let mut remaining =
+            self.assign_grants(version, candidates, std::mem::take(&mut succession.grants));
+        remaining
+            .retain(|candidate| !self.restart_on_closed_node(candidate, version, &demand, &avoid));
+        self.make_room(&demand, &remaining, &succession);
     }
 
     /// Restart the time for finding a place of the slots whose replicas are in doubt. The place may depend on a stop that has to wait
@@ -108,9 +112,9 @@ impl<'a> Places<'a> {
         let may_return = match service.slots.get(&slot) {
             Some(record) => record.replicas.iter().all(|replica| {
                 gone.contains(&replica.fence)
-                    && self.plan.takes_back(replica.grant.node, self.fleet)
+                    && self.plan.accepts_return(replica.grant.node, self.fleet)
             }),
-            None => self.plan.way_back(slot, self.fleet).is_some(),
+            None => self.plan.return_node(slot, self.fleet).is_some(),
         };
         if !may_return {
             return false;
@@ -128,17 +132,17 @@ impl<'a> Places<'a> {
     fn keeps_port(
         &mut self,
         home: NodeId,
-        seeker: &Seeker<'_>,
+        candidate: &Unplaced<'_>,
         demand: &Demand,
         avoid: &BTreeMap<NodeId, Avoid>,
-        own: &[Outgoing<'_>],
+        held: &[Outgoing<'_>],
     ) -> bool {
-        let is_served = seeker.predecessor.is_some_and(|replica| {
+        let is_served = candidate.predecessor.is_some_and(|replica| {
             replica.grant.node == home && self.plan.replica(replica, self.fleet).serves()
         });
         (is_served || !avoid.contains_key(&home))
-            && own.iter().all(|leaving| leaving.departure != Departure::Unknown)
-            && self.fleet.fits_after(self.plan.service.id, demand, home, &BTreeMap::new(), own)
+            && held.iter().all(|leaving| leaving.departure != Departure::Unknown)
+            && self.fleet.fits_after(self.plan.service.id, demand, home, &BTreeMap::new(), held)
     }
 
     /// Return the slots that the project's quota has room for. In the others, the predecessor stops first if that makes room.
@@ -177,7 +181,7 @@ impl<'a> Places<'a> {
                 let fits = quota.places(holder, demand) > 0;
                 if fits {
                     quota.hold(holder, demand, 1);
-                    self.stop_predecessor(&Seeker { slot, predecessor, home: None });
+                    self.stop_predecessor(&Unplaced { slot, predecessor, home: None });
                 } else {
                     quota.hold(former, &old.place, 1);
                 }
@@ -203,13 +207,14 @@ impl<'a> Places<'a> {
     /// change frees what it held. Starting on another node instead would gain nothing.
     fn awaits_home(
         &self,
-        seeker: &Seeker<'_>,
+        candidate: &Unplaced<'_>,
         demand: &Demand,
         avoid: &BTreeMap<NodeId, Avoid>,
         gone: &BTreeSet<u64>,
     ) -> bool {
         let Plan { service, view, .. } = *self.plan;
-        let (Some(home), Some(record)) = (seeker.home, service.slots.get(&seeker.slot)) else {
+        let (Some(home), Some(record)) = (candidate.home, service.slots.get(&candidate.slot))
+        else {
             return false;
         };
         record
@@ -229,97 +234,103 @@ impl<'a> Places<'a> {
         version: u64,
         demand: &Demand,
         avoid: &BTreeMap<NodeId, Avoid>,
-        seeker: &Seeker<'_>,
-        own: &[Outgoing<'_>],
+        candidate: &Unplaced<'_>,
+        held: &[Outgoing<'_>],
     ) {
-        let (id, slot) = (self.plan.service.id, seeker.slot);
+        let (id, slot) = (self.plan.service.id, candidate.slot);
         if let Ok(grant) = self.fleet.place_on(id, demand, node, avoid) {
             return self.change.start.push(NewReplica { slot, version, grant });
         }
-        if self.start_again(seeker, version, demand, avoid) {
+        if self.restart_on_closed_node(candidate, version, demand, avoid) {
             return;
         }
         self.change.pending.push(slot);
         let may_end =
-            !own.is_empty() && own.iter().all(|leaving| leaving.departure != Departure::Unknown);
-        if may_end && self.fleet.fits_after(id, demand, node, avoid, own) {
+            !held.is_empty() && held.iter().all(|leaving| leaving.departure != Departure::Unknown);
+        if may_end && self.fleet.fits_after(id, demand, node, avoid, held) {
             self.change.awaited_homes.push(node);
-            self.stop_predecessor(seeker);
+            self.stop_predecessor(candidate);
         }
     }
 
     /// Give each grant to a slot, if possible to one whose folder is on that node; return the slots that get none.
-    fn hand_out(
+    fn assign_grants(
         &mut self,
         version: u64,
-        seekers: Vec<Seeker<'a>>,
+        candidates: Vec<Unplaced<'a>>,
         grants: Vec<Allocation>,
-    ) -> Vec<Seeker<'a>> {
+    ) -> Vec<Unplaced<'a>> {
         let mut on_node: BTreeMap<NodeId, Vec<usize>> = BTreeMap::new();
-        if seekers.iter().any(|seeker| seeker.home.is_some()) {
-            for (at, grant) in grants.iter().enumerate().rev() {
-                on_node.entry(grant.node).or_default().push(at);
+        if candidates.iter().any(|candidate| candidate.home.is_some()) {
+            for (index, grant) in grants.iter().enumerate().rev() {
+                on_node.entry(grant.node).or_default().push(index);
             }
         }
         let mut free = grants.len();
         let mut grants: Vec<Option<Allocation>> = grants.into_iter().map(Some).collect();
-        let (mut left, mut empty_left) = (Vec::new(), 0);
-        for seeker in seekers {
-            let at_home = seeker.home.filter(|_| seeker.predecessor.is_none() || free > empty_left);
+        let (mut remaining, mut empty_remaining) = (Vec::new(), 0);
+        for candidate in candidates {
+            let at_home = candidate
+                .home
+                .filter(|_| candidate.predecessor.is_none() || free > empty_remaining);
             let at_home = at_home.and_then(|home| grants[on_node.get_mut(&home)?.pop()?].take());
             if let Some(grant) = at_home {
                 free -= 1;
-                self.change.start.push(NewReplica { slot: seeker.slot, version, grant });
+                self.change.start.push(NewReplica { slot: candidate.slot, version, grant });
             } else {
-                empty_left += usize::from(seeker.predecessor.is_none());
-                left.push(seeker);
+                empty_remaining += usize::from(candidate.predecessor.is_none());
+                remaining.push(candidate);
             }
         }
-        for (Seeker { slot, .. }, grant) in left.drain(..free).zip(grants.into_iter().flatten()) {
+        for (Unplaced { slot, .. }, grant) in
+            remaining.drain(..free).zip(grants.into_iter().flatten())
+        {
             self.change.start.push(NewReplica { slot, version, grant });
         }
-        left
+        remaining
     }
 
     /// Stop the predecessors that hold the places of their successors; the other slots wait.
-    fn make_room(&mut self, demand: &Demand, left: &[Seeker<'_>], succession: &Succession) {
+    fn make_room(&mut self, demand: &Demand, remaining: &[Unplaced<'_>], succession: &Succession) {
         let Succession { soon, mut on_demand, ref best, .. } = *succession;
         let zone_of = |node: &NodeId| self.fleet.zone_of(*node, demand);
         let nodes: BTreeSet<NodeId> = best.iter().copied().collect();
         let zones: BTreeSet<_> = best.iter().map(zone_of).collect();
-        let is_in_the_way = |seeker: &Seeker<'_>| {
-            seeker.predecessor.is_some_and(|replica| {
+        let is_in_the_way = |candidate: &Unplaced<'_>| {
+            candidate.predecessor.is_some_and(|replica| {
                 let node = &replica.grant.node;
                 nodes.contains(node) && self.fleet.is_full(self.plan.service.id, demand, *node)
                     || demand.max_per_zone != 0 && zones.contains(&zone_of(node))
             })
         };
-        let in_the_way: Vec<bool> = left.iter().map(is_in_the_way).collect();
+        let in_the_way: Vec<bool> = remaining.iter().map(is_in_the_way).collect();
         // Room may also come from the predecessor of a slot that got a place elsewhere.
         let mut later =
-            soon + on_demand.saturating_sub(in_the_way.iter().filter(|is| **is).count());
-        for (seeker, is_in_the_way) in left.iter().zip(in_the_way) {
-            self.change.pending.push(seeker.slot);
+            soon + on_demand.saturating_sub(in_the_way.iter().filter(|blocks| **blocks).count());
+        for (candidate, is_in_the_way) in remaining.iter().zip(in_the_way) {
+            self.change.pending.push(candidate.slot);
             if is_in_the_way && on_demand > 0 {
                 on_demand -= 1;
-                self.stop_predecessor(seeker);
+                self.stop_predecessor(candidate);
             } else if later > 0 {
                 later -= 1;
-                self.change.rollout.defer(seeker.slot, self.plan.now);
+                self.change.rollout.defer(candidate.slot, self.plan.now);
             }
         }
     }
 
     /// Ask to stop a slot's replica so that its successor has room.
-    fn stop_predecessor(&mut self, seeker: &Seeker<'_>) {
+    fn stop_predecessor(&mut self, candidate: &Unplaced<'_>) {
         let Plan { view, now, .. } = *self.plan;
         // A paused rollout interrupts no slot whose update had not begun.
-        if !self.change.rollout.is_begun(seeker.slot) || view.planted.is(PlanBug::PredecessorKept) {
+        if !self.change.rollout.is_begun(candidate.slot)
+            || view.planted.is(PlanBug::PredecessorKept)
+        {
             return;
         }
-        self.change.rollout.defer(seeker.slot, now);
-        let Some(replica) = seeker.predecessor else { return };
-        let (slot, replica) = (seeker.slot, self.plan.replica(replica, self.fleet));
+        self.change.rollout.defer(candidate.slot, now);
+        let Some(replica) = candidate.predecessor else { return };
+        let (slot, replica) = (candidate.slot, self.plan.replica(replica, self.fleet));
         // The caller has found the place that this stop frees.
         let room = || Room::SameNode;
         match self.stops.request_with_room(slot, &replica, StopReason::BeforeSuccessor, room) {
@@ -331,29 +342,29 @@ impl<'a> Places<'a> {
 
     /// Start a slot on its closed node, if it may go back there; return whether it has started. A replica there that does not
     /// serve is stopped for that.
-    fn start_again(
+    fn restart_on_closed_node(
         &mut self,
-        seeker: &Seeker<'_>,
+        candidate: &Unplaced<'_>,
         version: u64,
         demand: &Demand,
         avoid: &BTreeMap<NodeId, Avoid>,
     ) -> bool {
-        let (plan, slot) = (self.plan, seeker.slot);
-        if let Some(replica) = seeker.predecessor
-            && plan.takes_back(replica.grant.node, self.fleet)
+        let (plan, slot) = (self.plan, candidate.slot);
+        if let Some(replica) = candidate.predecessor
+            && plan.accepts_return(replica.grant.node, self.fleet)
             && plan.replica(replica, self.fleet).serving() == Serving::No
             && plan.room_for(slot, replica.grant.node, version, self.fleet) == Room::SameNode
         {
-            self.stop_predecessor(seeker);
+            self.stop_predecessor(candidate);
         }
-        let Some(node) = self.plan.way_back(slot, self.fleet) else { return false };
+        let Some(node) = self.plan.return_node(slot, self.fleet) else { return false };
         let id = self.plan.service.id;
         let grant = self.fleet.reopened(node, |fleet| fleet.place_on(id, demand, node, avoid));
         grant.map(|grant| self.change.start.push(NewReplica { slot, version, grant })).is_ok()
     }
 
     /// The node of the replica that a slot has, or had until its turn came; none if it has to leave.
-    fn home_of(&self, slot: u32, version: u64) -> Option<NodeId> {
+    fn home_node(&self, slot: u32, version: u64) -> Option<NodeId> {
         let service = self.plan.service;
         let is_wanted = match service.slots.get(&slot) {
             Some(record) => !record.replicas.iter().any(|replica| self.plan.leaves(replica)),
@@ -377,10 +388,10 @@ pub(crate) fn node_of(
     fleet: &Fleet,
     view: &View,
 ) -> Option<NodeId> {
-    if let Some(own) =
+    if let Some(volume) =
         view.volumes.of_slot(&service.name, slot).filter(|_| spec.has_named_volumes())
     {
-        return Some(own.node);
+        return Some(volume.node);
     }
     if let Some(node) = view.shared_node(&service.name, spec) {
         return Some(node);

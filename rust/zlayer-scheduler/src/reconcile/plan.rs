@@ -13,7 +13,7 @@ use super::after_restore::wait_after_restore;
 use super::change::Change;
 use super::departures::stop_within_ms;
 use super::lost::keep_room_for;
-use super::mobility::note_mobility;
+use super::mobility::set_mobility;
 use super::observed::View;
 use super::places::Places;
 use super::slots::Plan;
@@ -90,9 +90,9 @@ fn decide(
 
     // A replica that has already ended needs no stop. A singleton still gets one, because its
     // worker may lose its state and start it again.
-    let is_singleton = service.versions.values().any(|known| known.spec.singleton);
-    let needs_none = |fence: &&u64| !is_singleton && view.ended.contains(fence);
-    let (ended, stop) = change.stop.iter().partition(needs_none);
+    let is_singleton = service.versions.values().any(|version| version.spec.singleton);
+    let needs_no_stop = |fence: &&u64| !is_singleton && view.ended.contains(fence);
+    let (ended, stop) = change.stop.iter().partition(needs_no_stop);
     change.stop = stop;
     change.give_up.extend::<Vec<u64>>(ended);
     change.split_starts();
@@ -136,7 +136,7 @@ fn advance(
     let mut surplus = slots.split_off(slots.partition_point(|slot| !plan.is_surplus(slot.slot)));
     stops.remaining_stay_up = plan.stays_up(&slots, policy.order);
     plan.retire(&mut surplus, stops, |_, _| Some(StopReason::Surplus));
-    plan.record(stops, change);
+    plan.record_stops(stops, change);
 
     let mut unsuited = Vec::new();
     if spec.kind == Kind::PerNode {
@@ -153,7 +153,7 @@ fn advance(
         unsuited.clear();
     }
     let vacant = set_aside_vacant(plan, &mut slots, fleet, stops, change);
-    note_mobility(plan, &mut slots, fleet);
+    set_mobility(plan, &mut slots, fleet);
 
     let mut room_for = |slot, node, version| plan.room_for(slot, node, version, fleet);
     let Step { mut starts, kills, waits, timed_out, culprit } =
@@ -161,7 +161,7 @@ fn advance(
     (change.kill, change.timed_out, change.culprit) = (kills, timed_out, culprit);
     keep_room_for(due, &slots, &mut starts, stops);
     plan.leave_unsuited(&mut unsuited, stops);
-    plan.record(stops, change);
+    plan.record_stops(stops, change);
 
     let mut wanted: BTreeMap<u64, Vec<u32>> = BTreeMap::new();
     for (slot, version) in starts {
@@ -172,7 +172,7 @@ fn advance(
     let target = wanted.remove_entry(&change.rollout.target());
     for (version, slots) in target.into_iter().chain(wanted) {
         Places { plan, fleet, stops, change }.find(version, &slots);
-        plan.record(stops, change);
+        plan.record_stops(stops, change);
     }
 
     if !stops.unplaced.is_empty() {
@@ -181,7 +181,7 @@ fn advance(
         change.pending.dedup();
     }
     let held = change.rollout.wait_for_stops(stops, now, &policy);
-    change.waits = held.into_iter().map(|wait| plan.explained(wait, fleet)).collect();
+    change.waits = held.into_iter().map(|wait| plan.attribute_to_volumes(wait, fleet)).collect();
     change.waits.extend(waits.into_iter().chain(plan.waits_for_nodes()).chain(vacant));
 }
 

@@ -31,10 +31,15 @@ pub fn rebalance(
     let mut moves: Vec<(&ReplicaRecord, Allocation)> = Vec::new();
     while moves.len() < max_moves {
         let crowding = fleet.crowding(service.id, demand);
-        let crowd = |replica: &ReplicaRecord| crowding.get(&replica.grant.node).copied();
-        let most = candidates.iter().enumerate().max_by_key(|(_, replica)| crowd(replica));
-        let Some((at, before)) = most.map(|(at, replica)| (at, crowd(replica))) else { break };
-        let replica = candidates.swap_remove(at);
+        let crowding_at = |replica: &ReplicaRecord| crowding.get(&replica.grant.node).copied();
+        let most_crowded =
+            candidates.iter().enumerate().max_by_key(|(_, replica)| crowding_at(replica));
+        let Some((index, before)) =
+            most_crowded.map(|(index, replica)| (index, crowding_at(replica)))
+        else {
+            break;
+        };
+        let replica = candidates.swap_remove(index);
         fleet.release(service.id, demand, &replica.grant);
         let Some(grant) = fleet.place(service.id, demand, 1, avoid).pop() else {
             fleet.hold(service.id, demand, &replica.grant);

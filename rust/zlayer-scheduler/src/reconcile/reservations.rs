@@ -140,7 +140,7 @@ impl Reservations {
     }
 
     /// Take the nodes of these reservations away from all others that come later.
-    pub(crate) fn close_nodes_of(&mut self, positions: &[QueuePosition]) {
+    pub(crate) fn make_exclusive(&mut self, positions: &[QueuePosition]) {
         let (mut first, mut exempt) = (BTreeMap::<NodeId, usize>::new(), BTreeSet::new());
         for claim in positions.iter().filter_map(|position| self.claim(*position)) {
             exempt.insert(claim.turn);

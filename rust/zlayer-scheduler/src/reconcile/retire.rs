@@ -15,7 +15,7 @@ impl Plan<'_> {
     pub(super) fn is_exclusive(&self) -> bool {
         self.spec.update.order == Order::StopFirst
             || self.spec.has_named_volumes()
-            || self.service.versions.values().any(|known| known.spec.singleton)
+            || self.service.versions.values().any(|version| version.spec.singleton)
                 && self.spec.order().0 == Order::StopFirst
             || self.view.planted.is(PlanBug::PredecessorStoppedEarly)
     }

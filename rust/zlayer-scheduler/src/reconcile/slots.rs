@@ -55,16 +55,16 @@ impl Plan<'_> {
     fn slots_per_node(&self, fleet: &Fleet, change: &mut Change) -> BTreeSet<u32> {
         let Plan { service, spec, view, .. } = *self;
         let former = service.former.iter().map(|former| former.slot);
-        let returning = former.filter(|slot| self.way_back(*slot, fleet).is_some());
+        let returning = former.filter(|slot| self.return_node(*slot, fleet).is_some());
         let mut slots: BTreeSet<u32> = service.slots.keys().copied().chain(returning).collect();
-        let has_room = |why: &PlacementReason| {
-            matches!(why, PlacementReason::NotChosen | PlacementReason::Stalled)
+        let has_room = |reason: &PlacementReason| {
+            matches!(reason, PlacementReason::NotChosen | PlacementReason::Stalled)
         };
-        for (node, why) in fleet.explain(service.id, &spec.demand(), None, &view.avoid) {
+        for (node, reason) in fleet.explain(service.id, &spec.demand(), None, &view.avoid) {
             let Ok(slot) = u32::try_from(node) else { continue };
-            if has_room(&why) {
+            if has_room(&reason) {
                 slots.insert(slot);
-            } else if why.is_passing() && !slots.contains(&slot) {
+            } else if reason.is_passing() && !slots.contains(&slot) {
                 change.pending.push(slot);
             }
         }
@@ -74,7 +74,7 @@ impl Plan<'_> {
             && !change.pending.is_empty()
         {
             let nodes = fleet.explain(service.id, &former.demand(), None, &BTreeMap::new());
-            let fitting = nodes.into_iter().filter(|(_, why)| has_room(why));
+            let fitting = nodes.into_iter().filter(|(_, reason)| has_room(reason));
             let fitting: BTreeSet<NodeId> = fitting.map(|(node, _)| node).collect();
             change
                 .pending
@@ -85,9 +85,10 @@ impl Plan<'_> {
 
     pub(super) fn replica(&self, replica: &ReplicaRecord, fleet: &Fleet) -> ReplicaView {
         let node = replica.grant.node;
-        let seen = self.view.replicas.get(&replica.fence);
+        let observed = self.view.replicas.get(&replica.fence);
         let is_preparing = self.view.preparing.contains(&replica.fence);
-        let placed = seen.filter(|_| !is_preparing).map_or(self.now, |seen| seen.placed);
+        let placed =
+            observed.filter(|_| !is_preparing).map_or(self.now, |observed| observed.placed);
         let cause = self.view.causes.get(&replica.fence).copied();
         let cause = cause.filter(|_| !self.view.planted.is(PlanBug::VersionBlamed));
         let leaves = self.leaves(replica);
@@ -104,13 +105,13 @@ impl Plan<'_> {
             leaves,
             eviction: if leaves { self.eviction_from(node) } else { Eviction::Waits },
             cause: cause.unwrap_or(Cause::Version),
-            successor: self.successor_of(replica, fleet),
-            exits: self.exits_of(replica),
+            successor: self.successor_preparation(replica, fleet),
+            exits: self.recent_exits(replica),
             mobility: Mobility::NoRoom,
         }
     }
 
-    fn exits_of(&self, replica: &ReplicaRecord) -> Option<Exits> {
+    fn recent_exits(&self, replica: &ReplicaRecord) -> Option<Exits> {
         let exits = self.view.exits_of(replica.fence, self.spec, self.now)?;
         if self.view.planted.is(PlanBug::FirstExitCounted) {
             return Some(Exits { count: u32::MAX, first: MonoMs(0), ..exits });
@@ -121,20 +122,20 @@ impl Plan<'_> {
     /// How far a replica's worker has prepared the target. There is nothing to wait for if the
     /// replica does not serve, or if its successor goes to another node. A replica with volumes
     /// keeps serving until its node would take the successor.
-    fn successor_of(&self, replica: &ReplicaRecord, fleet: &Fleet) -> Preparation {
-        let is_barred = self.keeps_volumes(replica)
+    fn successor_preparation(&self, replica: &ReplicaRecord, fleet: &Fleet) -> Preparation {
+        let is_blocked = self.keeps_volumes(replica)
             && replica.version != self.service.rollout.target()
-            && !self.takes_target(replica.grant.node, fleet);
+            && !self.accepts_target(replica.grant.node, fleet);
         let version = self.service.successor_of(replica);
-        if version.is_none() && !is_barred {
+        if version.is_none() && !is_blocked {
             return Preparation::Ready;
         }
         let node = replica.grant.node;
-        let stage = self.view.replicas.get(&replica.fence).map(|seen| seen.stage);
+        let stage = self.view.replicas.get(&replica.fence).map(|observed| observed.stage);
         let serves = matches!(stage, Some(Stage::Healthy { .. }))
             && !self.view.ended.contains(&replica.fence)
             && !self.view.not_ready.contains(&node);
-        if serves && is_barred {
+        if serves && is_blocked {
             return Preparation::UnderWay;
         }
         if !serves
@@ -151,22 +152,22 @@ impl Plan<'_> {
 
     /// Whether a replica has named volumes that bind its successor, too.
     pub(super) fn keeps_volumes(&self, replica: &ReplicaRecord) -> bool {
-        let own = || self.service.spec(replica.version);
-        self.spec.has_named_volumes() && own().is_ok_and(Spec::has_named_volumes)
-            || self.spec.shared_volumes().any(|name| own().is_ok_and(|own| own.shares(name)))
+        let current = || self.service.spec(replica.version);
+        self.spec.has_named_volumes() && current().is_ok_and(Spec::has_named_volumes)
+            || self.spec.shared_volumes().any(|name| current().is_ok_and(|spec| spec.shares(name)))
     }
 
-    fn takes_target(&self, node: NodeId, fleet: &Fleet) -> bool {
-        (fleet.is_available(node) || self.takes_back(node, fleet))
+    fn accepts_target(&self, node: NodeId, fleet: &Fleet) -> bool {
+        (fleet.is_available(node) || self.accepts_return(node, fleet))
             && fleet.suits(node, &self.view.demand(self.service, self.spec))
     }
 
     /// Report a wait as caused by volumes, where they are the cause.
-    pub(super) fn explained(&self, wait: Wait, fleet: &Fleet) -> Wait {
+    pub(super) fn attribute_to_volumes(&self, wait: Wait, fleet: &Fleet) -> Wait {
         match wait.what {
             WaitFor::Preparation { slot, node }
                 if (self.spec.has_named_volumes() || self.spec.has_shared_volumes())
-                    && !self.takes_target(node, fleet) =>
+                    && !self.accepts_target(node, fleet) =>
             {
                 Wait { what: WaitFor::Volumes { slot, node }, ..wait }
             }

@@ -37,7 +37,9 @@ impl Plan<'_> {
             let (demand, grant) = (&old.place, &replica.grant);
             freed.push(Outgoing { demand, grant, departure: Departure::Soon });
         }
-        if view.bars(slot, spec) || quota.places(Holder::of(service, version, 0), &demand) == 0 {
+        if view.volumes_block(slot, spec)
+            || quota.places(Holder::of(service, version, 0), &demand) == 0
+        {
             return Room::Nowhere;
         }
         let is_target = version == service.rollout.target();
@@ -60,7 +62,7 @@ impl Plan<'_> {
             return Room::OtherNode;
         }
         let may_return = may_stay
-            && self.takes_back(node, fleet)
+            && self.accepts_return(node, fleet)
             && !record.replicas.iter().any(|replica| self.leaves(replica));
         if may_return && fleet.reopened(node, |fleet| fits_on(fleet, node)) {
             Room::SameNode
@@ -70,17 +72,17 @@ impl Plan<'_> {
     }
 
     /// Whether a node is closed to new slots, but would take back a slot that ran there.
-    pub(super) fn takes_back(&self, node: NodeId, fleet: &Fleet) -> bool {
+    pub(super) fn accepts_return(&self, node: NodeId, fleet: &Fleet) -> bool {
         self.view.records_stops
             && match fleet.availability(node) {
                 Some(Availability::Cordoned) => true,
-                Some(Availability::Draining) => self.holds_up_drain(node),
+                Some(Availability::Draining) => self.blocks_drain(node),
                 _ => false,
             }
     }
 
     /// Whether the drain of this node waits for a replica that has no other place.
-    fn holds_up_drain(&self, node: NodeId) -> bool {
+    fn blocks_drain(&self, node: NodeId) -> bool {
         let Plan { service, spec, view, .. } = *self;
         let is_waited_for = spec.has_named_volumes()
             || spec.has_shared_volumes()
@@ -93,7 +95,7 @@ impl Plan<'_> {
     }
 
     /// Return the closed node on which an empty slot may start again, if there is one.
-    pub(super) fn way_back(&self, slot: u32, fleet: &Fleet) -> Option<NodeId> {
+    pub(super) fn return_node(&self, slot: u32, fleet: &Fleet) -> Option<NodeId> {
         let Plan { service, spec, view, .. } = *self;
         if service.slots.contains_key(&slot) {
             return None;
@@ -102,9 +104,9 @@ impl Plan<'_> {
         // A rollback also finds the node that the slot left to try the new version elsewhere.
         let first_node = service.rollout.home(slot, service.rollout.target());
         let node = node_of(service, slot, spec, fleet, view)
-            .or(first_node.filter(|node| self.takes_back(*node, fleet)))
+            .or(first_node.filter(|node| self.accepts_return(*node, fleet)))
             .unwrap_or(former.node);
-        self.takes_back(node, fleet).then_some(node)
+        self.accepts_return(node, fleet).then_some(node)
     }
 
     /// Whether an update has restarted a slot on its draining node, and this replica has yet to settle. It moves only then: until
@@ -117,7 +119,7 @@ impl Plan<'_> {
             slot.is_some_and(|slot| slot.replicas.iter().eq([replica]))
                 && former.fence < replica.fence
         };
-        let is_settled = match view.replicas.get(&replica.fence).map(|seen| seen.stage) {
+        let is_settled = match view.replicas.get(&replica.fence).map(|observed| observed.stage) {
             Some(Stage::Healthy { since }) => {
                 replica.version != service.rollout.target()
                     || !service.rollout.checks_target()
@@ -131,7 +133,7 @@ impl Plan<'_> {
         (rollout.is_updating() || is_rollback_held)
             && rollout.from.is_some()
             && !is_settled
-            && self.holds_up_drain(node)
+            && self.blocks_drain(node)
             && self.returning().any(follows)
     }
 

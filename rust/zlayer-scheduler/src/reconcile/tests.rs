@@ -68,7 +68,7 @@ impl World {
     /// What the fleet holds is what the service has.
     fn check_fleet(&self) {
         for node in 1_000..1_004 {
-            let here = self.nodes().iter().filter(|at| **at == node).count();
+            let here = self.nodes().iter().filter(|host| **host == node).count();
             assert_eq!(self.fleet.replicas_on(1, node) as usize, here, "node {node}");
         }
     }
@@ -93,8 +93,8 @@ impl World {
             self.service.stop(*fence).unwrap();
         }
         let stopping = self.service.slots.values().flat_map(|slot| &slot.replicas);
-        let is_there = |node: &NodeId| !self.view.not_ready.contains(node);
-        let stopping = stopping.filter(|r| r.stopping && is_there(&r.grant.node));
+        let is_ready = |node: &NodeId| !self.view.not_ready.contains(node);
+        let stopping = stopping.filter(|replica| replica.stopping && is_ready(&replica.grant.node));
         let ended: Vec<u64> = stopping.map(|replica| replica.fence).collect();
         self.end(&ended);
         assert_eq!(self.service.check_invariants(), Ok(()));
@@ -181,7 +181,7 @@ fn spec() -> Spec {
 }
 
 #[test]
-fn whoever_resumes_gets_new_replicas_for_those_that_had_failed() {
+fn resuming_a_held_rollout_replaces_failed_replicas() {
     let mut world = World::new(2, 2, spec());
     let change = world.step();
     assert_eq!(change.start.len(), 2);
@@ -201,7 +201,7 @@ fn whoever_resumes_gets_new_replicas_for_those_that_had_failed() {
 }
 
 #[test]
-fn what_is_wanted_runs_and_then_nothing_changes() {
+fn replicas_converge_to_the_wanted_count() {
     let mut world = World::new(3, 6, spec());
     assert_eq!(world.settle(), 6);
     assert_eq!(world.nodes(), [1_000, 1_001, 1_002, 1_000, 1_001, 1_002]);
@@ -216,7 +216,7 @@ fn what_is_wanted_runs_and_then_nothing_changes() {
 }
 
 #[test]
-fn lost_replicas_move_after_their_time_and_no_others() {
+fn only_lost_replicas_move_and_only_after_lost_after() {
     let mut world = World::new(3, 6, spec());
     world.settle();
     world.now = world.now.plus(600_000);
@@ -232,7 +232,7 @@ fn lost_replicas_move_after_their_time_and_no_others() {
 }
 
 #[test]
-fn without_a_node_that_suits_a_replica_waits_until_there_is_one() {
+fn replica_stays_pending_until_a_node_matches() {
     let edge = Labels::from([("site".to_owned(), "a".to_owned())]);
     let place = Demand { selector: "site=a".parse().unwrap(), ..Demand::default() };
     let mut world = World::new(3, 1, Spec { place, ..spec() });
@@ -266,7 +266,7 @@ fn a_lost_singleton_is_replaced_only_when_its_worker_has_stopped_it() {
 }
 
 #[test]
-fn what_runs_on_a_draining_node_is_replaced_first() {
+fn drain_starts_the_replacement_before_stopping_a_replica() {
     let mut world = World::new(3, 3, spec());
     world.settle();
     world.set(1_001, Availability::Draining);
@@ -289,7 +289,7 @@ fn what_runs_on_a_draining_node_is_replaced_first() {
 }
 
 #[test]
-fn what_runs_on_a_node_that_is_drained_by_force_stops_at_once() {
+fn forced_drain_stops_replicas_immediately() {
     let mut world = World::new(3, 3, spec());
     world.settle();
     world.set(1_001, Availability::Draining);
@@ -308,8 +308,8 @@ fn what_runs_on_a_node_that_is_drained_by_force_stops_at_once() {
 }
 
 #[test]
-fn one_on_each_node_leaves_those_that_suit_no_more_a_few_at_a_time() {
-    let edge = |at: &str| Labels::from([("site".to_owned(), at.to_owned())]);
+fn per_node_service_leaves_unmatched_nodes_gradually() {
+    let edge = |site: &str| Labels::from([("site".to_owned(), site.to_owned())]);
     let chosen = |selector: &str| {
         let place = Demand { selector: selector.parse().unwrap(), ..Demand::default() };
         Spec { kind: Kind::PerNode, place, ..spec() }
@@ -334,7 +334,7 @@ fn one_on_each_node_leaves_those_that_suit_no_more_a_few_at_a_time() {
 }
 
 #[test]
-fn one_on_each_node_that_fits() {
+fn per_node_service_runs_on_every_available_node() {
     let mut world = World::new(3, 0, Spec { kind: Kind::PerNode, ..spec() });
     world.lose(1_002);
     assert_eq!(world.settle(), 2);
@@ -380,7 +380,7 @@ fn a_change_that_was_not_committed_gives_its_places_back() {
 }
 
 #[test]
-fn a_rebalance_moves_what_is_crowded_and_no_more() {
+fn rebalance_moves_only_replicas_on_crowded_nodes() {
     let mut world = World::new(3, 6, spec());
     world.lose(1_002);
     world.now = world.now.plus(600_000);
@@ -388,8 +388,8 @@ fn a_rebalance_moves_what_is_crowded_and_no_more() {
     assert_eq!(world.nodes(), [1_000, 1_001, 1_000, 1_001, 1_000, 1_001]);
     world.bring_back(1_002);
     assert_eq!(world.settle(), 0, "nothing moves by itself");
-    let moves = |world: &mut World, most| {
-        let moves = rebalance(&world.service, &mut world.fleet, &BTreeMap::new(), most);
+    let moves = |world: &mut World, max_moves| {
+        let moves = rebalance(&world.service, &mut world.fleet, &BTreeMap::new(), max_moves);
         world.check_fleet();
         moves
     };
@@ -398,7 +398,7 @@ fn a_rebalance_moves_what_is_crowded_and_no_more() {
         world.service.leave(fence).unwrap();
     }
     assert_eq!(world.settle(), 2);
-    let on = |node| world.nodes().iter().filter(|at| **at == node).count();
+    let on = |node| world.nodes().iter().filter(|host| **host == node).count();
     assert_eq!([on(1_000), on(1_001), on(1_002)], [2, 2, 2]);
     assert_eq!(moves(&mut world, 9), [] as [u64; 0]);
 }
@@ -428,7 +428,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 150, ..ProptestConfig::default() })]
 
     #[test]
-    fn after_any_history_and_a_quiet_time_what_is_wanted_runs(
+    fn wanted_replicas_run_after_any_history(
         ops in vec(an_op(), 0..30),
         singleton in any::<bool>(),
     ) {

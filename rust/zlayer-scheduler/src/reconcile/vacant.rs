@@ -33,26 +33,26 @@ pub(super) fn set_aside_vacant(
     let mut vacant = BTreeSet::new();
     if plan.spec.kind == Kind::Service && (is_change || is_first) && !empty.is_empty() {
         empty.retain(|slot| {
-            plan.way_back(*slot, fleet).is_none() || plan.view.bars(*slot, plan.spec)
+            plan.return_node(*slot, fleet).is_none() || plan.view.volumes_block(*slot, plan.spec)
         });
         let is_closed = |node: NodeId| !fleet.is_available(node);
         let waits = |slot: &u32| {
             node_of(service, *slot, plan.spec, fleet, plan.view).is_some_and(is_closed)
-                || plan.view.bars(*slot, plan.spec)
+                || plan.view.volumes_block(*slot, plan.spec)
         };
         vacant.extend(empty.iter().copied().filter(waits));
         empty.retain(|slot| !vacant.contains(slot));
         // Capacity that ending replicas free goes first to the slots that have no other replica.
-        let Departures { outgoing, .. } = Departures::of(plan, change, &[]);
-        let is_ending = |(slot, own): (&u32, &Vec<Outgoing<'_>>)| {
+        let Departures { outgoing, .. } = Departures::find(plan, change, &[]);
+        let is_ending = |(slot, held): (&u32, &Vec<Outgoing<'_>>)| {
             *slot < service.wanted
-                && service.slots.get(slot).is_some_and(|record| record.replicas.len() == own.len())
-                && own.iter().all(|leaving| leaving.departure == Departure::Soon)
+                && service.slots.get(slot).is_some_and(|record| record.replicas.len() == held.len())
+                && held.iter().all(|leaving| leaving.departure == Departure::Soon)
         };
-        let ending = outgoing.iter().filter(|own| is_ending(*own)).count();
+        let ending = outgoing.iter().filter(|entry| is_ending(*entry)).count();
         let outgoing: Vec<Outgoing<'_>> = outgoing.into_values().flatten().collect();
         // Where nothing is replaced, no slots compete for room: it is enough to know whether there is any.
-        let most = ending + empty.len().min(if is_change { STARTS_MAX } else { 1 });
+        let wanted = ending + empty.len().min(if is_change { STARTS_MAX } else { 1 });
         let specs = rollout.from.iter().filter_map(|from| service.spec(*from).ok());
         let quota = plan.view.quotas.beside(service, &[], &[]);
         let holder = Holder::of(service, rollout.target(), 0);
@@ -62,14 +62,14 @@ pub(super) fn set_aside_vacant(
                 .room_after(
                     service.id,
                     &plan.view.demand(service, spec),
-                    most as u32,
+                    wanted as u32,
                     &BTreeMap::new(),
                     &outgoing,
                 )
                 .min(allowed)
         };
         let room = specs.chain([plan.spec]).map(room).max().unwrap_or(0);
-        if room < most {
+        if room < wanted {
             let is_emptied = |slot: &u32| is_change && rollout.has_emptied(*slot);
             // A new leader knows only from the record which slot has freed the room.
             let freed = plan.interrupted().filter(|former| fleet.is_available(former.node));

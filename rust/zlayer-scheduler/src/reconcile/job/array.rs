@@ -15,7 +15,7 @@ use super::ready::{Alternatives, Ready};
 
 /// Amount of work that is prefetched to a lane, in microseconds. It covers several reports of the
 /// worker, and is little to take back.
-const AHEAD_MICROS: u64 = 500_000;
+const PREFETCH_MICROS: u64 = 500_000;
 
 /// Time between two replacements of busy lanes for the sake of retries, milliseconds for each former lane of the run. It grows,
 /// because a run can find the output of only so many lanes.
@@ -38,7 +38,7 @@ struct OpenLane<'a> {
 
 impl OpenLane<'_> {
     /// Return its node and its fence. A lane that is about to start gets a higher fence than any so far.
-    fn place(&self) -> (NodeId, u64) {
+    fn node_and_fence(&self) -> (NodeId, u64) {
         (self.node, self.replica.map_or(u64::MAX, |replica| replica.fence))
     }
 }
@@ -46,25 +46,26 @@ impl OpenLane<'_> {
 impl<'a> RunPlan<'a> {
     /// Decide about the run; return the number of lanes that it lacks room for.
     pub(super) fn plan_array(&mut self, spec: &JobSpec) -> u32 {
-        let (none, alternatives) = (Pasts::default(), self.alternatives());
-        let is_used = !self.around.view.planted.is(PlanBug::PastIgnored);
-        let pasts = self.history().filter(|_| is_used).map_or(&none, |history| &history.pasts);
-        let (mut open, closing) = self.sort_lanes(&alternatives, pasts);
+        let (no_history, alternatives) = (Pasts::default(), self.alternatives());
+        let uses_history = !self.around.view.planted.is(PlanBug::PastIgnored);
+        let pasts =
+            self.history().filter(|_| uses_history).map_or(&no_history, |history| &history.pasts);
+        let (mut open, closing) = self.close_unwanted_lanes(&alternatives, pasts);
         if self.run.halt.is_some() {
             return 0;
         }
         let mut ready = Ready::new(&self.run.pending, pasts, &alternatives);
         let limit = self.parallel(spec).saturating_sub(closing);
-        let handed: u32 = open.iter().map(|lane| lane.tasks.min(1) + lane.movable).sum();
-        let wanted = limit.min(handed + ready.retry_count() + ready.other_count());
+        let assigned: u32 = open.iter().map(|lane| lane.tasks.min(1) + lane.movable).sum();
+        let wanted = limit.min(assigned + ready.retry_count() + ready.other_count());
         for lane in open.iter_mut().filter(|lane| lane.tasks == 0) {
-            let retry = ready.take_retries(lane.place(), 1);
-            self.hand(lane, retry);
+            let retry = ready.take_retries(lane.node_and_fence(), 1);
+            self.assign(lane, retry);
         }
         self.start_for_retries(&mut open, &mut ready, limit);
-        let mut replaced = u32::from(self.replace_a_lane(&mut open, &ready, &alternatives));
+        let mut replaced = u32::from(self.replace_busy_lane(&mut open, &ready, &alternatives));
         for lane in open.iter_mut().filter(|lane| lane.tasks == 0) {
-            self.hand(lane, ready.take_others(1));
+            self.assign(lane, ready.take_others(1));
         }
         replaced += self.replace_idle_lanes(&mut open, &ready);
         let idle = open.iter().filter(|lane| lane.tasks == 0).count() as u32;
@@ -72,10 +73,10 @@ impl<'a> RunPlan<'a> {
         let free = limit.saturating_sub(open.len() as u32 + replaced);
         for grant in self.place(work.saturating_sub(idle).min(free), &[], false) {
             let mut lane = self.open(grant);
-            self.hand(&mut lane, ready.take_others(1));
+            self.assign(&mut lane, ready.take_others(1));
             open.push(lane);
         }
-        self.hand_ahead(&mut open, &mut ready);
+        self.prefetch_tasks(&mut open, &mut ready);
         self.balance(&open);
         wanted.saturating_sub(open.len() as u32)
     }
@@ -98,7 +99,7 @@ impl<'a> RunPlan<'a> {
 
     /// Wind down the lanes that must get no further task. Return the lanes that stay open, and the
     /// number of closing lanes that still have tasks.
-    fn sort_lanes(
+    fn close_unwanted_lanes(
         &mut self,
         alternatives: &Alternatives,
         pasts: &Pasts,
@@ -135,7 +136,10 @@ impl<'a> RunPlan<'a> {
     fn is_unused(&self, replica: &ReplicaRecord, lane: &Lane) -> bool {
         let view = self.around.view;
         lane.tasks.first().is_some_and(|range| range.seq == 0)
-            && view.replicas.get(&replica.fence).is_none_or(|seen| seen.stage == Stage::Starting)
+            && view
+                .replicas
+                .get(&replica.fence)
+                .is_none_or(|observed| observed.stage == Stage::Starting)
             && !view.causes.contains_key(&replica.fence)
             && !view.planted.is(PlanBug::UnusedLanesYield)
     }
@@ -154,7 +158,7 @@ impl<'a> RunPlan<'a> {
         OpenLane { slot, node, replica: None, tasks: 0, movable: 0, can_recall: false }
     }
 
-    fn hand(&mut self, lane: &mut OpenLane<'_>, tasks: Option<Tasks>) {
+    fn assign(&mut self, lane: &mut OpenLane<'_>, tasks: Option<Tasks>) {
         let Some(Tasks { first, count, .. }) = tasks else { return };
         if self.step.keeps_history {
             self.step.assign.push((lane.slot, first, count));
@@ -174,19 +178,19 @@ impl<'a> RunPlan<'a> {
 
     /// Start a lane for each retry, up to `limit` open lanes, if possible on a node on which it has not failed.
     fn start_for_retries(&mut self, open: &mut Vec<OpenLane<'a>>, ready: &mut Ready, limit: u32) {
-        let (mut at, mut without_room) = (0, BTreeSet::new());
-        while let Some(retry) = ready.retries.get(at)
+        let (mut position, mut without_room) = (0, BTreeSet::new());
+        while let Some(retry) = ready.retries.get(position)
             && open.len() < limit as usize
             && without_room.len() < SEARCHES_MAX
         {
             let (failed_on, waits) = (retry.failed_on.clone(), retry.waits_for_others);
             if retry.tasks.count == 0 || waits && without_room.contains(&failed_on) {
-                at += 1;
+                position += 1;
                 continue;
             }
             // If the first task gets a lane on another node, the other tasks wait for that lane.
-            let most = if retry.would_wait && !waits { 1 } else { limit - open.len() as u32 };
-            let grants = self.place(retry.tasks.count.min(most), &failed_on, waits);
+            let max_lanes = if retry.would_wait && !waits { 1 } else { limit - open.len() as u32 };
+            let grants = self.place(retry.tasks.count.min(max_lanes), &failed_on, waits);
             match (grants.is_empty(), waits) {
                 (false, _) => {}
                 (true, true) => drop(without_room.insert(failed_on)),
@@ -194,8 +198,8 @@ impl<'a> RunPlan<'a> {
             }
             for grant in grants {
                 let mut lane = self.open(grant);
-                self.hand(&mut lane, Some(ready.retries[at].tasks.take(1)));
-                ready.note_lane(lane.node);
+                self.assign(&mut lane, Some(ready.retries[position].tasks.take(1)));
+                ready.record_new_lane(lane.node);
                 open.push(lane);
             }
         }
@@ -204,14 +208,15 @@ impl<'a> RunPlan<'a> {
 
     /// Close one lane if a retry fits none of them, so that a lane with a higher fence can follow.
     /// Return whether a place has to stay free for the new lane.
-    fn replace_a_lane(
+    fn replace_busy_lane(
         &mut self,
         open: &mut Vec<OpenLane<'a>>,
         ready: &Ready,
         alternatives: &Alternatives,
     ) -> bool {
         let mut retries = ready.retries.iter();
-        let Some(retry) = retries.find(|retry| !open.iter().any(|lane| retry.fits(lane.place())))
+        let Some(retry) =
+            retries.find(|retry| !open.iter().any(|lane| retry.fits(lane.node_and_fence())))
         else {
             return false;
         };
@@ -222,14 +227,14 @@ impl<'a> RunPlan<'a> {
             return true;
         }
         let newest = lanes().map(|replica| replica.fence).max();
-        let seen = newest.and_then(|fence| self.around.view.replicas.get(&fence));
-        let age_ms = seen.map_or(0, |seen| self.around.now.since(seen.placed));
+        let observed = newest.and_then(|fence| self.around.view.replicas.get(&fence));
+        let age_ms = observed.map_or(0, |observed| self.around.now.since(observed.placed));
         let former = self.run.traces.len().saturating_sub(lanes().count()) as u64;
         let allowed = open.iter().enumerate().filter(|(_, lane)| retry.allows(lane.node));
         // Each decision picks the same lane, until that lane's task has ended.
-        match allowed.min_by_key(|(_, lane)| (lane.tasks > 0, lane.place().1)) {
-            Some((at, _)) if age_ms >= former * REPLACE_EVERY_MS => {
-                let mut lane = open.remove(at);
+        match allowed.min_by_key(|(_, lane)| (lane.tasks > 0, lane.node_and_fence().1)) {
+            Some((position, _)) if age_ms >= former * REPLACE_EVERY_MS => {
+                let mut lane = open.remove(position);
                 // A slow worker would give back its only task before starting it, and the idle lane would get that task again.
                 lane.can_recall &= lane.tasks > 1;
                 self.close(&lane);
@@ -242,10 +247,10 @@ impl<'a> RunPlan<'a> {
     /// Stop the idle lanes that could run a retry except that their fence is too low; return their
     /// number.
     fn replace_idle_lanes(&mut self, open: &mut Vec<OpenLane<'a>>, ready: &Ready) -> u32 {
-        let (most, mut stopped) = (ready.retry_count(), 0);
+        let (retry_count, mut stopped) = (ready.retry_count(), 0);
         open.retain(|lane| {
             let is_replaced = lane.tasks == 0
-                && stopped < most
+                && stopped < retry_count
                 && ready.retries.iter().any(|retry| retry.allows(lane.node));
             if is_replaced {
                 self.close(lane);
@@ -257,26 +262,27 @@ impl<'a> RunPlan<'a> {
     }
 
     /// Fill up the lanes that have used half of their tasks. None gets more than an even share of what is left.
-    fn hand_ahead(&mut self, open: &mut [OpenLane<'_>], ready: &mut Ready) {
-        let ahead = self.run.mean_micros().map_or(1, |mean| AHEAD_MICROS / mean.max(1));
-        let full = 1 + ahead.clamp(1, u64::from(LANE_TASKS_MAX - 1)) as u32;
-        let left = ready.retry_count() + ready.other_count();
-        let share = left.checked_div(open.len() as u32).unwrap_or(0);
+    fn prefetch_tasks(&mut self, open: &mut [OpenLane<'_>], ready: &mut Ready) {
+        let prefetch_count = self.run.mean_micros().map_or(1, |mean| PREFETCH_MICROS / mean.max(1));
+        let full = 1 + prefetch_count.clamp(1, u64::from(LANE_TASKS_MAX - 1)) as u32;
+        let remaining = ready.retry_count() + ready.other_count();
+        let share = remaining.checked_div(open.len() as u32).unwrap_or(0);
         // If an entry is written anyway, fill up all lanes.
-        let is_free = !self.step.outcomes.is_empty();
+        let writes_entry = !self.step.outcomes.is_empty();
         // A node on which everything fails immediately would otherwise take most tasks before it
         // can be blamed.
         let history = self.history();
-        let has_trouble = |node| history.is_some_and(|one| one.troubles.contains_key(&node));
-        let is_any_sound = open.iter().any(|lane| !has_trouble(lane.node));
-        let open = open.iter_mut().filter(|lane| !is_any_sound || !has_trouble(lane.node));
-        for lane in open.filter(|lane| is_free || lane.tasks <= full / 2) {
+        let has_trouble =
+            |node| history.is_some_and(|history| history.troubles.contains_key(&node));
+        let has_healthy_node = open.iter().any(|lane| !has_trouble(lane.node));
+        let open = open.iter_mut().filter(|lane| !has_healthy_node || !has_trouble(lane.node));
+        for lane in open.filter(|lane| writes_entry || lane.tasks <= full / 2) {
             let goal = full.min(lane.tasks + share);
             while lane.tasks < goal {
-                let most = goal - lane.tasks;
-                let retries = ready.take_retries(lane.place(), most);
-                let Some(tasks) = retries.or_else(|| ready.take_others(most)) else { break };
-                self.hand(lane, Some(tasks));
+                let missing = goal - lane.tasks;
+                let retries = ready.take_retries(lane.node_and_fence(), missing);
+                let Some(tasks) = retries.or_else(|| ready.take_others(missing)) else { break };
+                self.assign(lane, Some(tasks));
             }
         }
     }
@@ -288,9 +294,11 @@ impl<'a> RunPlan<'a> {
         if idle.clone().next().is_none() {
             return;
         }
-        let ahead = open.iter().filter(|lane| lane.movable > 0);
-        let spare: u32 = ahead.clone().map(|lane| lane.movable).sum();
-        self.step.recall.extend(ahead.filter(|lane| lane.can_recall).map(|lane| lane.slot));
+        let with_prefetched = open.iter().filter(|lane| lane.movable > 0);
+        let spare: u32 = with_prefetched.clone().map(|lane| lane.movable).sum();
+        self.step
+            .recall
+            .extend(with_prefetched.filter(|lane| lane.can_recall).map(|lane| lane.slot));
         for replica in idle.rev().skip(spare as usize).filter_map(|lane| lane.replica) {
             self.stop_idle(replica);
         }

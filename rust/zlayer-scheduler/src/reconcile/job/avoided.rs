@@ -18,9 +18,9 @@ pub(super) fn avoided_nodes(
     fleet: &mut Fleet,
     Surroundings { view, records, .. }: Surroundings<'_>,
 ) -> Vec<NodeId> {
-    let may_go_on = matches!(run.halt, None | Some(Halt::CannotStart(_)));
+    let may_continue = matches!(run.halt, None | Some(Halt::CannotStart(_)));
     let history = run.history.as_ref().filter(|history| !history.troubles.is_empty());
-    let (Some(history), Ok(spec), true) = (history, service.spec(run.version), may_go_on) else {
+    let (Some(history), Ok(spec), true) = (history, service.spec(run.version), may_continue) else {
         return Vec::new();
     };
     let lanes = || service.lanes_of(number).map(|(_, replica, lane)| (replica.grant.node, lane));
@@ -35,23 +35,23 @@ pub(super) fn avoided_nodes(
     };
     let needed = if spec.job.as_ref().is_some_and(|job| job.gang) { run.count } else { 1 };
     let known = lanes().map(|(node, _)| node).chain(history.succeeded_on.iter().copied());
-    let lacking = needed - known.filter(is_usable).take(needed as usize).count() as u32;
-    if lacking > 0 {
+    let missing = needed - known.filter(is_usable).take(needed as usize).count() as u32;
+    if missing > 0 {
         let mut avoid = view.avoid.clone();
         avoid.extend(broken.iter().map(|node| (*node, Avoid::FOR_THE_RUN)));
-        let grants = fleet.place(service.id, &demand, lacking, &avoid);
+        let grants = fleet.place(service.id, &demand, missing, &avoid);
         for grant in &grants {
             fleet.release(service.id, &demand, grant);
         }
-        if grants.len() < lacking as usize {
+        if grants.len() < missing as usize {
             // A node on which nothing starts is always free, and would fail a whole queue in a moment. So busy nodes count too.
             broken.retain(|node| history.troubles[node].is_unstarted());
             let is_untried = |node| !broken.contains(&node) && is_open(fleet, node);
-            let lasting = |id| {
+            let service_demand = |id| {
                 let other = records.get(&id).filter(|other| other.job.is_none())?;
                 Some(&other.spec(other.rollout.target()).ok()?.place)
             };
-            if !fleet.could_hold_after_tasks(&demand, needed, is_untried, lasting) {
+            if !fleet.could_hold_after_tasks(&demand, needed, is_untried, service_demand) {
                 return Vec::new();
             }
         }

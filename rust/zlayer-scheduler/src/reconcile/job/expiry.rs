@@ -16,7 +16,7 @@ const OWNERS_MAX: usize = 100;
 
 /// The newer runs of one owner.
 #[derive(Default)]
-struct Newer {
+struct NewerRuns {
     all: u32,
     failed: u32,
 }
@@ -30,38 +30,38 @@ pub(super) fn expire<'a>(
     step: &mut JobStep,
 ) -> Option<UnixMs> {
     let has_owners = project_of(&service.name) != DEFAULT;
-    let spec_of = |run: &RunRecord| {
-        let own = service.spec(run.version).ok().filter(|_| has_owners);
-        own.and_then(|spec| spec.job.as_deref()).unwrap_or(newest)
+    let job_spec_for = |run: &RunRecord| {
+        let run_spec = service.spec(run.version).ok().filter(|_| has_owners);
+        run_spec.and_then(|spec| spec.job.as_deref()).unwrap_or(newest)
     };
     let deadline = |run: &RunRecord| {
-        let plain = UnixMs(run.ended_ms?.0.saturating_add(spec_of(run).keep_for_ms));
-        Some(plain).max(service.results_kept_until(run))
+        let by_age = UnixMs(run.ended_ms?.0.saturating_add(job_spec_for(run).keep_for_ms));
+        Some(by_age).max(service.results_kept_until(run))
     };
     // A one-off command is removed with its last run, unless it has taken the name of a colleague's
     // permanent job.
-    let is_lasting = |number: &u64| {
+    let is_permanent = |number: &u64| {
         let run = &job.runs[number];
-        !spec_of(run).temporary && service.owner_of(run) != service.target_owner()
+        !job_spec_for(run).temporary && service.owner_of(run) != service.target_owner()
     };
     let is_idle = job.unfinished().next().is_none() && service.slots.is_empty();
-    let is_removable = newest.temporary && is_idle && !job.runs.keys().any(is_lasting);
+    let is_removable = newest.temporary && is_idle && !job.runs.keys().any(is_permanent);
     let removal = job.runs.values().filter_map(|run| deadline(run)).max().filter(|_| is_removable);
     step.remove = removal.is_some_and(|at| at <= step.at_ms);
-    let (mut next, mut owners) = (removal, BTreeMap::<&str, Newer>::new());
+    let (mut next, mut owners) = (removal, BTreeMap::<&str, NewerRuns>::new());
     for (&number, run) in job.runs.iter().rev() {
         let Some(deadline) = deadline(run) else { continue };
         let is_recent_owner = owners.len() < OWNERS_MAX;
         let newer = owners.entry(if has_owners { service.owner_of(run) } else { "" }).or_default();
         let (is_last, has_failed) = (newer.all == 0, run.state() == RunState::Failed);
         // Only newer failures push a failed run out.
-        let ahead = if has_failed { newer.failed } else { newer.all };
+        let newer_count = if has_failed { newer.failed } else { newer.all };
         newer.all += 1;
         newer.failed += u32::from(has_failed);
         if is_last && is_recent_owner {
             continue;
         }
-        if ahead < spec_of(run).keep_runs && step.at_ms < deadline {
+        if newer_count < job_spec_for(run).keep_runs && step.at_ms < deadline {
             next = next.into_iter().chain([deadline]).min();
         } else if service.lanes_of(number).next().is_none() {
             step.expire.push(number);

@@ -63,9 +63,9 @@ impl RunPlan<'_> {
         let Some(master) = grants.first() else { return };
         let master_addr = (self.around.address_of)(master.node);
         let port = self.demand.ports.iter().position(|port| port.name == MASTER_PORT);
-        let master_port = port.and_then(|at| master.ports.get(at).copied()).unwrap_or(0);
+        let master_port = port.and_then(|index| master.ports.get(index).copied()).unwrap_or(0);
         let nodes: Vec<&[Allocation]> =
-            grants.chunk_by(|one, next| one.node == next.node).collect();
+            grants.chunk_by(|grant, next| grant.node == next.node).collect();
         let mut rank = 0;
         for (node_rank, local) in (0..).zip(&nodes) {
             for (local_rank, grant) in (0..).zip(*local) {

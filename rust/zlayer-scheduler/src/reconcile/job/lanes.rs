@@ -65,23 +65,23 @@ impl<'a> RunPlan<'a> {
         &mut self,
         wanted: u32,
         failed_on: &[NodeId],
-        excludes: bool,
+        excludes_failed: bool,
     ) -> Vec<Allocation> {
         if wanted == 0 {
             return Vec::new();
         }
         let (id, view, demand) = (self.service.id, self.around.view, self.demand);
         let position = QueuePosition::of(self.service, self.number);
-        let is_bound = demand.takes_room() && !view.planted.is(PlanBug::ReservationsIgnored);
-        let wanted = wanted.min(self.allowance(position, is_bound));
-        let reserved = if is_bound { self.shares_left(position) } else { BTreeMap::new() };
-        let mut own: BTreeMap<NodeId, Avoid> = view.avoid.clone();
+        let obeys_queue = demand.takes_room() && !view.planted.is(PlanBug::ReservationsIgnored);
+        let wanted = wanted.min(self.allowance(position, obeys_queue));
+        let reserved = if obeys_queue { self.shares_left(position) } else { BTreeMap::new() };
+        let mut run_avoid: BTreeMap<NodeId, Avoid> = view.avoid.clone();
         for node in failed_on {
-            let avoid = own.entry(*node).or_insert(Avoid { failures: 1, retry_in_ms: 0 });
-            avoid.retry_in_ms = avoid.retry_in_ms.max(excludes.into());
+            let avoid = run_avoid.entry(*node).or_insert(Avoid { failures: 1, retry_in_ms: 0 });
+            avoid.retry_in_ms = avoid.retry_in_ms.max(excludes_failed.into());
         }
-        own.extend(self.avoided.iter().map(|node| (*node, Avoid::FOR_THE_RUN)));
-        let mut avoid = own.clone();
+        run_avoid.extend(self.avoided.iter().map(|node| (*node, Avoid::FOR_THE_RUN)));
+        let mut avoid = run_avoid.clone();
         avoid.extend(reserved.keys().map(|node| (*node, Avoid { failures: 0, retry_in_ms: 1 })));
         let mut grants = self.fleet.place(id, demand, wanted, &avoid);
         for (node, share) in reserved {
@@ -89,7 +89,7 @@ impl<'a> RunPlan<'a> {
                 continue;
             }
             for _ in 0..share.min(wanted - grants.len() as u32) {
-                grants.extend(self.fleet.place_on(id, demand, node, &own).ok());
+                grants.extend(self.fleet.place_on(id, demand, node, &run_avoid).ok());
             }
         }
         grants
@@ -106,15 +106,15 @@ impl<'a> RunPlan<'a> {
     }
 
     /// Return how many more lanes the quota allows, and with `is_bound` the run's turn in the queue.
-    fn allowance(&self, position: QueuePosition, is_bound: bool) -> u32 {
+    fn allowance(&self, position: QueuePosition, obeys_queue: bool) -> u32 {
         let (View { quotas, reservations, .. }, name) = (self.around.view, &self.service.name);
-        let left = quotas.beside(self.service, &self.change.start, &self.step.lanes);
+        let quota = quotas.beside(self.service, &self.change.start, &self.step.lanes);
         let allowed =
-            left.places(Holder::of(self.service, self.run.version, self.number), self.demand);
+            quota.places(Holder::of(self.service, self.run.version, self.number), self.demand);
         let claimed = reservations.claim(position).map_or(0, |claim| claim.lanes);
         let is_behind =
             allowed < u32::MAX && reservations.ahead_for_quota(name, position).is_some();
-        if !is_bound || claimed == 0 && !is_behind {
+        if !obeys_queue || claimed == 0 && !is_behind {
             return allowed;
         }
         let started = self.step.lanes.iter().filter(|lane| lane.run == self.number).count();

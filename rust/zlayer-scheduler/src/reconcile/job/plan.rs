@@ -14,7 +14,7 @@ use crate::reconcile::slots::Plan;
 
 use super::avoided::avoided_nodes;
 use super::lanes::{RunPlan, Surroundings};
-use super::ready::end_of_wait;
+use super::ready::wait_deadline;
 use super::{calendar, expiry};
 
 /// Number of outcomes at which the remaining lanes wait for the next change, so that a log entry
@@ -56,39 +56,43 @@ pub fn reconcile_job(
     }
     let Some(job) = &after.job else { return change };
     let (current, mut missing) = (job.current(job_spec), Vec::new());
-    let mut times = vec![job.next_run_ms.filter(|_| has_calendar)];
+    let mut deadlines = vec![job.next_run_ms.filter(|_| has_calendar)];
     for &number in &current {
         let Some(run) = job.runs.get(&number) else { continue };
         let Ok(spec) = after.spec(run.version) else { continue };
         let (demand, service, change, step) =
             (&*view.demand(service, spec), &after, &mut change, &mut step);
-        let is_heeded = !view.planted.is(PlanBug::BrokenNodeUsed);
-        let avoided = avoided.get(&number).filter(|_| is_heeded).map_or(&[][..], Vec::as_slice);
+        let avoids_nodes = !view.planted.is(PlanBug::BrokenNodeUsed);
+        let avoided = avoided.get(&number).filter(|_| avoids_nodes).map_or(&[][..], Vec::as_slice);
         let mut plan =
             RunPlan { service, number, run, demand, avoided, around, fleet, change, step };
-        let lacks = match spec.job.as_deref() {
-            Some(own) if !own.gang => plan.plan_array(own),
+        let missing_lanes = match spec.job.as_deref() {
+            Some(run_spec) if !run_spec.gang => plan.plan_array(run_spec),
             _ => plan.plan_gang(),
         };
-        missing.push((number, lacks));
+        missing.push((number, missing_lanes));
         let is_watched = !view.planted.is(PlanBug::BackOffUnwatched);
-        times.push(run.pending.next_ready(time).filter(|_| is_watched));
+        deadlines.push(run.pending.next_ready(time).filter(|_| is_watched));
         let pasts = run.history.iter().flat_map(|history| history.pasts.all());
-        times.push(pasts.map(end_of_wait).filter(|at| is_watched && *at > time).min());
+        deadlines.push(pasts.map(wait_deadline).filter(|at| is_watched && *at > time).min());
     }
-    let idle = after.lanes().filter(|(_, one, lane)| !one.stopping && !current.contains(&lane.run));
+    let idle = after
+        .lanes()
+        .filter(|(_, replica, lane)| !replica.stopping && !current.contains(&lane.run));
     idle.for_each(|(_, replica, _)| change.add_stop(replica.fence, StopCause::Idle));
     // A run that this change ends is kept until the next one: its end has to be seen.
     if let (Some(before), true, None) = (&service.job, has_calendar, step.firing) {
-        times.push(expiry::expire(service, before, job_spec, &mut step));
+        deadlines.push(expiry::expire(service, before, job_spec, &mut step));
     }
     if view.has_owners_level {
-        let preempted = change.stop.iter().filter(|one| view.reservations.preempted.contains(one));
+        let preempted =
+            change.stop.iter().filter(|fence| view.reservations.preempted.contains(fence));
         step.preempted = service.replicas_among(preempted).map(|(slot, _)| slot).collect();
     }
     step.keeps_times = view.records_stops && !(step.hand.is_empty() && step.assign.is_empty());
     let has_effect = concludes || step != empty;
-    let reconcile_in_ms = times.into_iter().flatten().min().map(|at| at.0.saturating_sub(time.0));
+    let reconcile_in_ms =
+        deadlines.into_iter().flatten().min().map(|at| at.0.saturating_sub(time.0));
     change.job = Some(JobChange { step, has_effect, missing, avoided, reconcile_in_ms });
     change
 }
@@ -152,7 +156,7 @@ fn collect_outcomes(
         }
         let has_ended = view.ended.contains(&replica.fence);
         let ended = lane_in(after, slot).filter(|_| has_ended);
-        if let Some(last) = ended.and_then(|lane| last_word(replica, lane, around)) {
+        if let Some(last) = ended.and_then(|lane| final_outcome(replica, lane, around)) {
             record(after, &last);
         }
         if has_ended || given_up.contains(&replica.fence) {
@@ -178,7 +182,7 @@ fn lane_in(service: &ServiceRecord, slot: u32) -> Option<&Lane> {
 }
 
 /// Return the outcome of the next task of a lane that has ended. None if the node is to blame: then its tasks count as lost.
-fn last_word(
+fn final_outcome(
     replica: &ReplicaRecord,
     lane: &Lane,
     around: Surroundings<'_>,

@@ -43,22 +43,22 @@ pub(super) struct Alternatives {
 }
 
 impl Alternatives {
-    fn are_awaited_by(&self, past: &Past) -> bool {
+    fn should_wait(&self, past: &Past) -> bool {
         let is_untried = |node: &NodeId| past.nodes().all(|tried| tried != *node);
-        self.time < end_of_wait(past) && (self.frees_room || self.nodes.iter().any(is_untried))
+        self.time < wait_deadline(past) && (self.frees_room || self.nodes.iter().any(is_untried))
     }
 
     /// Return how many of the tasks prefetched by a lane could go to any new lane.
     pub(super) fn movable(&self, lane: &Lane, pasts: &Pasts) -> u32 {
         let running = lane.tasks.first().map(|range| range.first);
         let ranges = lane.tasks.iter().flat_map(|range| pasts.split(range.tasks()));
-        let free = ranges.filter(|(_, past)| !past.is_some_and(|past| self.are_awaited_by(past)));
-        free.map(|(tasks, _)| tasks.count - u32::from(Some(tasks.first) == running)).sum()
+        let movable = ranges.filter(|(_, past)| !past.is_some_and(|past| self.should_wait(past)));
+        movable.map(|(tasks, _)| tasks.count - u32::from(Some(tasks.first) == running)).sum()
     }
 }
 
 /// Return when a task stops waiting for other nodes.
-pub(super) fn end_of_wait(past: &Past) -> UnixMs {
+pub(super) fn wait_deadline(past: &Past) -> UnixMs {
     UnixMs(past.ready_ms.0.saturating_add(WAIT_FOR_OTHERS_MS))
 }
 
@@ -80,8 +80,8 @@ impl Ready {
                     tasks,
                     fence: past.fence,
                     failed_on: past.nodes().collect(),
-                    would_wait: alternatives.time < end_of_wait(past),
-                    waits_for_others: alternatives.are_awaited_by(past),
+                    would_wait: alternatives.time < wait_deadline(past),
+                    waits_for_others: alternatives.should_wait(past),
                 }),
                 None => ready.others.push_back(tasks),
             }
@@ -90,7 +90,7 @@ impl Ready {
     }
 
     /// Note that the run has a new lane on this node.
-    pub(super) fn note_lane(&mut self, node: NodeId) {
+    pub(super) fn record_new_lane(&mut self, node: NodeId) {
         for retry in self.retries.iter_mut().filter(|retry| !retry.waits_for_others) {
             retry.waits_for_others = retry.would_wait && !retry.failed_on.contains(&node);
         }
@@ -105,18 +105,18 @@ impl Ready {
     }
 
     /// Take up to `most` consecutive retries for the lane with this node and fence.
-    pub(super) fn take_retries(&mut self, lane: (NodeId, u64), most: u32) -> Option<Tasks> {
-        let at = self.retries.iter().position(|retry| retry.fits(lane))?;
-        let taken = self.retries[at].tasks.take(most);
-        if self.retries[at].tasks.count == 0 {
-            self.retries.remove(at);
+    pub(super) fn take_retries(&mut self, lane: (NodeId, u64), max_count: u32) -> Option<Tasks> {
+        let position = self.retries.iter().position(|retry| retry.fits(lane))?;
+        let taken = self.retries[position].tasks.take(max_count);
+        if self.retries[position].tasks.count == 0 {
+            self.retries.remove(position);
         }
         Some(taken)
     }
 
     /// Take up to `most` consecutive tasks that are not retries.
-    pub(super) fn take_others(&mut self, most: u32) -> Option<Tasks> {
-        let taken = self.others.front_mut()?.take(most);
+    pub(super) fn take_others(&mut self, max_count: u32) -> Option<Tasks> {
+        let taken = self.others.front_mut()?.take(max_count);
         if self.others[0].count == 0 {
             self.others.pop_front();
         }

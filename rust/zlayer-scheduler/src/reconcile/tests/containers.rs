@@ -19,7 +19,7 @@ fn with_image(reference: &str, arches: &[&str]) -> Spec {
 }
 
 #[test]
-fn only_an_image_takes_a_group() {
+fn user_with_a_group_requires_an_image() {
     let takes = |user: &str, spec: Spec| Spec { user: Some(user.into()), ..spec }.check().is_ok();
     let image = || with_image("redis", &["x86_64"]);
     assert!(takes("1000:50", image()) && takes("1000", spec()));
@@ -27,7 +27,7 @@ fn only_an_image_takes_a_group() {
 }
 
 #[test]
-fn a_node_gets_only_what_it_can_run() {
+fn nodes_match_only_containers_that_they_support() {
     let mut fleet = Fleet::default();
     for (id, containers) in (1..).zip([NoCrun, Failed, NoOverlay, NoPodman, Images]) {
         let arch = "x86_64".into();
@@ -44,7 +44,7 @@ fn a_node_gets_only_what_it_can_run() {
 }
 
 #[test]
-fn a_version_is_always_pinned() {
+fn image_must_be_pinned_to_a_digest() {
     assert!(with_image("redis:7", &[]).check().is_err());
     assert!(with_image("--root", &["x86_64"]).check().is_err());
     assert_eq!(with_image("redis:7", &["x86_64"]).check(), Ok(()));

@@ -7,7 +7,7 @@ use zlayer_core::service::Intent;
 use super::{Availability, Demand, Phase, Spec, Stage, UpdatePolicy, settled, spec};
 
 #[test]
-fn what_does_not_serve_leaves_a_draining_node_at_once() {
+fn unhealthy_replica_leaves_a_draining_node_immediately() {
     let mut world = settled(2, 1, spec());
     let fence = world.observe(0, Stage::Unhealthy { since: world.now });
     world.set(1_000, Availability::Draining);
@@ -30,7 +30,7 @@ fn an_unhealthy_replica_elsewhere_does_not_block_a_drain() {
 }
 
 #[test]
-fn a_move_that_fails_is_tried_again_and_holds_nothing() {
+fn failed_move_is_retried_without_holding_the_rollout() {
     let mut world = settled(2, 1, spec());
     world.set(1_000, Availability::Draining);
     world.step();

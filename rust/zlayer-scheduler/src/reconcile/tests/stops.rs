@@ -54,7 +54,7 @@ fn a_single_replica_is_not_stopped_for_a_version_that_fits_nowhere() {
 }
 
 #[test]
-fn a_surplus_replica_stands_in_until_a_remaining_slot_serves() {
+fn surplus_replica_runs_until_a_remaining_slot_serves() {
     let mut world = settled(3, 3, spec());
     world.observe(0, Stage::Unhealthy { since: world.now });
     world.service.scale(1).unwrap();
@@ -68,7 +68,7 @@ fn a_surplus_replica_stands_in_until_a_remaining_slot_serves() {
 }
 
 #[test]
-fn surplus_replicas_stand_in_until_a_new_singleton_has_a_node() {
+fn surplus_replicas_run_until_a_new_singleton_is_placed() {
     for (memory_bytes, replicas_left) in [(6_400 << 30, 2), (0, 1)] {
         let mut world = settled(3, 3, spec());
         let fence = world.fences()[0];
@@ -105,7 +105,7 @@ fn a_new_version_with_fewer_replicas_has_no_gap() {
 }
 
 #[test]
-fn scaling_down_in_an_update_does_not_make_the_last_replica_a_single_one() {
+fn scaling_to_one_during_an_update_still_forbids_an_outage() {
     let mut world = settled(1, 2, fixed_port());
     world.update();
     assert!(world.first_wait().ends_with("(to accept an outage, set update.parallel to 2)"));

@@ -72,7 +72,7 @@ fn an_update_evens_out_nodes_and_zones() {
 }
 
 #[test]
-fn a_predecessor_goes_first_where_its_successor_needs_what_it_holds() {
+fn predecessor_stops_first_if_its_successor_needs_its_resources() {
     let memory = Demand { memory_bytes: 5 << 30, ..Demand::default() };
     let port = vec![PortDemand { name: "http".into(), port: 80 }];
     let pinned = |place| Demand { affinity: Affinity::Pin, ..place };
@@ -108,7 +108,7 @@ fn nothing_is_stopped_for_a_version_that_fits_nowhere() {
 }
 
 #[test]
-fn slots_without_room_hold_nothing_up_and_start_when_there_is_some() {
+fn pending_slots_do_not_block_updates_and_start_once_there_is_capacity() {
     let mut world = World::new(2, 3, placed(one_per_node()));
     (0..400).for_each(|_| drop(world.step()));
     assert_eq!(world.service.rollout.phase, Phase::Done, "a lack of room is not a failure");

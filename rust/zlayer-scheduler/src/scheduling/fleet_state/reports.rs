@@ -271,7 +271,7 @@ impl FleetState {
             // A machine that was restarted counts from 0 again.
             let is_anew = before.state == ReplicaState::Healthy && seen.stage == Stage::Starting;
             let restarts = status.restarts.saturating_sub(before.restarts);
-            self.view.crashes.note(status.fence, restarts.max(is_anew.into()), now);
+            self.view.crashes.record_restarts(status.fence, restarts.max(is_anew.into()), now);
         }
     }
 

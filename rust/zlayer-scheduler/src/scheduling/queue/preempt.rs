@@ -92,7 +92,7 @@ impl Round<'_> {
                 reservations.move_to(waiter.position, &waiter.service.name, nodes);
             }
         }
-        reservations.close_nodes_of(&served);
+        reservations.make_exclusive(&served);
         concerned
     }
 
