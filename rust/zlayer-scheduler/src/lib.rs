@@ -1,8 +1,9 @@
 //! The leader's decisions about services and jobs.
 //!
-//! [`scheduling`] is the entry point: its planner turns the control state and the workers' reports into log entries. For each
-//! service it calls [`reconcile`], which uses [`placement`] to choose nodes; the job queue also uses [`sharing`].
-//! [`verdict`] judges health, and [`network_map`] computes each node's view of the private networks.
+//! [`scheduling`] is the entry point: its planner turns the control state and the workers' reports
+//! into log entries. For each service it calls [`reconcile`], which uses [`placement`] to choose
+//! nodes; the job queue also uses [`sharing`]. [`verdict`] judges health, and [`network_map`]
+//! computes each node's view of the private networks.
 //!
 //! Like `zlayer-core`, this crate reads no clock and does no I/O, so the simulator can run it.
 

@@ -1,7 +1,8 @@
 //! The first start of a singleton after a restore.
 //!
-//! A backup does not say where the singleton ran last. So it starts only when each node has reported that nothing from before
-//! is left, has been removed, or has been lost for as long as the service's `disconnect` policy says.
+//! A backup does not record where the singleton ran last. So the singleton starts only when each
+//! node has reported that it runs no replica from before the restore, has been removed, or has been
+//! lost for longer than the service's `disconnect` policy allows.
 
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{Wait, WaitFor};

@@ -1,4 +1,4 @@
-//! Puts the stops that were granted into the change, each with the cause that users see.
+//! Adds the granted stops to a change, each with the cause that users see.
 
 use zlayer_core::rollout::{Rollout, StopReason, Stops};
 use zlayer_core::service::{Intent, ReplicaRecord, StopCause};
@@ -7,7 +7,8 @@ use super::change::Change;
 use super::slots::Plan;
 
 impl Plan<'_> {
-    /// Add the stops that were granted so far. Nothing else stops a replica of a service.
+    /// Add the stops that were granted so far to `change`. This is the only way in which a
+    /// service's replica is stopped.
     pub(super) fn record_stops(&self, stops: &Stops, change: &mut Change) {
         for (slot, replica) in self.service.replicas_among(stops.granted().keys()) {
             if !replica.stopping {
@@ -18,6 +19,7 @@ impl Plan<'_> {
         }
     }
 
+    /// Translate the reason for a granted stop into the cause that users see.
     pub(super) fn stop_cause(
         &self,
         slot: u32,

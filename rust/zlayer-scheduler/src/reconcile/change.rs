@@ -19,7 +19,7 @@ pub const STARTS_MAX: usize = 5_000;
 pub struct Change {
     /// Replicas to start, each with its place.
     pub start: Vec<NewReplica>,
-    /// Replicas that the entry has no room for. Their places are held for [`Change::continued`].
+    /// Starts that do not fit into this entry. Their places are held for [`Change::continued`].
     pub later: Vec<NewReplica>,
     /// Fences of replicas to stop.
     pub stop: Vec<u64>,
@@ -30,24 +30,26 @@ pub struct Change {
     pub leave: Vec<u64>,
     /// Fences of replicas to kill, which have not stopped in time.
     pub kill: Vec<u64>,
-    /// Fences of replicas to forget, lost for too long or ended: they are assigned no more.
+    /// Fences of replicas to forget, because they have exited or were lost for too long.
     pub give_up: Vec<u64>,
     /// Lost nodes that have replicas in `give_up`, with their epochs. The nodes must still be lost
     /// when the entry is applied.
     pub lost: BTreeMap<NodeId, u64>,
-    /// Slots that need a replica, but for which no node, or the slot itself, has room yet.
+    /// Slots that need a replica, but have to wait for a node with capacity or for their old
+    /// replica to exit.
     pub pending: Vec<u32>,
     /// The node of each pending slot that waits only for its predecessor's resources there.
     pub awaited_homes: Vec<NodeId>,
-    /// Nodes on which a replica is stopped that did not become healthy in time, or that keeps exiting.
+    /// Nodes on which a replica is stopped that did not become healthy in time, or that keeps
+    /// exiting.
     pub timed_out: Vec<NodeId>,
     /// Fence of a replica whose failure counts against the version.
     pub culprit: Option<u64>,
     /// The rollout's state after the change.
     pub rollout: Rollout,
-    /// What is waited for.
+    /// The conditions that the service is waiting for.
     pub waits: Vec<Wait>,
-    /// What happens to the runs of a job.
+    /// Changes to the runs, if the service is a job.
     pub job: Option<JobChange>,
 }
 
@@ -58,7 +60,7 @@ pub struct JobChange {
     pub step: JobStep,
     /// Whether `step` changes anything.
     pub has_effect: bool,
-    /// The runs whose turn it is, each with the number of lanes that it has no room for.
+    /// The active runs, each with the number of lanes for which it found no capacity.
     pub missing: Vec<(u64, u32)>,
     /// The nodes that get no more tasks, by run.
     pub avoided: BTreeMap<u64, Vec<NodeId>>,
@@ -67,7 +69,7 @@ pub struct JobChange {
 }
 
 impl Change {
-    /// Make the change that leaves a service as it is.
+    /// Create an empty change.
     pub(super) fn none(service: &ServiceRecord) -> Self {
         Self {
             start: Vec::new(),
@@ -120,7 +122,7 @@ impl Change {
         }
     }
 
-    /// Stop a replica. If this change stops it already, the first cause stands.
+    /// Stop a replica. If this change stops it already, the first cause is kept.
     pub fn add_stop(&mut self, fence: u64, cause: StopCause) {
         if let Entry::Vacant(entry) = self.causes.entry(fence) {
             entry.insert(cause);
@@ -128,7 +130,7 @@ impl Change {
         }
     }
 
-    /// Return all replicas that it starts, with this entry or a later one.
+    /// Return all replicas that the change starts, in this entry or a later one.
     pub fn starts(&self) -> impl Iterator<Item = &NewReplica> {
         self.start.iter().chain(&self.later)
     }
@@ -168,7 +170,7 @@ impl Change {
     }
 }
 
-/// Give back the places of replicas that are not started after all.
+/// Release the places of replicas whose start was abandoned.
 pub(crate) fn release<'a>(
     service: &ServiceRecord,
     starts: impl IntoIterator<Item = &'a NewReplica>,

@@ -1,4 +1,5 @@
-//! Which replicas keep crashing. Without a probe, such a replica is reported as healthy between two crashes.
+//! Detects crash loops. Without a probe, a crashing replica is reported as healthy between two
+//! crashes.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +15,13 @@ const RECOVERED_MS: u64 = 10_000;
 /// The restarts that this leader has seen.
 #[derive(Debug, Clone, Default)]
 pub struct Crashes {
-    /// By fence: when the replica was last restarted, and whether that was soon after another restart.
+    /// By fence: when the replica was last restarted, and whether that was soon after another
+    /// restart.
     last: BTreeMap<u64, (MonoMs, bool)>,
 }
 
 impl Crashes {
-    /// Note that a replica has been restarted this many times since its last report.
+    /// Record how often a replica has been restarted since its last report.
     pub(crate) fn record_restarts(&mut self, fence: u64, restarts: u32, now: MonoMs) {
         if restarts > 0 {
             let is_recent = |(at, _): &(MonoMs, bool)| now.since(*at) <= RESTART_GAP_MS_MAX;
@@ -33,7 +35,7 @@ impl Crashes {
         self.last.remove(&fence);
     }
 
-    /// Forget all replicas but those that are kept.
+    /// Forget the replicas whose fences `is_kept` rejects.
     pub(crate) fn retain(&mut self, is_kept: impl Fn(&u64) -> bool) {
         self.last.retain(|fence, _| is_kept(fence));
     }
@@ -43,7 +45,7 @@ impl Crashes {
         self.last.contains_key(&fence)
     }
 
-    /// Whether a replica was restarted repeatedly, the last time a moment ago.
+    /// Whether a replica was restarted repeatedly, most recently within `RECOVERED_MS`.
     pub fn is_looping(&self, fence: u64, now: MonoMs) -> bool {
         self.last
             .get(&fence)

@@ -14,7 +14,7 @@ use super::slots::Plan;
 /// The replicas of a service that are being stopped or replaced.
 #[derive(Default)]
 pub(super) struct Departures<'a> {
-    /// What they hold, by slot.
+    /// The resources that these replicas hold, by slot.
     pub(super) outgoing: BTreeMap<u32, Vec<Outgoing<'a>>>,
     /// The replica that runs in each slot that is about to get a new one.
     pub(super) predecessors: BTreeMap<u32, &'a ReplicaRecord>,
@@ -76,7 +76,8 @@ fn is_overdue(plan: &Plan<'_>, replica: &ReplicaRecord) -> bool {
     plan.now.since(since) > stop_within_ms(plan, replica).saturating_add(KILLED_WITHIN_MS)
 }
 
-/// Return the time from the decision to stop a replica until it is killed, milliseconds. Its own version delays the signal.
+/// Return the time from the decision to stop a replica until it is killed, in milliseconds. This
+/// includes the `unready_first_ms` of the replica's own version.
 pub(super) fn stop_within_ms(plan: &Plan<'_>, replica: &ReplicaRecord) -> u64 {
     let delay = plan.service.spec(replica.version).map_or(0, |spec| spec.update.unready_first_ms);
     plan.spec.update.stop_within_ms.saturating_add(delay)

@@ -1,8 +1,10 @@
-//! Replicas on lost nodes.
+//! Decides when replicas on lost nodes are replaced and forgotten.
 //!
-//! `disconnect.lost_after` after its node's lease has ended, a replica is *due for replacement*: its slot is planned as if it
-//! were empty. The replica stays assigned, because it may still be serving behind a broken link, and a returning worker stops
-//! whatever is not assigned. It is forgotten once its replacement serves, or, if the two must not run together, once that starts.
+//! A replica is *due for replacement* once its node's lease has been expired for
+//! `disconnect.lost_after`: its slot is then planned as if it were empty. The replica stays
+//! assigned, because it may still be serving behind a broken link, and a returning worker stops
+//! unassigned replicas. It is forgotten once its replacement serves, or, if the two must not run
+//! together, once the replacement starts.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,14 +21,16 @@ use super::change::Change;
 use super::observed::Loss;
 use super::slots::Plan;
 
-/// Time that a new leader still waits for a node that was lost before, milliseconds: it may have had no server to return to.
+/// Minimum time that a new leader waits for a node that was already lost, in milliseconds. The node
+/// may have had no server to reconnect to.
 const RECONNECT_WAIT_MS: u64 = 5_000;
 
 impl Loss {
     /// When `disconnect` lets a replica of this version be replaced; none if it never does.
     pub(crate) fn replace_at(self, spec: &Spec) -> Option<MonoMs> {
         let after_ms = spec.given_up_after_ms()?;
-        // The time before an election is known from wall clocks, and a singleton's safety must not depend on those.
+        // The time before an election is known from wall clocks, and a singleton's safety must not
+        // depend on those.
         let earlier_ms = if spec.singleton { 0 } else { self.earlier_ms };
         Some(
             self.since
@@ -47,7 +51,8 @@ impl<'a> Plan<'a> {
         stopped.map(|(_, replica)| replica.fence).collect()
     }
 
-    /// Forget a replica on a lost node. The log refuses that if the node is back by then.
+    /// Forget a replica on a lost node. The entry is rejected if the node is back by the time it is
+    /// applied.
     pub(super) fn give_up(&self, replica: &ReplicaRecord, change: &mut Change) {
         let node = replica.grant.node;
         change.give_up.push(replica.fence);
@@ -82,7 +87,7 @@ impl<'a> Plan<'a> {
         loss.replace_at(spec)
     }
 
-    /// Return what these replicas hold in the fleet.
+    /// Return the resources that these replicas hold in the fleet.
     pub(super) fn holdings(&self, replicas: &[(u32, &'a ReplicaRecord)]) -> Vec<Outgoing<'a>> {
         let holding = |&(_, replica): &(u32, &'a ReplicaRecord)| {
             let demand = &self.service.spec(replica.version).ok()?.place;
@@ -91,7 +96,7 @@ impl<'a> Plan<'a> {
         replicas.iter().filter_map(holding).collect()
     }
 
-    /// The waits for lost nodes.
+    /// Return a wait for each replica on a lost node.
     pub(super) fn waits_for_nodes(&self) -> impl Iterator<Item = Wait> {
         self.service.replicas().filter_map(|(slot, replica)| {
             let node = replica.grant.node;
@@ -101,7 +106,7 @@ impl<'a> Plan<'a> {
         })
     }
 
-    /// Forget those of the `due` replicas that this change leaves no reason to keep.
+    /// Forget the `due` replicas that are no longer needed after this change.
     pub(super) fn forget_replaced(
         &self,
         mut due: Vec<(u32, &ReplicaRecord)>,

@@ -1,4 +1,4 @@
-//! Whether the replicas that fail could go to other nodes.
+//! Determines whether failing replicas could move to other nodes.
 
 use zlayer_core::rollout::{Mobility, ReplicaView, SlotView, Stage};
 use zlayer_core::service::Kind;
@@ -8,7 +8,8 @@ use crate::placement::{Avoid, Departure, Fleet, Outgoing};
 use super::planted_bug::PlanBug;
 use super::slots::Plan;
 
-/// Fill in the mobility of the target's replicas that fail. Only nodes on which the version has not failed count.
+/// Set the mobility of the target version's failing replicas. Only nodes on which the version has
+/// not failed count as destinations.
 pub(super) fn set_mobility(plan: &Plan<'_>, slots: &mut [SlotView], fleet: &mut Fleet) {
     let Plan { service, spec, view, now, .. } = *plan;
     let fails = |replica: &&mut ReplicaView| {

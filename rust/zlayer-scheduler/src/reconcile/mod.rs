@@ -6,14 +6,16 @@
 //! committed; [`Change::undo`] releases them. A change with more starts than an entry takes is
 //! placed once, and committed in parts ([`Change::later`]).
 //!
-//! * Every stop is requested from [`zlayer_core::rollout::Stops`], which keeps the service up.
-//! * A replica on a lost node is replaced `lost_after` after the lease has ended; a singleton only once its worker has certainly
-//!   stopped it.
+//! * Every stop is requested from [`zlayer_core::rollout::Stops`], which keeps the service
+//!   available.
+//! * A replica on a lost node is replaced `lost_after` after the lease has ended; a singleton only
+//!   once its worker has certainly stopped it.
 //! * A serving replica on a draining node is replaced in the order and at the pace of an update. A
 //!   replica that does not serve stops immediately.
-//! * A successor goes where a fresh placement would put it. If it needs what its predecessor holds there, the predecessor stops first.
+//! * A successor goes where a fresh placement would put it. If it needs the resources that its
+//!   predecessor holds there, the predecessor stops first.
 //! * A replica whose program fails only on its node goes to another one.
-//! * Nothing else that runs is moved.
+//! * No other running replica is moved.
 
 mod after_restore;
 mod causes;

@@ -21,7 +21,7 @@ use super::reservations::Reservations;
 /// milliseconds.
 const GOOD_RUN_MS: u64 = 10_000;
 
-/// What the leader has seen of a replica.
+/// The observed state of a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Observed {
     /// When the replica was placed, or when this leader took over.
@@ -44,13 +44,13 @@ pub struct Loss {
 /// A node that may still run replicas from before a restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Unconfirmed {
-    /// Since when this leader has waited for its report.
+    /// When this leader started to wait for the node's report.
     pub since: MonoMs,
-    /// Its recorded TTL.
+    /// The node's recorded TTL.
     pub ttl_ms: u64,
 }
 
-/// Stands for the node of replicas that must not start on any. No node has this id.
+/// Placeholder node for replicas that must not start anywhere. No real node has this id.
 const NOWHERE: NodeId = 0;
 
 /// State of the shared volumes of the service that is being decided on, by name.
@@ -63,23 +63,26 @@ pub struct SharedView {
     pub new: BTreeMap<String, Option<NodeId>>,
 }
 
-/// What the leader sees of the fleet.
+/// The leader's view of the fleet.
 #[derive(Debug, Clone, Default)]
 pub struct View {
     /// Replicas by fence. A replica without a report counts as starting.
     pub replicas: BTreeMap<u64, Observed>,
-    /// Fences of replicas of which no process is left, and none will be started.
+    /// Fences of replicas whose processes have all exited, and will not be restarted.
     pub ended: BTreeSet<u64>,
-    /// Replicas that do not run through no fault of their version, by fence.
+    /// Why a replica is not running, by fence, if its version is not at fault.
     pub causes: BTreeMap<u64, Cause>,
     /// Exits of replicas that were not followed by a good run, by fence. A good run may have
     /// happened since: see [`View::exits_of`].
     pub exits: BTreeMap<u64, Exits>,
-    /// Fences of replicas that are being fetched or installed without a fault: their time to become healthy has not begun.
+    /// Fences of replicas that are still being fetched or installed, without errors. Their deadline
+    /// for becoming healthy has not started.
     pub preparing: BTreeSet<u64>,
-    /// The version that a worker prepares beside a replica, and how far it is, by the replica's fence.
+    /// The version that a worker is preparing to replace a replica, and its progress, by the
+    /// replica's fence.
     pub successors: BTreeMap<u64, (u64, Preparation)>,
-    /// Fences of the service's replicas whose workers are out of contact or stalled, or have not reported since.
+    /// Fences of the service's replicas whose workers are out of contact or stalled, or have not
+    /// reported since.
     pub in_doubt: BTreeSet<u64>,
     /// Which replicas keep crashing.
     pub crashes: Crashes,
@@ -95,7 +98,7 @@ pub struct View {
     pub keep_serving: BTreeSet<NodeId>,
     /// Nodes whose workers are shutting down.
     pub shutting_down: BTreeSet<NodeId>,
-    /// Those of them that no operator drains. They are expected back.
+    /// The nodes in `shutting_down` that no operator drains. They are expected back.
     pub rebooting: BTreeSet<NodeId>,
     /// [`zlayer_core::state::State::volumes`].
     pub volumes: Volumes,
@@ -111,9 +114,11 @@ pub struct View {
     pub avoid: BTreeMap<NodeId, Avoid>,
     /// [`zlayer_core::state::State::first_service_since_restore`].
     pub first_service_since_restore: ServiceId,
-    /// Nodes of a restored cluster that have yet to report to this leader that they run only what is assigned.
+    /// Nodes of a restored cluster that have yet to report to this leader that they run only what
+    /// is assigned.
     pub unconfirmed: BTreeMap<NodeId, Unconfirmed>,
-    /// Outcomes that were reported and may not be recorded yet, by the fence of their lane, in order of sequence numbers.
+    /// Outcomes that were reported and may not be recorded yet, by the fence of their lane, in
+    /// order of sequence numbers.
     pub outcomes: BTreeMap<u64, Vec<TaskOutcome>>,
     /// Whether every server can read the histories of runs.
     pub keeps_history: bool,
@@ -124,7 +129,7 @@ pub struct View {
     pub records_stops: bool,
     /// Capacity that is reserved for waiting runs and services.
     pub reservations: Reservations,
-    /// What projects hold and may hold.
+    /// The usage and quota of each project.
     pub quotas: Quotas,
     pub(crate) planted: PlantedBug,
 }
@@ -142,12 +147,12 @@ impl View {
         }
     }
 
-    /// Whether its volumes keep a slot from starting this version.
+    /// Whether the state of a slot's volumes prevents it from starting this version.
     pub(super) fn volumes_block(&self, slot: u32, spec: &Spec) -> bool {
         self.held.contains(&slot) || self.withheld.contains(&slot) && spec.has_named_volumes()
     }
 
-    /// Return the only node on which its shared volumes let a version of a service start.
+    /// Return the only node on which a version may start, if its shared volumes restrict it.
     pub(crate) fn shared_node(&self, service: &str, spec: &Spec) -> Option<NodeId> {
         let is_held = self.holds_shared(spec).then_some(NOWHERE);
         let new = spec.shared_volumes().filter_map(|name| self.shared.new.get(name));
@@ -181,7 +186,8 @@ impl View {
         })
     }
 
-    /// Return the exits of a replica since it was last healthy for `update.healthy_for`, and for ten seconds at least.
+    /// Return the exits of a replica since it was last healthy for `update.healthy_for`, and for
+    /// ten seconds at least.
     pub fn exits_of(&self, fence: u64, spec: &Spec, now: MonoMs) -> Option<Exits> {
         let exits = *self.exits.get(&fence)?;
         let good_ms = spec.update.healthy_for_ms.max(GOOD_RUN_MS);

@@ -1,4 +1,4 @@
-//! Places for the replicas that a rollout asks for, and the predecessors that have to stop first.
+//! Places the replicas that a rollout starts, and stops the predecessors whose resources they need.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +24,7 @@ pub(super) struct Places<'a> {
     pub(super) change: &'a mut Change,
 }
 
-/// A slot that may go to any node.
+/// A slot that needs a node for its next replica.
 struct Unplaced<'a> {
     slot: u32,
     predecessor: Option<&'a ReplicaRecord>,
@@ -39,7 +39,7 @@ impl<'a> Places<'a> {
         let Ok(spec) = service.spec(version) else { return };
         let gone: BTreeSet<u64> = self.change.give_up.iter().copied().collect();
         self.pause_deadlines();
-        // A stopping replica fills its slot until its end.
+        // A stopping replica occupies its slot until it has exited.
         let (slots, full): (Vec<u32>, Vec<u32>) = slots.iter().partition(|slot| {
             service.has_room(**slot, spec, &gone) && !self.plan.view.volumes_block(**slot, spec)
         });
@@ -82,7 +82,7 @@ impl<'a> Places<'a> {
         if candidates.is_empty() {
             return;
         }
-        // Slots that serve nothing come first.
+        // Slots without a running replica come first.
         candidates.sort_by_key(|candidate| candidate.predecessor.is_some());
         let outgoing: Vec<Outgoing<'_>> = outgoing.into_values().flatten().collect();
         let homes: Vec<NodeId> = candidates.iter().filter_map(|candidate| candidate.home).collect();
@@ -96,8 +96,8 @@ impl<'a> Places<'a> {
         self.make_room(&demand, &remaining, &succession);
     }
 
-    /// Restart the time for finding a place of the slots whose replicas are in doubt. The place may depend on a stop that has to wait
-    /// for their workers, which is no fault of the version.
+    /// Restart the placement deadline of the slots whose replicas are in doubt. Placement may
+    /// depend on a stop that has to wait for their workers, which is no fault of the version.
     fn pause_deadlines(&mut self) {
         let Plan { service, view, now, .. } = *self.plan;
         for (slot, _) in service.replicas_among(&view.in_doubt) {
@@ -105,8 +105,9 @@ impl<'a> Places<'a> {
         }
     }
 
-    /// Whether a slot that is empty after this change should stay on its cordoned or draining node. It should if no open node with a
-    /// working worker has room for `version`, or for the version that a failure would bring back: a slot that leaves can't return.
+    /// Whether a slot that is empty after this change should stay on its cordoned or draining node.
+    /// It should if no open node with a working worker has room for `version`, or for the version
+    /// that a failure would bring back: a slot that leaves can't return.
     fn needs_closed_node(&mut self, slot: u32, version: u64, gone: &BTreeSet<u64>) -> bool {
         let Plan { service, view, .. } = *self.plan;
         let may_return = match service.slots.get(&slot) {
@@ -145,7 +146,8 @@ impl<'a> Places<'a> {
             && self.fleet.fits_after(self.plan.service.id, demand, home, &BTreeMap::new(), held)
     }
 
-    /// Return the slots that the project's quota has room for. In the others, the predecessor stops first if that makes room.
+    /// Return the slots that the project's quota has room for. In the others, the predecessor stops
+    /// first if that makes room.
     fn within_quota(
         &mut self,
         mut slots: Vec<u32>,
@@ -190,8 +192,8 @@ impl<'a> Places<'a> {
         slots
     }
 
-    /// Return the nodes that a version avoids, with those that this change finds. The target's failures say nothing about
-    /// another version.
+    /// Return the nodes that a version avoids, including those that time out in this change.
+    /// Failures of the target version do not count against other versions.
     fn avoided(&self, version: u64) -> BTreeMap<NodeId, Avoid> {
         if version != self.plan.service.rollout.target() {
             return BTreeMap::new();
@@ -203,8 +205,9 @@ impl<'a> Places<'a> {
         avoid
     }
 
-    /// Whether a slot waits for the next decision, in which its node has room again: its replica there has ended, and this
-    /// change frees what it held. Starting on another node instead would gain nothing.
+    /// Whether a slot should wait for the next decision, in which its node has capacity again: its
+    /// replica there has exited, and this change frees the resources. Starting on another node
+    /// instead would gain nothing.
     fn awaits_home(
         &self,
         candidate: &Unplaced<'_>,
@@ -227,7 +230,7 @@ impl<'a> Places<'a> {
             && !view.planted.is(PlanBug::HomeNotAwaited)
     }
 
-    /// Find a place on the one node that a slot belongs to; `own` is what the slot holds.
+    /// Find a place on the node that a slot is bound to. `held` lists the slot's outgoing replicas.
     fn find_on(
         &mut self,
         node: NodeId,
@@ -253,7 +256,8 @@ impl<'a> Places<'a> {
         }
     }
 
-    /// Give each grant to a slot, if possible to one whose folder is on that node; return the slots that get none.
+    /// Give each grant to a slot, if possible to one whose folder is on that node; return the slots
+    /// that get none.
     fn assign_grants(
         &mut self,
         version: u64,
@@ -340,8 +344,8 @@ impl<'a> Places<'a> {
         }
     }
 
-    /// Start a slot on its closed node, if it may go back there; return whether it has started. A replica there that does not
-    /// serve is stopped for that.
+    /// Start a slot on its cordoned or draining node, if it may return there, and return whether it
+    /// has started. A predecessor there that does not serve is stopped to make room.
     fn restart_on_closed_node(
         &mut self,
         candidate: &Unplaced<'_>,
@@ -363,12 +367,13 @@ impl<'a> Places<'a> {
         grant.map(|grant| self.change.start.push(NewReplica { slot, version, grant })).is_ok()
     }
 
-    /// The node of the replica that a slot has, or had until its turn came; none if it has to leave.
+    /// Return the node of a slot's replica, or of the replica that the rollout just stopped; `None`
+    /// if the slot has to move.
     fn home_node(&self, slot: u32, version: u64) -> Option<NodeId> {
         let service = self.plan.service;
         let is_wanted = match service.slots.get(&slot) {
             Some(record) => !record.replicas.iter().any(|replica| self.plan.leaves(replica)),
-            // A new leader does not know whose turn had come.
+            // A new leader does not know which slots the rollout had reached.
             None => {
                 service.rollout.is_begun(slot)
                     || service.rollout.is_updating() && service.rollout.from.is_some()

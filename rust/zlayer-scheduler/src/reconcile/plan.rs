@@ -25,10 +25,10 @@ pub fn reconcile(service: &ServiceRecord, fleet: &mut Fleet, view: &View, now: M
     decide(service, fleet, view, now, true)
 }
 
-/// As [`reconcile`], while some workers have yet to report: make only changes that are correct
-/// whatever they report.
+/// Like [`reconcile`], for use while some workers have yet to report: make only changes that are
+/// correct whatever they report.
 ///
-/// Empty slots are filled unless an update is under way. The rollout stays where it is.
+/// Empty slots are filled unless an update is in progress. The rollout does not advance.
 pub fn reconcile_unheard(
     service: &ServiceRecord,
     fleet: &mut Fleet,
@@ -99,8 +99,8 @@ fn decide(
     change
 }
 
-/// Return the number of replicas that a service should have. A `per_node` service that runs anywhere, or would but for a drain,
-/// should have at least one.
+/// Return the number of replicas that a service should have. A `per_node` service that runs
+/// anywhere, or would but for a drain, should have at least one.
 fn replicas_wanted(plan: &Plan<'_>, slots: &[SlotView], fleet: &Fleet) -> u32 {
     let Plan { service, spec, view, .. } = *plan;
     match spec.kind {
@@ -119,7 +119,8 @@ fn replicas_wanted(plan: &Plan<'_>, slots: &[SlotView], fleet: &Fleet) -> u32 {
     }
 }
 
-/// Ask for every stop, the most urgent first, and place the starts. The plan lacks the replicas that are `due` for replacement.
+/// Request all stops, the most urgent first, and place the starts. `plan` excludes the replicas
+/// that are `due` for replacement.
 fn advance(
     plan: &Plan<'_>,
     mut slots: Vec<SlotView>,
@@ -194,7 +195,7 @@ fn has_one_version(service: &ServiceRecord) -> bool {
     }
 }
 
-/// Return the declared policy, with the order and the time to stop that apply to the present
+/// Return the declared update policy, with the order and the stop timeout that apply to the current
 /// replicas.
 fn update_policy(plan: &Plan<'_>) -> UpdatePolicy {
     let stopping = plan.service.replicas().filter(|(_, replica)| replica.stopping);
@@ -203,7 +204,7 @@ fn update_policy(plan: &Plan<'_>) -> UpdatePolicy {
     UpdatePolicy { order: order(plan), stop_within_ms, ..plan.spec.update.clone() }
 }
 
-/// The order in which a slot's replicas follow each other.
+/// Return whether a slot's new replica starts before or after the old one stops.
 ///
 /// A replica that only moves shares no port or device with its successor, which is on another node.
 fn order(plan: &Plan<'_>) -> Order {

@@ -1,5 +1,5 @@
-//! Bugs planted on purpose, to prove that the simulator detects them. Without the cargo feature `planted-bugs` none is
-//! compiled in.
+//! Bugs planted on purpose, to prove that the simulator detects them. Without the cargo feature
+//! `planted-bugs` none is compiled in.
 
 /// One deliberate bug in the decisions about a service or a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -8,7 +8,7 @@
     expect(unreachable_pub, reason = "public only where the bugs can be planted")
 )]
 pub enum PlanBug {
-    /// Replicas that are on their way out count for the spread.
+    /// Outgoing replicas count towards the spread.
     OutgoingCounted,
     /// A predecessor is never stopped to make room for its successor.
     PredecessorKept,
@@ -26,9 +26,10 @@ pub enum PlanBug {
     NodeNeverBlamed,
     /// A successor takes any equally good node while its predecessor's room is being freed.
     HomeNotAwaited,
-    /// A reason names the node with the lowest id.
+    /// The reason for a pending replica always names the node with the lowest id.
     FirstNodeNamed,
-    /// A reason names all that runs on a node as holders.
+    /// The reason for a pending replica blames every workload on a node, not only those that hold
+    /// the resource.
     BystandersNamed,
     /// A restored singleton starts without waiting for the nodes' reports.
     BackupTrusted,
@@ -46,7 +47,7 @@ pub enum PlanBug {
     FailureOfReleaseIgnored,
     /// As many members of a gang start as fit.
     GangStartedInPart,
-    /// A gang that has lost a member goes on.
+    /// A gang keeps running after it has lost a member.
     GangOutlivesMember,
     /// Lanes keep getting tasks although their room is reserved.
     LanesNeverYield,
@@ -54,7 +55,7 @@ pub enum PlanBug {
     ReservationsIgnored,
     /// Starts count against a quota only once they are committed.
     ProposalsNotCounted,
-    /// A new leader does not count what projects hold already.
+    /// A new leader does not count the projects' existing usage.
     QuotasNotLoaded,
     /// All projects have the same weight.
     WeightsIgnored,
@@ -74,7 +75,7 @@ pub enum PlanBug {
     PastIgnored,
     /// A node on which a run only fails keeps getting its tasks.
     BrokenNodeUsed,
-    /// The failures on such a node cost retries.
+    /// Failures on a broken node use up the tasks' retries.
     FailuresNotExcused,
 }
 

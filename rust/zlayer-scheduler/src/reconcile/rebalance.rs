@@ -1,4 +1,4 @@
-//! Which replicas of a service would be better off on other nodes.
+//! Chooses the replicas to move so that a service is spread more evenly.
 
 use std::collections::BTreeMap;
 
@@ -8,9 +8,10 @@ use zlayer_core::service::{Kind, ReplicaRecord, ServiceRecord};
 
 use crate::placement::{Avoid, Fleet};
 
-/// Return the fences of replicas whose move spreads a service more evenly: first over zones, then over nodes.
+/// Return the fences of replicas whose move spreads a service more evenly: first over zones, then
+/// over nodes.
 ///
-/// Each move is worth it on top of those before it. The fleet is left as it was.
+/// Each move improves the spread, given the moves before it. The fleet is left unchanged.
 pub fn rebalance(
     service: &ServiceRecord,
     fleet: &mut Fleet,

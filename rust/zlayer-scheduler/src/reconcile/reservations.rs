@@ -23,7 +23,8 @@ pub struct QueuePosition {
 }
 
 impl QueuePosition {
-    /// Return the position of a run that has had no turn; with `run` 0, that of a service.
+    /// Return the position of a run before it is given a turn. With `run` 0, return the position of
+    /// a service.
     pub fn of(service: &ServiceRecord, run: u64) -> Self {
         let record = service.job.as_ref().and_then(|job| job.runs.get(&run));
         let priority = record.map(|record| {
@@ -40,11 +41,11 @@ impl QueuePosition {
     }
 }
 
-/// What a run or a service got at its turn.
+/// The capacity that a run or service was granted at its turn.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Claim {
     pub(crate) turn: usize,
-    /// Number of lanes that it may start.
+    /// Number of lanes that the run may start.
     pub(crate) lanes: u32,
     /// The node of each of those lanes that does not wait for quota.
     pub(crate) nodes: Vec<NodeId>,
@@ -53,15 +54,15 @@ pub(crate) struct Claim {
     pub(crate) occupied: Vec<NodeId>,
 }
 
-/// What waiting runs and services will get, once the lanes that come later in the queue have
-/// finished their tasks.
+/// The capacity that waiting runs and services will get, once the lanes that come later in the
+/// queue have finished their tasks.
 #[derive(Debug, Clone, Default)]
 pub struct Reservations {
     /// For each node with reserved capacity: the queue position and name of the first waiter.
     pub holders: BTreeMap<NodeId, (QueuePosition, String)>,
     /// For each project with reserved quota: the queue position and name of the first waiter.
     pub(crate) quota_holders: BTreeMap<String, (QueuePosition, String)>,
-    /// By job and run.
+    /// The claim of each waiter, by job id and run number.
     pub(crate) claims: BTreeMap<(ServiceId, u64), Claim>,
     /// Fences of lanes whose room is needed: they get no further task.
     pub yielding: BTreeSet<u64>,
@@ -85,7 +86,8 @@ impl Reservations {
         (*holder < self.with_turn(position)).then_some(name)
     }
 
-    /// Return how many lanes a run may start on each node that is reserved for somebody ahead of it.
+    /// Return how many lanes a run may start on each node that is reserved for a waiter ahead of
+    /// it.
     pub(crate) fn shares(&self, position: QueuePosition) -> BTreeMap<NodeId, u32> {
         let mut shares: BTreeMap<_, _> =
             self.ahead_of(position).map(|(node, _)| (node, 0)).collect();
@@ -95,7 +97,8 @@ impl Reservations {
         shares
     }
 
-    /// Return the part of [`Self::shares`] that no other lane has to leave first.
+    /// Return the part of [`Self::shares`] that is free now, without waiting for another lane to
+    /// exit.
     pub(crate) fn free_shares(&self, position: QueuePosition) -> BTreeMap<NodeId, u32> {
         let mut shares = self.shares(position);
         for node in self.claim(position).into_iter().flat_map(|claim| &claim.occupied) {
@@ -108,7 +111,7 @@ impl Reservations {
         self.claims.get(&(position.service, position.run))
     }
 
-    /// Return a position with the turn that it had, if it had one.
+    /// Return the position with its assigned turn, if it has one.
     pub(crate) fn with_turn(&self, position: QueuePosition) -> QueuePosition {
         self.claim(position)
             .map_or(position, |claim| QueuePosition { turn: claim.turn, ..position })
@@ -139,7 +142,7 @@ impl Reservations {
         }
     }
 
-    /// Take the nodes of these reservations away from all others that come later.
+    /// Remove the nodes that these waiters have reserved from the claims of all later waiters.
     pub(crate) fn make_exclusive(&mut self, positions: &[QueuePosition]) {
         let (mut first, mut exempt) = (BTreeMap::<NodeId, usize>::new(), BTreeSet::new());
         for claim in positions.iter().filter_map(|position| self.claim(*position)) {

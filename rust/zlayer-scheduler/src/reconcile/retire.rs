@@ -1,4 +1,5 @@
-//! Asks for the stops that are no part of a rollout: what the user has ordered, surplus slots, and nodes that no longer suit.
+//! Requests the stops that are not part of a rollout: those ordered by a user, of surplus slots,
+//! and on nodes that no longer match.
 
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::Affinity;
@@ -20,7 +21,7 @@ impl Plan<'_> {
             || self.view.planted.is(PlanBug::PredecessorStoppedEarly)
     }
 
-    /// Return the service's policy, if it should have this many replicas.
+    /// Return the stop policy for a service that should have this many replicas.
     pub(super) fn stop_policy(&self, replicas: u32) -> StopPolicy {
         let Plan { service, spec, view, .. } = *self;
         let parallel = spec.update.parallel.max(1);
@@ -44,7 +45,7 @@ impl Plan<'_> {
         StopPolicy { replicas, forbids_gap, parallel, is_exclusive: self.is_exclusive() }
     }
 
-    /// Whether an update or a rollback is under way, paused or held.
+    /// Whether an update or a rollback is in progress, paused or held.
     pub(super) fn changes_version(&self) -> bool {
         let rollout = &self.service.rollout;
         !matches!(rollout.phase, Phase::Done | Phase::RolledBack) && self.service.newest() > 1
@@ -56,13 +57,15 @@ impl Plan<'_> {
             || self.spec.kind == Kind::Service && slot >= self.service.wanted
     }
 
-    /// Whether the service is a singleton, and its one replica has a node. Nothing may stand in for it from then on.
+    /// Whether the service is a singleton whose replica has been placed. From then on, no surplus
+    /// replica may keep serving in its stead.
     fn has_singleton(&self) -> bool {
         let target = self.service.rollout.target();
         self.spec.singleton && self.service.replicas().any(|(_, replica)| replica.version == target)
     }
 
-    /// Whether a replica has to stop because one of its volumes is being copied, or is on another node.
+    /// Whether a replica has to stop because one of its volumes is being copied, or is on another
+    /// node.
     pub(super) fn loses_volume(&self, slot: u32, version: u64, node: NodeId) -> bool {
         self.view.held.contains(&slot) || self.view.evicts(self.service, version, node)
     }
@@ -87,7 +90,8 @@ impl Plan<'_> {
             || spec.has_named_volumes()
             || spec.has_shared_volumes() && had_shared();
         if is_pinned {
-            // If the drain can wait, the rollout chooses between two replicas of a slot: the newer one may be untried.
+            // If the drain can wait, the rollout chooses between two replicas of a slot: the newer
+            // one may be untried.
             let has_two = service.slots.get(&slot).is_some_and(|record| {
                 record.replicas.iter().filter(|other| !other.stopping).count() > 1
             });
@@ -119,9 +123,10 @@ impl Plan<'_> {
         }
     }
 
-    /// Whether the `remaining` slots keep the service up by themselves: a replica serves that does not have to stop first, or more
-    /// slots serve than may stop together. A new version, or a replica that has just been restarted, counts once it has settled.
-    /// A singleton has a gap in any case.
+    /// Whether the `remaining` slots keep the service available without the surplus ones. They do
+    /// if a serving replica need not stop before its successor starts, or if more slots serve than
+    /// may stop together. A replica that has a new version or has just restarted counts only after
+    /// `update.healthy_for`. A singleton has a gap in any case.
     pub(super) fn stays_up(&self, remaining: &[SlotView], order: Order) -> bool {
         let (rollout, target) = (&self.service.rollout, self.service.rollout.target());
         let is_on_trial =
@@ -142,7 +147,8 @@ impl Plan<'_> {
         (1..).zip(reliable).any(|(count, replica)| count > parallel || !stops_first(replica))
     }
 
-    /// Have a `per_node` service leave the nodes that no longer suit it, once its version runs on the others.
+    /// Stop a `per_node` service on the nodes that no longer match it, once its version runs on the
+    /// others.
     pub(super) fn leave_unsuited(&self, unsuited: &mut [SlotView], stops: &mut Stops) {
         if !matches!(self.service.rollout.phase, Phase::Done | Phase::RolledBack) {
             return;

@@ -1,4 +1,4 @@
-//! A service's slots as its rollout sees them.
+//! Builds the view of a service's slots that its rollout works on.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,8 @@ pub(super) struct Plan<'a> {
 }
 
 impl Plan<'_> {
-    /// Return the slots that the service has or should have, in order, without the replicas that the change forgets.
+    /// Return the slots that the service has or should have, in order, without the replicas that
+    /// the change forgets.
     pub(super) fn slots(&self, fleet: &Fleet, change: &mut Change) -> Vec<SlotView> {
         let service = self.service;
         let numbers: Vec<u32> = match self.spec.kind {
@@ -51,7 +52,8 @@ impl Plan<'_> {
         numbers.into_iter().map(view).collect()
     }
 
-    /// The slots of a `per_node` service. Those on nodes that lack room are only noted as pending.
+    /// Return the slots of a `per_node` service. Slots on nodes without capacity are only marked as
+    /// pending.
     fn slots_per_node(&self, fleet: &Fleet, change: &mut Change) -> BTreeSet<u32> {
         let Plan { service, spec, view, .. } = *self;
         let former = service.former.iter().map(|former| former.slot);
@@ -68,7 +70,8 @@ impl Plan<'_> {
                 change.pending.push(slot);
             }
         }
-        // Where only the former version fits, the update has a slot to fail in, and is rolled back.
+        // Include nodes where only the former version fits, so that the update fails there and is
+        // rolled back.
         let former = service.rollout.former().filter(|_| service.rollout.phase != Phase::Done);
         if let Some(Ok(former)) = former.map(|version| service.spec(version))
             && !change.pending.is_empty()
@@ -187,7 +190,7 @@ impl Plan<'_> {
         is_unwanted && self.spec.kind == Kind::Service
     }
 
-    /// How urgently the replicas that have to leave this node do so.
+    /// Return how urgently replicas have to leave this node.
     fn eviction_from(&self, node: NodeId) -> Eviction {
         if self.view.shutting_down.contains(&node) {
             Eviction::Shutdown

@@ -1,7 +1,8 @@
-//! Where the successor of a replica could start once the replica has stopped.
+//! Determines where the successor of a replica could start once the replica has stopped.
 //!
-//! A cordon or a drain keeps new slots away. A slot that the cluster itself stops for a version, a secret or a copy is not new,
-//! nor is a slot that went down with its node: such a slot may start on its node again if it has no other place.
+//! A cordon or a drain keeps new slots away. A slot that the cluster itself stops for a version, a
+//! secret or a copy is not new, nor is a slot that went down with its node: such a slot may start
+//! on its node again if it has no other place.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,8 @@ use super::places::node_of;
 use super::slots::Plan;
 
 impl Plan<'_> {
-    /// Find where a replica of `version` would have a place without the slot's replicas; the one that serves is on `node`.
+    /// Find where a replica of `version` would fit once the slot's replicas have stopped. The
+    /// serving replica is on `node`.
     pub(super) fn room_for(
         &self,
         slot: u32,
@@ -109,8 +111,9 @@ impl Plan<'_> {
         self.accepts_return(node, fleet).then_some(node)
     }
 
-    /// Whether an update has restarted a slot on its draining node, and this replica has yet to settle. It moves only then: until
-    /// it is healthy, the drain would stop it and leave the slot down.
+    /// Whether an update has restarted a slot on its draining node, and this replica has yet to
+    /// settle. It moves only then: until it is healthy, the drain would stop it and leave the slot
+    /// down.
     pub(super) fn is_restarting(&self, replica: &ReplicaRecord) -> bool {
         let Plan { service, spec, view, now, .. } = *self;
         let node = replica.grant.node;
@@ -137,7 +140,8 @@ impl Plan<'_> {
             && self.returning().any(follows)
     }
 
-    /// Return the former replicas whose slots are not new to their nodes: the interrupted ones, and those that went down with a node.
+    /// Return the former replicas whose slots are not new to their nodes: the interrupted ones, and
+    /// those that went down with a node.
     fn returning(&self) -> impl Iterator<Item = &FormerReplica> {
         let went_down_with_node = self.service.former.iter().filter(|former| {
             matches!(former.stop_cause, Some(StopCause::WorkerShutdown | StopCause::Replaced))

@@ -22,7 +22,8 @@ mod old_workers;
 mod stops;
 mod tight;
 
-/// A service on a fleet, where everything that is started is healthy a second later and what is stopped ends at once.
+/// A service on a simulated fleet. Started replicas are healthy a second later, and stopped
+/// replicas exit immediately.
 struct World {
     service: ServiceRecord,
     fleet: Fleet,
@@ -65,7 +66,7 @@ impl World {
         self.view.lost.remove(&node);
     }
 
-    /// What the fleet holds is what the service has.
+    /// Check that the fleet's grants match the service's replicas.
     fn check_fleet(&self) {
         for node in 1_000..1_004 {
             let here = self.nodes().iter().filter(|host| **host == node).count();
@@ -73,7 +74,7 @@ impl World {
         }
     }
 
-    /// Reconcile and carry it out.
+    /// Reconcile, and apply the change.
     fn step(&mut self) -> Change {
         self.now = self.now.plus(1_000);
         let change = reconcile(&self.service, &mut self.fleet, &self.view, self.now);
@@ -131,7 +132,7 @@ impl World {
         self.service.update(version(Spec { env, ..spec })).unwrap();
     }
 
-    /// Say how the newest replica of a slot is; return its fence.
+    /// Set the stage of a slot's newest replica, and return its fence.
     fn observe(&mut self, slot: u32, stage: Stage) -> u64 {
         let fence = self.service.slots[&slot].replicas.last().unwrap().fence;
         self.view.replicas.get_mut(&fence).unwrap().stage = stage;
@@ -239,7 +240,7 @@ fn replica_stays_pending_until_a_node_matches() {
     assert_eq!(world.step().pending, [0]);
     world.fleet.set_node(&node(1_000, edge.clone()));
     assert_eq!(world.settle(), 1);
-    // The last one with the label is lost.
+    // The last node with the label is lost.
     world.now = world.now.plus(600_000);
     world.lose(1_000);
     assert_eq!(world.settle(), 0);
@@ -275,7 +276,7 @@ fn drain_starts_the_replacement_before_stopping_a_replica() {
     world.settle();
     assert_eq!(world.nodes().len(), 3);
     assert!(!world.nodes().contains(&1_001));
-    // The last node has no room elsewhere: it waits, by name.
+    // With no other node left, the replica keeps running, and the wait names its slot.
     world.set(1_000, Availability::Draining);
     world.set(1_002, Availability::Draining);
     let change = world.step();
@@ -322,7 +323,7 @@ fn per_node_service_leaves_unmatched_nodes_gradually() {
     assert_eq!(world.step().stop.len(), 1, "as many at a time as an update changes");
     world.settle();
     assert_eq!(world.nodes(), [1_000, 1_001]);
-    // The selector changes: what it leaves out stops once the others have the new version.
+    // The selector changes: replicas on excluded nodes stop once the others have the new version.
     world.fleet.set_node(&node(1_001, edge("b")));
     world.service.update(version(chosen("site=a"))).unwrap();
     while world.service.rollout.phase != Phase::Done {
@@ -448,7 +449,7 @@ proptest! {
             world.check_fleet();
         }
         (1_000..1_004).for_each(|node| world.bring_back(node));
-        // Failures of the version, which lost nodes may count as, are a person's to judge.
+        // Lost nodes may have counted as failures of the version, which only an operator can clear.
         world.service.rollout.resume();
         world.settle();
         world.check_fleet();

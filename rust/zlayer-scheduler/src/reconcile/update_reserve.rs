@@ -1,11 +1,12 @@
 //! The capacity that a service keeps while it replaces its replicas.
 //!
-//! From the moment a replica stops for its successor, the slot holds the successor's resources. Until the update has succeeded or
-//! has been rolled back, the slot also holds those of the version that it may return to: on one node, the larger of the two. No job
+//! From the moment a replica stops for its successor, the slot holds the successor's resources.
+//! Until the update has succeeded or has been rolled back, the slot also holds the resources of the
+//! version that it may return to. If both are on one node, it holds the larger of the two. No job
 //! or other service can take that capacity, or the project's quota for it.
 //!
-//! Reservations follow from the service's record, so they need no log entries, and a new leader computes the same ones. They are
-//! lifted while the service itself is decided on.
+//! Reservations follow from the service's record, so they need no log entries, and a new leader
+//! computes the same ones. They are lifted while the service itself is decided on.
 
 use std::collections::BTreeMap;
 
@@ -20,10 +21,11 @@ use super::change::Change;
 use super::observed::View;
 use super::places::node_of;
 
-/// What a slot holds, once a change is applied.
+/// The resources that a slot holds after a change is applied.
 #[derive(Default)]
 struct SlotUse<'a> {
-    /// The version and the grant of each replica, oldest first. A stopping replica holds its grant until it is forgotten.
+    /// The version and the grant of each replica, oldest first. A stopping replica holds its grant
+    /// until it is forgotten.
     grants: Vec<(u64, &'a Allocation)>,
     /// Versions of the replicas that are not stopping.
     running: Vec<u64>,
@@ -37,7 +39,8 @@ pub(crate) fn unreserve(service: ServiceId, fleet: &mut Fleet, view: &mut View) 
     view.quotas.unreserve(service);
 }
 
-/// Reserve what the slots of a service need beyond what their replicas hold, as far as that is free.
+/// Reserve the capacity that a service's slots need beyond their replicas' grants, as far as it is
+/// free.
 ///
 /// `change` is decided but not committed; the fleet already holds its starts.
 pub(crate) fn reserve(
@@ -120,7 +123,8 @@ pub(crate) fn reserve(
     }
 }
 
-/// Return the wanted slots that a replica has left or is leaving, or that do not run the fallback version alone.
+/// Return the wanted slots that a replica has left or is leaving, or that do not run the fallback
+/// version alone.
 fn changing_slots<'a>(
     service: &'a ServiceRecord,
     rollout: &Rollout,

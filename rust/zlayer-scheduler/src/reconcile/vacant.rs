@@ -1,4 +1,5 @@
-//! Empty slots that can't be filled now. They hold up no update and no move, unless a drain has just emptied them.
+//! Sets aside empty slots that can't be filled now. They block no update and no move, unless a
+//! drain has just emptied them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +15,8 @@ use super::departures::Departures;
 use super::places::node_of;
 use super::slots::Plan;
 
-/// Remove the empty slots that have no room in either version, or that wait for their nodes. Return their waits.
+/// Remove the empty slots that have no room in either version, or that wait for their nodes. Return
+/// their waits.
 pub(super) fn set_aside_vacant(
     plan: &Plan<'_>,
     slots: &mut Vec<SlotView>,
@@ -51,7 +53,8 @@ pub(super) fn set_aside_vacant(
         };
         let ending = outgoing.iter().filter(|entry| is_ending(*entry)).count();
         let outgoing: Vec<Outgoing<'_>> = outgoing.into_values().flatten().collect();
-        // Where nothing is replaced, no slots compete for room: it is enough to know whether there is any.
+        // If no replica is being replaced, slots do not compete for capacity, so it is enough to
+        // know whether there is any.
         let wanted = ending + empty.len().min(if is_change { STARTS_MAX } else { 1 });
         let specs = rollout.from.iter().filter_map(|from| service.spec(*from).ok());
         let quota = plan.view.quotas.beside(service, &[], &[]);
@@ -88,7 +91,8 @@ pub(super) fn set_aside_vacant(
     vacant.into_iter().map(wait).collect()
 }
 
-/// Whether a drain stopped this replica for a place that is gone. Its slot counts against `update.parallel` until the drain ends.
+/// Whether a drain stopped this replica and its destination has since disappeared. Its slot counts
+/// against `update.parallel` until the drain ends.
 fn is_stranded(plan: &Plan<'_>, former: &FormerReplica) -> bool {
     former.stop_cause == Some(StopCause::Drain)
         && plan.view.draining.contains(&former.node)

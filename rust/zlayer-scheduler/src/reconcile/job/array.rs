@@ -13,15 +13,16 @@ use crate::reconcile::planted_bug::PlanBug;
 use super::lanes::RunPlan;
 use super::ready::{Alternatives, Ready};
 
-/// Amount of work that is prefetched to a lane, in microseconds. It covers several reports of the
-/// worker, and is little to take back.
+/// Amount of work that is prefetched to a lane, in microseconds. This covers several reports of the
+/// worker, yet is cheap to recall.
 const PREFETCH_MICROS: u64 = 500_000;
 
-/// Time between two replacements of busy lanes for the sake of retries, milliseconds for each former lane of the run. It grows,
-/// because a run can find the output of only so many lanes.
+/// Minimum time between two replacements of a busy lane for a retry, in milliseconds per former
+/// lane of the run. The interval grows because a run can locate the logs of only a limited number
+/// of lanes.
 const REPLACE_EVERY_MS: u64 = 1_000;
 
-/// Maximum number of searches of one decision that find no room for a retry.
+/// Maximum number of failed placement searches for retries in one decision.
 const SEARCHES_MAX: usize = 16;
 
 /// A lane that may get more tasks.
@@ -37,14 +38,15 @@ struct OpenLane<'a> {
 }
 
 impl OpenLane<'_> {
-    /// Return its node and its fence. A lane that is about to start gets a higher fence than any so far.
+    /// Return the lane's node and fence. A lane that is about to start gets a higher fence than any
+    /// so far.
     fn node_and_fence(&self) -> (NodeId, u64) {
         (self.node, self.replica.map_or(u64::MAX, |replica| replica.fence))
     }
 }
 
 impl<'a> RunPlan<'a> {
-    /// Decide about the run; return the number of lanes that it lacks room for.
+    /// Plan the run's lanes and tasks. Return the number of lanes for which there is no capacity.
     pub(super) fn plan_array(&mut self, spec: &JobSpec) -> u32 {
         let (no_history, alternatives) = (Pasts::default(), self.alternatives());
         let uses_history = !self.around.view.planted.is(PlanBug::PastIgnored);
@@ -131,8 +133,8 @@ impl<'a> RunPlan<'a> {
         (open, closing)
     }
 
-    /// Whether a lane has yet to start its first task. If it yielded before, owners whose lanes take long to prepare would hand the
-    /// room back and forth, and none would run anything.
+    /// Whether a lane has yet to start its first task. Such a lane must not yield: owners whose
+    /// lanes are slow to prepare would pass the capacity back and forth without running anything.
     fn is_unused(&self, replica: &ReplicaRecord, lane: &Lane) -> bool {
         let view = self.around.view;
         lane.tasks.first().is_some_and(|range| range.seq == 0)
@@ -176,7 +178,8 @@ impl<'a> RunPlan<'a> {
         }
     }
 
-    /// Start a lane for each retry, up to `limit` open lanes, if possible on a node on which it has not failed.
+    /// Start a lane for each retry, up to `limit` open lanes, if possible on a node on which it has
+    /// not failed.
     fn start_for_retries(&mut self, open: &mut Vec<OpenLane<'a>>, ready: &mut Ready, limit: u32) {
         let (mut position, mut without_room) = (0, BTreeSet::new());
         while let Some(retry) = ready.retries.get(position)
@@ -206,8 +209,8 @@ impl<'a> RunPlan<'a> {
         ready.retries.retain(|retry| retry.tasks.count > 0);
     }
 
-    /// Close one lane if a retry fits none of them, so that a lane with a higher fence can follow.
-    /// Return whether a place has to stay free for the new lane.
+    /// Close one lane if no open lane may run a retry, so that a lane with a higher fence can
+    /// replace it. Return whether a place has to stay free for the new lane.
     fn replace_busy_lane(
         &mut self,
         open: &mut Vec<OpenLane<'a>>,
@@ -235,7 +238,8 @@ impl<'a> RunPlan<'a> {
         match allowed.min_by_key(|(_, lane)| (lane.tasks > 0, lane.node_and_fence().1)) {
             Some((position, _)) if age_ms >= former * REPLACE_EVERY_MS => {
                 let mut lane = open.remove(position);
-                // A slow worker would give back its only task before starting it, and the idle lane would get that task again.
+                // A slow worker would give back its only task before starting it, and the idle lane
+                // would get that task again.
                 lane.can_recall &= lane.tasks > 1;
                 self.close(&lane);
                 true
@@ -261,7 +265,8 @@ impl<'a> RunPlan<'a> {
         stopped
     }
 
-    /// Fill up the lanes that have used half of their tasks. None gets more than an even share of what is left.
+    /// Refill the lanes that have used half of their tasks. No lane gets more than an even share of
+    /// the remaining tasks.
     fn prefetch_tasks(&mut self, open: &mut [OpenLane<'_>], ready: &mut Ready) {
         let prefetch_count = self.run.mean_micros().map_or(1, |mean| PREFETCH_MICROS / mean.max(1));
         let full = 1 + prefetch_count.clamp(1, u64::from(LANE_TASKS_MAX - 1)) as u32;

@@ -1,4 +1,4 @@
-//! Which nodes get no more tasks of a run.
+//! Finds the nodes that a run should avoid because its tasks keep failing there.
 
 use zlayer_core::job::{Halt, RunRecord};
 use zlayer_core::record::{Liveness, NodeId};
@@ -11,7 +11,7 @@ use super::lanes::Surroundings;
 /// Return the nodes that are to blame for the failures of a run; none if the run can't continue
 /// without them.
 ///
-/// `service` is the job as the fleet holds room for it.
+/// `service` is the job before this change, so its lanes match the fleet's grants.
 pub(super) fn avoided_nodes(
     service: &ServiceRecord,
     (number, run): (u64, &RunRecord),
@@ -44,7 +44,8 @@ pub(super) fn avoided_nodes(
             fleet.release(service.id, &demand, grant);
         }
         if grants.len() < missing as usize {
-            // A node on which nothing starts is always free, and would fail a whole queue in a moment. So busy nodes count too.
+            // A node on which nothing starts is always free, and would quickly fail a whole queue.
+            // So busy nodes also count as alternatives to it.
             broken.retain(|node| history.troubles[node].is_unstarted());
             let is_untried = |node| !broken.contains(&node) && is_open(fleet, node);
             let service_demand = |id| {
@@ -59,8 +60,8 @@ pub(super) fn avoided_nodes(
     broken.into_iter().collect()
 }
 
-/// Whether a run can count on a node. A worker that restarts is Suspect for a moment, in which a broken node could fail all
-/// remaining tasks.
+/// Whether a run can count on a node. A worker that restarts is Suspect for a moment, in which a
+/// broken node could fail all remaining tasks.
 fn is_open(fleet: &Fleet, node: NodeId) -> bool {
     matches!(
         fleet.availability(node),

@@ -6,8 +6,8 @@ use zlayer_core::schedule::Overlap;
 use zlayer_core::service::ServiceRecord;
 use zlayer_core::service::calendar::without_run;
 
-/// Outside `default`, keep the firing of a step from replacing the runs of other owners. If the
-/// feature level cannot express that yet, the instant gets no run.
+/// Outside the project `default`, keep a scheduled run from replacing the runs of other owners. If
+/// the feature level cannot express that yet, the scheduled run is skipped.
 pub(super) fn spare_others(service: &ServiceRecord, has_owners_level: bool, step: &mut JobStep) {
     let schedule = service.job_spec().and_then(|spec| spec.schedule.as_ref());
     if let Some(firing) = step.firing.as_mut().filter(|firing| firing.instant.is_some())

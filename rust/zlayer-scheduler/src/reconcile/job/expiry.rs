@@ -1,7 +1,8 @@
 //! Decides which finished runs of a job are forgotten.
 //!
-//! In `default`, the newest version says how long all runs are kept. In other projects, colleagues share the names of jobs: each
-//! run is kept as its own version says, and only the runs of its own owner count against it.
+//! In the project `default`, the newest version sets the retention of all runs. In other projects,
+//! several owners share a job's name: each run follows the retention of its own version, and only
+//! runs of the same owner count towards `keep_runs`.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,7 @@ use zlayer_core::time::UnixMs;
 /// bounds a job that is run by ever more tokens.
 const OWNERS_MAX: usize = 100;
 
-/// The newer runs of one owner.
+/// Counts of one owner's runs that are newer than the run being examined.
 #[derive(Default)]
 struct NewerRuns {
     all: u32,

@@ -1,4 +1,4 @@
-//! Lanes of a gang: all of them or none.
+//! Plans the lanes of a gang, which start all together or not at all.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -12,8 +12,8 @@ use crate::reconcile::planted_bug::PlanBug;
 use super::lanes::RunPlan;
 
 impl RunPlan<'_> {
-    /// Decide about the run; return the number of lanes that it waits for. Between two attempts the
-    /// gang keeps its claim to those lanes.
+    /// Plan the gang's lanes, and return the number of lanes that it waits for. Between two
+    /// attempts the gang keeps its claim to those lanes.
     pub(super) fn plan_gang(&mut self) -> u32 {
         let (service, run, planted) = (self.service, self.run, self.around.view.planted);
         let lanes: Vec<_> = service.lanes_of(self.number).collect();
@@ -27,7 +27,8 @@ impl RunPlan<'_> {
         let busy = lanes.iter().filter(|(_, _, lane)| !lane.tasks.is_empty());
         let busy: BTreeSet<_> = busy.map(|(_, replica, _)| replica.grant.node).collect();
         for (_, replica, lane) in &lanes {
-            // The other members on its node see its devices, so nobody else gets them yet.
+            // The other members on this node can see the lane's devices, so the devices are not
+            // released yet.
             let is_shared = !replica.grant.devices.is_empty() && busy.contains(&replica.grant.node);
             if !is_intact && !lane.tasks.is_empty() {
                 self.stop(replica, self.interruption(replica).unwrap_or(StopCause::GangBroken));
@@ -55,7 +56,8 @@ impl RunPlan<'_> {
         0
     }
 
-    /// Start all members. Those on one node get consecutive ranks, and a node with a loopback address gets the last ones.
+    /// Start all members. Those on one node get consecutive ranks, and a node with a loopback
+    /// address gets the last ones.
     fn start_members(&mut self, mut grants: Vec<Allocation>) {
         let is_loopback =
             |node| (self.around.address_of)(node).parse().is_ok_and(|ip: IpAddr| ip.is_loopback());

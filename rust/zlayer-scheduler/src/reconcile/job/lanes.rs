@@ -19,7 +19,7 @@ use crate::reconcile::reservations::QueuePosition;
 /// What a decision about a job needs besides the job and the fleet.
 #[derive(Clone, Copy)]
 pub struct Surroundings<'a> {
-    /// What was seen of nodes and lanes.
+    /// The observed state of nodes and lanes.
     pub view: &'a View,
     /// The leader's monotonic time.
     pub now: MonoMs,
@@ -37,14 +37,14 @@ pub struct Surroundings<'a> {
     pub detail_of: &'a dyn Fn(u64) -> String,
 }
 
-/// The decision about one run whose turn it is.
+/// The state of planning one active run.
 pub(super) struct RunPlan<'a> {
     /// The job, with the outcomes of this change recorded and its ended lanes forgotten.
     pub(super) service: &'a ServiceRecord,
     pub(super) number: u64,
     pub(super) run: &'a RunRecord,
     pub(super) demand: &'a Demand,
-    /// Nodes that get no more of the run.
+    /// Nodes that get no more tasks of the run.
     pub(super) avoided: &'a [NodeId],
     pub(super) around: Surroundings<'a>,
     pub(super) fleet: &'a mut Fleet,
@@ -58,9 +58,10 @@ impl<'a> RunPlan<'a> {
         self.run.history.as_ref().filter(|_| self.step.keeps_history)
     }
 
-    /// Grant up to `wanted` places, without taking room that is reserved for those ahead in the queue.
+    /// Grant up to `wanted` places, without taking capacity that is reserved for waiters ahead in
+    /// the queue.
     ///
-    /// The nodes `failed_on` come last, or with `excludes` not at all.
+    /// The nodes in `failed_on` are tried last, or never if `excludes_failed` is set.
     pub(super) fn place(
         &mut self,
         wanted: u32,
@@ -95,7 +96,8 @@ impl<'a> RunPlan<'a> {
         grants
     }
 
-    /// Return how many more lanes this change may start on each node that is reserved for somebody ahead.
+    /// Return how many more lanes this change may start on each node that is reserved for a waiter
+    /// ahead in the queue.
     fn shares_left(&self, position: QueuePosition) -> BTreeMap<NodeId, u32> {
         let mut shares = self.around.view.reservations.free_shares(position);
         let started = self.step.lanes.iter().zip(&self.change.start);
@@ -105,7 +107,8 @@ impl<'a> RunPlan<'a> {
         shares
     }
 
-    /// Return how many more lanes the quota allows, and with `is_bound` the run's turn in the queue.
+    /// Return how many more lanes the quota allows. With `obeys_queue`, the run's claim in the
+    /// queue limits that number too.
     fn allowance(&self, position: QueuePosition, obeys_queue: bool) -> u32 {
         let (View { quotas, reservations, .. }, name) = (self.around.view, &self.service.name);
         let quota = quotas.beside(self.service, &self.change.start, &self.step.lanes);

@@ -21,7 +21,8 @@ use super::{calendar, expiry};
 /// stays below a megabyte.
 const OUTCOMES_MAX: usize = 2_000;
 
-/// Decide the next change of a job. It follows the order in which [`ServiceRecord::take_step`] applies it, on a copy.
+/// Decide the next change of a job. The steps run on a copy, in the order in which
+/// [`ServiceRecord::take_step`] applies them.
 pub fn reconcile_job(
     service: &ServiceRecord,
     fleet: &mut Fleet,
@@ -80,7 +81,8 @@ pub fn reconcile_job(
         .lanes()
         .filter(|(_, replica, lane)| !replica.stopping && !current.contains(&lane.run));
     idle.for_each(|(_, replica, _)| change.add_stop(replica.fence, StopCause::Idle));
-    // A run that this change ends is kept until the next one: its end has to be seen.
+    // A run that this change ends does not expire before the next change, so that watchers see its
+    // result.
     if let (Some(before), true, None) = (&service.job, has_calendar, step.firing) {
         deadlines.push(expiry::expire(service, before, job_spec, &mut step));
     }
@@ -120,7 +122,7 @@ fn blame_nodes(
     avoided
 }
 
-/// Record what workers have reported, and forget the lanes that are gone.
+/// Record the outcomes that workers have reported, and forget the lanes that are gone.
 fn collect_outcomes(
     service: &ServiceRecord,
     after: &mut ServiceRecord,
@@ -181,7 +183,8 @@ fn lane_in(service: &ServiceRecord, slot: u32) -> Option<&Lane> {
     service.slots.get(&slot)?.replicas.last()?.lane.as_deref()
 }
 
-/// Return the outcome of the next task of a lane that has ended. None if the node is to blame: then its tasks count as lost.
+/// Return the outcome of the first unfinished task of a lane that has exited. Return `None` if the
+/// node is to blame: then the lane's tasks count as lost.
 fn final_outcome(
     replica: &ReplicaRecord,
     lane: &Lane,

@@ -6,8 +6,8 @@ use zlayer_core::job::{Lane, Past, Pasts, Pending, Tasks};
 use zlayer_core::record::NodeId;
 use zlayer_core::time::UnixMs;
 
-/// Time after its back-off for which a failed task waits for the run's lanes on other nodes, milliseconds. It is short, because
-/// those lanes may be busy for hours.
+/// Time after its back-off for which a failed task waits for the run's lanes on other nodes, in
+/// milliseconds. The wait is short because those lanes may be busy for hours.
 const WAIT_FOR_OTHERS_MS: u64 = 15_000;
 
 /// Tasks that were started before.
@@ -27,18 +27,18 @@ impl Retry {
         !self.waits_for_others || !self.failed_on.contains(&node)
     }
 
-    /// Whether they may go to the lane with this node and fence.
+    /// Whether the tasks may go to the lane with this node and fence.
     pub(super) fn fits(&self, (node, fence): (NodeId, u64)) -> bool {
         fence > self.fence && self.allows(node)
     }
 }
 
-/// What a decision knows of the alternatives that a failed task has.
+/// The inputs for deciding whether a failed task should wait for another node.
 pub(super) struct Alternatives {
     pub(super) time: UnixMs,
     /// Usable nodes on which the run has lanes.
     pub(super) nodes: BTreeSet<NodeId>,
-    /// The decision forgets lanes, whose room is free only at the next one.
+    /// Whether this decision forgets lanes. Their capacity is free only in the next decision.
     pub(super) frees_room: bool,
 }
 
@@ -89,7 +89,7 @@ impl Ready {
         ready
     }
 
-    /// Note that the run has a new lane on this node.
+    /// Record that the run has a new lane on this node.
     pub(super) fn record_new_lane(&mut self, node: NodeId) {
         for retry in self.retries.iter_mut().filter(|retry| !retry.waits_for_others) {
             retry.waits_for_others = retry.would_wait && !retry.failed_on.contains(&node);
@@ -104,7 +104,7 @@ impl Ready {
         self.others.iter().map(|tasks| tasks.count).sum()
     }
 
-    /// Take up to `most` consecutive retries for the lane with this node and fence.
+    /// Take up to `max_count` consecutive retries for the lane with this node and fence.
     pub(super) fn take_retries(&mut self, lane: (NodeId, u64), max_count: u32) -> Option<Tasks> {
         let position = self.retries.iter().position(|retry| retry.fits(lane))?;
         let taken = self.retries[position].tasks.take(max_count);
@@ -114,7 +114,7 @@ impl Ready {
         Some(taken)
     }
 
-    /// Take up to `most` consecutive tasks that are not retries.
+    /// Take up to `max_count` consecutive tasks that are not retries.
     pub(super) fn take_others(&mut self, max_count: u32) -> Option<Tasks> {
         let taken = self.others.front_mut()?.take(max_count);
         if self.others[0].count == 0 {

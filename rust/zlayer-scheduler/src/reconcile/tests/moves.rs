@@ -1,4 +1,5 @@
-//! A move is not an update, and a node's fault is not the version's.
+//! Tests that moves are independent of updates, and that a node's failure does not count against
+//! the version.
 
 use zlayer_core::resources::{Affinity, PortDemand};
 use zlayer_core::rollout::{Cause, HoldReason, Order};

@@ -1,4 +1,5 @@
-//! The cluster causes no outage that nobody asked for. The simulator's search has all short histories; these are the examples.
+//! Examples showing that reconciliation causes no unrequested outage. The simulator checks all
+//! short histories exhaustively.
 
 use zlayer_core::resources::PortDemand;
 use zlayer_core::rollout::Order;
@@ -29,7 +30,8 @@ impl World {
         self.step().waits[0].describe("web", &NodeNames::default(), self.now)
     }
 
-    /// Let some seconds pass, in which the service is never empty; return the causes of its stops.
+    /// Advance by `seconds`, asserting that the service always has a replica on a ready node.
+    /// Return the causes of the stops.
     fn stay_up(&mut self, seconds: u32) -> Vec<StopCause> {
         let mut causes = Vec::new();
         for _ in 0..seconds {

@@ -19,7 +19,7 @@ fn large() -> Demand {
     Demand { cpu_millicores: 2_400, ..Demand::default() }
 }
 
-/// Carry an update out; return the fewest replicas that ran meanwhile.
+/// Run an update to completion, and return the lowest number of replicas during it.
 fn update(world: &mut World) -> usize {
     world.update();
     let mut fewest = usize::MAX;
