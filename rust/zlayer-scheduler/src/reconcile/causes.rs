@@ -50,7 +50,8 @@ impl Plan<'_> {
 
     /// Return the stop cause that describes how the rollout's target differs from this version.
     fn replacement_cause(&self, version: u64, rollout: &Rollout) -> StopCause {
-        let (versions, target) = (&self.service.versions, rollout.target());
+        let versions = &self.service.versions;
+        let target = rollout.target();
         match versions.get(&version).zip(versions.get(&target)) {
             _ if version == target => StopCause::Replaced,
             _ if rollout.goes_back || target < version => StopCause::Rollback,

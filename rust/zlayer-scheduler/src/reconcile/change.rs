@@ -94,7 +94,8 @@ impl Change {
     /// nodes that no longer take them are released; their slots are left to the next
     /// [`reconcile`](super::reconcile).
     pub fn continued(service: &ServiceRecord, later: Vec<NewReplica>, fleet: &mut Fleet) -> Self {
-        let (mut change, mut later) = (Self::none(service), later.into_iter());
+        let mut change = Self::none(service);
+        let mut later = later.into_iter();
         let versions = service.versions.iter();
         let demands: BTreeMap<_, _> =
             versions.map(|(number, version)| (*number, version.spec.demand())).collect();

@@ -29,7 +29,8 @@ impl<'a> Departures<'a> {
         let started: BTreeSet<u32> = change.start.iter().map(|new| new.slot).collect();
         let ending: BTreeSet<u64> = change.stop.iter().chain(&change.give_up).copied().collect();
         let ends = |replica: &ReplicaRecord| replica.stopping || ending.contains(&replica.fence);
-        let (target, is_active) = (change.rollout.target(), change.rollout.is_active());
+        let target = change.rollout.target();
+        let is_active = change.rollout.is_active();
         let mut departures = Self::default();
         for (slot, record) in &service.slots {
             let live = record.replicas.iter().filter(|replica| !ends(replica));

@@ -123,7 +123,8 @@ impl<'a> Plan<'a> {
         // Of two lost replicas in one slot, the older is likelier to serve, unless it is stopping.
         due.sort_by_key(|(_, replica)| (!replica.stopping, Reverse(replica.fence)));
         for (slot, replica) in due {
-            let (node, view) = (replica.grant.node, self.replica(replica, fleet));
+            let node = replica.grant.node;
+            let view = self.replica(replica, fleet);
             let zone_of = |node: NodeId| fleet.zone_of(node, &self.spec.place);
             let collides = started.get(&slot).is_some_and(|new_node| {
                 self.is_exclusive()

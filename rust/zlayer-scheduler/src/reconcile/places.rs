@@ -49,11 +49,12 @@ impl<'a> Places<'a> {
         }
         let Departures { outgoing, predecessors } =
             Departures::find(self.plan, self.change, &slots);
-        let (demand, mut candidates) = (self.plan.view.demand(service, spec), Vec::new());
+        let demand = self.plan.view.demand(service, spec);
+        let mut candidates = Vec::new();
         let avoid = self.avoided(version);
         for slot in self.within_quota(slots, (version, &demand), &predecessors, &outgoing) {
-            let (predecessor, home) =
-                (predecessors.get(&slot).copied(), self.home_node(slot, version));
+            let predecessor = predecessors.get(&slot).copied();
+            let home = self.home_node(slot, version);
             let candidate = Unplaced { slot, predecessor, home };
             let held = outgoing.get(&slot).map_or(&[][..], Vec::as_slice);
             let publishes = !spec.published().is_empty();
@@ -86,7 +87,8 @@ impl<'a> Places<'a> {
         candidates.sort_by_key(|candidate| candidate.predecessor.is_some());
         let outgoing: Vec<Outgoing<'_>> = outgoing.into_values().flatten().collect();
         let homes: Vec<NodeId> = candidates.iter().filter_map(|candidate| candidate.home).collect();
-        let (id, wanted) = (service.id, candidates.len() as u32);
+        let id = service.id;
+        let wanted = candidates.len() as u32;
         let mut succession =
             self.fleet.place_successors(id, &demand, wanted, &avoid, &outgoing, &homes);
         let mut remaining =
@@ -240,7 +242,8 @@ impl<'a> Places<'a> {
         candidate: &Unplaced<'_>,
         held: &[Outgoing<'_>],
     ) {
-        let (id, slot) = (self.plan.service.id, candidate.slot);
+        let id = self.plan.service.id;
+        let slot = candidate.slot;
         if let Ok(grant) = self.fleet.place_on(id, demand, node, avoid) {
             return self.change.start.push(NewReplica { slot, version, grant });
         }
@@ -272,7 +275,8 @@ impl<'a> Places<'a> {
         }
         let mut free = grants.len();
         let mut grants: Vec<Option<Allocation>> = grants.into_iter().map(Some).collect();
-        let (mut remaining, mut empty_remaining) = (Vec::new(), 0);
+        let mut remaining = Vec::new();
+        let mut empty_remaining = 0;
         for candidate in candidates {
             let at_home = candidate
                 .home
@@ -334,7 +338,8 @@ impl<'a> Places<'a> {
         }
         self.change.rollout.defer(candidate.slot, now);
         let Some(replica) = candidate.predecessor else { return };
-        let (slot, replica) = (candidate.slot, self.plan.replica(replica, self.fleet));
+        let slot = candidate.slot;
+        let replica = self.plan.replica(replica, self.fleet);
         // The caller has found the place that this stop frees.
         let room = || Room::SameNode;
         match self.stops.request_with_room(slot, &replica, StopReason::BeforeSuccessor, room) {
@@ -353,7 +358,8 @@ impl<'a> Places<'a> {
         demand: &Demand,
         avoid: &BTreeMap<NodeId, Avoid>,
     ) -> bool {
-        let (plan, slot) = (self.plan, candidate.slot);
+        let plan = self.plan;
+        let slot = candidate.slot;
         if let Some(replica) = candidate.predecessor
             && plan.accepts_return(replica.grant.node, self.fleet)
             && plan.replica(replica, self.fleet).serving() == Serving::No

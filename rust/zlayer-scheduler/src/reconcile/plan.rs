@@ -159,7 +159,9 @@ fn advance(
     let mut room_for = |slot, node, version| plan.room_for(slot, node, version, fleet);
     let Step { mut starts, kills, waits, timed_out, culprit } =
         change.rollout.step(now, &policy, &slots, stops, &mut room_for);
-    (change.kill, change.timed_out, change.culprit) = (kills, timed_out, culprit);
+    change.kill = kills;
+    change.timed_out = timed_out;
+    change.culprit = culprit;
     keep_room_for(due, &slots, &mut starts, stops);
     plan.leave_unsuited(&mut unsuited, stops);
     plan.record_stops(stops, change);

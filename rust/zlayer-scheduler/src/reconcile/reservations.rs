@@ -144,7 +144,8 @@ impl Reservations {
 
     /// Remove the nodes that these waiters have reserved from the claims of all later waiters.
     pub(crate) fn make_exclusive(&mut self, positions: &[QueuePosition]) {
-        let (mut first, mut exempt) = (BTreeMap::<NodeId, usize>::new(), BTreeSet::new());
+        let mut first = BTreeMap::<NodeId, usize>::new();
+        let mut exempt = BTreeSet::new();
         for claim in positions.iter().filter_map(|position| self.claim(*position)) {
             exempt.insert(claim.turn);
             for node in &claim.nodes {

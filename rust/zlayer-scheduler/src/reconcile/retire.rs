@@ -128,7 +128,8 @@ impl Plan<'_> {
     /// may stop together. A replica that has a new version or has just restarted counts only after
     /// `update.healthy_for`. A singleton has a gap in any case.
     pub(super) fn stays_up(&self, remaining: &[SlotView], order: Order) -> bool {
-        let (rollout, target) = (&self.service.rollout, self.service.rollout.target());
+        let rollout = &self.service.rollout;
+        let target = self.service.rollout.target();
         let is_on_trial =
             rollout.is_updating() && rollout.from.is_some() && rollout.checks_target();
         let is_reliable = |replica: &&ReplicaView| {

@@ -30,13 +30,14 @@ impl Plan<'_> {
         let (Ok(spec), Some(record)) = (service.spec(version), service.slots.get(&slot)) else {
             return Room::Nowhere;
         };
-        let (demand, mut quota) =
-            (view.demand(service, spec), view.quotas.beside(service, &[], &[]));
+        let demand = view.demand(service, spec);
+        let mut quota = view.quotas.beside(service, &[], &[]);
         let mut freed = Vec::new();
         for replica in &record.replicas {
             let Ok(old) = service.spec(replica.version) else { continue };
             quota.release(Holder::of(service, replica.version, 0), &old.place, 1);
-            let (demand, grant) = (&old.place, &replica.grant);
+            let demand = &old.place;
+            let grant = &replica.grant;
             freed.push(Outgoing { demand, grant, departure: Departure::Soon });
         }
         if view.volumes_block(slot, spec)

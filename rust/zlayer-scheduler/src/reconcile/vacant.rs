@@ -24,7 +24,8 @@ pub(super) fn set_aside_vacant(
     stops: &mut Stops,
     change: &mut Change,
 ) -> Vec<Wait> {
-    let (service, rollout) = (plan.service, &plan.service.rollout);
+    let service = plan.service;
+    let rollout = &plan.service.rollout;
     let is_empty = |slot: &u32| !service.slots.contains_key(slot);
     let mut empty: Vec<u32> = slots.iter().map(|view| view.slot).filter(is_empty).collect();
     let is_replaced =

@@ -48,7 +48,8 @@ impl OpenLane<'_> {
 impl<'a> RunPlan<'a> {
     /// Plan the run's lanes and tasks. Return the number of lanes for which there is no capacity.
     pub(super) fn plan_array(&mut self, spec: &JobSpec) -> u32 {
-        let (no_history, alternatives) = (Pasts::default(), self.alternatives());
+        let no_history = Pasts::default();
+        let alternatives = self.alternatives();
         let uses_history = !self.around.view.planted.is(PlanBug::PastIgnored);
         let pasts =
             self.history().filter(|_| uses_history).map_or(&no_history, |history| &history.pasts);
@@ -106,10 +107,12 @@ impl<'a> RunPlan<'a> {
         alternatives: &Alternatives,
         pasts: &Pasts,
     ) -> (Vec<OpenLane<'a>>, u32) {
-        let (mut open, mut closing) = (Vec::new(), 0);
+        let mut open = Vec::new();
+        let mut closing = 0;
         let service = self.service;
         for (slot, replica, lane) in service.lanes_of(self.number) {
-            let (node, tasks) = (replica.grant.node, lane.task_count());
+            let node = replica.grant.node;
+            let tasks = lane.task_count();
             let interruption = self.interruption(replica);
             let is_unwanted = self.run.halt.is_some() || !self.is_usable(node);
             let yields = self.around.view.reservations.yielding.contains(&replica.fence)
@@ -181,12 +184,14 @@ impl<'a> RunPlan<'a> {
     /// Start a lane for each retry, up to `limit` open lanes, if possible on a node on which it has
     /// not failed.
     fn start_for_retries(&mut self, open: &mut Vec<OpenLane<'a>>, ready: &mut Ready, limit: u32) {
-        let (mut position, mut without_room) = (0, BTreeSet::new());
+        let mut position = 0;
+        let mut without_room = BTreeSet::new();
         while let Some(retry) = ready.retries.get(position)
             && open.len() < limit as usize
             && without_room.len() < SEARCHES_MAX
         {
-            let (failed_on, waits) = (retry.failed_on.clone(), retry.waits_for_others);
+            let failed_on = retry.failed_on.clone();
+            let waits = retry.waits_for_others;
             if retry.tasks.count == 0 || waits && without_room.contains(&failed_on) {
                 position += 1;
                 continue;
@@ -251,7 +256,8 @@ impl<'a> RunPlan<'a> {
     /// Stop the idle lanes that could run a retry except that their fence is too low; return their
     /// number.
     fn replace_idle_lanes(&mut self, open: &mut Vec<OpenLane<'a>>, ready: &Ready) -> u32 {
-        let (retry_count, mut stopped) = (ready.retry_count(), 0);
+        let retry_count = ready.retry_count();
+        let mut stopped = 0;
         open.retain(|lane| {
             let is_replaced = lane.tasks == 0
                 && stopped < retry_count

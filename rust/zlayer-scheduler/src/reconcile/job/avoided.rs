@@ -26,7 +26,8 @@ pub(super) fn avoided_nodes(
     let lanes = || service.lanes_of(number).map(|(_, replica, lane)| (replica.grant.node, lane));
     let runs_elsewhere =
         lanes().any(|(node, lane)| !lane.tasks.is_empty() && !history.troubles.contains_key(&node));
-    let (mut broken, demand) = (history.broken_nodes(runs_elsewhere), view.demand(service, spec));
+    let mut broken = history.broken_nodes(runs_elsewhere);
+    let demand = view.demand(service, spec);
     if broken.is_empty() {
         return Vec::new();
     }

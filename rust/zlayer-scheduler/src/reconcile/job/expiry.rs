@@ -49,12 +49,14 @@ pub(super) fn expire<'a>(
     let is_removable = newest.temporary && is_idle && !job.runs.keys().any(is_permanent);
     let removal = job.runs.values().filter_map(|run| deadline(run)).max().filter(|_| is_removable);
     step.remove = removal.is_some_and(|at| at <= step.at_ms);
-    let (mut next, mut owners) = (removal, BTreeMap::<&str, NewerRuns>::new());
+    let mut next = removal;
+    let mut owners = BTreeMap::<&str, NewerRuns>::new();
     for (&number, run) in job.runs.iter().rev() {
         let Some(deadline) = deadline(run) else { continue };
         let is_recent_owner = owners.len() < OWNERS_MAX;
         let newer = owners.entry(if has_owners { service.owner_of(run) } else { "" }).or_default();
-        let (is_last, has_failed) = (newer.all == 0, run.state() == RunState::Failed);
+        let is_last = newer.all == 0;
+        let has_failed = run.state() == RunState::Failed;
         // Only newer failures push a failed run out.
         let newer_count = if has_failed { newer.failed } else { newer.all };
         newer.all += 1;

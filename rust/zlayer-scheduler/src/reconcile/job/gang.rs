@@ -15,7 +15,9 @@ impl RunPlan<'_> {
     /// Plan the gang's lanes, and return the number of lanes that it waits for. Between two
     /// attempts the gang keeps its claim to those lanes.
     pub(super) fn plan_gang(&mut self) -> u32 {
-        let (service, run, planted) = (self.service, self.run, self.around.view.planted);
+        let service = self.service;
+        let run = self.run;
+        let planted = self.around.view.planted;
         let lanes: Vec<_> = service.lanes_of(self.number).collect();
         let is_intact = run.halt.is_none()
             && run.gang.as_ref().is_some_and(|gang| {

@@ -71,7 +71,9 @@ impl<'a> RunPlan<'a> {
         if wanted == 0 {
             return Vec::new();
         }
-        let (id, view, demand) = (self.service.id, self.around.view, self.demand);
+        let id = self.service.id;
+        let view = self.around.view;
+        let demand = self.demand;
         let position = QueuePosition::of(self.service, self.number);
         let obeys_queue = demand.takes_room() && !view.planted.is(PlanBug::ReservationsIgnored);
         let wanted = wanted.min(self.allowance(position, obeys_queue));
@@ -110,7 +112,8 @@ impl<'a> RunPlan<'a> {
     /// Return how many more lanes the quota allows. With `obeys_queue`, the run's claim in the
     /// queue limits that number too.
     fn allowance(&self, position: QueuePosition, obeys_queue: bool) -> u32 {
-        let (View { quotas, reservations, .. }, name) = (self.around.view, &self.service.name);
+        let View { quotas, reservations, .. } = self.around.view;
+        let name = &self.service.name;
         let quota = quotas.beside(self.service, &self.change.start, &self.step.lanes);
         let allowed =
             quota.places(Holder::of(self.service, self.run.version, self.number), self.demand);
@@ -149,7 +152,8 @@ impl<'a> RunPlan<'a> {
 
     /// Return why a lane has to stop without finishing its task; none if it need not.
     pub(super) fn interruption(&self, replica: &ReplicaRecord) -> Option<StopCause> {
-        let (view, node) = (self.around.view, replica.grant.node);
+        let view = self.around.view;
+        let node = replica.grant.node;
         if self.run.halt == Some(Halt::Cancelled) {
             let is_removed = self.service.intent == Intent::Remove;
             Some(if is_removed { StopCause::Removed } else { StopCause::Cancelled })

@@ -41,7 +41,8 @@ pub fn reconcile_job(
     }
     change.waits.extend(plan.waits_for_nodes());
     let empty = JobStep { at_ms: time, keeps_history: view.keeps_history, ..JobStep::default() };
-    let (mut step, mut after) = (empty.clone(), service.clone());
+    let mut step = empty.clone();
+    let mut after = service.clone();
     after.begin_histories(&step);
     collect_outcomes(service, &mut after, around, &mut change, &mut step);
     let avoided = blame_nodes(service, &mut after, fleet, around, &mut step);
@@ -56,13 +57,16 @@ pub fn reconcile_job(
         after.fire(firing, step.spares_others, time);
     }
     let Some(job) = &after.job else { return change };
-    let (current, mut missing) = (job.current(job_spec), Vec::new());
+    let current = job.current(job_spec);
+    let mut missing = Vec::new();
     let mut deadlines = vec![job.next_run_ms.filter(|_| has_calendar)];
     for &number in &current {
         let Some(run) = job.runs.get(&number) else { continue };
         let Ok(spec) = after.spec(run.version) else { continue };
-        let (demand, service, change, step) =
-            (&*view.demand(service, spec), &after, &mut change, &mut step);
+        let demand = &*view.demand(service, spec);
+        let service = &after;
+        let change = &mut change;
+        let step = &mut step;
         let avoids_nodes = !view.planted.is(PlanBug::BrokenNodeUsed);
         let avoided = avoided.get(&number).filter(|_| avoids_nodes).map_or(&[][..], Vec::as_slice);
         let mut plan =
@@ -190,7 +194,8 @@ fn final_outcome(
     lane: &Lane,
     around: Surroundings<'_>,
 ) -> Option<TaskOutcome> {
-    let (TaskRange { seq, first, .. }, fence) = (*lane.tasks.first()?, replica.fence);
+    let TaskRange { seq, first, .. } = *lane.tasks.first()?;
+    let fence = replica.fence;
     let end = if replica.stopping {
         TaskEnd::Interrupted
     } else {

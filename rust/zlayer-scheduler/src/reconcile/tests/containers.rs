@@ -13,7 +13,8 @@ use crate::placement::{Fleet, Node};
 
 fn with_image(reference: &str, arches: &[&str]) -> Spec {
     let digest = |arch: &&str| ((*arch).to_owned(), format!("sha256:{}", "ab".repeat(32)));
-    let (reference, digests) = (reference.into(), arches.iter().map(digest).collect());
+    let reference = reference.into();
+    let digests = arches.iter().map(digest).collect();
     let image = Image { reference, digests, secret: None, keeps_entrypoint: true };
     Spec { image: Some(image.into()), run: Run::Exec(Vec::new()), ..spec() }
 }
