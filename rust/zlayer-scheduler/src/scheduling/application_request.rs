@@ -86,7 +86,7 @@ pub struct ApplicationDecision {
 
 impl ApplicationRequest {
     /// Return the same caller's request about one member.
-    pub(super) fn about(&self, name: &str, verb: ServiceVerb) -> ServiceRequest {
+    pub(super) fn for_member(&self, name: &str, verb: ServiceVerb) -> ServiceRequest {
         ServiceRequest {
             name: sibling(&self.name, name),
             verb,

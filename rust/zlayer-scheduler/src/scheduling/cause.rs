@@ -8,9 +8,9 @@ use super::report::{ReplicaCause, ReplicaState, ReplicaStatus};
 
 /// Decide what is to blame. `demand` is that of the replica's version.
 pub(super) fn cause_of(status: &ReplicaStatus, demand: &Demand) -> Cause {
-    match reported(status) {
+    match reported_cause(status) {
         ReplicaCause::Version | ReplicaCause::NoProgram | ReplicaCause::Network => Cause::Version,
-        ReplicaCause::PortTaken(port) if !names_port(demand, port) => Cause::Passing,
+        ReplicaCause::PortTaken(port) if !has_fixed_port(demand, port) => Cause::Passing,
         ReplicaCause::Node
         | ReplicaCause::Unsupported
         | ReplicaCause::PortTaken(_)
@@ -23,10 +23,10 @@ pub(super) fn cause_of(status: &ReplicaStatus, demand: &Demand) -> Cause {
 /// Whether a fault that was blamed on the node should be blamed on the version if no node does
 /// better: the version asks for a user, key or port that no node can provide. `former` is the
 /// demand of the previous version.
-pub(super) fn may_be_versions(status: &ReplicaStatus, former: Option<&Demand>) -> bool {
-    match reported(status) {
+pub(super) fn may_be_version_fault(status: &ReplicaStatus, former: Option<&Demand>) -> bool {
+    match reported_cause(status) {
         ReplicaCause::Unsupported => true,
-        ReplicaCause::PortTaken(port) => !former.is_some_and(|former| names_port(former, port)),
+        ReplicaCause::PortTaken(port) => !former.is_some_and(|former| has_fixed_port(former, port)),
         ReplicaCause::Version
         | ReplicaCause::NoProgram
         | ReplicaCause::Network
@@ -46,15 +46,15 @@ pub(super) fn lacks_program(status: &ReplicaStatus) -> bool {
 pub(super) fn exit_count(status: &ReplicaStatus) -> u32 {
     let is_down = matches!(status.state, ReplicaState::Unhealthy | ReplicaState::Ended)
         && !status.detail.is_empty()
-        && matches!(reported(status), ReplicaCause::Version | ReplicaCause::NoProgram);
+        && matches!(reported_cause(status), ReplicaCause::Version | ReplicaCause::NoProgram);
     status.restarts.saturating_add(is_down.into())
 }
 
-fn names_port(demand: &Demand, port: u16) -> bool {
+fn has_fixed_port(demand: &Demand, port: u16) -> bool {
     demand.ports.iter().any(|wanted| wanted.port == port)
 }
 
-fn reported(status: &ReplicaStatus) -> ReplicaCause {
+fn reported_cause(status: &ReplicaStatus) -> ReplicaCause {
     status.cause.unwrap_or_else(|| match released_texts::trouble_of(&status.detail) {
         Trouble::PortTaken(port) => ReplicaCause::PortTaken(port),
         Trouble::Unsupported => ReplicaCause::Unsupported,
@@ -77,7 +77,7 @@ mod tests {
     fn the_reported_cause_decides_whatever_the_detail_says() {
         let port = |name: &str, port| PortDemand { name: name.to_owned(), port };
         let demand = Demand { ports: vec![port("a", 80), port("b", 0)], ..Demand::default() };
-        for (reported, cause, is_open) in [
+        for (worker_cause, cause, may_be_version) in [
             (ReplicaCause::Version, Cause::Version, false),
             (ReplicaCause::NoProgram, Cause::Version, false),
             (ReplicaCause::Node, Cause::Node, false),
@@ -86,16 +86,19 @@ mod tests {
             (ReplicaCause::PortTaken(20_001), Cause::Passing, true),
         ] {
             for detail in ["exit code 1", "stopped", "there is no user www", ""] {
-                let status = status(detail, Some(reported));
+                let status = status(detail, Some(worker_cause));
                 assert_eq!(cause_of(&status, &demand), cause, "{status:?}");
-                assert_eq!(may_be_versions(&status, None), is_open, "{status:?}");
+                assert_eq!(may_be_version_fault(&status, None), may_be_version, "{status:?}");
             }
         }
-        assert!(!may_be_versions(&status("", Some(ReplicaCause::PortTaken(80))), Some(&demand)));
+        assert!(!may_be_version_fault(
+            &status("", Some(ReplicaCause::PortTaken(80))),
+            Some(&demand)
+        ));
     }
 
     #[test]
-    fn a_missing_program_is_known_by_its_cause_or_by_the_words_of_a_released_worker() {
+    fn missing_program_is_recognised_by_cause_or_by_an_old_workers_detail() {
         let missing = status("in other words", Some(ReplicaCause::NoProgram));
         assert_eq!((lacks_program(&missing), exit_count(&missing)), (true, 1));
         assert!(lacks_program(&status("exit code 127", Some(ReplicaCause::Version))));
@@ -114,7 +117,7 @@ mod tests {
             ("stopped", ReplicaCause::Node),
             ("stopped: the worker's lease has ended", ReplicaCause::Node),
         ] {
-            assert_eq!(reported(&status(detail, None)), cause, "{detail}");
+            assert_eq!(reported_cause(&status(detail, None)), cause, "{detail}");
         }
     }
 }

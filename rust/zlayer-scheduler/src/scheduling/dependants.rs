@@ -30,10 +30,10 @@ impl Dependants {
     pub(super) fn add(&mut self, state: &State, needed: String, dependant: &ServiceRecord) {
         let awaits_tasks = dependant.awaits_tasks_of(local_name(&needed));
         let new = |name: &String| (progress(state, name), BTreeSet::new());
-        let (seen, names) = self.by_need.entry(needed).or_insert_with_key(new);
+        let (last_progress, names) = self.by_need.entry(needed).or_insert_with_key(new);
         names.insert(dependant.name.clone());
         if awaits_tasks {
-            *seen = None; // Then every change matters.
+            *last_progress = None; // Then every change matters.
         }
     }
 
@@ -50,8 +50,9 @@ impl Dependants {
             due.iter().filter(|name| self.by_need.contains_key(*name)).cloned().collect()
         };
         for name in names {
-            let seen = self.by_need.get(&name).and_then(|(seen, _)| *seen);
-            if seen.is_none() || seen != progress(state, &name) {
+            let last_progress =
+                self.by_need.get(&name).and_then(|(last_progress, _)| *last_progress);
+            if last_progress.is_none() || last_progress != progress(state, &name) {
                 due.extend(self.by_need.remove(&name).into_iter().flat_map(|(_, names)| names));
             }
         }

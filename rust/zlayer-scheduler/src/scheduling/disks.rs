@@ -27,21 +27,21 @@ pub struct Disks {
 
 impl Disks {
     /// Take a worker's report.
-    pub(super) fn take(&mut self, node: NodeId, volumes: &[DiskVolume]) {
+    pub(super) fn set(&mut self, node: NodeId, volumes: &[DiskVolume]) {
         if self.by_node.get(&node).map_or(&[][..], Vec::as_slice) == volumes {
             return;
         }
         let before = self.by_node.remove(&node).unwrap_or_default();
-        for one in &before {
-            if let Some(nodes) = self.by_service.get_mut(&one.service)
+        for volume in &before {
+            if let Some(nodes) = self.by_service.get_mut(&volume.service)
                 && nodes.remove(&node)
                 && nodes.is_empty()
             {
-                self.by_service.remove(&one.service);
+                self.by_service.remove(&volume.service);
             }
         }
-        for one in volumes {
-            self.by_service.entry(one.service.clone()).or_default().insert(node);
+        for volume in volumes {
+            self.by_service.entry(volume.service.clone()).or_default().insert(node);
         }
         if !volumes.is_empty() {
             self.by_node.insert(node, volumes.to_vec());
@@ -68,7 +68,7 @@ impl Disks {
     }
 
     /// Have the log checked again if it has a record of this node, which has reported or changed its state.
-    pub(super) fn check_again(&mut self, node: NodeId) {
+    pub(super) fn recheck_node(&mut self, node: NodeId) {
         if self.records.unreported.contains(&node) || self.records.found.contains_key(&node) {
             self.is_recorded = false;
         }
@@ -76,10 +76,10 @@ impl Disks {
 
     /// Forget the copies on an unreachable node that an operator has discarded: they belonged to a
     /// volume in `before`, but not in `now`.
-    pub(super) fn forget_given_up(&mut self, node: NodeId, before: &Volumes, now: &Volumes) {
+    pub(super) fn forget_discarded(&mut self, node: NodeId, before: &Volumes, now: &Volumes) {
         let stays = |copy: &&DiskVolume| !before.names(node, copy) || now.names(node, copy);
         let kept: Vec<DiskVolume> = self.on(node).iter().filter(stays).cloned().collect();
-        self.take(node, &kept);
+        self.set(node, &kept);
     }
 
     /// Forget the nodes that are no members any more.
@@ -92,14 +92,14 @@ impl Disks {
 
     /// Update a node from the control state; `None` means that it was removed.
     pub(super) fn follow(&mut self, id: NodeId, node: Option<&NodeRecord>) {
-        self.check_again(id);
+        self.recheck_node(id);
         if node.is_some_and(is_older) {
             self.older.insert(id);
         } else {
             self.older.remove(&id);
         }
         if node.is_none() {
-            self.take(id, &[]);
+            self.set(id, &[]);
         }
     }
 
@@ -115,7 +115,7 @@ impl Disks {
 
     /// Return all copies, in order of their nodes.
     pub fn all(&self) -> impl Iterator<Item = (NodeId, &DiskVolume)> {
-        self.by_node.iter().flat_map(|(node, all)| all.iter().map(move |one| (*node, one)))
+        self.by_node.iter().flat_map(|(node, copies)| copies.iter().map(move |copy| (*node, copy)))
     }
 
     /// Return the copies on one node.
@@ -126,8 +126,8 @@ impl Disks {
     /// Return the copies of a service's volumes, in order of their nodes.
     pub fn of_service(&self, service: &str) -> Vec<(NodeId, &DiskVolume)> {
         let nodes = self.by_service.get(service).into_iter().flatten();
-        let copies = nodes.flat_map(|node| self.on(*node).iter().map(move |one| (*node, one)));
-        copies.filter(|(_, one)| one.service == service).collect()
+        let copies = nodes.flat_map(|node| self.on(*node).iter().map(move |copy| (*node, copy)));
+        copies.filter(|(_, copy)| copy.service == service).collect()
     }
 }
 

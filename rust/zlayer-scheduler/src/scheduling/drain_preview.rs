@@ -77,7 +77,7 @@ pub enum StrandedReason {
 }
 
 impl StrandedReason {
-    fn of(spec: &Spec) -> Self {
+    fn for_spec(spec: &Spec) -> Self {
         if spec.has_named_volumes() || spec.has_shared_volumes() {
             Self::Volume
         } else if spec.is_pinned() {
@@ -129,13 +129,13 @@ impl Planner {
             return Err(Refusal::NodeNotFound { node_id });
         }
         if query.force && query.keep_serving {
-            let why = "not possible in a forced drain".into();
-            return Err(Refusal::Invalid { field: "keep_serving".into(), why });
+            let reason = "not possible in a forced drain".into();
+            return Err(Refusal::Invalid { field: "keep_serving".into(), why: reason });
         }
-        let asked: BTreeSet<NodeId> = query.nodes.iter().copied().collect();
-        let closed = &asked | &self.fleet().view.draining;
+        let requested: BTreeSet<NodeId> = query.nodes.iter().copied().collect();
+        let closed = &requested | &self.fleet().view.draining;
         let mut trial = self.fleet().fleet.clone();
-        for node in &asked {
+        for node in &requested {
             trial.set_availability(*node, Availability::Draining);
         }
         let mut displaced = self.displaced(state, &closed);
@@ -143,13 +143,19 @@ impl Planner {
         displaced.sort_by_key(Displaced::stops_regardless);
         let mut stranded = Vec::new();
         for group in &mut displaced {
-            group.slots.sort_by_key(|(_, node, _)| asked.contains(node));
+            group.slots.sort_by_key(|(_, node, _)| requested.contains(node));
             let placed = self.place_displaced(group, &mut trial, now);
             for &(slot, node, replica) in
-                group.slots.iter().skip(placed).filter(|(_, node, _)| asked.contains(node))
+                group.slots.iter().skip(placed).filter(|(_, node, _)| requested.contains(node))
             {
                 let down = replica.is_none_or(|replica| self.drain_stops(group, replica, query));
-                stranded.push((down, group.service, slot, node, StrandedReason::of(group.spec)));
+                stranded.push((
+                    down,
+                    group.service,
+                    slot,
+                    node,
+                    StrandedReason::for_spec(group.spec),
+                ));
             }
         }
         stranded.sort_by_key(|&(down, service, slot, ..)| (!down, &service.name, slot));
@@ -169,8 +175,10 @@ impl Planner {
     /// Find the slots that run only on closed nodes, and those that ran there last and wait for a place.
     fn displaced<'a>(&self, state: &'a State, closed: &BTreeSet<NodeId>) -> Vec<Displaced<'a>> {
         let mut assigned: BTreeMap<ServiceId, BTreeSet<u32>> = BTreeMap::new();
-        for item in
-            closed.iter().filter_map(|node| state.assignments(*node)).flat_map(|all| all.items())
+        for item in closed
+            .iter()
+            .filter_map(|node| state.assignments(*node))
+            .flat_map(|assignments| assignments.items())
         {
             assigned.entry(item.service).or_default().insert(item.slot);
         }
@@ -227,8 +235,8 @@ impl Planner {
         }
         // The displaced replicas count towards the limits of their zones only until they have left.
         for replica in slots.iter().filter_map(|(.., replica)| *replica) {
-            if let Ok(own) = service.spec(replica.version) {
-                trial.release(service.id, &own.place, &replica.grant);
+            if let Ok(replica_spec) = service.spec(replica.version) {
+                trial.release(service.id, &replica_spec.place, &replica.grant);
             }
         }
         let avoid = self.memory(&service.name).map(|memory| memory.failures.avoided(now));
@@ -248,9 +256,9 @@ impl Planner {
         if replica.stopping || query.force || view.forced.contains(&replica.grant.node) {
             return true;
         }
-        let stage = view.replicas.get(&replica.fence).map(|seen| seen.stage);
+        let stage = view.replicas.get(&replica.fence).map(|observed| observed.stage);
         let is_failing = matches!(stage, Some(Stage::Failed | Stage::Unhealthy { .. }));
-        StrandedReason::of(group.spec) != StrandedReason::Volume
+        StrandedReason::for_spec(group.spec) != StrandedReason::Volume
             && (is_failing || group.stops_regardless() && !query.keep_serving)
     }
 }

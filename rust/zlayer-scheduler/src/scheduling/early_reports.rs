@@ -21,7 +21,7 @@ pub(super) struct EarlyReports(BTreeMap<NodeId, (MonoMs, NodeReport)>);
 
 impl EarlyReports {
     /// Note a node's newest report.
-    pub(super) fn note(&mut self, state: &State, node: NodeId, report: &NodeReport, now: MonoMs) {
+    pub(super) fn record(&mut self, state: &State, node: NodeId, report: &NodeReport, now: MonoMs) {
         // In mode `static` each node has its own revisions, and repeats all reports.
         if report.revision > state.applied_index() && state.lineages().is_empty() {
             self.0.insert(node, (now, report.clone()));

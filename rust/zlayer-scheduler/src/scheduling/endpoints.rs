@@ -20,7 +20,7 @@ const SILENCE_GRACE_MS: u64 = 5_000;
 /// Where the nodes are, and whether requests may be sent there.
 #[derive(Debug, Clone, Default)]
 pub struct Reachability {
-    nodes: BTreeMap<NodeId, Reach>,
+    nodes: BTreeMap<NodeId, NodeReach>,
     /// Number of nodes whose address is not a loopback address.
     off_loopback: usize,
     /// Suspect nodes whose replicas stay endpoints, and until when.
@@ -29,7 +29,7 @@ pub struct Reachability {
 
 #[derive(Debug, Clone)]
 #[allow(clippy::struct_excessive_bools)] // They do not depend on each other.
-struct Reach {
+struct NodeReach {
     address: String,
     /// Its range of private addresses.
     range: Option<Ipv4Addr>,
@@ -43,7 +43,7 @@ struct Reach {
     is_restarting: bool,
 }
 
-impl Reach {
+impl NodeReach {
     fn new(address: &str, liveness: Liveness, closed_by_peer: bool) -> Self {
         Self {
             address: address.to_owned(),
@@ -66,18 +66,19 @@ impl Reachability {
             let range = inventory.network.as_ref().map(|network| network.range.0);
             let is_closed =
                 record.closed_by_peer || released_texts::is_closed_by_peer(&record.detail);
-            Some(Reach {
+            Some(NodeReach {
                 range,
                 is_in_doubt,
-                ..Reach::new(record.address()?, record.liveness, is_closed)
+                ..NodeReach::new(record.address()?, record.liveness, is_closed)
             })
         });
         self.set(id, reach, now);
     }
 
-    fn set(&mut self, id: NodeId, reach: Option<Reach>, now: MonoMs) {
-        let known = self.nodes.remove(&id);
-        self.off_loopback -= usize::from(known.as_ref().is_some_and(|known| !known.is_loopback));
+    fn set(&mut self, id: NodeId, reach: Option<NodeReach>, now: MonoMs) {
+        let previous = self.nodes.remove(&id);
+        self.off_loopback -=
+            usize::from(previous.as_ref().is_some_and(|previous| !previous.is_loopback));
         let Some(mut reach) = reach else { return };
         self.off_loopback += usize::from(!reach.is_loopback);
         if !reach.is_silent {
@@ -85,11 +86,11 @@ impl Reachability {
         }
         // A node that was Suspect before this leadership gets no grace: it may have left the
         // endpoints long ago.
-        if let Some(known) = known {
+        if let Some(previous) = previous {
             let is_back_or_lost =
-                reach.liveness != known.liveness && reach.liveness != Liveness::Suspect;
-            reach.is_restarting = known.is_restarting && !is_back_or_lost;
-            if reach.is_silent && known.liveness == Liveness::Ready {
+                reach.liveness != previous.liveness && reach.liveness != Liveness::Suspect;
+            reach.is_restarting = previous.is_restarting && !is_back_or_lost;
+            if reach.is_silent && previous.liveness == Liveness::Ready {
                 self.graces.insert(id, now.plus(SILENCE_GRACE_MS));
             }
         }
@@ -97,7 +98,7 @@ impl Reachability {
     }
 
     /// Note a worker's report, and whether it announces a restart; return whether that may change any endpoints.
-    pub(super) fn note_report(&mut self, id: NodeId, is_restarting: bool, now: MonoMs) -> bool {
+    pub(super) fn record_report(&mut self, id: NodeId, is_restarting: bool, now: MonoMs) -> bool {
         let Some(node) = self.nodes.get_mut(&id) else { return false };
         // A worker that is back may report before the log has its return.
         if is_restarting || node.liveness != Liveness::Suspect {
@@ -110,11 +111,11 @@ impl Reachability {
     }
 
     /// End the grace periods that have expired, and return their nodes.
-    pub(super) fn end_graces(&mut self, now: MonoMs) -> Vec<NodeId> {
-        let over = self.graces.iter().filter(|(_, until)| **until <= now);
-        let over: Vec<NodeId> = over.map(|(id, _)| *id).collect();
+    pub(super) fn expire_grace_periods(&mut self, now: MonoMs) -> Vec<NodeId> {
+        let expired = self.graces.iter().filter(|(_, until)| **until <= now);
+        let expired: Vec<NodeId> = expired.map(|(id, _)| *id).collect();
         self.graces.retain(|_, until| *until > now);
-        over
+        expired
     }
 
     /// Whether a node's worker has announced a restart, during which its replicas serve.
@@ -142,7 +143,7 @@ impl Reachability {
 
     /// Say why other machines may not reach a node's address, and what to set; none if they should.
     pub fn warning(&self, id: NodeId) -> Option<String> {
-        let Reach { address, is_loopback, is_in_doubt, .. } = self.nodes.get(&id)?;
+        let NodeReach { address, is_loopback, is_in_doubt, .. } = self.nodes.get(&id)?;
         if *is_loopback && (*is_in_doubt || self.is_spread()) {
             return Some(format!(
                 "other machines can't reach {address}: drain the node once, and set --advertise on it if it keeps that address"
@@ -156,7 +157,7 @@ impl Reachability {
     /// Return the fences of a service's endpoints.
     pub fn endpoints(&self, service: &ServiceRecord, view: &View) -> BTreeSet<u64> {
         let is_healthy = |replica: &&ReplicaRecord| {
-            let stage = view.replicas.get(&replica.fence).map(|seen| seen.stage);
+            let stage = view.replicas.get(&replica.fence).map(|observed| observed.stage);
             matches!(stage, Some(Stage::Healthy { .. }))
                 && !replica.stopping
                 && !view.ended.contains(&replica.fence)
@@ -197,12 +198,18 @@ mod tests {
     const START: MonoMs = MonoMs(0);
 
     /// Change a node's liveness; if it is Suspect, its connection has ended like this.
-    fn shift(fleet: &mut Reachability, id: NodeId, to: Liveness, end: ConnectionEnd, now: MonoMs) {
-        fleet.set(id, Some(Reach::new("10.0.0.1", to, end.is_by_peer())), now);
+    fn set_liveness(
+        fleet: &mut Reachability,
+        id: NodeId,
+        to: Liveness,
+        end: ConnectionEnd,
+        now: MonoMs,
+    ) {
+        fleet.set(id, Some(NodeReach::new("10.0.0.1", to, end.is_by_peer())), now);
     }
 
     fn set(fleet: &mut Reachability, id: NodeId, to: Liveness) {
-        shift(fleet, id, to, ConnectionEnd::Closed, START);
+        set_liveness(fleet, id, to, ConnectionEnd::Closed, START);
     }
 
     /// Nodes from id 0 on.
@@ -218,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_of_suspect_nodes_stay_only_where_fewer_than_half_would_be_left() {
+    fn suspect_nodes_stay_endpoints_only_if_fewer_than_half_would_remain() {
         for (states, endpoints) in [
             (&[Ready, Ready, Ready][..], &[0, 1, 2][..]),
             (&[Ready, Suspect, Ready], &[0, 2]),
@@ -233,13 +240,13 @@ mod tests {
     }
 
     #[test]
-    fn an_announced_restart_keeps_replicas_without_a_gap_and_counts_once() {
+    fn announced_restart_keeps_endpoints_for_one_disconnect() {
         let mut fleet = fleet(&[Ready, Ready]);
-        fleet.note_report(1, true, START);
+        fleet.record_report(1, true, START);
         set(&mut fleet, 1, Ready);
         set(&mut fleet, 1, Suspect);
         assert_eq!(chosen(&fleet), [0, 1]);
-        fleet.note_report(1, false, START);
+        fleet.record_report(1, false, START);
         assert_eq!(chosen(&fleet), [0, 1], "the report is ahead of the log");
         set(&mut fleet, 1, Ready);
         set(&mut fleet, 1, Suspect);
@@ -247,48 +254,52 @@ mod tests {
     }
 
     #[test]
-    fn an_announcement_ends_with_the_lease() {
+    fn announced_restart_expires_with_the_lease() {
         let mut fleet = fleet(&[Ready, Ready]);
-        fleet.note_report(1, true, START);
+        fleet.record_report(1, true, START);
         set(&mut fleet, 1, Unreachable);
         assert_eq!(chosen(&fleet), [0]);
     }
 
     #[test]
-    fn a_silent_node_has_a_grace_and_one_that_closed_its_connection_has_none() {
+    fn grace_period_applies_unless_the_peer_closed_the_connection() {
         for end in ConnectionEnd::ALL {
             let has_grace = !matches!(end, ConnectionEnd::Closed | ConnectionEnd::Reset);
             let mut fleet = fleet(&[Ready, Ready]);
-            shift(&mut fleet, 1, Suspect, end, START);
+            set_liveness(&mut fleet, 1, Suspect, end, START);
             // Another event of the node does not prolong it.
-            shift(&mut fleet, 1, Suspect, end, MonoMs(3_000));
-            assert!(fleet.end_graces(MonoMs(SILENCE_GRACE_MS - 1)).is_empty());
+            set_liveness(&mut fleet, 1, Suspect, end, MonoMs(3_000));
+            assert!(fleet.expire_grace_periods(MonoMs(SILENCE_GRACE_MS - 1)).is_empty());
             assert_eq!(chosen(&fleet).contains(&1), has_grace, "{end}");
-            assert_eq!(fleet.end_graces(MonoMs(SILENCE_GRACE_MS)) == [1], has_grace, "{end}");
+            assert_eq!(
+                fleet.expire_grace_periods(MonoMs(SILENCE_GRACE_MS)) == [1],
+                has_grace,
+                "{end}"
+            );
             assert_eq!(chosen(&fleet), [0], "{end}");
         }
     }
 
     #[test]
-    fn each_silence_has_its_own_grace_and_a_new_leader_grants_none_again() {
+    fn grace_period_restarts_with_each_disconnect_but_not_with_a_new_leader() {
         let mut fleet = fleet(&[Ready, Ready]);
         for (to, at) in [(Suspect, 0), (Ready, 2_000), (Suspect, 4_000)] {
-            shift(&mut fleet, 1, to, ConnectionEnd::TimedOut, MonoMs(at));
+            set_liveness(&mut fleet, 1, to, ConnectionEnd::TimedOut, MonoMs(at));
         }
-        shift(&mut fleet, 2, Suspect, ConnectionEnd::TimedOut, MonoMs(4_000));
-        assert!(fleet.end_graces(MonoMs(8_000)).is_empty());
+        set_liveness(&mut fleet, 2, Suspect, ConnectionEnd::TimedOut, MonoMs(4_000));
+        assert!(fleet.expire_grace_periods(MonoMs(8_000)).is_empty());
         assert_eq!(chosen(&fleet), [0, 1]);
-        fleet.note_report(2, false, MonoMs(8_000));
+        fleet.record_report(2, false, MonoMs(8_000));
         assert_eq!(chosen(&fleet), [0, 1, 2], "the report is ahead of the log");
-        shift(&mut fleet, 1, Unreachable, ConnectionEnd::TimedOut, MonoMs(8_000));
+        set_liveness(&mut fleet, 1, Unreachable, ConnectionEnd::TimedOut, MonoMs(8_000));
         assert_eq!(chosen(&fleet), [0, 2]);
     }
 
     #[test]
-    fn a_loopback_address_is_warned_of_only_while_there_are_others() {
+    fn loopback_address_warns_only_if_other_nodes_are_remote() {
         let mut fleet = Reachability::default();
-        fleet.set(0, Some(Reach::new("127.0.0.1", Ready, false)), START);
-        fleet.set(1, Some(Reach::new("::1", Ready, false)), START);
+        fleet.set(0, Some(NodeReach::new("127.0.0.1", Ready, false)), START);
+        fleet.set(1, Some(NodeReach::new("::1", Ready, false)), START);
         assert_eq!(fleet.warning(0), None);
         set(&mut fleet, 1, Ready);
         assert!(fleet.warning(0).is_some_and(|text| text.contains("--advertise")));
@@ -297,7 +308,7 @@ mod tests {
         assert_eq!(fleet.warning(0), None);
         fleet.set(
             1,
-            Some(Reach { is_in_doubt: true, ..Reach::new("10.0.0.1", Ready, false) }),
+            Some(NodeReach { is_in_doubt: true, ..NodeReach::new("10.0.0.1", Ready, false) }),
             START,
         );
         assert!(fleet.warning(1).is_some_and(|text| text.contains("NAT")));

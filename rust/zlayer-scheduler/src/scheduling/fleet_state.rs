@@ -32,11 +32,11 @@ use super::steady::Steady;
 const EVENTS_MAX: usize = 1_000;
 
 /// Time that a leader waits for the report of a worker, beyond the reconnect spread, milliseconds.
-const HEAR_MS: u64 = 10_000;
+const REPORT_WAIT_MS: u64 = 10_000;
 
 /// Time that a requested change waits for a worker's first report, in milliseconds. By then a new
 /// leader knows which servers are gone, and together with the election it is less than a second.
-const REQUEST_HEAR_MS: u64 = 500;
+const REQUEST_REPORT_WAIT_MS: u64 = 500;
 
 /// The fleet as the leader sees it.
 #[derive(Debug, Clone, Default)]
@@ -63,7 +63,7 @@ pub struct FleetState {
     /// Whether every server supports volume identities.
     pub identifies: bool,
     /// The holds on volumes, by service and slot, as of the last decision about the service.
-    pub(super) holds: BTreeMap<String, BTreeMap<u32, SeenHold>>,
+    pub(super) holds: BTreeMap<String, BTreeMap<u32, ObservedHold>>,
     /// The nodes that a new shared volume should go to, and until when, by its key.
     pub(super) preferred: BTreeMap<String, (BTreeSet<NodeId>, MonoMs)>,
     /// For each new shared volume that has no node which suits all its users: the names of those
@@ -72,7 +72,7 @@ pub struct FleetState {
     /// The services and jobs as they were last committed, to say who holds what.
     pub(super) records: BTreeMap<ServiceId, Arc<ServiceRecord>>,
     /// Revision of the assignments that each worker last reported as carried out.
-    carried_out: BTreeMap<NodeId, u64>,
+    reported_revisions: BTreeMap<NodeId, u64>,
     /// Nodes whose workers have yet to report, to a new leader or after a loss: since when, and the highest fence then.
     awaited: BTreeMap<NodeId, (MonoMs, u64)>,
     /// Time over which the workers of the last leader spread their dials, milliseconds.
@@ -89,16 +89,16 @@ pub struct FleetState {
     confirmed: BTreeSet<NodeId>,
     /// A worker that was shutting down has reported that it runs again, so its capacity is
     /// available. No event records this.
-    pub(super) is_room_new: bool,
+    pub(super) has_new_capacity: bool,
     /// Revision of the newest event that was followed.
-    seen: u64,
+    last_event: u64,
     /// For each lost node, the `per_node` services that no longer count on it.
     written_off: BTreeMap<NodeId, BTreeSet<ServiceId>>,
 }
 
 /// A hold as the leader has seen it last.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct SeenHold {
+pub(super) struct ObservedHold {
     pub(super) hold: Hold,
     pub(super) since: MonoMs,
     pub(super) has_ended: bool,
@@ -112,7 +112,7 @@ pub(super) struct Touched {
     pub(super) all: bool,
     pub(super) names: BTreeSet<String>,
     /// A node has joined or has capacity again, so work that waits for capacity must be reconciled.
-    pub(super) is_room_new: bool,
+    pub(super) has_new_capacity: bool,
 }
 
 /// A replica that ended without having been told to.
@@ -126,35 +126,37 @@ pub(super) struct Failed {
 impl FleetState {
     /// Reload everything from the control state, but keep what workers have reported.
     pub(super) fn load(&mut self, state: &State, now: MonoMs) {
-        if self.seen == 0 {
+        if self.last_event == 0 {
             self.awaited = state.nodes().map(|node| (node.id, (now, state.last_fence()))).collect();
             self.spread_ms = reconnect_spread_ms(state);
             self.inherited_fence = state.last_fence();
         }
         self.fleet = Fleet::default();
-        self.load_incidents(state, self.seen == 0);
-        self.seen = state.revision();
+        self.load_incidents(state, self.last_event == 0);
+        self.last_event = state.revision();
         self.view.first_service_since_restore = state.first_service_since_restore();
         self.disks.retain(|id| state.node(id).is_some());
         self.view.unconfirmed.retain(|id, _| state.node(*id).is_some());
         for node in state.nodes() {
             self.refresh(state, node.id, now);
         }
-        self.records = state.services_after("").map(|one| (one.id, Arc::clone(one))).collect();
-        let is_assigned = |node, fence| state.assignments(node).and_then(|all| all.get(fence));
+        self.records =
+            state.services_after("").map(|service| (service.id, Arc::clone(service))).collect();
+        let is_assigned =
+            |node, fence| state.assignments(node).and_then(|assignments| assignments.get(fence));
         let gone = self.steady.all().filter(|(node, fence)| is_assigned(*node, *fence).is_none());
         for (node, fence) in gone.collect::<Vec<_>>() {
-            self.unsteady(node, fence);
+            self.unmark_steady(node, fence);
         }
         // Skip the scan on a new leader: it has nothing to forget, and requests are waiting for
         // this load.
-        let is_new = self.carried_out.is_empty() && self.view.replicas.is_empty();
+        let is_new = self.reported_revisions.is_empty() && self.view.replicas.is_empty();
         let mut fences = BTreeSet::new();
         if !is_new {
             for (_, replica) in state.services_after("").flat_map(|service| service.replicas()) {
                 fences.insert(replica.fence);
                 if !replica.stopping {
-                    self.keep(replica.fence, now);
+                    self.cancel_stop(replica.fence, now);
                 }
             }
         }
@@ -178,8 +180,8 @@ impl FleetState {
         self.fleet.hold_all(&ids, |node| {
             let items = state.assignments(node).into_iter().flat_map(|assigned| assigned.items());
             items.filter_map(|item| {
-                let at = ids.binary_search(&item.service).ok()?;
-                Some((at, &records[at].spec(item.version).ok()?.place, &item.grant))
+                let index = ids.binary_search(&item.service).ok()?;
+                Some((index, &records[index].spec(item.version).ok()?.place, &item.grant))
             })
         });
     }
@@ -195,29 +197,29 @@ impl FleetState {
         if !before.is_shared_with(state.volumes()) {
             self.disks.is_recorded = false;
             for node in self.view.not_ready.union(&self.suspect) {
-                self.disks.forget_given_up(*node, &before, state.volumes());
+                self.disks.forget_discarded(*node, &before, state.volumes());
             }
         }
         self.view.records_stops = state.all_hold(zlayer_core::service::STOP_CAUSES_LEVEL);
         let identified = self.identifies;
         self.identifies = state.feature_level() >= VOLUME_IDENTITY_LEVEL
             && !state.nodes().take_while(|node| node.id < FIRST_WORKER_ID).any(is_older);
-        let is_room_new = std::mem::take(&mut self.is_room_new);
+        let has_new_capacity = std::mem::take(&mut self.has_new_capacity);
         // The volumes that workers have reported before get their identities now.
         let all = self.identifies && !identified;
-        let mut touched = Touched { all, is_room_new, ..Touched::default() };
-        for node in self.reachability.end_graces(now) {
+        let mut touched = Touched { all, has_new_capacity, ..Touched::default() };
+        for node in self.reachability.expire_grace_periods(now) {
             touched.names.extend(services_on(state, node));
         }
         self.follow_stalls(state, now, &mut touched);
         let was_spread = self.reachability.is_spread();
-        while self.seen < state.revision() {
-            let page = state.events_after(self.seen, EVENTS_MAX);
-            if self.seen + 1 < page.first_kept {
+        while self.last_event < state.revision() {
+            let page = state.events_after(self.last_event, EVENTS_MAX);
+            if self.last_event + 1 < page.first_kept {
                 return Touched { is_behind: true, ..touched };
             }
             for event in &page.events {
-                self.seen = event.revision;
+                self.last_event = event.revision;
                 self.incidents.follow(event);
                 self.follow_event(state, event, now, &mut touched);
             }
@@ -244,11 +246,11 @@ impl FleetState {
                 let ids = self.fleet.services_on(event.node_id).iter().copied().collect();
                 touched.names.extend(names_of(state, ids));
                 // Slots that waited for this node may go to another one now.
-                touched.is_room_new |= self.is_member(event.node_id);
+                touched.has_new_capacity |= self.is_member(event.node_id);
                 self.refresh(state, event.node_id, now);
             }
             _ if event.node_id != 0 => {
-                touched.is_room_new |= self.refresh(state, event.node_id, now);
+                touched.has_new_capacity |= self.refresh(state, event.node_id, now);
                 touched.names.extend(services_on(state, event.node_id));
             }
             _ => {}
@@ -278,7 +280,7 @@ impl FleetState {
             self.view.shutting_down.remove(&id);
             self.view.rebooting.remove(&id);
             self.awaited.remove(&id);
-            self.carried_out.remove(&id);
+            self.reported_revisions.remove(&id);
             self.suspect.remove(&id);
             self.stale.remove(&id);
             self.confirmed.remove(&id);
@@ -320,7 +322,7 @@ impl FleetState {
         if matches!(record.liveness, Liveness::Unreachable | Liveness::Left) {
             self.view.not_ready.insert(id);
             if !self.view.lost.contains_key(&id) {
-                self.doubt(state, id, now);
+                self.mark_in_doubt(state, id, now);
             }
             let loss = Loss { since: now, epoch: record.epoch, earlier_ms: 0 };
             self.view.lost.entry(id).or_insert(loss).epoch = record.epoch;
@@ -344,8 +346,8 @@ impl FleetState {
             && may_run
             && !self.confirmed.contains(&node.id)
         {
-            let doubt = Unconfirmed { since: now, ttl_ms: node.ttl_ms };
-            self.view.unconfirmed.entry(node.id).or_insert(doubt);
+            let unconfirmed = Unconfirmed { since: now, ttl_ms: node.ttl_ms };
+            self.view.unconfirmed.entry(node.id).or_insert(unconfirmed);
         } else {
             self.view.unconfirmed.remove(&node.id);
         }
@@ -353,21 +355,21 @@ impl FleetState {
 
     /// Mark the replicas of a lost node as unknown. They may be gone, until its worker reports
     /// again.
-    fn doubt(&mut self, state: &State, node: NodeId, now: MonoMs) {
+    fn mark_in_doubt(&mut self, state: &State, node: NodeId, now: MonoMs) {
         self.awaited.insert(node, (now, state.last_fence()));
         let steady = self.steady.take(node).into_iter();
         self.statuses.extend(steady.map(|fence| (fence, ReplicaStatus::healthy(fence))));
         for item in state.assignments(node).iter().flat_map(|assigned| assigned.items()) {
-            if let Some(seen) = self.view.replicas.get_mut(&item.fence)
-                && !matches!(seen.stage, Stage::Stopping { .. })
+            if let Some(observed) = self.view.replicas.get_mut(&item.fence)
+                && !matches!(observed.stage, Stage::Stopping { .. })
             {
-                seen.stage = Stage::Starting;
+                observed.stage = Stage::Starting;
             }
         }
     }
 
     /// Note for how long nodes had been lost when this leader took over, by the cluster's `time`.
-    pub(super) fn date_losses(&mut self, state: &State, now: MonoMs, time: UnixMs) {
+    pub(super) fn backdate_losses(&mut self, state: &State, now: MonoMs, time: UnixMs) {
         for (id, loss) in &mut self.view.lost {
             let lost_ms = state.node(*id).map_or(0, |node| time.0.saturating_sub(node.since_ms.0));
             loss.earlier_ms = lost_ms.saturating_sub(now.since(loss.since));
@@ -378,40 +380,47 @@ impl FleetState {
     ///
     /// Without those reports, serving replicas would look as if they were starting, and the wrong
     /// replicas would be stopped.
-    pub(super) fn knows(&self, service: &ServiceRecord, now: MonoMs) -> bool {
+    pub(super) fn has_all_reports(&self, service: &ServiceRecord, now: MonoMs) -> bool {
         // Nothing is concluded from the silence of a lane.
         service.job.is_some()
             || !service
                 .replicas()
-                .any(|(_, replica)| self.is_awaited(replica, now, HEAR_MS + self.spread_ms))
+                .any(|(_, replica)| self.is_awaited(replica, now, REPORT_WAIT_MS + self.spread_ms))
     }
 
     /// Whether a report on a service is likely to come in a moment, so that a requested change should wait for it.
-    pub(super) fn hears_soon(&self, state: &State, service: &ServiceRecord, now: MonoMs) -> bool {
+    pub(super) fn expects_report_soon(
+        &self,
+        state: &State,
+        service: &ServiceRecord,
+        now: MonoMs,
+    ) -> bool {
         let is_ready = |id| state.node(id).is_some_and(|node| node.liveness == Liveness::Ready);
         service.job.is_none()
             && service.replicas().any(|(_, replica)| {
-                self.is_awaited(replica, now, REQUEST_HEAR_MS) && is_ready(replica.grant.node)
+                self.is_awaited(replica, now, REQUEST_REPORT_WAIT_MS)
+                    && is_ready(replica.grant.node)
             })
     }
 
     /// Whether the first report on a replica has been awaited for at most this time, milliseconds.
-    fn is_awaited(&self, replica: &ReplicaRecord, now: MonoMs, within: u64) -> bool {
+    fn is_awaited(&self, replica: &ReplicaRecord, now: MonoMs, within_ms: u64) -> bool {
         let node = replica.grant.node;
         let awaited = self.awaited.get(&node).filter(|_| !self.view.not_ready.contains(&node));
-        awaited.is_some_and(|(since, fence)| replica.fence <= *fence && now.since(*since) <= within)
+        awaited
+            .is_some_and(|(since, fence)| replica.fence <= *fence && now.since(*since) <= within_ms)
     }
 
     /// Whether a node holds a lease of an earlier leader, and its worker has not reported to this one.
     fn is_unheard(&self, node: NodeId) -> bool {
         self.awaited.contains_key(&node)
-            && !self.carried_out.contains_key(&node)
+            && !self.reported_revisions.contains_key(&node)
             && !self.view.not_ready.contains(&node)
     }
 
     /// Whether a node's worker has reported to this leader.
     pub(super) fn has_reported(&self, node: NodeId) -> bool {
-        self.carried_out.contains_key(&node)
+        self.reported_revisions.contains_key(&node)
     }
 
     /// Whether a node has not been removed.
@@ -428,8 +437,8 @@ impl FleetState {
     /// contact until now.
     fn restart_deadlines(&mut self, state: &State, node: NodeId, now: MonoMs) {
         for item in state.assignments(node).iter().flat_map(|assigned| assigned.items()) {
-            if let Some(seen) = self.view.replicas.get_mut(&item.fence) {
-                restart_deadline(seen, now);
+            if let Some(observed) = self.view.replicas.get_mut(&item.fence) {
+                restart_deadline(observed, now);
             }
         }
     }
@@ -439,13 +448,13 @@ impl FleetState {
     ///
     /// No deadline runs while a worker is out of contact. Its lease may outlast them, and a dead machine would then hold an update
     /// or roll it back.
-    pub(super) fn expect(&mut self, service: &ServiceRecord, now: MonoMs) {
+    pub(super) fn prepare_view(&mut self, service: &ServiceRecord, now: MonoMs) {
         self.write_off(service, now);
         self.view.in_doubt.clear();
         for (_, replica) in service.replicas() {
             if self.is_replica_in_doubt(replica)
                 || self.has_just_returned(replica, now)
-                || self.is_trial_unwatched(service, replica)
+                || self.is_probation_unobserved(service, replica)
             {
                 self.view.in_doubt.insert(replica.fence);
             }
@@ -453,22 +462,22 @@ impl FleetState {
                 if replica.stopping { Stage::Stopping { since: now } } else { Stage::Starting };
             let is_silent = self.is_silent(replica.grant.node);
             let is_missed = self.is_missed_start(replica);
-            let seen = self.view.replicas.entry(replica.fence);
-            let seen = seen.or_insert(Observed { placed: now, stage });
+            let observed = self.view.replicas.entry(replica.fence);
+            let observed = observed.or_insert(Observed { placed: now, stage });
             let is_stalled = self.stalls.stalled.contains_key(&replica.grant.node);
             // A start that a stalled worker has not made is tried elsewhere. All else waits for that worker.
             if is_missed {
                 self.view.causes.insert(replica.fence, Cause::Node);
             }
             if is_silent || is_stalled && !is_missed {
-                restart_deadline(seen, now);
+                restart_deadline(observed, now);
             }
         }
     }
 
     /// Record that replicas were told to stop. A replica that had already ended counts as ended
     /// only once its worker has seen the stop, which may already be the case.
-    pub(super) fn note_stops(
+    pub(super) fn record_stop_requests(
         &mut self,
         state: &State,
         service: &ServiceRecord,
@@ -476,14 +485,16 @@ impl FleetState {
         now: MonoMs,
     ) {
         for (_, ReplicaRecord { fence, grant, .. }) in service.replicas_among(fences) {
-            self.unsteady(grant.node, *fence);
-            let told = state.assignments(grant.node).map(|assigned| assigned.revision());
-            let is_heard = told <= self.carried_out.get(&grant.node).copied();
-            if !is_heard {
+            self.unmark_steady(grant.node, *fence);
+            let assigned_revision =
+                state.assignments(grant.node).map(|assigned| assigned.revision());
+            let is_acknowledged =
+                assigned_revision <= self.reported_revisions.get(&grant.node).copied();
+            if !is_acknowledged {
                 self.view.ended.remove(fence);
             }
-            if let Some(seen) = self.view.replicas.get_mut(fence) {
-                seen.stage = Stage::Stopping { since: now };
+            if let Some(observed) = self.view.replicas.get_mut(fence) {
+                observed.stage = Stage::Stopping { since: now };
             }
         }
     }
@@ -511,9 +522,9 @@ impl FleetState {
 }
 
 /// Restart the deadline of a replica that is starting or stopping.
-fn restart_deadline(seen: &mut Observed, now: MonoMs) {
-    match &mut seen.stage {
-        Stage::Starting => seen.placed = now,
+fn restart_deadline(observed: &mut Observed, now: MonoMs) {
+    match &mut observed.stage {
+        Stage::Starting => observed.placed = now,
         Stage::Stopping { since } => *since = now,
         Stage::Healthy { .. } | Stage::Unhealthy { .. } | Stage::Failed => {}
     }

@@ -16,7 +16,7 @@ use super::fleet_state::FleetState;
 const ROUND_MS: u64 = 200;
 
 /// Number of nodes and copies at which a command is full, and takes no further node.
-const NOTED_MAX: usize = 250;
+const ITEMS_PER_COMMAND_MAX: usize = 250;
 
 impl FleetState {
     /// Return the command that records found data that is missing from the log. A lost command is
@@ -33,21 +33,22 @@ impl FleetState {
         let records = state.disk_records();
         let mut nodes: BTreeSet<NodeId> = self.disks.all().map(|(node, _)| node).collect();
         nodes.extend(records.found.keys().chain(&records.unreported));
-        let (mut disks, mut noted) = (Vec::new(), 0);
+        let (mut disks, mut item_count) = (Vec::new(), 0);
         for node_id in nodes.into_iter().filter(|node| state.node(*node).is_some()) {
-            self.forget_enrolled_again(state, node_id);
+            self.forget_reenrolled(state, node_id);
             let copies = self.disks.on(node_id).iter();
-            let mut found: Vec<DiskVolume> =
+            let mut unclaimed: Vec<DiskVolume> =
                 copies.filter(|copy| !state.volumes().names(node_id, copy)).cloned().collect();
-            found.sort_by(|a, b| (a.is_leftover(), a).cmp(&(b.is_leftover(), b)));
-            let mut note = DiskNote { node_id, found, is_reported: self.has_reported(node_id) };
+            unclaimed.sort_by(|a, b| (a.is_leftover(), a).cmp(&(b.is_leftover(), b)));
+            let mut note =
+                DiskNote { node_id, found: unclaimed, is_reported: self.has_reported(node_id) };
             if records.lacks(&note) {
                 let kept = records.within_limits(&note).len();
                 note.found.truncate(kept);
-                noted += 1 + kept;
+                item_count += 1 + kept;
                 disks.push(note);
             }
-            if noted >= NOTED_MAX {
+            if item_count >= ITEMS_PER_COMMAND_MAX {
                 break;
             }
         }
@@ -61,14 +62,14 @@ impl FleetState {
         let Some(before) = self.disks.replace_records(records) else { return };
         for node in before.found.keys().chain(records.found.keys()) {
             if !self.has_reported(*node) {
-                self.disks.take(*node, records.on(*node));
+                self.disks.set(*node, records.on(*node));
             }
         }
-        self.is_room_new |= records.unreported.is_empty() && !before.unreported.is_empty();
+        self.has_new_capacity |= records.unreported.is_empty() && !before.unreported.is_empty();
     }
 
     /// Forget the found copies of an absent node that a connected one has: the machine has enrolled again.
-    fn forget_enrolled_again(&mut self, state: &State, node: NodeId) {
+    fn forget_reenrolled(&mut self, state: &State, node: NodeId) {
         let is_away = |node: NodeId| self.is_silent(node) || self.view.not_ready.contains(&node);
         if !is_away(node) {
             return;
@@ -79,7 +80,7 @@ impl FleetState {
                     .any(|(other, same)| same == *copy && !is_away(other))
         };
         let kept: Vec<DiskVolume> = self.disks.on(node).iter().filter(stays).cloned().collect();
-        self.disks.take(node, &kept);
+        self.disks.set(node, &kept);
     }
 
     /// Return the nodes of a restored backup that may have volumes of which nothing is known.

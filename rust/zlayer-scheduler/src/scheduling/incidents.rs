@@ -21,7 +21,7 @@ const COMMANDS_MAX: usize = 32;
 
 /// Minimum time between two events of one kind about one node, milliseconds. A guard that keeps
 /// dying must not displace all other events.
-const APART_MS: u64 = 10_000;
+const EVENT_INTERVAL_MS_MIN: u64 = 10_000;
 
 /// The incidents that are recorded, and those that workers have reported.
 #[derive(Debug, Clone, Default)]
@@ -82,7 +82,9 @@ impl Incidents {
         });
         let mut unrecorded = Vec::new();
         for (node, deletions) in &mut self.reported_deletions {
-            for (deletion, is_recorded) in deletions.iter_mut().filter(|(_, seen)| !**seen) {
+            for (deletion, is_recorded) in
+                deletions.iter_mut().filter(|(_, was_recorded)| !**was_recorded)
+            {
                 let incident = Incident::DeletionDeferred(deletion.clone());
                 *is_recorded = events.contains(&(*node, incident.detail().as_str()));
                 if !*is_recorded && state.feature_level() >= incident.level() {
@@ -104,7 +106,7 @@ impl Incidents {
             return Vec::new();
         }
         self.next_round = now.plus(ROUND_MS);
-        self.proposed.retain(|(.., at)| now.since(*at) < APART_MS);
+        self.proposed.retain(|(.., at)| now.since(*at) < EVENT_INTERVAL_MS_MIN);
         self.recorded_stalls.retain(|node, _| state.node(*node).is_some());
         self.recorded_deaths.retain(|node, _| state.node(*node).is_some());
         self.reported_deaths.retain(|node, _| state.node(*node).is_some());

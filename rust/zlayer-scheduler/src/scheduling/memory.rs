@@ -24,7 +24,7 @@ pub struct ServiceMemory {
     /// A decision is in flight.
     pub in_flight: bool,
     /// A request had to wait for a decision in flight, and is expected to retry before this time.
-    pub(super) asked_until: MonoMs,
+    pub(super) request_retry_until: MonoMs,
     /// What its needs add to the entry that is being decided.
     pub(super) needs: Vec<NeedsStep>,
     /// Starts that are placed, and wait for the next entries.
@@ -56,7 +56,7 @@ pub struct ServiceMemory {
     /// What is waited for.
     pub waits: Vec<Wait>,
     /// When the service must be reconciled again even if nothing changes.
-    pub look_at: Option<MonoMs>,
+    pub reconcile_at: Option<MonoMs>,
     /// Minimum time between two reconciliations that reports trigger, in milliseconds.
     pub(super) pause_ms: u64,
     /// Earliest time of the next report-triggered reconciliation.

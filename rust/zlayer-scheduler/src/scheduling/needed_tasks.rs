@@ -7,7 +7,7 @@ use zlayer_core::workload::needs::NeedsState::{self, Failed, Met, Waiting};
 
 /// Return the state of a need on these tasks of a run; none if the whole run decides, because it
 /// is a gang or no longer kept.
-pub(super) fn of_tasks(
+pub(super) fn task_needs_state(
     needed: &ServiceRecord,
     number: u64,
     ranges: &[[u32; 2]],
@@ -20,15 +20,15 @@ pub(super) fn of_tasks(
     let run = job.runs.get(&number)?;
     let chosen = match IndexSet::checked(ranges, run.count) {
         Ok(chosen) => chosen,
-        Err(why) => return Some(Failed(format!("run {number} of {name}: {why}"))),
+        Err(reason) => return Some(Failed(format!("run {number} of {name}: {reason}"))),
     };
     if needed.spec(run.version).ok()?.job.as_ref()?.gang {
         return None;
     }
     let is_unfinished = run.pending.all().any(|tasks| chosen.overlaps(tasks.first, tasks.last()))
         || needed.lanes_of(number).any(|(_, _, lane)| lane.has_any(&chosen));
-    let may_come_back = run.history.as_ref().is_some_and(|history| history.may_excuse(&chosen));
-    if run.ended_ms.is_none() && (is_unfinished || may_come_back) {
+    let may_be_retried = run.history.as_ref().is_some_and(|history| history.may_excuse(&chosen));
+    if run.ended_ms.is_none() && (is_unfinished || may_be_retried) {
         return Some(Waiting(format!("waiting for tasks of run {number} of {name}")));
     }
     let mut failed = run.failures.iter().flat_map(|group| group.tasks.ranges());

@@ -14,7 +14,7 @@ use zlayer_core::workload::needs::NeedsState::{Failed, Met, Waiting};
 use zlayer_core::workload::needs::{Address, Bound, Needs, NeedsState, NeedsStep};
 
 use super::fleet_state::FleetState;
-use super::needed_tasks::of_tasks;
+use super::needed_tasks::task_needs_state;
 use super::revival;
 use crate::reconcile::PlanBug;
 
@@ -23,7 +23,7 @@ use crate::reconcile::PlanBug;
 pub const STATIC_OUTPUTS_MAX: u32 = 2_000;
 
 /// One evaluation of the needs of a service or job.
-pub(super) struct NeedsLook<'a> {
+pub(super) struct NeedsEvaluator<'a> {
     pub(super) state: &'a State,
     pub(super) fleet: &'a FleetState,
     pub(super) now: MonoMs,
@@ -32,7 +32,7 @@ pub(super) struct NeedsLook<'a> {
     pub(super) applied_by: Option<&'a str>,
 }
 
-impl NeedsLook<'_> {
+impl NeedsEvaluator<'_> {
     /// Decide the steps, and apply them to `service`.
     pub(super) fn decide(
         &self,
@@ -41,11 +41,11 @@ impl NeedsLook<'_> {
         let mut steps = Vec::new();
         if service.intent == Intent::Remove
             || service.waiting.is_none()
-                && service.versions.values().all(|one| one.spec.needs.is_empty())
+                && service.versions.values().all(|version| version.spec.needs.is_empty())
         {
             return Ok(steps);
         }
-        let mut take = |service: &mut Arc<ServiceRecord>, new: Vec<NeedsStep>| {
+        let mut apply_steps = |service: &mut Arc<ServiceRecord>, new: Vec<NeedsStep>| {
             new.into_iter().try_for_each(|step| {
                 let by = self.applied_by.unwrap_or_default();
                 Arc::make_mut(service).follow_needs(&step, self.time, by).map(|()| steps.push(step))
@@ -53,31 +53,32 @@ impl NeedsLook<'_> {
         };
         // Revive one run at a time, because each counts towards the limit of unfinished runs.
         while let Some(number) = self.next_revival(service) {
-            take(service, vec![NeedsStep::Revive(number)])?;
+            apply_steps(service, vec![NeedsStep::Revive(number)])?;
         }
         if self.applied_by.is_some() && self.is_stale(service) {
-            take(service, vec![NeedsStep::RunAgain])?;
+            apply_steps(service, vec![NeedsStep::RunAgain])?;
         }
-        let judged = self.judge_all(service);
-        take(service, judged)?;
+        let judged = self.evaluate_all(service);
+        apply_steps(service, judged)?;
         let (target, mut moved) = (service.rollout.target(), None);
-        let given =
-            |one: &ServiceRecord| (one.address_variables(target), one.address_hosts(target));
+        let addresses = |record: &ServiceRecord| {
+            (record.address_variables(target), record.address_hosts(target))
+        };
         for name in names_in_use(service) {
             if let Some(address) = self.new_address(service, &name) {
-                let before = given(service);
-                take(service, vec![NeedsStep::Address(name.clone(), address)])?;
-                moved = moved.or((before != given(service)).then_some(name));
+                let before = addresses(service);
+                apply_steps(service, vec![NeedsStep::Address(name.clone(), address)])?;
+                moved = moved.or((before != addresses(service)).then_some(name));
             }
         }
         if let Some(name) = moved
             && service.job.is_none()
-            && service.replicas().any(|(_, one)| one.version == target && !one.stopping)
+            && service.replicas().any(|(_, replica)| replica.version == target && !replica.stopping)
             // A rollback can close a cycle, whose members would restart each other for ever.
-            && self.state.cycle(service, |one| one.rollout.target()).is_none()
+            && self.state.cycle(service, |record| record.rollout.target()).is_none()
             && self.state.outdated(service, target).is_none()
         {
-            take(service, vec![NeedsStep::Restart(name)])?;
+            apply_steps(service, vec![NeedsStep::Restart(name)])?;
         }
         Ok(steps)
     }
@@ -86,8 +87,8 @@ impl NeedsLook<'_> {
     fn next_revival(&self, service: &ServiceRecord) -> Option<u64> {
         let mut cancelled = revival::candidates(self.state, service);
         let (number, _) = cancelled.find(|(_, run)| {
-            let judged = |old| self.judge(service, run.version, old, Some(run));
-            revival::is_called_back(self.state, run)
+            let judged = |old| self.evaluate(service, run.version, old, Some(run));
+            revival::is_need_retried(self.state, run)
                 && run.needs.as_deref().is_some_and(|old| judged(old).failure().is_none())
         })?;
         service.job.as_ref()?.has_room().then_some(number)
@@ -111,30 +112,35 @@ impl NeedsLook<'_> {
 
     /// Return a step for the waiting version and each waiting run, where the state of their needs
     /// differs from the record.
-    fn judge_all(&self, service: &ServiceRecord) -> Vec<NeedsStep> {
-        let of_version = service.waiting.as_ref().and_then(|waiting| {
-            let mut new = self.judge(service, waiting.version, &waiting.needs, None);
+    fn evaluate_all(&self, service: &ServiceRecord) -> Vec<NeedsStep> {
+        let version_step = service.waiting.as_ref().and_then(|waiting| {
+            let mut new = self.evaluate(service, waiting.version, &waiting.needs, None);
             if let Err(refusal) = self.state.check_secrets_of(service, &ServiceVerb::Restart) {
                 new.state = Failed(refusal.to_string());
             }
             (new != waiting.needs).then_some(NeedsStep::Version(new))
         });
         let runs = service.job.iter().flat_map(JobRecord::unfinished);
-        let of_runs = runs.filter(|(_, run)| run.waits_for_needs()).filter_map(|(number, run)| {
+        let run_steps = runs.filter(|(_, run)| run.waits_for_needs()).filter_map(|(number, run)| {
             let old = run.needs.as_deref()?;
-            let mut new = self.judge(service, run.version, old, Some(run));
-            if new != *old && self.overfills(service, run, &new) {
-                let why = format!(
+            let mut new = self.evaluate(service, run.version, old, Some(run));
+            if new != *old && self.exceeds_output_limit(service, run, &new) {
+                let reason = format!(
                     "in mode static, a job keeps at most {STATIC_OUTPUTS_MAX} outputs, those that it needs included"
                 );
-                new = Needs { state: Failed(why), ..old.clone() };
+                new = Needs { state: Failed(reason), ..old.clone() };
             }
             (new != *old).then_some(NeedsStep::Run(number, new))
         });
-        of_runs.chain(of_version).collect()
+        run_steps.chain(version_step).collect()
     }
 
-    fn overfills(&self, service: &ServiceRecord, run: &RunRecord, needs: &Needs) -> bool {
+    fn exceeds_output_limit(
+        &self,
+        service: &ServiceRecord,
+        run: &RunRecord,
+        needs: &Needs,
+    ) -> bool {
         let new = needs.bound.iter().filter(|(name, _)| !run.needed_outputs.contains_key(*name));
         let counts = new.filter(|(_, bound)| bound.is_met).filter_map(|(_, bound)| {
             let job = self.state.service_by_id(bound.id)?.job.as_ref()?;
@@ -147,7 +153,7 @@ impl NeedsLook<'_> {
 
     /// Bind the needs that are not bound yet, and evaluate all of them. A failure takes precedence
     /// over a wait.
-    fn judge(
+    fn evaluate(
         &self,
         service: &ServiceRecord,
         version: u64,
@@ -157,23 +163,23 @@ impl NeedsLook<'_> {
         let mut new = Needs { bound: old.bound.clone(), state: Met };
         let declared = service.needs_of(version);
         // A release also binds the services that take a route over from this one.
-        let takers = old.bound.keys().filter(|name| run.is_none() && !declared.contains(name));
-        for name in declared.iter().chain(takers) {
+        let route_heirs = old.bound.keys().filter(|name| run.is_none() && !declared.contains(name));
+        for name in declared.iter().chain(route_heirs) {
             let (needed, known) = (self.state.needed(service, name), old.bound.get(name).copied());
             let known = known.filter(|bound| !is_replaced_by_other(service, run, needed, *bound));
             let end = service.needed_end(version, name);
-            let of_chosen = |bound: Bound| {
+            let task_state = |bound: Bound| {
                 let ranges = service.needed_tasks(version, name)?;
-                of_tasks(self.state.service_by_id(bound.id)?, bound.number, ranges, end)
+                task_needs_state(self.state.service_by_id(bound.id)?, bound.number, ranges, end)
             };
             let state = match (needed, known.or_else(|| bind(service, run, needed?))) {
                 (_, Some(Bound { is_met: true, .. })) => Met,
                 (None, None) => Failed(format!("there is no service or job {name}")),
                 (Some(_), None) => Waiting(format!("waiting for the next run of {name}")),
                 (Some(needed), Some(bound)) if needed.id == bound.id => {
-                    let state = of_chosen(bound).unwrap_or_else(|| match &needed.job {
-                        Some(job) => of_run(name, job, bound.number, end),
-                        None => self.of_service(name, needed, bound.number),
+                    let state = task_state(bound).unwrap_or_else(|| match &needed.job {
+                        Some(job) => run_need_state(name, job, bound.number, end),
+                        None => self.service_need_state(name, needed, bound.number),
                     });
                     let is_met = state == Met && needed.job.is_some();
                     new.bound.insert(name.clone(), Bound { is_met, ..bound });
@@ -181,9 +187,15 @@ impl NeedsLook<'_> {
                 }
                 (_, Some(bound)) if end.is_some() => {
                     // A job that is being removed still has its runs, whose tasks may have yet to stop.
-                    let job = self.state.service_by_id(bound.id).and_then(|one| one.job.as_ref());
-                    let state = of_chosen(bound).unwrap_or_else(|| {
-                        of_run(name, job.unwrap_or(&JobRecord::default()), bound.number, end)
+                    let job =
+                        self.state.service_by_id(bound.id).and_then(|record| record.job.as_ref());
+                    let state = task_state(bound).unwrap_or_else(|| {
+                        run_need_state(
+                            name,
+                            job.unwrap_or(&JobRecord::default()),
+                            bound.number,
+                            end,
+                        )
                     });
                     new.bound.insert(name.clone(), Bound { is_met: state == Met, ..bound });
                     state
@@ -201,7 +213,7 @@ impl NeedsLook<'_> {
     }
 
     /// A needed service has to have rolled out `version` or a later one, and to serve.
-    fn of_service(&self, name: &str, needed: &ServiceRecord, version: u64) -> NeedsState {
+    fn service_need_state(&self, name: &str, needed: &ServiceRecord, version: u64) -> NeedsState {
         let (rollout, target) = (&needed.rollout, needed.rollout.target());
         let waiting = needed.waiting.as_ref().filter(|waiting| {
             waiting.version == version || target < version || needed.waits_to_begin()
@@ -212,8 +224,8 @@ impl NeedsLook<'_> {
         let is_wanted =
             |(_, replica): &(u32, &ReplicaRecord)| version == 0 || replica.version == target;
         match waiting {
-            Some(one) if one.needs.failure().is_some() => {
-                Failed(format!("version {} of {name} was not started", one.version))
+            Some(pending) if pending.needs.failure().is_some() => {
+                Failed(format!("version {} of {name} was not started", pending.version))
             }
             None if is_abandoned => Failed(format!("version {version} of {name} was rolled back")),
             _ if needed.intent == Intent::Stop => {
@@ -223,7 +235,7 @@ impl NeedsLook<'_> {
             None if version > 0 && !rollout.is_active() => {
                 Failed(format!("the update of {name} is held"))
             }
-            None if self.has_failed_to_begin(needed) => {
+            None if self.first_version_failed(needed) => {
                 Failed(format!("the first version of {name} keeps failing"))
             }
             _ => Waiting(format!("waiting for {name} to be healthy")),
@@ -231,12 +243,12 @@ impl NeedsLook<'_> {
     }
 
     /// Whether the first version of a service was given up, or still fails after its `update.healthy_within`.
-    fn has_failed_to_begin(&self, needed: &ServiceRecord) -> bool {
+    fn first_version_failed(&self, needed: &ServiceRecord) -> bool {
         let rollout = &needed.rollout;
         let limit_ms = needed.spec(rollout.to).map_or(0, |spec| spec.update.healthy_within_ms);
         let is_overdue = |(_, replica): (u32, &ReplicaRecord)| {
-            let seen = self.fleet.view.replicas.get(&replica.fence);
-            seen.is_some_and(|seen| self.now.since(seen.placed) > limit_ms)
+            let observed = self.fleet.view.replicas.get(&replica.fence);
+            observed.is_some_and(|observed| self.now.since(observed.placed) > limit_ms)
         };
         rollout.phase == Phase::Held(HoldReason::NoFormerVersion)
             && (!rollout.keeps_trying() || needed.replicas().any(is_overdue))
@@ -245,14 +257,14 @@ impl NeedsLook<'_> {
     /// Return the endpoints of a service that do not keep crashing; none while a new leader waits for its reports.
     fn serving<'s>(&self, needed: &'s ServiceRecord) -> Vec<(u32, &'s ReplicaRecord)> {
         let FleetState { reachability, view, .. } = self.fleet;
-        if !self.fleet.knows(needed, self.now) {
+        if !self.fleet.has_all_reports(needed, self.now) {
             return Vec::new();
         }
         let endpoints =
             needed.replicas_among(&reachability.endpoints(needed, view)).collect::<Vec<_>>();
         endpoints
             .into_iter()
-            .filter(|(_, one)| !view.crashes.is_looping(one.fence, self.now))
+            .filter(|(_, replica)| !view.crashes.is_looping(replica.fence, self.now))
             .collect()
     }
 
@@ -271,8 +283,8 @@ impl NeedsLook<'_> {
             let ports = spec.ports_by_name(&replica.grant.ports);
             let host = self.fleet.reachability.address(replica.grant.node).to_owned();
             let Some(network) = &spec.network else { return Some(Address { host, ports }) };
-            let own = &service.spec(service.rollout.target()).ok()?.network;
-            Some(match own.as_ref().and_then(|own| own.common_with(network)) {
+            let own_network = &service.spec(service.rollout.target()).ok()?.network;
+            Some(match own_network.as_ref().and_then(|joined| joined.common_with(network)) {
                 Some(_) => Address { host: name.to_owned(), ports },
                 None => network.seen_from_outside(Address { host, ports }),
             })
@@ -304,8 +316,8 @@ pub(super) fn mark_retried(
 pub(super) fn futile_retry(after: &ServiceRecord, run: Option<u64>) -> Option<Refusal> {
     let job = after.job.as_ref()?;
     let failure = job.runs.get(&run.unwrap_or(job.last_run))?.failed_need()?;
-    let why = format!("{failure}: retry or apply that first");
-    Some(Refusal::Invalid { field: "needs".into(), why })
+    let reason = format!("{failure}: retry or apply that first");
+    Some(Refusal::Invalid { field: "needs".into(), why: reason })
 }
 
 /// Return the qualified names of the services and jobs whose changes concern a service or job.
@@ -321,8 +333,8 @@ pub(super) fn watched(state: &State, service: &ServiceRecord) -> impl Iterator<I
 /// Return the needs of the versions that may get replicas.
 fn names_in_use(service: &ServiceRecord) -> BTreeSet<String> {
     let of_runs = service.job.iter().flat_map(JobRecord::unfinished).map(|(_, run)| run.version);
-    let own = [service.rollout.target(), service.declared()];
-    let versions = own.into_iter().filter(|_| service.job.is_none()).chain(of_runs);
+    let service_versions = [service.rollout.target(), service.declared()];
+    let versions = service_versions.into_iter().filter(|_| service.job.is_none()).chain(of_runs);
     versions.flat_map(|version| service.needs_of(version)).cloned().collect()
 }
 
@@ -349,7 +361,7 @@ fn is_replaced_by_other(
     needed: Option<&ServiceRecord>,
     bound: Bound,
 ) -> bool {
-    let (Some(run), Some(needed)) = (run, needed.filter(|one| one.id == bound.id)) else {
+    let (Some(run), Some(needed)) = (run, needed.filter(|record| record.id == bound.id)) else {
         return false;
     };
     let job = needed.job.as_ref().filter(|job| job.last_run > bound.number);
@@ -360,7 +372,7 @@ fn is_replaced_by_other(
     })
 }
 
-fn of_run(name: &str, job: &JobRecord, number: u64, end: Option<NeededEnd>) -> NeedsState {
+fn run_need_state(name: &str, job: &JobRecord, number: u64, end: Option<NeededEnd>) -> NeedsState {
     let failed = |how: &str| Failed(format!("run {number} of {name} {how}"));
     let waiting = || Waiting(format!("waiting for run {number} of {name}"));
     match job.runs.get(&number).map(|run| run.state()) {

@@ -14,23 +14,23 @@ use super::fleet_state::FleetState;
 
 /// Reconcile interval for a service that is waiting for something, in milliseconds. It is well
 /// below what users notice.
-pub(super) const LOOK_MS: u64 = 200;
+pub(super) const POLL_MS: u64 = 200;
 
 /// Interval for retrying placement, in case other work has freed capacity, in milliseconds. Each
 /// retry scans all nodes.
-pub(super) const ROOM_LOOK_MS: u64 = 2_000;
+pub(super) const PLACEMENT_RETRY_MS: u64 = 2_000;
 
 /// Maximum reconcile interval for a service that waits only for nodes or deadlines, in
 /// milliseconds.
-const RARE_LOOK_MS: u64 = 10_000;
+const SLOW_POLL_MS: u64 = 10_000;
 
 /// Minimum number of such reconciliations within `healthy_within_ms`. Each renews the time that a
 /// slot has to find a place.
-const RARE_LOOKS_MIN: u64 = 10;
+const SLOW_POLLS_MIN: u64 = 10;
 
 /// Number of replicas from which a service batches its reports between reconciliations. With
 /// fewer, one takes under 0.2 ms.
-const PAUSED_FROM: usize = 200;
+const BATCH_REPLICAS_MIN: usize = 200;
 
 /// Longest pause, milliseconds.
 const PAUSE_MS_MAX: u64 = 500;
@@ -42,7 +42,7 @@ const PAUSE_MS_MAX: u64 = 500;
 /// since no single report matters much then.
 pub(super) fn pause_ms(service: &ServiceRecord, waits: usize) -> u64 {
     match service.slots.len() {
-        ..PAUSED_FROM => 0,
+        ..BATCH_REPLICAS_MIN => 0,
         slots => ((slots / 10).max(waits / 2) as u64).min(PAUSE_MS_MAX),
     }
 }
@@ -56,29 +56,29 @@ pub(super) fn next_reconcile_at(
     now: MonoMs,
 ) -> Option<MonoMs> {
     let spec = service.spec(change.rollout.target());
-    let rare_ms = spec.map_or(0, |spec| spec.update.healthy_within_ms / RARE_LOOKS_MIN);
-    let rare_ms = rare_ms.clamp(LOOK_MS, RARE_LOOK_MS);
+    let slow_ms = spec.map_or(0, |spec| spec.update.healthy_within_ms / SLOW_POLLS_MIN);
+    let slow_ms = slow_ms.clamp(POLL_MS, SLOW_POLL_MS);
     let at_deadline = |wait: &Wait| {
-        wait.deadline.map_or(rare_ms, |at| at.since(now).saturating_add(1).clamp(LOOK_MS, rare_ms))
+        wait.deadline.map_or(slow_ms, |at| at.since(now).saturating_add(1).clamp(POLL_MS, slow_ms))
     };
-    let look_ms = |wait: &Wait| match wait.what {
+    let interval_ms = |wait: &Wait| match wait.what {
         WaitFor::Node { .. } | WaitFor::Settled { .. } => Some(at_deadline(wait)),
         // The worker's return and the node's loss are events.
         WaitFor::Health { node, .. } | WaitFor::Stop { node, .. } if fleet.is_silent(node) => {
             Some(at_deadline(wait))
         }
         WaitFor::OtherReplicas { .. } | WaitFor::Remaining { .. } | WaitFor::Report { .. } => {
-            Some(at_deadline(wait).min(ROOM_LOOK_MS))
+            Some(at_deadline(wait).min(PLACEMENT_RETRY_MS))
         }
-        WaitFor::Restore { .. } => Some(LOOK_MS),
-        _ => wait.deadline.map(|_| LOOK_MS),
+        WaitFor::Restore { .. } => Some(POLL_MS),
+        _ => wait.deadline.map(|_| POLL_MS),
     };
-    let look_ms = change.waits.iter().filter_map(look_ms).min();
-    let look_ms = if change.pending.is_empty() {
-        look_ms
+    let interval_ms = change.waits.iter().filter_map(interval_ms).min();
+    let interval_ms = if change.pending.is_empty() {
+        interval_ms
     } else {
         // No event reports capacity that another service frees.
-        Some(look_ms.map_or(ROOM_LOOK_MS, |_| LOOK_MS))
+        Some(interval_ms.map_or(PLACEMENT_RETRY_MS, |_| POLL_MS))
     };
-    look_ms.map(|ms| now.plus(ms.max(pause_ms(service, change.waits.len()))))
+    interval_ms.map(|ms| now.plus(ms.max(pause_ms(service, change.waits.len()))))
 }

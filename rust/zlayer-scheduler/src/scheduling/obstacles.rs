@@ -93,7 +93,7 @@ impl FleetState {
                     "project" => format!("project {name}"),
                     "job" if is_own(wanted, name) => "other tasks of this job".to_owned(),
                     _ if is_own(wanted, name) => "another replica of this service".to_owned(),
-                    _ => format!("{kind} {}", shown(wanted, name)),
+                    _ => format!("{kind} {}", display_name(wanted, name)),
                 })
                 .collect();
             if holders.len() > named.len() {
@@ -130,13 +130,14 @@ impl FleetState {
             }
         };
         let others = ids.iter().filter_map(|id| self.records.get(id)).map(AsRef::as_ref);
-        let mut own: BTreeMap<NodeId, u32> = BTreeMap::new();
+        let mut own_counts: BTreeMap<NodeId, u32> = BTreeMap::new();
         for holder in others.chain([wanted.service]) {
             for (_, replica) in holder.replicas() {
                 let node = replica.grant.node;
                 if let (Some(reason), Ok(spec)) = (reasons.get(&node), holder.spec(replica.version))
                 {
-                    *own.entry(node).or_default() += u32::from(holder.id == wanted.service.id);
+                    *own_counts.entry(node).or_default() +=
+                        u32::from(holder.id == wanted.service.id);
                     add(holder, node, amount_held(reason, &spec.place, &replica.grant.ports));
                 }
             }
@@ -151,7 +152,7 @@ impl FleetState {
         let demand = &wanted.spec.place;
         let ports: Vec<u16> = demand.ports.iter().map(|port| port.port).collect();
         for (node, reason) in reasons {
-            let recorded = own.get(&node).copied().unwrap_or(0);
+            let recorded = own_counts.get(&node).copied().unwrap_or(0);
             for _ in recorded..self.fleet.replicas_on(wanted.service.id, node) {
                 add(wanted.service, node, amount_held(reason, demand, &ports));
             }
@@ -189,21 +190,21 @@ impl FleetState {
                     None if is_own(wanted, name) => {
                         "another run of this job is ahead in the queue".to_owned()
                     }
-                    None => format!("{} is ahead in the queue", shown(wanted, name)),
+                    None => format!("{} is ahead in the queue", display_name(wanted, name)),
                 },
             );
         let has_room = |miss: &Miss| miss.reason == PlacementReason::NotChosen;
-        let mut start = String::new();
+        let mut prefix = String::new();
         match wanted.spec.job.as_ref().filter(|job| job.gang) {
             Some(gang) if misses.iter().any(Miss::could_fit) => {
-                (start, misses) = match self.gang_misses(wanted, gang.count) {
-                    Ok(found) => found,
+                (prefix, misses) = match self.gang_misses(wanted, gang.count) {
+                    Ok(partial) => partial,
                     Err(text) => return Some(Shortage { nearest: None, explanation: text.into() }),
                 };
             }
             _ if wanted.spec.kind == Kind::PerNode => {
                 let waiting: BTreeSet<NodeId> =
-                    wanted.slots.iter().map(|n| NodeId::from(*n)).collect();
+                    wanted.slots.iter().map(|slot| NodeId::from(*slot)).collect();
                 misses.retain(|miss| waiting.contains(&miss.node) && !has_room(miss));
             }
             _ if misses.iter().any(has_room) => misses.clear(),
@@ -214,12 +215,12 @@ impl FleetState {
         }
         let nearest = misses.into_iter().min_by_key(Miss::distance);
         let nearest = self.obstacles(wanted, nearest.into_iter().collect()).pop();
-        let of_node = nearest.as_ref().map(|Obstacle { miss, text, .. }| {
+        let node_text = nearest.as_ref().map(|Obstacle { miss, text, .. }| {
             let is_hopeless = miss.is_lasting() && wanted.spec.kind != Kind::PerNode;
-            let start = if is_hopeless { "no node can run it; the closest is " } else { &start };
-            format!("{start}node {}: {text}", self.names.of(miss.node))
+            let prefix = if is_hopeless { "no node can run it; the closest is " } else { &prefix };
+            format!("{prefix}node {}: {text}", self.names.of(miss.node))
         });
-        let parts: Vec<String> = of_node.into_iter().chain(ahead).collect();
+        let parts: Vec<String> = node_text.into_iter().chain(ahead).collect();
         (!parts.is_empty()).then(|| Shortage { nearest, explanation: parts.join("; ").into() })
     }
 
@@ -228,14 +229,15 @@ impl FleetState {
     fn ahead_of(&self, wanted: &Wanted<'_>, misses: &[Miss]) -> Option<&str> {
         let run = wanted.run.filter(|_| wanted.spec.place.takes_room())?;
         let could_fit = |node: &NodeId| {
-            let at = misses.binary_search_by_key(node, |miss| miss.node);
-            at.is_ok_and(|at| misses[at].could_fit())
+            let index = misses.binary_search_by_key(node, |miss| miss.node);
+            index.is_ok_and(|index| misses[index].could_fit())
         };
-        let (position, own) = (QueuePosition::of(wanted.service, run), &wanted.service.name);
+        let (position, service_name) =
+            (QueuePosition::of(wanted.service, run), &wanted.service.name);
         let is_limited =
             self.view.quotas.left.places(wanted.holder(), &wanted.spec.place) < u32::MAX;
         let for_quota =
-            self.view.reservations.ahead_for_quota(own, position).filter(|_| is_limited);
+            self.view.reservations.ahead_for_quota(service_name, position).filter(|_| is_limited);
         let mut ahead = self.view.reservations.ahead_of(position);
         ahead.find(|(node, _)| could_fit(node)).map(|(_, name)| name).or(for_quota)
     }
@@ -248,18 +250,20 @@ impl FleetState {
     fn gang_misses(&self, wanted: &Wanted<'_>, count: u32) -> Result<(String, Vec<Miss>), String> {
         let (id, demand) = (wanted.service.id, &*self.view.demand(wanted.service, wanted.spec));
         let mut empty = self.fleet.emptied();
-        let most = empty.place(id, demand, count, &BTreeMap::new()).len();
-        if most < count as usize {
-            return Err(format!("the nodes could hold only {most}, even if they were empty"));
+        let max_count = empty.place(id, demand, count, &BTreeMap::new()).len();
+        if max_count < count as usize {
+            return Err(format!("the nodes could hold only {max_count}, even if they were empty"));
         }
         let mut fleet = self.fleet.clone();
         let placed = fleet.place(id, demand, count, wanted.avoid).len();
         let mut misses = fleet.misses(id, demand, None, wanted.avoid);
         let fitted = |node| fleet.replicas_on(id, node) - self.fleet.replicas_on(id, node);
-        misses.retain(|miss| placed < most && empty.replicas_on(id, miss.node) > fitted(miss.node));
-        let start =
+        misses.retain(|miss| {
+            placed < max_count && empty.replicas_on(id, miss.node) > fitted(miss.node)
+        });
+        let prefix =
             if placed > 0 { format!("{placed} would fit; for the next, ") } else { String::new() };
-        Ok((start, misses))
+        Ok((prefix, misses))
     }
 }
 
@@ -270,12 +274,12 @@ fn is_own(wanted: &Wanted<'_>, name: &str) -> bool {
 
 /// Return the project of a service or job whose name the readers of this reason may not see.
 fn foreign_project<'a>(wanted: &Wanted<'_>, name: &'a str) -> Option<&'a str> {
-    let own = project_of(&wanted.service.name);
-    Some(project_of(name)).filter(|other| own != DEFAULT && *other != own)
+    let project = project_of(&wanted.service.name);
+    Some(project_of(name)).filter(|other| project != DEFAULT && *other != project)
 }
 
 /// Return the name of a service or job as it is read in the project that wants room.
-fn shown(wanted: &Wanted<'_>, name: &str) -> String {
+fn display_name(wanted: &Wanted<'_>, name: &str) -> String {
     QualifiedName::of(name).seen_from(project_of(&wanted.service.name))
 }
 

@@ -24,7 +24,7 @@ const LEVEL: FeatureLevel = 5;
 const REACHABLE_LEVEL: FeatureLevel = 6;
 
 /// Return the request with these keys decided in the spec that it applies, if any.
-pub(super) fn decided(state: &State, mut request: ServiceRequest) -> ServiceRequest {
+pub(super) fn resolve(state: &State, mut request: ServiceRequest) -> ServiceRequest {
     let ServiceVerb::Apply { spec, .. } = &mut request.verb else { return request };
     let are_all_new = || state.feature_level() >= LEVEL && !has_old_worker(state, LEVEL);
     if let Some(job) = &mut spec.job {

@@ -18,8 +18,9 @@ pub(super) fn check(
     before: &ServiceRecord,
     after: &ServiceRecord,
 ) -> Result<(), Refusal> {
-    let none = JobRecord::default();
-    let (old, new) = (before.job.as_ref().unwrap_or(&none), after.job.as_ref().unwrap_or(&none));
+    let no_job = JobRecord::default();
+    let (old, new) =
+        (before.job.as_ref().unwrap_or(&no_job), after.job.as_ref().unwrap_or(&no_job));
     let is_cut_short = |number, known: &RunRecord| {
         new.runs
             .get(&number)
@@ -40,13 +41,16 @@ pub(super) fn check(
     let requeued = old.unfinished().filter(|(number, known)| {
         new.runs.get(number).is_some_and(|run| run.requeued != known.requeued)
     });
-    let own = ended.into_iter().chain(deleted).chain(killed).chain(requeued);
-    let own = own.map(|(number, run)| (before, number, run));
-    let mut lost = own.chain(dependent);
-    lost.find(|(job, _, run)| job.owner_of(run) != actor).map_or(Ok(()), |(job, number, run)| {
-        let (name, owner) = (job.name.clone(), job.owner_of(run).to_owned());
-        Err(Refusal::NotOwner { name, run: number, owner })
-    })
+    let direct = ended.into_iter().chain(deleted).chain(killed).chain(requeued);
+    let direct = direct.map(|(number, run)| (before, number, run));
+    let mut affected = direct.chain(dependent);
+    affected.find(|(job, _, run)| job.owner_of(run) != actor).map_or(
+        Ok(()),
+        |(job, number, run)| {
+            let (name, owner) = (job.name.clone(), job.owner_of(run).to_owned());
+            Err(Refusal::NotOwner { name, run: number, owner })
+        },
+    )
 }
 
 /// Return the runs that would be cancelled with these runs of a job, or with the removal of a job or service, because they wait
@@ -58,7 +62,7 @@ fn dependent_runs<'a>(
     is_removed: bool,
 ) -> Vec<(&'a ServiceRecord, u64, &'a RunRecord)> {
     let mut ended: BTreeSet<(ServiceId, u64)> = numbers.map(|number| (job.id, number)).collect();
-    let (mut waiting, mut found) = (Vec::new(), Vec::new());
+    let (mut waiting, mut dependents) = (Vec::new(), Vec::new());
     let mut removed = is_removed.then(|| local_name(&job.name));
     let has_effect = is_removed || !ended.is_empty();
     for other in state.services_in(project_of(&job.name), "").take_while(|_| has_effect) {
@@ -71,16 +75,16 @@ fn dependent_runs<'a>(
             let names = other.needs_of(run.version).iter();
             names.filter(|name| other.needed_end(run.version, name).is_none()).any(|name| {
                 let bound = run.needs.as_ref().and_then(|needs| needs.bound.get(name));
-                bound.is_some_and(|one| ended.contains(&(one.id, one.number)))
-                    || removed == Some(name) && bound.is_none_or(|one| !one.is_met)
+                bound.is_some_and(|need| ended.contains(&(need.id, need.number)))
+                    || removed == Some(name) && bound.is_none_or(|need| !need.is_met)
             })
         });
         removed = None;
         ended = next.iter().map(|(job, number, _)| (job.id, *number)).collect();
         waiting = rest;
-        found.extend(next);
+        dependents.extend(next);
     }
-    found
+    dependents
 }
 
 impl FleetState {

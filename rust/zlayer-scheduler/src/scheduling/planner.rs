@@ -20,7 +20,7 @@ use zlayer_core::time::{MonoMs, UnixMs};
 
 use super::agenda::Agenda;
 use super::backlog::Backlog;
-use super::cause::may_be_versions;
+use super::cause::may_be_version_fault;
 use super::decision::Decision;
 use super::dependants::Dependants;
 use super::early_reports::EarlyReports;
@@ -56,7 +56,7 @@ pub struct Planner {
     /// [`State::projects_revision`] when the quotas were loaded.
     projects_revision: u64,
     /// Every job has been reconciled at least once.
-    has_passed: bool,
+    has_reconciled_once: bool,
     dependants: Dependants,
     /// Services to reconcile.
     due: BTreeSet<String>,
@@ -92,7 +92,7 @@ impl Default for Planner {
             early: EarlyReports::default(),
             queue: Queue::default(),
             projects_revision: 0,
-            has_passed: false,
+            has_reconciled_once: false,
             dependants: Dependants::default(),
             due: BTreeSet::new(),
             backlog: Backlog::default(),
@@ -118,7 +118,7 @@ impl Planner {
         }
         if !self.are_losses_dated && !self.is_time_open {
             self.are_losses_dated = true;
-            self.fleet.date_losses(state, now, self.time(now));
+            self.fleet.backdate_losses(state, now, self.time(now));
             is_loaded |= !self.fleet.view.lost.is_empty();
         }
         if is_loaded || touched.all {
@@ -139,10 +139,12 @@ impl Planner {
         while let Some(name) = self.timed.take_due(now) {
             self.due.insert(name);
         }
-        if touched.is_room_new {
+        if touched.has_new_capacity {
             self.due.extend(self.growing.iter().cloned());
         }
-        if self.reserve_at.is_some_and(|at| at <= now || touched.is_room_new) && !self.must_load {
+        if self.reserve_at.is_some_and(|at| at <= now || touched.has_new_capacity)
+            && !self.must_load
+        {
             self.reserve(state, now);
         }
     }
@@ -161,7 +163,8 @@ impl Planner {
         }
         let fleet = &self.fleet;
         let is_known = |name: &String| {
-            !is_watched(name) || state.service(name).is_none_or(|service| fleet.knows(service, now))
+            !is_watched(name)
+                || state.service(name).is_none_or(|service| fleet.has_all_reports(service, now))
         };
         let (known, unknown) = std::mem::take(&mut self.changed).into_iter().partition(is_known);
         self.changed = unknown;
@@ -200,10 +203,10 @@ impl Planner {
     pub fn take_reports(&mut self, state: &State, now: MonoMs, reports: &[(NodeId, NodeReport)]) {
         self.follow(state, now);
         for (node, report) in reports {
-            self.early.note(state, *node, report, now);
+            self.early.record(state, *node, report, now);
             self.take_report(state, *node, report, now);
         }
-        if self.fleet.is_room_new {
+        if self.fleet.has_new_capacity {
             self.follow(state, now);
         }
     }
@@ -212,15 +215,15 @@ impl Planner {
         let (names, failed) = self.fleet.take_report(state, node, report, now);
         self.touch_by_report(names);
         if state.node(node).is_some() {
-            self.fleet.disks.take(node, &report.volumes);
-            self.fleet.disks.check_again(node);
+            self.fleet.disks.set(node, &report.volumes);
+            self.fleet.disks.recheck_node(node);
             self.touch_volume_users(state);
         }
-        self.note_remarks(state, node, report);
-        self.note_left(state, node, report);
+        self.record_remarks(state, node, report);
+        self.record_left_files(state, node, report);
         for failure in failed {
             if let Some(service) = state.service_by_id(failure.service) {
-                self.note_failure(service, &failure, now);
+                self.record_failure(service, &failure, now);
             }
         }
     }
@@ -244,12 +247,12 @@ impl Planner {
     }
 
     /// Remember where a replica has failed, and settle what is to blame.
-    fn note_failure(&mut self, service: &ServiceRecord, failure: &Failed, now: MonoMs) {
+    fn record_failure(&mut self, service: &ServiceRecord, failure: &Failed, now: MonoMs) {
         let Failed { slot, fence, node, .. } = *failure;
-        let what = self.describe(service, slot, fence, node);
+        let description = self.describe(service, slot, fence, node);
         let memory = self.services.entry(service.name.clone()).or_default();
         memory.has_new_failure = true;
-        memory.last_failure = what.or(memory.last_failure.take());
+        memory.last_failure = description.or(memory.last_failure.take());
         let FleetState { view, statuses, .. } = &mut self.fleet;
         if view.causes.get(&fence) == Some(&Cause::Passing) {
             return memory.failures.record_collision(node, now);
@@ -262,8 +265,8 @@ impl Planner {
                 })
         };
         let former = service.rollout.former().and_then(|former| service.spec(former).ok());
-        let is_open = |status| may_be_versions(status, former.map(|spec| &spec.place));
-        if statuses.get(&fence).is_some_and(is_open) && has_failed_everywhere() {
+        let may_be_version = |status| may_be_version_fault(status, former.map(|spec| &spec.place));
+        if statuses.get(&fence).is_some_and(may_be_version) && has_failed_everywhere() {
             view.causes.remove(&fence);
         }
         if service.job.is_some() && !view.causes.contains_key(&fence) {
@@ -298,7 +301,7 @@ impl Planner {
     pub fn committed(&mut self, decision: &Decision, state: &State, now: MonoMs) {
         let Decision { change, service, is_new, .. } = decision;
         self.fleet.forget(service, &change.give_up);
-        self.fleet.note_stops(state, service, &change.stop, now);
+        self.fleet.record_stop_requests(state, service, &change.stop, now);
         let memory = self.services.entry(service.name.clone()).or_default();
         memory.in_flight = false;
         memory.rollout = Some(change.rollout.clone());
@@ -345,7 +348,7 @@ impl Planner {
         decision.change.undo(&decision.service, &mut self.fleet.fleet);
         self.fleet.view.quotas.set(&decision.service, [], &[]);
         self.reserve_for_update(decision.service.id);
-        self.end_flight(&decision.service.name);
+        self.clear_in_flight(&decision.service.name);
     }
 
     /// Reserve the capacity that a service needs for its update, as it was last committed.
@@ -363,7 +366,7 @@ impl Planner {
     /// Record that a decision's outcome is unknown but final: it is either in the control state or
     /// never will be. This forces a reload.
     pub fn lost(&mut self, decision: &Decision) {
-        self.end_flight(&decision.service.name);
+        self.clear_in_flight(&decision.service.name);
         self.must_load = true;
     }
 
@@ -373,7 +376,7 @@ impl Planner {
         self.must_load = true;
     }
 
-    fn end_flight(&mut self, name: &str) {
+    fn clear_in_flight(&mut self, name: &str) {
         if let Some(memory) = self.services.get_mut(name) {
             (memory.in_flight, memory.unsettled) = (false, None);
         }
@@ -396,10 +399,10 @@ impl Planner {
     pub fn announce(
         &mut self,
         state: &State,
-        all: Vec<Announced>,
+        declarations: Vec<Announced>,
         now: MonoMs,
     ) -> Result<(), String> {
-        self.fleet.announce(state, all, now)
+        self.fleet.announce(state, declarations, now)
     }
 
     /// Return the fleet as the leader sees it.

@@ -39,14 +39,15 @@ pub(super) fn check(
     if matches!(request.verb, ServiceVerb::Apply { .. }) && !request.dry_run {
         check_artifacts(state, &project.name, before, after)?;
     }
-    let check_recorded = || check_recorded_volumes(state, request, before, after).map_err(not_own);
+    let check_recorded =
+        || check_recorded_volumes(state, request, before, after).map_err(owner_refusal);
     let Some(before) = before else { return check_recorded() };
     check_version(state, request, before, after)?;
     // The next version's account would become the owner of all data in the volumes.
     if matches!(request.verb, ServiceVerb::Apply { .. } | ServiceVerb::Remove) && !request.is_admin
     {
-        let deed = "replace or remove it, because it has volumes";
-        request.member().check_volumes(before, deed).map_err(not_own)?;
+        let action = "replace or remove it, because it has volumes";
+        request.member().check_volumes(before, action).map_err(owner_refusal)?;
     }
     check_recorded()?;
     if request.force { Ok(()) } else { owners::check(state, &request.actor, before, after) }
@@ -65,7 +66,7 @@ fn check_recorded_volumes(
     let spec = version.and_then(|version| after.spec(version).ok());
     let Some(spec) = spec.filter(|_| !request.is_admin) else { return Ok(()) };
     let (member, volumes) = (request.member(), state.volumes());
-    let is_named = |name: &str| spec.named_volumes().any(|one| one == name);
+    let is_named = |name: &str| spec.named_volumes().any(|volume| volume == name);
     member.check_recorded(&after.name, volumes.slots_of(&after.name), is_named)?;
     let mut keys = spec.shared_volumes().map(|name| shared_key(&after.name, name));
     keys.try_for_each(|key| member.check_recorded(&key, volumes.slots_of(&key), |_| true))
@@ -79,10 +80,10 @@ fn check_artifacts(
     after: &ServiceRecord,
 ) -> Result<(), Refusal> {
     let known: BTreeSet<_> = before.into_iter().flat_map(ServiceRecord::stored).collect();
-    let mut new = after.stored().filter(|one| !known.contains(one));
+    let mut new = after.stored().filter(|artifact| !known.contains(artifact));
     new.find(|(sha256, _)| !state.has_artifact(project, sha256)).map_or(Ok(()), |(sha256, _)| {
-        let why = format!("project {project} has not uploaded {sha256}: name a local path");
-        Err(Refusal::Invalid { field: "artifact".into(), why })
+        let reason = format!("project {project} has not uploaded {sha256}: name a local path");
+        Err(Refusal::Invalid { field: "artifact".into(), why: reason })
     })
 }
 
@@ -96,15 +97,15 @@ fn check_version(
     let Some(version) = started_version(&request.verb, before, after) else { return Ok(()) };
     let spec = after.spec(version).map_err(|error| service_refusal(&after.name, error))?;
     if !request.is_admin {
-        let deed = "start it; apply its file to run it as yourself";
-        request.member().check_use(&after.name, spec, deed).map_err(not_own)?;
+        let action = "start it; apply its file to run it as yourself";
+        request.member().check_use(&after.name, spec, action).map_err(owner_refusal)?;
     }
     // Resuming only continues a rollout that was admitted when it started.
     let outdated = state.outdated(after, version).filter(|_| request.verb != ServiceVerb::Resume);
-    outdated.map_or(Ok(()), |why| {
+    outdated.map_or(Ok(()), |reason| {
         Err(Refusal::Invalid {
             field: "project".into(),
-            why: format!("{why}: apply its file again"),
+            why: format!("{reason}: apply its file again"),
         })
     })
 }
@@ -133,6 +134,6 @@ fn started_version(
     }
 }
 
-fn not_own(why: String) -> Refusal {
-    Refusal::Invalid { field: "owner".into(), why }
+fn owner_refusal(reason: String) -> Refusal {
+    Refusal::Invalid { field: "owner".into(), why: reason }
 }

@@ -76,8 +76,12 @@ impl NodeReport {
     pub(super) fn all_healthy(&self) -> Vec<u64> {
         let mut fences = Vec::with_capacity(self.healthy.len() + self.replicas.len());
         fences.extend_from_slice(&self.healthy);
-        fences
-            .extend(self.replicas.iter().filter(|one| one.is_just_healthy()).map(|one| one.fence));
+        fences.extend(
+            self.replicas
+                .iter()
+                .filter(|status| status.is_just_healthy())
+                .map(|status| status.fence),
+        );
         fences.sort_unstable();
         fences
     }

@@ -58,16 +58,17 @@ fn may_start(state: &State, service: &ServiceRecord, run: &RunRecord) -> bool {
 
 /// Whether its owner has made a later run that needs the same run. Only that one comes back.
 fn is_superseded(state: &State, service: &ServiceRecord, number: u64, run: &RunRecord) -> bool {
-    let own: BTreeSet<RunId> =
-        awaited(state, run).map(|(_, one, _)| (one.id, one.number)).collect();
+    let awaited_ids: BTreeSet<RunId> =
+        awaited(state, run).map(|(_, need, _)| (need.id, need.number)).collect();
     let later = service.job.iter().flat_map(|job| job.runs.range(number + 1..));
     let later = later.filter(|(_, other)| service.owner_of(other) == service.owner_of(run));
-    let mut bound = later.flat_map(|(_, other)| &other.needs).flat_map(|one| one.bound.values());
-    bound.any(|one| own.contains(&(one.id, one.number)))
+    let mut bound =
+        later.flat_map(|(_, other)| &other.needs).flat_map(|needs| needs.bound.values());
+    bound.any(|need| awaited_ids.contains(&(need.id, need.number)))
 }
 
 /// Whether a run that this one was waiting for has been retried since this one was made.
-pub(super) fn is_called_back(state: &State, run: &RunRecord) -> bool {
+pub(super) fn is_need_retried(state: &State, run: &RunRecord) -> bool {
     awaited(state, run).any(|(.., needed)| needed.revives && needed.created_ms > run.created_ms)
 }
 
@@ -81,7 +82,7 @@ pub fn cancelled_for<'a>(
     let others = state.services_in(project_of(&job.name), "").map(AsRef::as_ref);
     let of_job = |other| candidates(state, other).map(move |(number, run)| (other, number, run));
     let mut cancelled: Vec<_> = others.flat_map(of_job).collect();
-    let (mut reopened, mut found) = (BTreeSet::from([(job.id, number)]), Vec::new());
+    let (mut reopened, mut revived) = (BTreeSet::from([(job.id, number)]), Vec::new());
     loop {
         let is_reopened = |bound: Bound| reopened.contains(&(bound.id, bound.number));
         let (next, rest): (Vec<_>, Vec<_>) = cancelled.into_iter().partition(|(_, _, run)| {
@@ -92,10 +93,10 @@ pub fn cancelled_for<'a>(
                 })
         });
         if next.is_empty() {
-            return found;
+            return revived;
         }
         reopened.extend(next.iter().map(|(other, number, _)| (other.id, *number)));
-        found.extend(next.into_iter().map(|(other, number, _)| (other, number)));
+        revived.extend(next.into_iter().map(|(other, number, _)| (other, number)));
         cancelled = rest;
     }
 }

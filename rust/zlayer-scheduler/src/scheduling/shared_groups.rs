@@ -32,7 +32,7 @@ pub(super) struct User<'a> {
 }
 
 impl<'a> User<'a> {
-    pub(super) fn of(service: &'a ServiceRecord, spec: &'a Spec) -> Self {
+    pub(super) fn new(service: &'a ServiceRecord, spec: &'a Spec) -> Self {
         Self { id: service.id, name: &service.name, spec, replicas: service.wanted }
     }
 }
@@ -41,9 +41,9 @@ impl<'a> User<'a> {
 pub(super) fn users<'a>(state: &'a State, key: &str) -> Vec<User<'a>> {
     let name = shared_name(key).unwrap_or_default();
     let mut users = Vec::new();
-    for service in state.users_of(key).filter(|one| one.intent != Intent::Remove) {
+    for service in state.users_of(key).filter(|service| service.intent != Intent::Remove) {
         let specs = service.pending_specs().filter(|spec| spec.shares(name));
-        users.extend(specs.map(|spec| User::of(service, spec)));
+        users.extend(specs.map(|spec| User::new(service, spec)));
     }
     users
 }
@@ -63,31 +63,31 @@ impl<'a> Group<'a> {
     ///
     /// A volume that already has a node constrains each of its users separately, so its other users
     /// do not join the group.
-    pub(super) fn of(state: &'a State, first: User<'a>, given: &[User<'a>]) -> Self {
+    pub(super) fn find(state: &'a State, first: User<'a>, given: &[User<'a>]) -> Self {
         let (mut group, mut open) = (Self::default(), vec![first]);
         let is_given = |user: &User<'_>| {
-            user.name == first.name || given.iter().any(|one| one.name == user.name)
+            user.name == first.name || given.iter().any(|other| other.name == user.name)
         };
         while let Some(user) = open.pop() {
-            let is_same = |one: &User<'_>| one.name == user.name && one.spec == user.spec;
+            let is_same = |other: &User<'_>| other.name == user.name && other.spec == user.spec;
             if group.users.iter().any(is_same) {
                 continue;
             }
             group.users.push(user);
             if let Some(name) = user.spec.named_volumes().next() {
                 let slots = state.volumes().slots_of(user.name);
-                for (slot, own) in slots.filter(|(slot, _)| *slot < user.replicas) {
-                    let name = own.names.keys().next().map_or(name, String::as_str);
-                    group.fixed.entry(own.node).or_insert(volume_name(user.name, slot, name));
+                for (slot, record) in slots.filter(|(slot, _)| *slot < user.replicas) {
+                    let name = record.names.keys().next().map_or(name, String::as_str);
+                    group.fixed.entry(record.node).or_insert(volume_name(user.name, slot, name));
                 }
             }
             for name in user.spec.shared_volumes() {
                 let key = shared_key(user.name, name);
-                if let Some(own) = state.volumes().of_slot(&key, 0) {
-                    group.fixed.entry(own.node).or_insert(volume_name(&key, 0, name));
+                if let Some(record) = state.volumes().of_slot(&key, 0) {
+                    group.fixed.entry(record.node).or_insert(volume_name(&key, 0, name));
                 } else if group.new.insert(key.clone()) {
-                    open.extend(users(state, &key).into_iter().filter(|one| !is_given(one)));
-                    open.extend(given.iter().filter(|one| one.spec.shares(name)));
+                    open.extend(users(state, &key).into_iter().filter(|other| !is_given(other)));
+                    open.extend(given.iter().filter(|other| other.spec.shares(name)));
                 }
             }
         }
@@ -113,7 +113,7 @@ impl FleetState {
     pub(super) fn check_group(&self, state: &State, group: &Group<'_>) -> Result<(), String> {
         let mut fixed = group.fixed.iter();
         match (fixed.next(), fixed.next()) {
-            (Some(one), Some(other)) => return Err(self.apart(one, other).0),
+            (Some(first), Some(second)) => return Err(self.explain_split(first, second).0),
             (Some((node, volume)), None) => {
                 let is_unsuited = |user: &&User<'_>| !self.fleet.suits(*node, &user.spec.place);
                 let user = group.users.iter().find(is_unsuited).filter(|_| self.is_member(*node));
@@ -135,9 +135,9 @@ impl FleetState {
         if nodes().any(|node| group.users.iter().all(|user| suits(user, node))) {
             return Ok(());
         }
-        let excludes = |(at, one): (usize, &User<'_>)| {
-            let mut others = group.users[..at].iter();
-            others.any(|other| one.spec.place.selector.excludes(&other.spec.place.selector))
+        let excludes = |(index, candidate): (usize, &User<'_>)| {
+            let mut others = group.users[..index].iter();
+            others.any(|other| candidate.spec.place.selector.excludes(&other.spec.place.selector))
         };
         if group.users.iter().enumerate().any(excludes)
             || group.users.iter().all(|user| nodes().any(|node| suits(user, node)))
@@ -152,7 +152,7 @@ impl FleetState {
     }
 
     /// Say that two volumes are on different nodes, and how to bring them together.
-    pub(super) fn apart(
+    pub(super) fn explain_split(
         &self,
         (node, volume): (&NodeId, &String),
         (other_node, other): (&NodeId, &String),
@@ -181,29 +181,30 @@ impl FleetState {
         for user in users {
             let demand = user.spec.demand();
             let misses = self.fleet.misses(user.id, &demand, None, &BTreeMap::new());
-            let is_able = |miss: &Miss| {
+            let is_candidate = |miss: &Miss| {
                 is_open(miss.node)
                     && self.fleet.is_available(miss.node)
                     && self.fleet.suits(miss.node, &demand)
             };
-            for miss in misses.into_iter().filter(is_able) {
+            for miss in misses.into_iter().filter(is_candidate) {
                 let (suited, small, full) = nodes.entry(miss.node).or_default();
                 *suited += 1;
                 *small += usize::from(miss.is_too_small);
                 *full += usize::from(miss.reason != PlacementReason::NotChosen);
             }
         }
-        let mut able: Vec<_> = (nodes.into_iter())
+        let mut candidates: Vec<_> = (nodes.into_iter())
             .filter(|(_, (suited, ..))| *suited == users.len())
             .map(|(node, (_, small, full))| (small, full, self.disks.count_on(node), node))
             .collect();
-        able.sort_unstable();
-        let mut able: Vec<NodeId> = able.into_iter().map(|(.., node)| node).collect();
-        if able.len() > 1 && users.iter().any(|user| user.spec.place.has_resources()) {
-            let best = able.iter().take(TRIED_MAX).position(|node| self.has_room(users, *node));
-            able[..=best.unwrap_or(0)].rotate_right(1);
+        candidates.sort_unstable();
+        let mut candidates: Vec<NodeId> = candidates.into_iter().map(|(.., node)| node).collect();
+        if candidates.len() > 1 && users.iter().any(|user| user.spec.place.has_resources()) {
+            let best =
+                candidates.iter().take(TRIED_MAX).position(|node| self.has_room(users, *node));
+            candidates[..=best.unwrap_or(0)].rotate_right(1);
         }
-        able
+        candidates
     }
 
     /// Whether a node has room for all replicas of these services, and for one task of each job.
@@ -212,19 +213,19 @@ impl FleetState {
         users.iter().filter(|user| seen.insert(user.name)).all(|user| {
             let demand = user.spec.demand();
             // Users that are not stored yet all have the id 0.
-            let there = if user.id == 0 { 0 } else { fleet.replicas_on(user.id, node) };
+            let placed = if user.id == 0 { 0 } else { fleet.replicas_on(user.id, node) };
             let wanted = user.replicas.max(user.spec.is_job().into());
-            (there..wanted).all(|_| fleet.place_on(user.id, &demand, node, &avoid).is_ok())
+            (placed..wanted).all(|_| fleet.place_on(user.id, &demand, node, &avoid).is_ok())
         })
     }
 }
 
 /// Say why the replicas of one declaration can't all be on one node.
-pub(super) fn crowding(User { name, spec, replicas, .. }: User<'_>) -> Option<String> {
+pub(super) fn crowding_error(User { name, spec, replicas, .. }: User<'_>) -> Option<String> {
     let place = &spec.place;
     let gang = spec.job.as_ref().filter(|job| job.gang).map(|job| job.count);
     let count = gang.unwrap_or(replicas);
-    let why = if count > 1 && place.ports.iter().any(|port| port.port != 0) {
+    let reason = if count > 1 && place.ports.iter().any(|port| port.port != 0) {
         "a fixed port can't be used twice: make it `auto`"
     } else if (1..count).contains(&place.max_per_node) || (1..count).contains(&place.max_per_zone) {
         "`place` allows fewer there: raise its limit"
@@ -232,23 +233,24 @@ pub(super) fn crowding(User { name, spec, replicas, .. }: User<'_>) -> Option<St
         return None;
     };
     Some(format!(
-        "all {count} replicas of {} run on this volume's node, and {why}",
+        "all {count} replicas of {} run on this volume's node, and {reason}",
         local_name(name)
     ))
 }
 
 /// Say why two declarations can't use one folder on one node.
-pub(super) fn clash(one: User<'_>, other: User<'_>) -> Option<String> {
+pub(super) fn conflict(user: User<'_>, other: User<'_>) -> Option<String> {
     let name = local_name(other.name);
-    let is_service = !one.spec.is_job() && !other.spec.is_job();
-    let mut ports = one.spec.place.ports.iter().map(|port| port.port).filter(|port| *port != 0);
-    let is_taken = |port: &u16| other.spec.place.ports.iter().any(|own| own.port == *port);
+    let is_service = !user.spec.is_job() && !other.spec.is_job();
+    let mut ports = user.spec.place.ports.iter().map(|port| port.port).filter(|port| *port != 0);
+    let is_taken =
+        |port: &u16| other.spec.place.ports.iter().any(|declared| declared.port == *port);
     if let Some(port) = ports.find(is_taken).filter(|_| is_service) {
         return Some(format!("{name} runs on the same node, and has port {port}: choose another"));
     }
-    let is_apart =
-        one.spec.owner != other.spec.owner || locks_out(one, other) || locks_out(other, one);
-    is_apart.then(|| {
+    let accounts_conflict =
+        user.spec.owner != other.spec.owner || locks_out(user, other) || locks_out(other, user);
+    accounts_conflict.then(|| {
         format!(
             "{name} has it as the account {}, and a folder has one owner: give both the same \
              `user`, or stop {name} first",
@@ -259,9 +261,9 @@ pub(super) fn clash(one: User<'_>, other: User<'_>) -> Option<String> {
 
 /// Whether a worker changes the volume's owner to `one`'s account at each start, so that `other`
 /// could not use it.
-fn locks_out(one: User<'_>, other: User<'_>) -> bool {
-    account(one).is_some()
-        && one.spec.user != other.spec.user
+fn locks_out(user: User<'_>, other: User<'_>) -> bool {
+    account(user).is_some()
+        && user.spec.user != other.spec.user
         && (account(other).is_some() || other.spec.image.is_some())
 }
 

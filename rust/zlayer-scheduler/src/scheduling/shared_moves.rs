@@ -35,11 +35,12 @@ impl FleetState {
         let (mut users, mut seen) = (Vec::new(), BTreeSet::new());
         while let Some((key, slot)) = open.pop() {
             // What is on another node already stays there.
-            let is_here = state.volumes().of_slot(&key, slot).is_some_and(|own| own.node == source);
+            let is_here =
+                state.volumes().of_slot(&key, slot).is_some_and(|record| record.node == source);
             if !is_here || !slots.insert((key.clone(), slot)) {
                 continue;
             }
-            for service in state.users_of(&key).filter(|one| one.intent != Intent::Remove) {
+            for service in state.users_of(&key).filter(|service| service.intent != Intent::Remove) {
                 let is_tied = service.current_specs().chain(service.pending_specs()).any(|spec| {
                     shared_name(&key)
                         .map_or(spec.has_shared_volumes() && spec.has_named_volumes(), |name| {
@@ -51,14 +52,14 @@ impl FleetState {
                 }
                 for spec in service.current_specs().chain(service.pending_specs()) {
                     open.extend(
-                        spec.shared_volumes().map(|one| (shared_key(&service.name, one), 0)),
+                        spec.shared_volumes().map(|name| (shared_key(&service.name, name), 0)),
                     );
-                    let own = state.volumes().slots_of(&service.name);
-                    let own = own.filter(|_| spec.has_named_volumes());
-                    open.extend(own.map(|(slot, _)| (service.name.clone(), slot)));
+                    let named = state.volumes().slots_of(&service.name);
+                    let named = named.filter(|_| spec.has_named_volumes());
+                    open.extend(named.map(|(slot, _)| (service.name.clone(), slot)));
                 }
                 let specs = service.pending_specs().filter(|spec| spec.has_shared_volumes());
-                users.extend(specs.map(|spec| User::of(service, spec)));
+                users.extend(specs.map(|spec| User::new(service, spec)));
             }
         }
         let select = state.project(project_of(key)).map(|project| &project.select);
@@ -77,12 +78,15 @@ impl FleetState {
             |node| to.map_or(node != source && !self.disks.is_older(node), |to| node == to);
         let nowhere = || "there is no other node that can take a volume".to_owned();
         if users.is_empty() {
-            let any = state
+            let candidates = state
                 .nodes()
-                .filter(|node| select.is_none_or(|one| one.matches(&node.all_labels())));
-            let any =
-                any.map(|node| node.id).filter(|id| is_open(*id) && self.fleet.is_available(*id));
-            return to.or(any.min_by_key(|node| self.disks.count_on(*node))).ok_or_else(nowhere);
+                .filter(|node| select.is_none_or(|selector| selector.matches(&node.all_labels())));
+            let candidates = candidates
+                .map(|node| node.id)
+                .filter(|id| is_open(*id) && self.fleet.is_available(*id));
+            return to
+                .or(candidates.min_by_key(|node| self.disks.count_on(*node)))
+                .ok_or_else(nowhere);
         }
         let nodes = self.nodes_for(users, is_open);
         if let Some(best) = nodes.first().filter(|best| self.has_room(users, **best)) {
@@ -92,8 +96,8 @@ impl FleetState {
             return Err("there is no other node that suits all of its users".to_owned());
         };
         let obstacle = users.iter().find_map(|user| {
-            let all = self.fleet.explain(user.id, &user.spec.demand(), None, &BTreeMap::new());
-            let (_, reason) = all.into_iter().find(|(id, _)| *id == node)?;
+            let reasons = self.fleet.explain(user.id, &user.spec.demand(), None, &BTreeMap::new());
+            let (_, reason) = reasons.into_iter().find(|(id, _)| *id == node)?;
             (reason != PlacementReason::NotChosen)
                 .then(|| format!("for {}, {reason}", local_name(user.name)))
         });

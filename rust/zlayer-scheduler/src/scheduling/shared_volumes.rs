@@ -18,7 +18,7 @@ use zlayer_core::time::MonoMs;
 use crate::reconcile::SharedView;
 
 use super::fleet_state::FleetState;
-use super::shared_groups::{Group, User, clash, crowding, users};
+use super::shared_groups::{Group, User, conflict, crowding_error, users};
 
 /// Time for which the nodes that suit the announced users of a new volume are preferred,
 /// milliseconds. Their artifacts are uploaded meanwhile.
@@ -71,32 +71,32 @@ impl FleetState {
         {
             return Ok(());
         }
-        let user = User::of(service, spec);
-        crowding(user).map_or(Ok(()), |why| Err(refusal(first, why)))?;
+        let user = User::new(service, spec);
+        crowding_error(user).map_or(Ok(()), |reason| Err(refusal(first, reason)))?;
         for name in spec.shared_volumes() {
             let mut others = users(state, &shared_key(&service.name, name));
             // Skip outdated users: such a user has to be applied again too, and then gets its
             // project's new account.
             others.retain(|other| {
-                state.service(other.name).is_some_and(|one| {
-                    one.name != service.name
-                        && one.intent == Intent::Run
-                        && state.outdated(one, one.rollout.target()).is_none()
+                state.service(other.name).is_some_and(|record| {
+                    record.name != service.name
+                        && record.intent == Intent::Run
+                        && state.outdated(record, record.rollout.target()).is_none()
                 })
             });
-            let why = others.into_iter().find_map(|other| clash(user, other));
-            why.map_or(Ok(()), |why| Err(refusal(name, why)))?;
+            let reason = others.into_iter().find_map(|other| conflict(user, other));
+            reason.map_or(Ok(()), |reason| Err(refusal(name, reason)))?;
         }
-        let group = Group::of(state, user, &[]);
+        let group = Group::find(state, user, &[]);
         state.check_volume_count(&service.name, group.new.len())?;
         // Labels may have changed since. That must not keep anybody from applying the same files.
         let before = state.service(&service.name);
-        if before
-            .is_some_and(|one| one.spec(one.declared()) == Ok(spec) && one.wanted >= service.wanted)
-        {
+        if before.is_some_and(|record| {
+            record.spec(record.declared()) == Ok(spec) && record.wanted >= service.wanted
+        }) {
             return Ok(());
         }
-        self.check_group(state, &group).map_err(|why| refusal(first, why))
+        self.check_group(state, &group).map_err(|reason| refusal(first, reason))
     }
 
     /// Check that declarations of one project can be applied together, and prefer nodes that suit them all for their new volumes.
@@ -107,34 +107,34 @@ impl FleetState {
     pub(super) fn announce(
         &mut self,
         state: &State,
-        mut all: Vec<Announced>,
+        mut declarations: Vec<Announced>,
         now: MonoMs,
     ) -> Result<(), String> {
-        for one in &mut all {
-            if let Some(project) = state.project(project_of(&one.name))
+        for declaration in &mut declarations {
+            if let Some(project) = state.project(project_of(&declaration.name))
                 && project.name != DEFAULT
             {
                 // What the project refuses is reported when the declaration is applied.
-                let _ = project.admit(&mut one.spec, Member { name: "", user: None });
+                let _ = project.admit(&mut declaration.spec, Member { name: "", user: None });
             }
         }
         let mut given = Vec::new();
-        for Announced { name, replicas, spec } in &all {
+        for Announced { name, replicas, spec } in &declarations {
             let id = state.service(name).map_or(0, |known| known.id);
             given.push(User { id, name, spec, replicas: *replicas });
         }
-        for (at, user) in given.iter().enumerate() {
-            let named = |volume: &str, why: String| {
-                format!("{}: volumes.{volume}: {why}", local_name(user.name))
+        for (index, user) in given.iter().enumerate() {
+            let named = |volume: &str, reason: String| {
+                format!("{}: volumes.{volume}: {reason}", local_name(user.name))
             };
             for volume in user.spec.shared_volumes() {
-                let mut others = given[..at].iter().filter(|one| one.spec.shares(volume));
-                let why = others.find_map(|other| clash(*user, *other));
-                why.map_or(Ok(()), |why| Err(named(volume, why)))?;
+                let mut others = given[..index].iter().filter(|other| other.spec.shares(volume));
+                let reason = others.find_map(|other| conflict(*user, *other));
+                reason.map_or(Ok(()), |reason| Err(named(volume, reason)))?;
             }
-            let group = Group::of(state, *user, &given);
+            let group = Group::find(state, *user, &given);
             let Some(volume) = group.new.first().and_then(|key| shared_name(key)) else { continue };
-            self.check_group(state, &group).map_err(|why| named(volume, why))?;
+            self.check_group(state, &group).map_err(|reason| named(volume, reason))?;
             let mut nodes = self.nodes_for(&group.users, |node| is_open(&group, node));
             if nodes.first().is_some_and(|best| self.has_room(&group.users, *best)) {
                 nodes.truncate(1);
@@ -164,8 +164,8 @@ impl FleetState {
             if names.is_empty() {
                 continue;
             }
-            let user = User::of(service, spec);
-            let group = Group::of(state, user, &[]);
+            let user = User::new(service, spec);
+            let group = Group::find(state, user, &[]);
             let nodes = self.nodes_for(&group.users, |node| is_open(&group, node));
             let is_for_others = nodes.is_empty() && !self.nodes_for(&[user], |_| true).is_empty();
             let users = is_for_others.then(|| group.names());
@@ -175,7 +175,7 @@ impl FleetState {
     }
 
     /// Set [`crate::reconcile::View::shared`] for a decision about this service.
-    pub(super) fn look_at_shared(
+    pub(super) fn prepare_shared_view(
         &mut self,
         service: &ServiceRecord,
         choices: Vec<Choice>,
@@ -203,7 +203,9 @@ impl FleetState {
             }
             let preferred = keys.iter().filter_map(|key| self.preferred.get(key));
             let preferred: Vec<_> = preferred.filter(|(_, until)| now < *until).collect();
-            let is_preferred = |node: &&NodeId| preferred.iter().all(|(all, _)| all.contains(node));
+            let is_preferred = |node: &&NodeId| {
+                preferred.iter().all(|(preferred_nodes, _)| preferred_nodes.contains(node))
+            };
             let node = nodes.iter().find(is_preferred).or(nodes.first()).copied();
             for name in &names {
                 shared.new.entry(name.clone()).and_modify(|chosen| *chosen = chosen.or(node));
@@ -226,17 +228,19 @@ impl FleetState {
         let mut notes = Vec::new();
         for key in service.shared_keys() {
             let name = shared_name(&key).unwrap_or_default();
-            let has_it =
-                |new: &&NewReplica| service.spec(new.version).is_ok_and(|s| s.shares(name));
-            let start = starts.iter().find(has_it);
-            let (node, identity) = if let Some(own) = self.view.volumes.of_slot(&key, 0) {
-                let Some(&VolumeIdentity { id, made }) = own.identities.get(name) else { continue };
-                let is_it = |copy: &DiskVolume| copy.service == key && copy.id == id;
-                let is_reported = !made && self.disks.on(own.node).iter().any(is_it);
+            let uses_volume =
+                |new: &&NewReplica| service.spec(new.version).is_ok_and(|spec| spec.shares(name));
+            let start = starts.iter().find(uses_volume);
+            let (node, identity) = if let Some(record) = self.view.volumes.of_slot(&key, 0) {
+                let Some(&VolumeIdentity { id, made }) = record.identities.get(name) else {
+                    continue;
+                };
+                let is_volume = |copy: &DiskVolume| copy.service == key && copy.id == id;
+                let is_reported = !made && self.disks.on(record.node).iter().any(is_volume);
                 if start.is_none() && !is_reported {
                     continue;
                 }
-                (own.node, VolumeIdentity { id, made: made || is_reported })
+                (record.node, VolumeIdentity { id, made: made || is_reported })
             } else {
                 let Some(node) = start.map(|new| new.grant.node) else { continue };
                 // Another user may be decided on before this entry is committed.
@@ -251,7 +255,7 @@ impl FleetState {
     }
 
     /// Say that a version waits because its volumes are on different nodes, or because no node suits all users of one.
-    pub(super) fn lack_of_one_node(
+    pub(super) fn explain_no_common_node(
         &self,
         service: &ServiceRecord,
         spec: &Spec,
@@ -259,8 +263,8 @@ impl FleetState {
         let mut nodes = BTreeMap::new();
         for name in spec.shared_volumes() {
             let key = shared_key(&service.name, name);
-            if let Some(own) = self.view.volumes.of_slot(&key, 0) {
-                nodes.insert(own.node, volume_name(&key, 0, name));
+            if let Some(record) = self.view.volumes.of_slot(&key, 0) {
+                nodes.insert(record.node, volume_name(&key, 0, name));
             } else if let Some(users) = self.unplaced.get(&key) {
                 return Some(
                     format!("volume {name} needs an available node that suits {users}").into(),
@@ -268,12 +272,12 @@ impl FleetState {
             }
         }
         let slots = self.view.volumes.slots_of(&service.name).filter(|_| spec.has_named_volumes());
-        for (slot, own) in slots.filter(|(slot, _)| *slot < service.wanted) {
-            let name = own.names.keys().next().map_or("", String::as_str);
-            nodes.entry(own.node).or_insert(volume_name(&service.name, slot, name));
+        for (slot, record) in slots.filter(|(slot, _)| *slot < service.wanted) {
+            let name = record.names.keys().next().map_or("", String::as_str);
+            nodes.entry(record.node).or_insert(volume_name(&service.name, slot, name));
         }
         let mut nodes = nodes.iter();
-        let (text, advice) = self.apart(nodes.next()?, nodes.next()?);
+        let (text, advice) = self.explain_split(nodes.next()?, nodes.next()?);
         Some(Explanation::new(text).advising(advice))
     }
 }
@@ -283,6 +287,6 @@ fn is_open(group: &Group<'_>, node: NodeId) -> bool {
     group.fixed.keys().all(|fixed| *fixed == node)
 }
 
-fn refusal(volume: &str, why: String) -> Refusal {
-    Refusal::Invalid { field: format!("volumes.{volume}"), why }
+fn refusal(volume: &str, reason: String) -> Refusal {
+    Refusal::Invalid { field: format!("volumes.{volume}"), why: reason }
 }

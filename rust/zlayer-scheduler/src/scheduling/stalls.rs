@@ -63,18 +63,19 @@ impl Stalls {
         }
     }
 
-    /// Count the time of the workers that are behind. `carried_out` has the revision that each has reported last.
+    /// Count the time of the workers that are behind. `reported_revisions` has the revision that each has reported last.
     pub(super) fn check(
         &mut self,
         state: &State,
-        carried_out: &BTreeMap<NodeId, u64>,
+        reported_revisions: &BTreeMap<NodeId, u64>,
         now: MonoMs,
     ) {
         if self.checked.is_some_and(|(at, _)| now.since(at) < CHECK_MS) {
             return;
         }
         let (at, index) = self.checked.replace((now, state.applied_index())).unwrap_or((now, 0));
-        let lags = |node| is_behind(state, node, carried_out.get(&node).copied().unwrap_or(0));
+        let lags =
+            |node| is_behind(state, node, reported_revisions.get(&node).copied().unwrap_or(0));
         self.behind.retain(|node, _| lags(*node));
         // A worker that has lost its server stays Ready while it waits for its turn to reconnect. Time counts in whole checks.
         let limit_ms = STALL_MS + reconnect_spread_ms(state) / CHECK_MS * CHECK_MS;

@@ -15,15 +15,15 @@ pub(super) struct Steady(BTreeMap<NodeId, Vec<u64>>);
 impl Steady {
     pub(super) fn insert(&mut self, node: NodeId, fence: u64) {
         let fences = self.0.entry(node).or_default();
-        if let Err(at) = fences.binary_search(&fence) {
-            fences.insert(at, fence);
+        if let Err(index) = fences.binary_search(&fence) {
+            fences.insert(index, fence);
         }
     }
 
     /// Remove a replica; return whether it was steady.
     pub(super) fn remove(&mut self, node: NodeId, fence: u64) -> bool {
         let Some(fences) = self.0.get_mut(&node) else { return false };
-        fences.binary_search(&fence).map(|at| fences.remove(at)).is_ok()
+        fences.binary_search(&fence).map(|index| fences.remove(index)).is_ok()
     }
 
     /// Remove the replicas of a node, and return them.
@@ -71,7 +71,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_merge_finds_what_a_search_would(
+        fn merge_matches_a_linear_search(
             assigned in btree_set(0..30_u64, 0..30),
             before in btree_set(0..30_u64, 0..30),
             healthy in btree_set(0..30_u64, 0..30),
@@ -80,8 +80,8 @@ mod tests {
             before.iter().rev().for_each(|fence| steady.insert(7, *fence));
             let is_other = |fence: &u64| !before.contains(fence) || !healthy.contains(fence);
             let expected: Vec<u64> = assigned.iter().copied().filter(is_other).collect();
-            let found = steady.others(7, &Vec::from_iter(assigned), &Vec::from_iter(healthy));
-            prop_assert_eq!(found, expected);
+            let actual = steady.others(7, &Vec::from_iter(assigned), &Vec::from_iter(healthy));
+            prop_assert_eq!(actual, expected);
         }
     }
 }

@@ -13,7 +13,7 @@ use zlayer_core::time::MonoMs;
 use crate::placement::{Miss, PlacementReason, ReasonKind};
 use crate::reconcile::PlanBug;
 
-use super::fleet_state::{FleetState, SeenHold};
+use super::fleet_state::{FleetState, ObservedHold};
 use super::obstacles::Wanted;
 
 /// Time for which a new leader of a restored cluster makes no volume while a node with a lease has
@@ -31,22 +31,22 @@ impl FleetState {
 
     /// Whether a volume's worker has reported its own data. None if that is not known.
     pub fn has_data(&self, service: &str, slot: u32, name: &str) -> Option<bool> {
-        let own = self.view.volumes.of_slot(service, slot)?;
-        let is_known = self.has_reported(own.node)
-            && !self.disks.is_older(own.node)
-            && !self.is_silent(own.node)
-            && !self.view.not_ready.contains(&own.node)
-            && own.identities.get(name).is_some_and(|identity| identity.made);
-        let is_it = |copy: &DiskVolume| {
+        let record = self.view.volumes.of_slot(service, slot)?;
+        let is_known = self.has_reported(record.node)
+            && !self.disks.is_older(record.node)
+            && !self.is_silent(record.node)
+            && !self.view.not_ready.contains(&record.node)
+            && record.identities.get(name).is_some_and(|identity| identity.made);
+        let is_volume = |copy: &DiskVolume| {
             (&*copy.service, copy.slot, &*copy.name) == (service, slot, name)
-                && self.view.volumes.names(own.node, copy)
+                && self.view.volumes.names(record.node, copy)
         };
-        is_known.then(|| self.disks.on(own.node).iter().any(is_it))
+        is_known.then(|| self.disks.on(record.node).iter().any(is_volume))
     }
 
     /// Return the found copies that keep a slot from creating this volume empty.
-    pub(super) fn in_the_way<'a>(
-        found: &[(NodeId, &'a DiskVolume)],
+    pub(super) fn blocking_copies<'a>(
+        copies: &[(NodeId, &'a DiskVolume)],
         spec: &Spec,
         (slot, name): (u32, &str),
     ) -> Vec<(NodeId, &'a DiskVolume)> {
@@ -56,14 +56,17 @@ impl FleetState {
                 copy.slot == slot || spec.kind == Kind::PerNode && *node == NodeId::from(slot);
             is_of_slot && copy.name == name
         };
-        found.iter().copied().filter(concerns).collect()
+        copies.iter().copied().filter(concerns).collect()
     }
 
     /// Return found data of a volume that a healthy replica of the service runs on: the replica may have the wrong copy.
-    pub(crate) fn found_beside(&self, service: &ServiceRecord) -> Option<(NodeId, &DiskVolume)> {
+    pub(crate) fn conflicting_copy(
+        &self,
+        service: &ServiceRecord,
+    ) -> Option<(NodeId, &DiskVolume)> {
         let shared = service.shared_keys();
-        let mut found = shared.iter().chain([&service.name]).flat_map(|key| self.found_of(key));
-        found.find(|(_, copy)| {
+        let mut copies = shared.iter().chain([&service.name]).flat_map(|key| self.found_of(key));
+        copies.find(|(_, copy)| {
             let runs_on_it = |replica: &ReplicaRecord| {
                 self.is_seen_healthy(replica)
                     && service.spec(replica.version).is_ok_and(|spec| spec.shares(&copy.name))
@@ -79,7 +82,7 @@ impl FleetState {
     }
 
     /// Set [`crate::reconcile::View::held`] and `withheld` for a decision about this service.
-    pub(super) fn look_at_volumes(&mut self, service: &ServiceRecord, now: MonoMs) {
+    pub(super) fn prepare_volume_view(&mut self, service: &ServiceRecord, now: MonoMs) {
         self.view.held = self.held_slots(&service.name, now);
         self.view.withheld = self.withheld(service, now);
     }
@@ -87,16 +90,19 @@ impl FleetState {
     /// Return the slots of a service or of a shared volume whose holds have been renewed recently.
     pub(super) fn held_slots(&mut self, key: &str, now: MonoMs) -> BTreeSet<u32> {
         let before = self.holds.remove(key).unwrap_or_default();
-        let holds: BTreeMap<u32, SeenHold> = (self.view.volumes.slots_of(key))
-            .filter_map(|(slot, own)| {
-                let hold = own.hold?;
-                let known = before.get(&slot).filter(|seen| seen.hold == hold);
-                let since = known.map_or(now, |seen| seen.since);
-                Some((slot, SeenHold { hold, since, has_ended: now.since(since) >= HOLD_MS }))
+        let holds: BTreeMap<u32, ObservedHold> = (self.view.volumes.slots_of(key))
+            .filter_map(|(slot, record)| {
+                let hold = record.hold?;
+                let known = before.get(&slot).filter(|observed| observed.hold == hold);
+                let since = known.map_or(now, |observed| observed.since);
+                Some((slot, ObservedHold { hold, since, has_ended: now.since(since) >= HOLD_MS }))
             })
             .collect();
-        let held =
-            holds.iter().filter(|(_, seen)| !seen.has_ended).map(|(slot, _)| *slot).collect();
+        let held = holds
+            .iter()
+            .filter(|(_, observed)| !observed.has_ended)
+            .map(|(slot, _)| *slot)
+            .collect();
         if !holds.is_empty() {
             self.holds.insert(key.to_owned(), holds);
         }
@@ -106,10 +112,10 @@ impl FleetState {
     /// Whether the cluster was restored, and a node has yet to report its disk.
     pub(super) fn is_early(&self, now: MonoMs) -> bool {
         self.unreported().next().is_some()
-            || self.view.unconfirmed.iter().any(|(node, doubt)| {
+            || self.view.unconfirmed.iter().any(|(node, unconfirmed)| {
                 !self.has_reported(*node)
                     && !self.view.not_ready.contains(node)
-                    && now.since(doubt.since) < RESTORED_MS
+                    && now.since(unconfirmed.since) < RESTORED_MS
             })
     }
 
@@ -122,7 +128,7 @@ impl FleetState {
         if self.view.planted.is(PlanBug::FoundVolumeIgnored) {
             return BTreeSet::new();
         }
-        let found = self.found_of(&service.name);
+        let copies = self.found_of(&service.name);
         let is_per_node = spec.kind == Kind::PerNode;
         let unknown: BTreeSet<u32> = if is_per_node {
             // Only its own node can have the data of such a slot.
@@ -130,15 +136,16 @@ impl FleetState {
         } else {
             (0..if self.is_early(now) { service.wanted } else { 0 }).collect()
         };
-        let of_copies = found.iter().flat_map(|(node, copy)| {
+        let copy_slots = copies.iter().flat_map(|(node, copy)| {
             [Some(copy.slot), u32::try_from(*node).ok().filter(|_| is_per_node)]
         });
-        let slots = of_copies.flatten().chain(unknown.iter().copied());
+        let slots = copy_slots.flatten().chain(unknown.iter().copied());
         let waits = |slot: &u32| {
-            let own = self.view.volumes.of_slot(&service.name, *slot);
-            let mut new = spec.named_volumes().filter(|name| !has_record(own, name));
+            let record = self.view.volumes.of_slot(&service.name, *slot);
+            let mut new = spec.named_volumes().filter(|name| !has_record(record, name));
             new.any(|name| {
-                unknown.contains(slot) || !Self::in_the_way(&found, spec, (*slot, name)).is_empty()
+                unknown.contains(slot)
+                    || !Self::blocking_copies(&copies, spec, (*slot, name)).is_empty()
             })
         };
         slots.filter(waits).collect()
@@ -157,34 +164,35 @@ impl FleetState {
         }
         let inherited = VolumeIdentity { id: 0, made: true };
         for new in starts {
-            let (node, own) = (new.grant.node, self.view.volumes.of_slot(&service.name, new.slot));
+            let (node, record) =
+                (new.grant.node, self.view.volumes.of_slot(&service.name, new.slot));
             for name in service.spec(new.version).into_iter().flat_map(Spec::named_volumes) {
-                if !has_record(own, name) && !self.disks.is_older(node) {
+                if !has_record(record, name) && !self.disks.is_older(node) {
                     let identity = VolumeIdentity { id: new_id, made: false };
                     notes.insert((new.slot, name), (node, identity));
-                } else if has_record(own, name)
-                    && own.is_some_and(|own| !own.identities.contains_key(name))
+                } else if has_record(record, name)
+                    && record.is_some_and(|record| !record.identities.contains_key(name))
                 {
                     notes.insert((new.slot, name), (node, inherited));
                 }
             }
         }
         let is_forgetful = self.view.planted.is(PlanBug::MadeVolumeForgotten);
-        for (slot, own) in self.view.volumes.slots_of(&service.name).filter(|_| !is_forgetful) {
-            for name in own.names.keys().map(String::as_str) {
-                let is_made = own.identities.get(name).is_some_and(|identity| identity.made);
-                if is_made && own.id_of(name) != 0 {
+        for (slot, record) in self.view.volumes.slots_of(&service.name).filter(|_| !is_forgetful) {
+            for name in record.names.keys().map(String::as_str) {
+                let is_made = record.identities.get(name).is_some_and(|identity| identity.made);
+                if is_made && record.id_of(name) != 0 {
                     continue;
                 }
-                let is_it = |copy: &&DiskVolume| {
+                let is_volume = |copy: &&DiskVolume| {
                     (&copy.service, copy.slot, &*copy.name) == (&service.name, slot, name)
-                        && self.view.volumes.names(own.node, copy)
+                        && self.view.volumes.names(record.node, copy)
                 };
-                if let Some(copy) = self.disks.on(own.node).iter().find(is_it) {
+                if let Some(copy) = self.disks.on(record.node).iter().find(is_volume) {
                     let identity = VolumeIdentity { id: copy.id, made: true };
-                    notes.insert((slot, name), (own.node, identity));
+                    notes.insert((slot, name), (record.node, identity));
                 } else if !is_made && self.runs_on(service, slot, name) {
-                    notes.insert((slot, name), (own.node, inherited));
+                    notes.insert((slot, name), (record.node, inherited));
                 }
             }
         }
@@ -200,15 +208,15 @@ impl FleetState {
 
     /// Whether a healthy replica has this volume.
     fn runs_on(&self, service: &ServiceRecord, slot: u32, name: &str) -> bool {
-        let has_it = |spec: &Spec| spec.named_volumes().any(|one| one == name);
+        let has_volume = |spec: &Spec| spec.named_volumes().any(|volume| volume == name);
         let mut replicas = service.slots.get(&slot).into_iter().flat_map(|slot| &slot.replicas);
         replicas.any(|replica| {
-            self.is_seen_healthy(replica) && service.spec(replica.version).is_ok_and(has_it)
+            self.is_seen_healthy(replica) && service.spec(replica.version).is_ok_and(has_volume)
         })
     }
 
     fn is_seen_healthy(&self, replica: &ReplicaRecord) -> bool {
-        let stage = self.view.replicas.get(&replica.fence).map(|seen| seen.stage);
+        let stage = self.view.replicas.get(&replica.fence).map(|observed| observed.stage);
         matches!(stage, Some(Stage::Healthy { .. }))
     }
 
@@ -226,7 +234,7 @@ impl FleetState {
         if spec.kind == Kind::PerNode {
             return Err("a slot of a per_node service belongs to its node".to_owned());
         }
-        let source = self.view.volumes.of_slot(&service.name, slot).map(|own| own.node);
+        let source = self.view.volumes.of_slot(&service.name, slot).map(|record| record.node);
         let avoid = BTreeMap::new();
         let mut misses = self.fleet.misses(service.id, &spec.demand(), None, &avoid);
         misses.retain(|miss| {
@@ -239,19 +247,21 @@ impl FleetState {
             *reason == PlacementReason::NotChosen
                 || to.is_some() && reason.kind() == ReasonKind::MaxPerZone
         };
-        let able = misses.iter().filter(|miss| fits(&miss.reason)).map(|miss| miss.node);
-        if let Some(node) = able.min_by_key(|node| self.disks.count_on(*node)) {
+        let candidates = misses.iter().filter(|miss| fits(&miss.reason)).map(|miss| miss.node);
+        if let Some(node) = candidates.min_by_key(|node| self.disks.count_on(*node)) {
             return Ok(node);
         }
         let wanted = Wanted { service, spec, slots: &[], run: None, avoid: &avoid };
         let nearest = misses.into_iter().min_by_key(Miss::distance);
         Err(match self.obstacles(&wanted, nearest.into_iter().collect()).pop() {
-            Some(one) => format!("node {}: {}", self.names.of(one.miss.node), one.text),
+            Some(obstacle) => {
+                format!("node {}: {}", self.names.of(obstacle.miss.node), obstacle.text)
+            }
             None => "there is no other node that can take a volume".to_owned(),
         })
     }
 }
 
-pub(super) fn has_record(own: Option<&SlotVolumes>, name: &str) -> bool {
-    own.is_some_and(|own| own.names.contains_key(name))
+pub(super) fn has_record(record: Option<&SlotVolumes>, name: &str) -> bool {
+    record.is_some_and(|record| record.names.contains_key(name))
 }

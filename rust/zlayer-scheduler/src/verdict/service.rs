@@ -111,7 +111,7 @@ impl ServiceFacts {
             broken: 0,
             pending,
             never_fits: false,
-            other_data_on: fleet.found_beside(service).map(|(node, _)| node),
+            other_data_on: fleet.conflicting_copy(service).map(|(node, _)| node),
             running: service.replicas().filter(|(_, one)| !has_ended(fleet, one)).count(),
             failing: None,
             cut_off: cut_off(fleet, service),
@@ -186,7 +186,7 @@ impl ServiceFacts {
                 }
                 best = best.min(standing);
             }
-            let is_new = |replica| fleet.knows_past_of(replica);
+            let is_new = |replica| fleet.knows_history_of(replica);
             let is_first_start = || !is_used(slot) && record.replicas.iter().all(is_new);
             match best {
                 Standing::Serving => self.serving += 1,

@@ -15,7 +15,7 @@ use super::{Failed, FleetState, is_below_history_level, names_of, services_on};
 use crate::reconcile::{Observed, View};
 use crate::scheduling::cause::{cause_of, exit_count, lacks_program};
 use crate::scheduling::report::{NodeReport, ReplicaState, ReplicaStatus};
-use crate::scheduling::stopped_tasks::doubt_last_success;
+use crate::scheduling::stopped_tasks::distrust_last_success;
 
 impl FleetState {
     /// Note if a report shows that nothing from before a restore is left on a node.
@@ -26,8 +26,9 @@ impl FleetState {
         let assigned = state.assignments(node);
         let items = assigned.iter().flat_map(|assigned| assigned.items());
         let fences: BTreeSet<u64> = items.map(|item| item.fence).collect();
-        let is_stray =
-            |one: &ReplicaStatus| one.state != ReplicaState::Ended && !fences.contains(&one.fence);
+        let is_stray = |status: &ReplicaStatus| {
+            status.state != ReplicaState::Ended && !fences.contains(&status.fence)
+        };
         // With any other revision the worker may still start what the lost servers assigned.
         let is_current = report.revision == assigned.map_or(0, |assigned| assigned.revision());
         if is_current
@@ -52,12 +53,12 @@ impl FleetState {
         }
         let mut concerns_all = self.awaited.remove(&node).is_some();
         concerns_all |= self.stale.remove(&node).is_some();
-        let carried_out = self.carried_out.insert(node, report.revision);
-        concerns_all |= carried_out.is_none();
-        self.stalls.take_report(state, node, report, carried_out);
+        let previous_revision = self.reported_revisions.insert(node, report.revision);
+        concerns_all |= previous_revision.is_none();
+        self.stalls.take_report(state, node, report, previous_revision);
         let has_guard_died = self.incidents.take_death(node, report.guard_death);
         self.incidents.take_deletions(node, &report.deferred_deletions);
-        concerns_all |= self.reachability.note_report(node, report.restarting, now);
+        concerns_all |= self.reachability.record_report(node, report.restarting, now);
         self.confirm(state, node, report);
         let was_leaving = self.view.shutting_down.contains(&node);
         if report.draining {
@@ -66,7 +67,7 @@ impl FleetState {
             self.view.shutting_down.remove(&node);
         }
         if was_leaving != report.draining {
-            self.is_room_new |= self.refresh(state, node, now);
+            self.has_new_capacity |= self.refresh(state, node, now);
             concerns_all = true;
         }
         let mut failed = Vec::new();
@@ -83,13 +84,13 @@ impl FleetState {
             let packed = healthy.binary_search(&item.fence).ok();
             let packed = packed.map(|_| ReplicaStatus::healthy(item.fence));
             let status = statuses.get(&item.fence).copied().or(packed.as_ref());
-            self.unsteady(node, item.fence);
-            let before = self.known_of(item.fence);
+            self.unmark_steady(node, item.fence);
+            let before = self.replica_snapshot(item.fence);
             let is_repeated = status.is_none_or(|new| self.statuses.get(&item.fence) == Some(new));
             if let (Some(lane), Some(new)) = (&item.lane, outcomes.remove(&item.fence)) {
                 let is_doubtful = status.is_none_or(|status| status.state == ReplicaState::Ended)
                     && state.node(node).is_some_and(is_below_history_level);
-                self.note_outcomes(item.fence, lane, new, is_doubtful);
+                self.record_outcomes(item.fence, lane, new, is_doubtful);
             }
             let is_current = report.revision >= assigned.revision();
             let has_ended = match status.map(|status| status.state) {
@@ -102,7 +103,7 @@ impl FleetState {
                 Some(_) => false,
             };
             if !self.view.ended.contains(&item.fence) {
-                self.note_cause(state, item, status, has_ended);
+                self.record_cause(state, item, status, has_ended);
             }
             if has_ended && self.view.ended.insert(item.fence) && !item.stopping {
                 failed.push(Failed {
@@ -113,10 +114,10 @@ impl FleetState {
                 });
             }
             if let Some(status) = status {
-                self.note_exits(state, item, status, has_guard_died, now);
+                self.record_exits(state, item, status, has_guard_died, now);
                 self.observe(status, item.stopping, now);
             }
-            if item.lane.is_some() || !is_repeated || before != self.known_of(item.fence) {
+            if item.lane.is_some() || !is_repeated || before != self.replica_snapshot(item.fence) {
                 concerned.insert(item.service);
             }
             if item.lane.is_none()
@@ -131,15 +132,15 @@ impl FleetState {
     }
 
     /// Return what a report can change of a replica, even if its status is the same as before or missing.
-    fn known_of(&self, fence: u64) -> (Option<Observed>, bool, Option<Cause>) {
+    fn replica_snapshot(&self, fence: u64) -> (Option<Observed>, bool, Option<Cause>) {
         let View { replicas, ended, causes, .. } = &self.view;
         (replicas.get(&fence).cloned(), ended.contains(&fence), causes.get(&fence).copied())
     }
 
     /// Whether a report that a replica is healthy would change nothing in the view.
     fn may_be_steady(&self, fence: u64) -> bool {
-        let (seen, has_ended, cause) = self.known_of(fence);
-        seen.is_some_and(|seen| matches!(seen.stage, Stage::Healthy { .. }))
+        let (observed, has_ended, cause) = self.replica_snapshot(fence);
+        observed.is_some_and(|observed| matches!(observed.stage, Stage::Healthy { .. }))
             && !has_ended
             && cause.is_none()
             && !self.view.preparing.contains(&fence)
@@ -148,7 +149,7 @@ impl FleetState {
 
     /// Make the next report on a replica be processed in full. Call this before changing anything
     /// that is known of the replica.
-    pub(super) fn unsteady(&mut self, node: NodeId, fence: u64) {
+    pub(super) fn unmark_steady(&mut self, node: NodeId, fence: u64) {
         if self.steady.remove(node, fence) {
             self.statuses.insert(fence, ReplicaStatus::healthy(fence));
         }
@@ -158,13 +159,16 @@ impl FleetState {
     pub(in crate::scheduling) fn check_steady(&self) -> Result<(), String> {
         let is_wrong = |fence| !self.may_be_steady(fence) || self.statuses.contains_key(&fence);
         self.steady.all().find(|(_, fence)| is_wrong(*fence)).map_or(Ok(()), |(node, fence)| {
-            Err(format!("replica {fence} on {node} counts as steady: {:?}", self.known_of(fence)))
+            Err(format!(
+                "replica {fence} on {node} counts as steady: {:?}",
+                self.replica_snapshot(fence)
+            ))
         })
     }
 
     /// Add reported outcomes to those that are known. A report that comes late must not remove any:
     /// the task would run again.
-    fn note_outcomes(
+    fn record_outcomes(
         &mut self,
         fence: u64,
         lane: &Lane,
@@ -173,7 +177,7 @@ impl FleetState {
     ) {
         let known = self.view.outcomes.entry(fence).or_default();
         if is_doubtful {
-            doubt_last_success(known, &mut new);
+            distrust_last_success(known, &mut new);
         }
         known.extend(new);
         known.retain(|outcome| lane.awaits(outcome));
@@ -182,7 +186,7 @@ impl FleetState {
     }
 
     /// Note what is to blame if a replica does not run.
-    fn note_cause(
+    fn record_cause(
         &mut self,
         state: &State,
         item: &Assignment,
@@ -205,7 +209,7 @@ impl FleetState {
     }
 
     /// Note the exits that a report shows beyond the one before it. The death of the guard is no fault of the program.
-    fn note_exits(
+    fn record_exits(
         &mut self,
         state: &State,
         item: &Assignment,
@@ -238,12 +242,12 @@ impl FleetState {
     }
 
     /// Apply a replica's reported status. `is_told` says whether the replica was told to stop.
-    fn observe(&mut self, status: &ReplicaStatus, is_told: bool, now: MonoMs) {
-        let seen = self.view.replicas.entry(status.fence);
-        let seen = seen.or_insert(Observed { placed: now, stage: Stage::Starting });
-        seen.stage = match (status.state, seen.stage) {
+    fn observe(&mut self, status: &ReplicaStatus, was_told_to_stop: bool, now: MonoMs) {
+        let observed = self.view.replicas.entry(status.fence);
+        let observed = observed.or_insert(Observed { placed: now, stage: Stage::Starting });
+        observed.stage = match (status.state, observed.stage) {
             // A replica that was told to stop stays in the stopping stage.
-            (_, stage @ Stage::Stopping { .. }) if is_told => stage,
+            (_, stage @ Stage::Stopping { .. }) if was_told_to_stop => stage,
             (ReplicaState::Stopping, stage @ Stage::Stopping { .. })
             | (ReplicaState::Healthy, stage @ Stage::Healthy { .. })
             | (ReplicaState::Unhealthy, stage @ Stage::Unhealthy { .. }) => stage,
@@ -256,7 +260,7 @@ impl FleetState {
             (ReplicaState::Ended, _) => Stage::Failed,
         };
         if self.view.preparing.remove(&status.fence) {
-            seen.placed = now;
+            observed.placed = now;
         }
         let is_preparing =
             matches!(status.state, ReplicaState::Fetching | ReplicaState::Installing);
@@ -269,17 +273,18 @@ impl FleetState {
         };
         if let Some(before) = self.statuses.insert(status.fence, status.clone()) {
             // A machine that was restarted counts from 0 again.
-            let is_anew = before.state == ReplicaState::Healthy && seen.stage == Stage::Starting;
+            let has_rebooted =
+                before.state == ReplicaState::Healthy && observed.stage == Stage::Starting;
             let restarts = status.restarts.saturating_sub(before.restarts);
-            self.view.crashes.record_restarts(status.fence, restarts.max(is_anew.into()), now);
+            self.view.crashes.record_restarts(status.fence, restarts.max(has_rebooted.into()), now);
         }
     }
 
     /// Note that a replica is to run. If it was told to stop, another leader has decided otherwise.
-    pub(super) fn keep(&mut self, fence: u64, now: MonoMs) {
-        let Some(seen) = self.view.replicas.get_mut(&fence) else { return };
-        if matches!(seen.stage, Stage::Stopping { .. }) {
-            seen.stage = Stage::Starting;
+    pub(super) fn cancel_stop(&mut self, fence: u64, now: MonoMs) {
+        let Some(observed) = self.view.replicas.get_mut(&fence) else { return };
+        if matches!(observed.stage, Stage::Stopping { .. }) {
+            observed.stage = Stage::Starting;
             if let Some(status) = self.statuses.get(&fence).cloned() {
                 self.observe(&status, false, now);
             }

@@ -4,7 +4,7 @@ use zlayer_core::rollout::{Serving, Stage};
 use zlayer_core::service::{ReplicaRecord, ServiceRecord};
 use zlayer_core::time::MonoMs;
 
-use super::{FleetState, HEAR_MS};
+use super::{FleetState, REPORT_WAIT_MS};
 
 impl FleetState {
     /// Return whether a replica serves.
@@ -19,7 +19,7 @@ impl FleetState {
 
     /// Whether an earlier start of this replica would be known: either this leader or the worker's process has seen its whole life.
     /// After a reboot, a worker reports an old replica like a new one.
-    pub(crate) fn knows_past_of(&self, replica: &ReplicaRecord) -> bool {
+    pub(crate) fn knows_history_of(&self, replica: &ReplicaRecord) -> bool {
         replica.fence > self.inherited_fence
             || self
                 .fences_at_start
@@ -40,13 +40,17 @@ impl FleetState {
         let fence = &replica.fence;
         self.stalled().contains_key(&replica.grant.node)
             && !replica.stopping
-            && self.view.replicas.get(fence).is_none_or(|seen| seen.stage == Stage::Starting)
+            && self
+                .view
+                .replicas
+                .get(fence)
+                .is_none_or(|observed| observed.stage == Stage::Starting)
             && (!self.statuses.contains_key(fence) || self.view.causes.contains_key(fence))
     }
 
     /// Whether a new version's replica had not been healthy for `update.healthy_for` when its worker went away. Even if the worker has
     /// announced a restart, only its next report shows whether the replica has passed.
-    pub(super) fn is_trial_unwatched(
+    pub(super) fn is_probation_unobserved(
         &self,
         service: &ServiceRecord,
         replica: &ReplicaRecord,
@@ -58,7 +62,7 @@ impl FleetState {
             && rollout.from.is_some()
             && replica.version == rollout.target();
         match (
-            self.view.replicas.get(&replica.fence).map(|seen| seen.stage),
+            self.view.replicas.get(&replica.fence).map(|observed| observed.stage),
             service.spec(replica.version),
         ) {
             (Some(Stage::Healthy { since }), Ok(spec)) => {
@@ -73,6 +77,6 @@ impl FleetState {
     pub(super) fn has_just_returned(&self, replica: &ReplicaRecord, now: MonoMs) -> bool {
         let node = &replica.grant.node;
         !self.suspect.contains(node)
-            && self.stale.get(node).is_some_and(|since| now.since(*since) <= HEAR_MS)
+            && self.stale.get(node).is_some_and(|since| now.since(*since) <= REPORT_WAIT_MS)
     }
 }

@@ -37,11 +37,11 @@ impl FleetState {
 
     /// Find the workers that have stalled or recovered, and the services that this concerns.
     pub(super) fn follow_stalls(&mut self, state: &State, now: MonoMs, touched: &mut Touched) {
-        self.stalls.check(state, &self.carried_out, now);
+        self.stalls.check(state, &self.reported_revisions, now);
         for node in std::mem::take(&mut self.stalls.changed) {
             self.fleet.set_stalled(node, self.stalls.stalled.contains_key(&node));
             touched.names.extend(services_on(state, node));
-            touched.is_room_new = true;
+            touched.has_new_capacity = true;
         }
     }
 

@@ -5,7 +5,7 @@ use zlayer_core::rollout::Order;
 use zlayer_core::service::Spec;
 
 use super::rig::{Rig, array, gang, job, quick_service};
-use crate::scheduling::next_reconcile::ROOM_LOOK_MS;
+use crate::scheduling::next_reconcile::PLACEMENT_RETRY_MS;
 
 #[test]
 fn runs_go_by_priority_and_then_by_age() {
@@ -164,7 +164,7 @@ fn a_replica_that_is_replaced_on_its_own_node_leaves_a_gang_its_reservation() {
     for _ in 0..20 {
         rig.tick();
         // The reservations are decided again before each commit.
-        rig.now += ROOM_LOOK_MS;
+        rig.now += PLACEMENT_RETRY_MS;
         rig.follow();
         let holders = rig.planner.fleet().view.reservations.holders.values();
         assert_eq!(holders.map(|(_, name)| name).collect::<Vec<_>>(), ["train", "train"]);

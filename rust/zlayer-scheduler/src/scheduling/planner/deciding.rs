@@ -18,7 +18,7 @@ use crate::reconcile::{
 };
 use crate::scheduling::decision::{Decision, Draft, ServiceRequest, Undecided};
 use crate::scheduling::fleet_state::FleetState;
-use crate::scheduling::needs::{NeedsLook, mark_retried};
+use crate::scheduling::needs::{NeedsEvaluator, mark_retried};
 use crate::scheduling::next_reconcile::{next_reconcile_at, pause_ms};
 use crate::scheduling::{optional_keys, project_rules};
 
@@ -39,14 +39,14 @@ impl Planner {
     ) -> Result<Draft, Undecided> {
         if let Some(memory) = self.services.get_mut(&request.name).filter(|memory| memory.in_flight)
         {
-            memory.asked_until = now.plus(REQUEST_TURN_MS);
+            memory.request_retry_until = now.plus(REQUEST_TURN_MS);
             return Err(Undecided::Busy);
         }
         if self.must_load {
             return Err(Undecided::Busy);
         }
         let request = project_rules::admitted(state, request).map_err(Undecided::Refused)?;
-        let mut request = optional_keys::decided(state, request);
+        let mut request = optional_keys::resolve(state, request);
         if let (ServiceVerb::RollBack { to: None }, Some(known)) =
             (&request.verb, state.service(&request.name))
         {
@@ -56,9 +56,9 @@ impl Planner {
         let ServiceRequest { name, verb, actor, .. } = &request;
         // In mode `static`, an older node would refuse the job's copy, and so not even stop its tasks.
         if matches!(verb, ServiceVerb::Job(JobVerb::Kill { .. })) && !state.all_hold(KILL_LEVEL) {
-            let why =
+            let reason =
                 "needs version 0.4.0 on all servers: upgrade them, or cancel without it".into();
-            return Err(Undecided::Refused(Refusal::Invalid { field: "now".into(), why }));
+            return Err(Undecided::Refused(Refusal::Invalid { field: "now".into(), why: reason }));
         }
         if verb.needs_tasks_level() && !state.all_hold(TASKS_LEVEL) {
             let (command, needed) = ("change_service".into(), TASKS_LEVEL);
@@ -66,7 +66,7 @@ impl Planner {
             return Err(Undecided::Refused(Refusal::FeatureLevelTooLow { command, needed, level }));
         }
         let known = state.service(name);
-        if known.is_some_and(|known| self.fleet.hears_soon(state, known, now)) {
+        if known.is_some_and(|known| self.fleet.expects_report_soon(state, known, now)) {
             return Err(Undecided::Busy);
         }
         let if_revision = known.map_or(0, |known| known.revision);
@@ -86,8 +86,8 @@ impl Planner {
                     && !matches!(verb, ServiceVerb::Apply { .. } | ServiceVerb::Job(_)) =>
             {
                 let show = Advice::new(AdviceVerb::JobPs, name);
-                let why = format!("{} is a job: see {show}", local_name(name));
-                Err(Refusal::Invalid { field: "name".into(), why })
+                let reason = format!("{} is a job: see {show}", local_name(name));
+                Err(Refusal::Invalid { field: "name".into(), why: reason })
             }
             Some(known) => {
                 let mut service = ServiceRecord::clone(known);
@@ -109,8 +109,11 @@ impl Planner {
         }
         state.check_network_of(&service, verb)?;
         let wanted_before = known.map_or(0, |known| known.wanted);
-        if let Some(why) = self.fleet.view.quotas.refusal(&service, wanted_before, verb) {
-            return Err(Undecided::Refused(Refusal::Invalid { field: "resources".into(), why }));
+        if let Some(reason) = self.fleet.view.quotas.refusal(&service, wanted_before, verb) {
+            return Err(Undecided::Refused(Refusal::Invalid {
+                field: "resources".into(),
+                why: reason,
+            }));
         }
         let retried = match verb {
             ServiceVerb::Job(JobVerb::Retry { run }) => Some(*run),
@@ -131,15 +134,16 @@ impl Planner {
         request: Option<ServiceRequest>,
         now: MonoMs,
     ) -> Result<Draft, Refusal> {
-        let applied = request.as_ref().filter(|one| matches!(one.verb, ServiceVerb::Apply { .. }));
+        let applied =
+            request.as_ref().filter(|request| matches!(request.verb, ServiceVerb::Apply { .. }));
         applied.map_or(Ok(()), |request| state.check_needs(&service, request.dry_run))?;
         let (time, applied_by) =
-            (state.stamp().max(self.time(now)), applied.map(|one| &*one.actor));
-        let look = NeedsLook { state, fleet: &self.fleet, now, time, applied_by };
+            (state.stamp().max(self.time(now)), applied.map(|request| &*request.actor));
+        let evaluator = NeedsEvaluator { state, fleet: &self.fleet, now, time, applied_by };
         let verb = request.as_ref().map(|request| &request.verb);
         let needs = mark_retried(state, &mut service, verb, time)
-            .and_then(|mark| Ok(mark.into_iter().chain(look.decide(&mut service)?).collect()))
-            .map_err(|e| service_refusal(&service.name, e))?;
+            .and_then(|mark| Ok(mark.into_iter().chain(evaluator.decide(&mut service)?).collect()))
+            .map_err(|error| service_refusal(&service.name, error))?;
         let is_suspended = service.job_spec().is_some_and(|job| job.schedule.is_some())
             && self.fleet.view.has_owners_level
             && state.outdated(&service, service.rollout.target()).is_some();
@@ -164,7 +168,7 @@ impl Planner {
         let Draft { service, if_revision, replicas_before, request, needs, is_suspended, choices } =
             draft;
         self.fleet.view.replicas_before = replicas_before;
-        self.fleet.look_at_shared(&service, choices, now);
+        self.fleet.prepare_shared_view(&service, choices, now);
         if !needs.is_empty() {
             self.services.entry(service.name.clone()).or_default().needs = needs;
         }
@@ -198,9 +202,9 @@ impl Planner {
             release(&service, &later, &mut self.fleet.fleet);
         }
         memory.failures.forget(now);
-        self.fleet.expect(&service, now);
+        self.fleet.prepare_view(&service, now);
         self.fleet.view.avoid = memory.failures.avoided(now);
-        self.fleet.look_at_volumes(&service, now);
+        self.fleet.prepare_volume_view(&service, now);
         let leave = match request.as_ref().map(|request| &request.verb) {
             Some(ServiceVerb::Rebalance { max_moves }) => {
                 let FleetState { fleet, view, .. } = &mut self.fleet;
@@ -210,7 +214,7 @@ impl Planner {
         };
         // A dry run shows the whole plan even without reports, because it has no effect.
         let is_unheard = request.as_ref().is_some_and(|request| !request.dry_run)
-            && !self.fleet.knows(&service, now);
+            && !self.fleet.has_all_reports(&service, now);
         let plan = if is_unheard { reconcile_unheard } else { reconcile };
         let mut change = plan(&service, &mut self.fleet.fleet, &self.fleet.view, now);
         // These sets apply only to this service.
@@ -228,16 +232,18 @@ impl Planner {
                 self.fleet.view.successors.get(&replica.fence)
                     == Some(&(target, Preparation::Failed))
             };
-            let what = service.replicas_among(&change.culprit).next();
-            let what = what.or_else(|| service.replicas_among(&change.stop).find(is_failed));
-            let what = what.or_else(|| service.replicas().find(is_unprepared));
-            let what = what
-                .and_then(|(slot, one)| self.describe(&service, slot, one.fence, one.grant.node));
+            let culprit = service.replicas_among(&change.culprit).next();
+            let culprit = culprit.or_else(|| service.replicas_among(&change.stop).find(is_failed));
+            let culprit = culprit.or_else(|| service.replicas().find(is_unprepared));
+            let description = culprit.and_then(|(slot, replica)| {
+                self.describe(&service, slot, replica.fence, replica.grant.node)
+            });
             let memory = self.services.entry(service.name.clone()).or_default();
-            memory.last_failure = what.or(memory.last_failure.take());
+            memory.last_failure = description.or(memory.last_failure.take());
         }
-        let is_applied =
-            request.as_ref().is_some_and(|one| matches!(one.verb, ServiceVerb::Apply { .. }));
+        let is_applied = request
+            .as_ref()
+            .is_some_and(|request| matches!(request.verb, ServiceVerb::Apply { .. }));
         if is_applied && service.withdraws_update() {
             change.rollout.withdraw();
         }
@@ -260,7 +266,7 @@ impl Planner {
                     _ => {}
                 }
             }
-            memory.look_at = next_reconcile_at(&self.fleet, &service, &change, now);
+            memory.reconcile_at = next_reconcile_at(&self.fleet, &service, &change, now);
             self.queue.set(&service, &change, memory, &self.fleet.view);
         }
         self.conclude(service, change, if_revision, request)
@@ -278,12 +284,13 @@ impl Planner {
         // the same millisecond.
         let new_id = self.time.1.0.saturating_mul(1_000).saturating_add(1 + self.time.0.0 % 999);
         let mut volumes = self.fleet.volume_notes(&service, &change.start, new_id);
-        let now = Some(self.time.0).filter(|_| !request.as_ref().is_some_and(|one| one.dry_run));
+        let now =
+            Some(self.time.0).filter(|_| !request.as_ref().is_some_and(|request| request.dry_run));
         volumes.extend(self.fleet.shared_notes(&service, &change.start, (new_id, now)));
         let memory = self.services.entry(service.name.clone()).or_default();
         self.stamp += 1;
         memory.stamp = self.stamp;
-        self.timed.set(&service.name, memory.look_at);
+        self.timed.set(&service.name, memory.reconcile_at);
         // A `per_node` service wants a replica on a new node, though none of its slots waits for
         // one.
         let is_per_node = service.current_specs().any(|spec| spec.kind == Kind::PerNode);
@@ -306,7 +313,7 @@ impl Planner {
         }
         memory.in_flight = true;
         let (verb, actor) =
-            request.map_or((None, String::new()), |asked| (Some(asked.verb), asked.actor));
+            request.map_or((None, String::new()), |request| (Some(request.verb), request.actor));
         let name = service.name.clone();
         let mut step = Box::new(ServiceStep { needs, volumes, ..change.to_step(&service) });
         if self.fleet.view.records_stops {

@@ -24,7 +24,7 @@ impl Planner {
     /// Note that something has changed for these services.
     pub(super) fn touch(&mut self, names: impl IntoIterator<Item = String>) {
         for name in names {
-            self.note_change(&name);
+            self.mark_changed(&name);
             self.due.insert(name);
         }
     }
@@ -33,7 +33,7 @@ impl Planner {
     /// once its pause is over.
     pub(super) fn touch_by_report(&mut self, names: BTreeSet<String>) {
         for name in names {
-            self.note_change(&name);
+            self.mark_changed(&name);
             match self.services.get(&name).filter(|memory| memory.pause_ms > 0) {
                 _ if self.paused.get(&name).is_some() => {}
                 Some(memory) => self.paused.set(&name, Some(memory.pause_until)),
@@ -42,7 +42,7 @@ impl Planner {
         }
     }
 
-    fn note_change(&mut self, name: &str) {
+    fn mark_changed(&mut self, name: &str) {
         if let Some(memory) = self.services.get_mut(name) {
             self.stamp += 1;
             memory.stamp = self.stamp;
@@ -61,12 +61,12 @@ impl Planner {
     /// As [`Planner::take_due`], but take services only until their weight reaches `room`.
     /// [`Planner::next_reconcile_at`] is then immediate. Jobs are always taken: they get room in
     /// the order of the queue.
-    pub fn take_some_due(&mut self, state: &State, now: MonoMs, mut room: usize) -> Vec<Draft> {
+    pub fn take_some_due(&mut self, state: &State, now: MonoMs, mut budget: usize) -> Vec<Draft> {
         let mut drafts = Vec::new();
         if self.must_load {
             return drafts;
         }
-        self.has_passed = true;
+        self.has_reconciled_once = true;
         while let Some(name) = self.paused.take_due(now) {
             if let Some(memory) = self.services.get_mut(&name) {
                 memory.pause_until = now.plus(memory.pause_ms);
@@ -78,13 +78,13 @@ impl Planner {
             if state.service(&name).is_some_and(|service| service.job.is_none()) {
                 self.backlog.push(name);
             } else {
-                self.take_one(state, name, now, &mut drafts);
+                self.draft_or_defer(state, name, now, &mut drafts);
             }
         }
-        while room > 0
+        while budget > 0
             && let Some(name) = self.backlog.pop()
         {
-            room = room.saturating_sub(self.take_one(state, name, now, &mut drafts));
+            budget = budget.saturating_sub(self.draft_or_defer(state, name, now, &mut drafts));
         }
         // Room goes to those first that are ahead in the queue; services are in order of their names.
         drafts.sort_by(|a, b| a.service.name.cmp(&b.service.name));
@@ -103,7 +103,7 @@ impl Planner {
     }
 
     /// Add the draft of a service, or keep the service for later; return the weight of the work.
-    fn take_one(
+    fn draft_or_defer(
         &mut self,
         state: &State,
         name: String,
@@ -124,13 +124,13 @@ impl Planner {
             return 0;
         };
         // A job can have news after every commit, for hours. A service does not wait: others would take the room that it has freed.
-        let asked_until = self.services.get(&name).map(|memory| memory.asked_until);
-        if service.job.is_some() && asked_until > Some(now) {
-            self.paused.set(&name, asked_until);
+        let request_retry_until = self.services.get(&name).map(|memory| memory.request_retry_until);
+        if service.job.is_some() && request_retry_until > Some(now) {
+            self.paused.set(&name, request_retry_until);
             self.due.insert(name);
             return 0;
         }
-        if !self.fleet.knows(service, now) {
+        if !self.fleet.has_all_reports(service, now) {
             let pause_ms = pause_ms(service, 0);
             if pause_ms == 0 {
                 self.due.insert(name);
@@ -161,8 +161,11 @@ impl Planner {
     pub fn check_indexes(&self) -> Result<(), String> {
         for (name, memory) in &self.services {
             let is_due = self.due.contains(name) || self.backlog.contains(name);
-            if !is_due && self.timed.get(name) != memory.look_at {
-                return Err(format!("the look at {name} at {:?} is not planned", memory.look_at));
+            if !is_due && self.timed.get(name) != memory.reconcile_at {
+                return Err(format!(
+                    "the look at {name} at {:?} is not planned",
+                    memory.reconcile_at
+                ));
             }
             if (memory.pending > 0 || !memory.runs.is_empty()) && !self.growing.contains(name) {
                 return Err(format!("new room would not wake {name}"));

@@ -11,16 +11,16 @@ use crate::reconcile::{Surroundings, reconcile_job};
 use crate::scheduling::decision::{Decision, ServiceRequest};
 use crate::scheduling::fleet_state::FleetState;
 use crate::scheduling::memory::{ServiceMemory, Unsettled};
-use crate::scheduling::next_reconcile::{LOOK_MS, ROOM_LOOK_MS};
+use crate::scheduling::next_reconcile::{PLACEMENT_RETRY_MS, POLL_MS};
 use crate::scheduling::optional_keys::keeps_results;
 use crate::scheduling::report::{NodeReport, ReplicaCause, ReplicaState};
 
 /// Maximum reconcile interval for a job that waits for a time of day, in milliseconds. The clock
 /// may be set meanwhile.
-const CALENDAR_LOOK_MS: u64 = 60_000;
+const SCHEDULE_POLL_MS: u64 = 60_000;
 
 /// Reconcile interval for a run that avoids some nodes and waits for others, in milliseconds.
-const AVOIDING_LOOK_MS: u64 = 10_000;
+const AVOIDING_POLL_MS: u64 = 10_000;
 
 /// Number of remarks retained per job: one for each of the runs that are retained by default.
 const REMARKS_MAX: usize = 10;
@@ -33,7 +33,7 @@ const PREEMPTED: &str = "a task was preempted by a run with a higher priority; t
 
 /// Keep a remark about a run, unless it has the same one already.
 fn remark(ServiceMemory { remarks, .. }: &mut ServiceMemory, run: u64, node: NodeId, text: &str) {
-    if !remarks.iter().any(|(of, _, known)| *of == run && known == text) {
+    if !remarks.iter().any(|(number, _, known)| *number == run && known == text) {
         remarks.push((run, node, text.to_owned()));
         remarks.drain(..remarks.len().saturating_sub(REMARKS_MAX));
     }
@@ -59,16 +59,16 @@ impl Planner {
     /// Return when to check whether a run of a finished job has expired.
     pub(super) fn next_expiry(&self) -> Option<MonoMs> {
         let (now, time) = self.time;
-        self.resting.next().map(|at| now.plus(at.0.saturating_sub(time.0).min(CALENDAR_LOOK_MS)))
+        self.resting.next().map(|at| now.plus(at.0.saturating_sub(time.0).min(SCHEDULE_POLL_MS)))
     }
 
     /// Keep what a worker says of its healthy lanes, such as a limit that is not enforced: a lane may be gone before anybody looks.
-    pub(super) fn note_remarks(&mut self, state: &State, node: NodeId, report: &NodeReport) {
-        let healthy = report.replicas.iter().filter(|one| one.state == ReplicaState::Healthy);
+    pub(super) fn record_remarks(&mut self, state: &State, node: NodeId, report: &NodeReport) {
+        let healthy = report.replicas.iter().filter(|status| status.state == ReplicaState::Healthy);
         // These causes are transient, and are shown as the run's message while they last.
-        let lasting = healthy.filter(|one| {
+        let lasting = healthy.filter(|status| {
             !matches!(
-                one.cause,
+                status.cause,
                 Some(
                     ReplicaCause::OutputsWait
                         | ReplicaCause::CheckpointGone
@@ -76,8 +76,9 @@ impl Planner {
                 )
             )
         });
-        for status in lasting.filter(|one| !one.detail.is_empty()) {
-            let item = state.assignments(node).and_then(|all| all.get(status.fence));
+        for status in lasting.filter(|status| !status.detail.is_empty()) {
+            let item =
+                state.assignments(node).and_then(|assignments| assignments.get(status.fence));
             let Some(item) = item else { continue };
             let (Some(lane), Some(job)) = (&item.lane, state.service_by_id(item.service)) else {
                 continue;
@@ -92,7 +93,7 @@ impl Planner {
     }
 
     /// Keep what a worker says of the files of its lanes for the next decisions about their jobs.
-    pub(super) fn note_left(&mut self, state: &State, node: NodeId, report: &NodeReport) {
+    pub(super) fn record_left_files(&mut self, state: &State, node: NodeId, report: &NodeReport) {
         if report.left.is_empty() || !keeps_results(state) {
             return;
         }
@@ -117,7 +118,7 @@ impl Planner {
     ) -> Option<Decision> {
         let (time, is_time_open) = (self.time(now), self.is_time_open);
         let memory = self.services.entry(service.name.clone()).or_default();
-        memory.asked_until = MonoMs(0);
+        memory.request_retry_until = MonoMs(0);
         if request.as_ref().is_some_and(|request| !request.dry_run) {
             // The caller may have fixed the job or the node, so forget earlier failures.
             (memory.failures, memory.last_failure) = (Failures::default(), None);
@@ -127,7 +128,7 @@ impl Planner {
         let FleetState { fleet, view, statuses, reachability, records, .. } = &mut self.fleet;
         let address_of = &|node| reachability.address(node).to_owned();
         let detail_of =
-            &|fence| statuses.get(&fence).map(|one| one.detail.clone()).unwrap_or_default();
+            &|fence| statuses.get(&fence).map(|status| status.detail.clone()).unwrap_or_default();
         let around = Surroundings {
             view,
             now,
@@ -159,7 +160,7 @@ impl Planner {
         }
         if !request.as_ref().is_some_and(|request| request.dry_run) {
             let preempted =
-                change.stop.iter().filter(|one| view.reservations.preempted.contains(one));
+                change.stop.iter().filter(|fence| view.reservations.preempted.contains(fence));
             for (_, replica) in service.replicas_among(preempted) {
                 let run = replica.lane.as_ref().map_or(0, |lane| lane.run);
                 remark(memory, run, replica.grant.node, PREEMPTED);
@@ -173,17 +174,19 @@ impl Planner {
             let expiry = job.reconcile_in_ms.map(|ms| UnixMs(time.0.saturating_add(ms.max(1))));
             self.resting.set(&service.name, expiry.filter(|_| rests));
             let calendar = job.reconcile_in_ms.filter(|_| !rests);
-            let calendar = calendar.map(|ms| now.plus(ms.clamp(1, CALENDAR_LOOK_MS)));
+            let calendar = calendar.map(|ms| now.plus(ms.clamp(1, SCHEDULE_POLL_MS)));
             let losses = change.waits.iter().filter_map(|wait| wait.deadline);
-            let soon = is_time_open.then(|| now.plus(LOOK_MS));
+            let clock_poll = is_time_open.then(|| now.plus(POLL_MS));
             // No event says that a hold has gone unrenewed, or that a new volume may be made now.
             let awaits_volume = !view.shared.held.is_empty() || !view.shared.new.is_empty();
-            let again = (awaits_volume && !memory.runs.is_empty()).then(|| now.plus(ROOM_LOOK_MS));
+            let volume_poll =
+                (awaits_volume && !memory.runs.is_empty()).then(|| now.plus(PLACEMENT_RETRY_MS));
             // Nor is a job woken when the busy node that it waits for is lost, drained or filled by a service.
             let avoids = |run| job.avoided.get(run).is_some_and(|nodes| !nodes.is_empty());
             let awaits_node = job.missing.iter().any(|(run, lanes)| *lanes > 0 && avoids(run));
-            let later = awaits_node.then(|| now.plus(AVOIDING_LOOK_MS));
-            memory.look_at = losses.chain(calendar).chain(soon).chain(again).chain(later).min();
+            let node_poll = awaits_node.then(|| now.plus(AVOIDING_POLL_MS));
+            memory.reconcile_at =
+                losses.chain(calendar).chain(clock_poll).chain(volume_poll).chain(node_poll).min();
             if self.queue.set(&service, &change, memory, &self.fleet.view) {
                 self.reserve_at = Some(now);
             }

@@ -7,7 +7,7 @@ use zlayer_core::usage::Account;
 use super::Planner;
 use crate::reconcile::{PlanBug, Reservations};
 use crate::scheduling::fleet_state::FleetState;
-use crate::scheduling::next_reconcile::ROOM_LOOK_MS;
+use crate::scheduling::next_reconcile::PLACEMENT_RETRY_MS;
 use crate::scheduling::queue::{Listed, ProjectTotals, Queued, Round};
 use crate::sharing::Quotas;
 
@@ -40,7 +40,7 @@ impl Planner {
     /// Recompute the reservations, and mark the affected services and jobs as due.
     pub(super) fn reserve(&mut self, state: &State, now: MonoMs) {
         let has_runs = self.queue.has_runs();
-        self.reserve_at = has_runs.then(|| now.plus(ROOM_LOOK_MS));
+        self.reserve_at = has_runs.then(|| now.plus(PLACEMENT_RETRY_MS));
         if has_runs && (self.queue.lacks_room() || self.fleet.view.quotas.left.is_any_exceeded()) {
             let (reservations, concerned) = self.round(state, now).reserve();
             self.fleet.view.reservations = reservations;
@@ -52,7 +52,7 @@ impl Planner {
 
     /// Whether the queue has all jobs. A new leader has to reconcile them first.
     pub fn knows_queue(&self) -> bool {
-        self.has_passed
+        self.has_reconciled_once
     }
 
     /// Return the first `most` entries of the queue that `is_shown` selects, and the number of all that it selects.
@@ -61,9 +61,9 @@ impl Planner {
         state: &'a State,
         now: MonoMs,
         is_shown: &dyn Fn(&Account, &Queued) -> bool,
-        most: usize,
+        limit: usize,
     ) -> (Vec<Listed<'a>>, usize) {
-        self.round(state, now).list(is_shown, most)
+        self.round(state, now).list(is_shown, limit)
     }
 
     /// Return what each project holds and waits for, by name.

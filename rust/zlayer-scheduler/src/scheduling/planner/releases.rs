@@ -24,7 +24,7 @@ use crate::scheduling::fleet_state::FleetState;
 use crate::scheduling::project_rules;
 
 /// Maximum number of characters of the reason why a release failed.
-const WHY_MAX: usize = 500;
+const REASON_CHARS_MAX: usize = 500;
 
 impl Planner {
     /// Check a request about an application, and make its entry. Each service or job is checked as if it were asked for alone.
@@ -48,23 +48,27 @@ impl Planner {
         trial.set_aside_application(name);
         let change = match &request.verb {
             ApplicationVerb::Release { declarations, note, prune } => {
-                check_release_names(name, declarations.iter().map(|one| &*one.name))?;
+                check_release_names(
+                    name,
+                    declarations.iter().map(|declaration| &*declaration.name),
+                )?;
                 let mut parts = Vec::new();
                 for declaration in declarations {
                     let part = self.admit_part(&trial, request, (declaration, note), now);
-                    let part = part.map_err(|why| about(&declaration.name, why))?;
+                    let part = part.map_err(|error| with_member_name(&declaration.name, error))?;
                     trial.put_member(trial.with_part(name, &part, &request.actor)?, "");
                     parts.push(part);
                 }
                 let members =
                     state.application(name).into_iter().flat_map(|app| state.members(app));
-                let left = members.map(|member| local_name(&member.name).to_owned());
-                let left = left.filter(|name| *prune && parts.iter().all(|one| one.name != *name));
-                ApplicationChange::Release { prune: left.collect(), note: note.clone(), parts }
+                let pruned = members.map(|member| local_name(&member.name).to_owned());
+                let pruned =
+                    pruned.filter(|name| *prune && parts.iter().all(|part| part.name != *name));
+                ApplicationChange::Release { prune: pruned.collect(), note: note.clone(), parts }
             }
             ApplicationVerb::RollBack { to } => {
                 let app = state.existing_application(name)?;
-                let old = app.rollback_target(*to).map_err(|why| invalid("rollback", why))?;
+                let old = app.rollback_target(*to).map_err(|error| invalid("rollback", error))?;
                 ApplicationChange::RollBack {
                     to: old.number,
                     prune: created_since(state, app, old),
@@ -72,19 +76,22 @@ impl Planner {
             }
             ApplicationVerb::Remove => ApplicationChange::Remove,
         };
-        let decision = tried(state, request, change.clone())?;
+        let decision = try_change(state, request, change.clone())?;
         let known = state.application(name).into_iter().flat_map(|app| state.members(app));
         let removed: Vec<&Arc<ServiceRecord>> = match &change {
             ApplicationChange::Release { prune, .. }
             | ApplicationChange::RollBack { prune, .. } => {
                 check_unneeded(&decision.after, name, prune)?;
-                known.filter(|one| prune.iter().any(|name| name == local_name(&one.name))).collect()
+                known
+                    .filter(|member| prune.iter().any(|name| name == local_name(&member.name)))
+                    .collect()
             }
             _ => known.collect(),
         };
         for member in removed {
-            let asked = request.about(local_name(&member.name), member.removal());
-            self.draft(&trial, &asked, now).map_err(|why| about(local_name(&member.name), why))?;
+            let member_request = request.for_member(local_name(&member.name), member.removal());
+            self.draft(&trial, &member_request, now)
+                .map_err(|error| with_member_name(local_name(&member.name), error))?;
         }
         if let ApplicationChange::RollBack { to, .. } = change {
             check_rollback(&self.fleet, state, &decision.after, request, to)?;
@@ -107,12 +114,14 @@ impl Planner {
         let mut spec = spec.clone();
         let application = local_name(&request.name).to_owned();
         spec.note = Some(Box::new(VersionNote { application, ..note.clone() }));
-        let asked = request.about(name, ServiceVerb::Apply { replicas: *replicas, spec });
-        let Draft { service, request: admitted, needs, .. } = self.draft(state, &asked, now)?;
+        let member_request =
+            request.for_member(name, ServiceVerb::Apply { replicas: *replicas, spec });
+        let Draft { service, request: admitted, needs, .. } =
+            self.draft(state, &member_request, now)?;
         let Some(ServiceVerb::Apply { spec, .. }) = admitted.map(|admitted| admitted.verb) else {
             return Err(Undecided::Busy);
         };
-        let known = state.service(&asked.name).and_then(|known| known.job.as_ref());
+        let known = state.service(&member_request.name).and_then(|known| known.job.as_ref());
         let last = known.and_then(|job| job.runs.get(&job.last_run));
         let has_failed = spec.runs_once()
             && known.map(|job| job.last_run) == service.job.as_ref().map(|job| job.last_run)
@@ -124,7 +133,7 @@ impl Planner {
             () => has_failed.then_some(JobVerb::Retry { run: None }),
         };
         if let Some(then) = then.clone() {
-            self.draft(state, &request.about(name, ServiceVerb::Job(then)), now)?;
+            self.draft(state, &request.for_member(name, ServiceVerb::Job(then)), now)?;
         }
         Ok(NewPart { name: name.clone(), replicas: *replicas, spec, then })
     }
@@ -132,14 +141,14 @@ impl Planner {
     /// Return the entries that end releases. Each is conditional on its application's revision, so it may be proposed twice.
     pub fn release_ends(&self, state: &State) -> Vec<Command> {
         let ends = state.applications().filter_map(|app| {
-            let change = Box::new(self.end_of(state, app, app.open()?)?);
+            let change = Box::new(self.release_outcome(state, app, app.open()?)?);
             let (name, if_revision) = (app.name.clone(), app.revision);
             Some(Command::ChangeApplication { name, if_revision, change })
         });
         ends.collect()
     }
 
-    fn end_of(
+    fn release_outcome(
         &self,
         state: &State,
         app: &ApplicationRecord,
@@ -151,7 +160,7 @@ impl Planner {
             // A rollback leaves a stopped service stopped.
             let is_unproven = release.rollback_of.is_none()
                 && service.is_some_and(|member| part.is_suspended(member));
-            let how = match part.progress(service) {
+            let outcome = match part.progress(service) {
                 Progress::Done if planted.is(PlanBug::ReleaseEndsEarly) => break,
                 Progress::Done if is_unproven => {
                     is_done = false;
@@ -159,7 +168,7 @@ impl Planner {
                 }
                 Progress::Done => continue,
                 Progress::Failed(_) if planted.is(PlanBug::FailureOfReleaseIgnored) => continue,
-                Progress::Failed(how) if release.state == ReleaseState::Rolling => how,
+                Progress::Failed(outcome) if release.state == ReleaseState::Rolling => outcome,
                 Progress::Failed(_) | Progress::Pending => {
                     is_done = false;
                     continue;
@@ -168,18 +177,23 @@ impl Planner {
             // Keep the service's last failure in the reason: a new service is removed, and its
             // error would be lost.
             let started = service.filter(|service| service.waiting.is_none());
-            let said = started.and_then(|one| self.memory(&one.name)?.last_failure.as_ref());
-            let said = said.map(|said| format!(": {said}")).unwrap_or_default();
-            let why = format!("{} {how}{said}", part.name);
-            let why = why.chars().filter(|one| !one.is_control()).take(WHY_MAX).collect();
-            return Some(ApplicationChange::Fail { service: part.name.clone(), why });
+            let failure =
+                started.and_then(|member| self.memory(&member.name)?.last_failure.as_ref());
+            let failure = failure.map(|failure| format!(": {failure}")).unwrap_or_default();
+            let reason = format!("{} {outcome}{failure}", part.name);
+            let reason = reason
+                .chars()
+                .filter(|character| !character.is_control())
+                .take(REASON_CHARS_MAX)
+                .collect();
+            return Some(ApplicationChange::Fail { service: part.name.clone(), why: reason });
         }
         is_done.then_some(ApplicationChange::Succeed)
     }
 }
 
 /// Apply a change to a copy of the state.
-fn tried(
+fn try_change(
     state: &State,
     request: &ApplicationRequest,
     change: ApplicationChange,
@@ -215,8 +229,9 @@ fn check_unneeded(after: &State, app: &str, prune: &[String]) -> Result<(), Unde
         let Some(member) = after.service(&sibling(app, name)) else { continue };
         let stays = |other: &&str| prune.iter().all(|name| name != other);
         if let Some(other) = after.dependents(member).find(stays) {
-            let why = format!("{name} would be removed, but {other} needs it: change its `needs`");
-            return Err(invalid("prune", why));
+            let reason =
+                format!("{name} would be removed, but {other} needs it: change its `needs`");
+            return Err(invalid("prune", reason));
         }
     }
     Ok(())
@@ -235,31 +250,31 @@ fn check_rollback(
     let newest = state.existing_application(&request.name)?.newest();
     let mut has_effect = newest.is_some_and(|newest| newest.state != ReleaseState::Succeeded)
         || app.newest().is_some_and(|release| !release.prune.is_empty());
-    for member in after.members(app).filter(|one| one.revision == after.applied_index()) {
+    for member in after.members(app).filter(|member| member.revision == after.applied_index()) {
         let name = local_name(&member.name);
-        let asked = request.about(name, ServiceVerb::RollBack { to: None });
+        let member_request = request.for_member(name, ServiceVerb::RollBack { to: None });
         // A recreated member was not applied by this caller either, and may run as another member's
         // account.
         let known = if state.service(&member.name).is_some() { state } else { after };
-        let checked = project_rules::check(known, &asked, member)
-            .and_then(|()| fleet.check_shared(after, member, &asked.verb));
-        checked.map_err(|refusal| about(name, refusal.into()))?;
+        let checked = project_rules::check(known, &member_request, member)
+            .and_then(|()| fleet.check_shared(after, member, &member_request.verb));
+        checked.map_err(|refusal| with_member_name(name, refusal.into()))?;
         has_effect = true;
     }
     let name = local_name(&request.name);
-    let why = format!("the services of {name} are as in release {to} already");
-    if has_effect { Ok(()) } else { Err(invalid("rollback", why)) }
+    let reason = format!("the services of {name} are as in release {to} already");
+    if has_effect { Ok(()) } else { Err(invalid("rollback", reason)) }
 }
 
-fn invalid(field: &str, why: String) -> Undecided {
-    Refusal::Invalid { field: field.to_owned(), why }.into()
+fn invalid(field: &str, reason: String) -> Undecided {
+    Refusal::Invalid { field: field.to_owned(), why: reason }.into()
 }
 
 /// Say which service or job a refusal is about.
-fn about(name: &str, why: Undecided) -> Undecided {
-    match why {
-        Undecided::Refused(Refusal::Invalid { field, why }) if field != "name" => {
-            invalid(&format!("{name}: {field}"), why)
+fn with_member_name(name: &str, error: Undecided) -> Undecided {
+    match error {
+        Undecided::Refused(Refusal::Invalid { field, why: reason }) if field != "name" => {
+            invalid(&format!("{name}: {field}"), reason)
         }
         other => other,
     }

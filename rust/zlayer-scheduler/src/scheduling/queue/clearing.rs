@@ -25,7 +25,7 @@ pub(super) struct Place<'a> {
 
 impl Round<'_> {
     /// Mark the places that `leaving` lanes still occupy. `fleet` holds all places, and the lanes that stay.
-    pub(super) fn note_occupied<'a>(
+    pub(super) fn mark_occupied<'a>(
         self,
         mut fleet: Fleet,
         leaving: impl Iterator<Item = &'a HeldLane<'a>>,
@@ -70,11 +70,13 @@ impl Round<'_> {
         }
         if !lane.stopping {
             // A later run sees free room, so it would wait for this lane instead of preempting it.
-            let is_above = |low| first.position.priority().is_none_or(|own| own > low);
+            let is_above = |low| first.position.priority().is_none_or(|priority| priority > low);
             return !lane.preemptible_above().is_some_and(is_above);
         }
-        let stage =
-            lane.fence.and_then(|fence| self.view.replicas.get(&fence)).map(|seen| seen.stage);
+        let stage = lane
+            .fence
+            .and_then(|fence| self.view.replicas.get(&fence))
+            .map(|observed| observed.stage);
         !matches!(stage, Some(Stage::Stopping { since }) if self.now.since(since) > CLEARING_MS)
     }
 }

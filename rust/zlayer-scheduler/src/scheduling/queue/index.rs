@@ -40,13 +40,14 @@ impl Queue {
         let (before, name) = (self.remove(&service.name), Arc::<str>::from(service.name.as_str()));
         let runs = service.job.iter().flat_map(JobRecord::unfinished);
         let runs = runs.map(|(number, run)| (number, run.version, run.created_ms));
-        let own = service.job.is_none().then(|| (0, service.rollout.target(), UnixMs(0)));
+        let service_entry = service.job.is_none().then(|| (0, service.rollout.target(), UnixMs(0)));
         let mut keys = Vec::new();
-        for (run, version, created) in runs.chain(own) {
+        for (run, version, created) in runs.chain(service_entry) {
             let Ok(spec) = service.spec(version) else { continue };
             let (held, missing, has_turn) = if let Some(job) = &change.job {
                 let new = job.step.lanes.iter().filter(|lane| lane.run == run).count();
-                let missing = memory.runs.iter().find(|(of, _)| *of == run).map(|(_, n)| *n);
+                let missing =
+                    memory.runs.iter().find(|(number, _)| *number == run).map(|(_, count)| *count);
                 (service.lanes_of(run).count() + new, missing.unwrap_or(0), missing.is_some())
             } else if memory.pending > 0 || spec.place.has_resources() && !service.slots.is_empty()
             {
@@ -98,7 +99,7 @@ impl Queue {
         for (priority, account, key) in &keys {
             let Some(level) = self.levels.get_mut(priority) else { continue };
             let Some(line) = level.get_mut(account) else { continue };
-            self.lacking -= usize::from(line.remove(key).is_some_and(|one| one.missing > 0));
+            self.lacking -= usize::from(line.remove(key).is_some_and(|queued| queued.missing > 0));
             if line.is_empty() {
                 level.remove(account);
             }

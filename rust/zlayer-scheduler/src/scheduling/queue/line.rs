@@ -73,26 +73,26 @@ impl Line {
     /// Add an entry under a key that the line does not have.
     pub(super) fn insert(&mut self, key: Key, queued: Queued) {
         if queued.has_turn {
-            self.keys_like(&queued).insert(key.clone());
+            self.group_keys_for(&queued).insert(key.clone());
         }
         self.entries.insert(key, queued);
     }
 
-    fn keys_like(&mut self, queued: &Queued) -> &mut BTreeSet<Key> {
+    fn group_keys_for(&mut self, queued: &Queued) -> &mut BTreeSet<Key> {
         let is_alike =
             |group: &Group| group.needed == queued.needed && group.demand == queued.demand;
-        let at = self.groups.iter().position(is_alike).unwrap_or(self.groups.len());
-        if at == GROUPS_MAX || !queued.is_unstarted() {
+        let index = self.groups.iter().position(is_alike).unwrap_or(self.groups.len());
+        if index == GROUPS_MAX || !queued.is_unstarted() {
             return &mut self.ungrouped;
         }
-        if at == self.groups.len() {
+        if index == self.groups.len() {
             self.groups.push(Group {
                 demand: queued.demand.clone(),
                 needed: queued.needed,
                 keys: BTreeSet::new(),
             });
         }
-        &mut self.groups[at].keys
+        &mut self.groups[index].keys
     }
 
     pub(super) fn remove(&mut self, key: &Key) -> Option<Queued> {
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_line_costs_one_look_for_each_demand() {
+    fn skipping_visits_one_entry_per_demand() {
         let (mut line, visits) = (Line::default(), Cell::new(0));
         for number in 1..=2_000 {
             add(&mut line, number, number as u32 % 3, 0, number % 5 > 0);

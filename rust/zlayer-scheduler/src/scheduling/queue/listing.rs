@@ -49,26 +49,28 @@ impl<'a> Round<'a> {
     pub(in crate::scheduling) fn list(
         self,
         is_shown: &dyn Fn(&Account, &Queued) -> bool,
-        most: usize,
+        limit: usize,
     ) -> (Vec<Listed<'a>>, usize) {
         let (mut listed, mut others, mut total) = (Vec::new(), Vec::new(), 0);
-        for (account, queued) in self.queue.entries().filter(|(of, one)| is_shown(of, one)) {
+        for (account, queued) in
+            self.queue.entries().filter(|(account, queued)| is_shown(account, queued))
+        {
             total += 1;
             if queued.missing == 0 {
                 let group = if queued.held > 0 { &mut listed } else { &mut others };
                 group.push(Listed { account, queued, position: None });
             }
         }
-        let (most_here, mut position) = (most.min(total - others.len()), 0);
+        let (limit_here, mut position) = (limit.min(total - others.len()), 0);
         self.visit_waiting(&mut |account, queued| {
             position += 1;
             if is_shown(account, queued) {
                 listed.push(Listed { account, queued, position: Some(position) });
             }
-            listed.len() < most_here
+            listed.len() < limit_here
         });
         listed.append(&mut others);
-        listed.truncate(most);
+        listed.truncate(limit);
         (listed, total)
     }
 
@@ -118,10 +120,13 @@ impl<'a> Round<'a> {
     /// Return the totals of all projects, by name.
     pub(in crate::scheduling) fn totals(self) -> Vec<ProjectTotals> {
         let mut totals = BTreeMap::new();
-        for one in self.state.projects() {
-            let (project, weight, quota) = (one.name.clone(), one.weight, one.quota.clone());
-            totals
-                .insert(&one.name, ProjectTotals { project, weight, quota, ..Default::default() });
+        for record in self.state.projects() {
+            let (project, weight, quota) =
+                (record.name.clone(), record.weight, record.quota.clone());
+            totals.insert(
+                &record.name,
+                ProjectTotals { project, weight, quota, ..Default::default() },
+            );
         }
         for (account, held) in self.state.ledger().held() {
             totals.entry(&account.project).and_modify(|total| total.held.add(held));

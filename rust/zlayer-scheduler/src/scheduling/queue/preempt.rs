@@ -57,19 +57,25 @@ impl Round<'_> {
         let (mut victims, mut concerned) = (self.victims(lanes), Vec::new());
         let is_above = |waiter: &Waiter<'_>, low: i32| {
             let is_lax = self.view.planted.is(PlanBug::EqualsPreempted);
-            waiter.position.priority().is_some_and(|own| own > low || is_lax && own == low)
+            waiter
+                .position
+                .priority()
+                .is_some_and(|priority| priority > low || is_lax && priority == low)
         };
         // The room of lanes that earlier rounds have preempted stays reserved until all of them have ended.
         let stopping = lanes.iter().filter(|lane| lane.stopping);
         let ending = stopping.filter_map(HeldLane::preemptible_above).min();
         let lowest = victims.first().map(|victim| victim.0).into_iter().chain(ending).min();
-        let last = lowest.and_then(|low| waiters.iter().rposition(|one| is_above(one, low)));
+        let last = lowest.and_then(|low| waiters.iter().rposition(|waiter| is_above(waiter, low)));
         let Some(last) = last else { return concerned };
         let (mut trial, mut served) = (self.trial(lanes), Vec::new());
-        for waiter in waiters[..=last].iter().filter(|one| self.is_ready(one)).take(SEARCHES_MAX) {
+        for waiter in
+            waiters[..=last].iter().filter(|waiter| self.is_ready(waiter)).take(SEARCHES_MAX)
+        {
             let (mut attempt, mut taken) = (Attempt::new(waiter, reservations), 0);
             while !attempt.fill(&mut trial)
-                && let Some((_, lanes)) = victims.get(taken).filter(|one| is_above(waiter, one.0))
+                && let Some((_, lanes)) =
+                    victims.get(taken).filter(|victim| is_above(waiter, victim.0))
             {
                 trial.release(lanes);
                 taken += 1;
@@ -79,9 +85,9 @@ impl Round<'_> {
                 attempt.undo(&mut trial);
             }
             let before = victims.len();
-            for at in (0..taken).rev() {
-                if !trial.put_back(&victims[at].1, &attempt) {
-                    let (_, lanes) = victims.remove(at);
+            for index in (0..taken).rev() {
+                if !trial.put_back(&victims[index].1, &attempt) {
+                    let (_, lanes) = victims.remove(index);
                     reservations.preempted.extend(lanes.iter().filter_map(|lane| lane.fence));
                     concerned.push(lanes[0].service.name.clone());
                 }
@@ -151,7 +157,7 @@ impl Trial {
     /// Hold the lanes of a victim again, unless the attempt needs what one of them has. Return whether they are held.
     fn put_back(&mut self, lanes: &[&HeldLane<'_>], attempt: &Attempt<'_>) -> bool {
         let Waiter { queued, .. } = attempt.waiter;
-        for (at, HeldLane { service, spec, holder, grant, .. }) in lanes.iter().enumerate() {
+        for (index, HeldLane { service, spec, holder, grant, .. }) in lanes.iter().enumerate() {
             let lacks_room = !self.fleet.is_free(&spec.place, grant)
                 && attempt.grants.iter().any(|new| new.node == grant.node);
             self.fleet.hold(service.id, &spec.place, grant);
@@ -160,7 +166,7 @@ impl Trial {
                 && queued.account.project == holder.project
                 && self.quotas.is_exceeded(queued.account.holder(), &queued.demand);
             if lacks_room || lacks_quota {
-                self.release(&lanes[..=at]);
+                self.release(&lanes[..=index]);
                 return false;
             }
         }

@@ -104,7 +104,7 @@ impl Round<'_> {
         let Filling { fleet, waiters, places, displaced, mut reservations, mut concerned, .. } =
             filling;
         let leaving = displaced.iter().chain(lanes.iter().filter(|lane| lane.stopping));
-        self.note_occupied(fleet, leaving, &waiters, places, &mut reservations);
+        self.mark_occupied(fleet, leaving, &waiters, places, &mut reservations);
         concerned.extend(self.preempt(&lanes, &waiters, &mut reservations));
         (reservations, concerned)
     }
@@ -126,7 +126,9 @@ impl<'a> Filling<'a> {
         }
         for (priority, level) in levels {
             let Some(Reverse(priority)) = *priority else { continue };
-            while let Some((_, lane)) = preemptible.pop_if(|(own, _)| *own >= priority) {
+            while let Some((_, lane)) =
+                preemptible.pop_if(|(lane_priority, _)| *lane_priority >= priority)
+            {
                 self.unused.hold(lane.holder, &lane.spec.place, 1);
             }
             self.fill(level);
@@ -207,7 +209,7 @@ impl<'a> Filling<'a> {
     }
 
     fn is_hopeless(&self, Queued { account, demand, needed, .. }: &Queued) -> bool {
-        let is_smaller = |one: &&Queued| one.needed <= *needed && demand.implies(&one.demand);
+        let is_smaller = |other: &&Queued| other.needed <= *needed && demand.implies(&other.demand);
         self.hopeless.iter().any(is_smaller)
             || self.quotas.places(account.holder(), demand) < *needed
     }
@@ -275,8 +277,8 @@ impl<'a> Filling<'a> {
         HeldLane { service, spec, run, holder, grant, .. }: &HeldLane<'_>,
     ) -> bool {
         let mean = service.job.as_ref().and_then(|job| job.runs.get(run)?.mean_micros());
-        let could_start = |&(at, lack): &(usize, Lack)| {
-            let Waiter { queued, avoid, .. } = &self.waiters[at];
+        let could_start = |&(index, lack): &(usize, Lack)| {
+            let Waiter { queued, avoid, .. } = &self.waiters[index];
             spec.place.covers(&queued.demand)
                 && self.fleet.suits(grant.node, &queued.demand)
                 && !avoid.contains_key(&grant.node)
@@ -315,7 +317,7 @@ impl<'a> Filling<'a> {
         }
         if granted == 0 {
             if avoid.is_empty() && current.over_quota == 0 {
-                self.note_hopeless(queued);
+                self.mark_hopeless(queued);
             }
             return 0;
         }
@@ -344,9 +346,9 @@ impl<'a> Filling<'a> {
         granted
     }
 
-    fn note_hopeless(&mut self, queued: &'a Queued) {
+    fn mark_hopeless(&mut self, queued: &'a Queued) {
         self.hopeless
-            .retain(|one| one.needed < queued.needed || !one.demand.implies(&queued.demand));
+            .retain(|other| other.needed < queued.needed || !other.demand.implies(&queued.demand));
         self.hopeless.insert(0, queued);
         self.hopeless.truncate(COMPARED_MAX);
     }

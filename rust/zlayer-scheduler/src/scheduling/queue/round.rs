@@ -110,8 +110,8 @@ pub(super) fn held_lanes<'a>(
         Some(HeldLane { service, spec, run, holder, grant, fence, stopping })
     };
     let recorded = service.job.iter().flat_map(|_| service.lanes());
-    let recorded = recorded.filter_map(move |(_, one, own)| {
-        lane(own.run, one.version, &one.grant, Some(one.fence), one.stopping)
+    let recorded = recorded.filter_map(move |(_, replica, record)| {
+        lane(record.run, replica.version, &replica.grant, Some(replica.fence), replica.stopping)
     });
     let proposed = memory.unsettled.iter().flat_map(|unsettled| &unsettled.start);
     recorded.chain(
