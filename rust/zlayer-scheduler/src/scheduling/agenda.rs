@@ -11,7 +11,7 @@ pub(super) struct Agenda<Time> {
 }
 
 impl<Time: Copy + Ord> Agenda<Time> {
-    /// Set when a name is due; none if it is not.
+    /// Set when a name is due; `None` removes it.
     pub(super) fn set(&mut self, name: &str, at: Option<Time>) {
         if let Some((name, before)) = self.by_name.remove_entry(name) {
             self.by_time.remove(&(before, name));
@@ -27,12 +27,12 @@ impl<Time: Copy + Ord> Agenda<Time> {
         self.by_name.get(name).copied()
     }
 
-    /// Return when the next one is due.
+    /// Return the earliest due time.
     pub(super) fn next(&self) -> Option<Time> {
         self.by_time.first().map(|(at, _)| *at)
     }
 
-    /// Take a name that is due at this time.
+    /// Remove and return one name that is due by `time`.
     pub(super) fn take_due(&mut self, time: Time) -> Option<String> {
         self.next().filter(|at| *at <= time)?;
         let (_, name) = self.by_time.pop_first()?;

@@ -80,12 +80,12 @@ pub struct Declaration {
 pub struct ApplicationDecision {
     /// The entry for the log.
     pub command: Command,
-    /// The state as it is with that entry, unless another one comes first.
+    /// The state after that entry, provided that no other entry is applied first.
     pub after: State,
 }
 
 impl ApplicationRequest {
-    /// Return the same caller's request about one member.
+    /// Build a request for one member of the application, with the same caller and options.
     pub(super) fn for_member(&self, name: &str, verb: ServiceVerb) -> ServiceRequest {
         ServiceRequest {
             name: sibling(&self.name, name),

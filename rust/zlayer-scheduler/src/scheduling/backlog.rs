@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-/// A queue that has each name once.
+/// A FIFO queue of names without duplicates.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Backlog {
     order: VecDeque<String>,

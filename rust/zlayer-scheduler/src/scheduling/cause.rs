@@ -6,7 +6,7 @@ use zlayer_core::rollout::Cause;
 
 use super::report::{ReplicaCause, ReplicaState, ReplicaStatus};
 
-/// Decide what is to blame. `demand` is that of the replica's version.
+/// Decide whether the version or the node is to blame. `demand` is that of the replica's version.
 pub(super) fn cause_of(status: &ReplicaStatus, demand: &Demand) -> Cause {
     match reported_cause(status) {
         ReplicaCause::Version | ReplicaCause::NoProgram | ReplicaCause::Network => Cause::Version,
@@ -20,8 +20,8 @@ pub(super) fn cause_of(status: &ReplicaStatus, demand: &Demand) -> Cause {
     }
 }
 
-/// Whether a fault that was blamed on the node should be blamed on the version if no node does
-/// better: the version asks for a user, key or port that no node can provide. `former` is the
+/// Whether a fault that was blamed on the node should be blamed on the version if it occurs on
+/// every node: the version asks for a user, key or port that no node can provide. `former` is the
 /// demand of the previous version.
 pub(super) fn may_be_version_fault(status: &ReplicaStatus, former: Option<&Demand>) -> bool {
     match reported_cause(status) {
@@ -37,7 +37,8 @@ pub(super) fn may_be_version_fault(status: &ReplicaStatus, former: Option<&Deman
     }
 }
 
-/// Whether a replica's program is missing or not executable: its worker could not start it, or a shell could not.
+/// Whether a replica's program is missing or not executable: its worker could not start it, or a
+/// shell could not.
 pub(super) fn lacks_program(status: &ReplicaStatus) -> bool {
     status.cause == Some(ReplicaCause::NoProgram) || released_texts::lacks_program(&status.detail)
 }

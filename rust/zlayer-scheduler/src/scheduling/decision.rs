@@ -27,7 +27,8 @@ pub struct ServiceRequest {
     /// The account of the actor's token, if it has one of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
-    /// The actor has the scope `admin`, and so may start work that runs as the account of another token.
+    /// The actor has the scope `admin`, and so may start work that runs as the account of another
+    /// token.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_admin: bool,
     /// Also cancel the runs of other owners.
@@ -51,7 +52,7 @@ impl ServiceRequest {
     }
 }
 
-/// A service to decide on, as it is once the request is carried out.
+/// A service to decide on, with the request already applied.
 #[derive(Debug)]
 pub struct Draft {
     pub(super) service: Arc<ServiceRecord>,
@@ -59,14 +60,14 @@ pub struct Draft {
     pub(super) if_revision: u64,
     /// The service's replica count in the control state.
     pub(super) replicas_before: u32,
-    /// None when nobody asks for a change.
+    /// `None` for a reconciliation that no user requested.
     pub(super) request: Option<ServiceRequest>,
-    /// What its needs have changed in `service`.
+    /// The steps that its needs have already applied to `service`.
     pub(super) needs: Vec<NeedsStep>,
     /// The job has a schedule that must start no runs, because its version is outdated: see
     /// [`zlayer_core::state::State::outdated`].
     pub(super) is_suspended: bool,
-    /// Where its new shared volumes could go.
+    /// Candidate nodes for its new shared volumes.
     pub(super) choices: Vec<Choice>,
 }
 
@@ -75,9 +76,9 @@ pub struct Draft {
 pub struct Decision {
     /// The entry for the log.
     pub command: Command,
-    /// What it changes.
+    /// The change that the entry makes.
     pub change: Change,
-    /// The service as the change was decided on it.
+    /// The service record on which the change was decided.
     pub service: ServiceRecord,
     /// The service is not in the control state yet.
     pub is_new: bool,

@@ -7,26 +7,27 @@ use zlayer_core::record::{NodeId, NodeRecord};
 use zlayer_core::service::{DiskRecords, DiskVolume, VOLUME_IDENTITY_LEVEL, Volumes};
 use zlayer_core::time::MonoMs;
 
-/// What each worker has reported last, or else what the log has of its disk. It is kept until the node is removed.
+/// The volume copies on each node: from the worker's latest report, or else from the log. A node's
+/// entry is kept until the node is removed.
 #[derive(Debug, Clone, Default)]
 pub struct Disks {
     by_node: BTreeMap<NodeId, Vec<DiskVolume>>,
     /// The nodes that have a copy of any volume of a service.
     by_service: BTreeMap<String, BTreeSet<NodeId>>,
-    /// Nodes whose workers know no identities, and report no volumes.
+    /// Nodes whose workers predate volume identities, and so report no volumes.
     older: BTreeSet<NodeId>,
-    /// The log's records, as they were last followed.
+    /// The log's disk records, as last read.
     records: Arc<DiskRecords>,
     /// Keys of the volumes whose copies have changed since their users were last reconciled.
     pub(super) changed: BTreeSet<String>,
-    /// Nothing has changed since the log was seen to have all found data.
+    /// Whether the log had all found data at the last comparison, and nothing has changed since.
     pub(super) is_recorded: bool,
     /// Earliest time of the next comparison with the log.
     pub(super) next_round: MonoMs,
 }
 
 impl Disks {
-    /// Take a worker's report.
+    /// Replace a node's copies with those in a worker's report.
     pub(super) fn set(&mut self, node: NodeId, volumes: &[DiskVolume]) {
         if self.by_node.get(&node).map_or(&[][..], Vec::as_slice) == volumes {
             return;
@@ -50,7 +51,7 @@ impl Disks {
         self.is_recorded = false;
     }
 
-    /// Take the log's records; return the former ones if they have changed.
+    /// Store the log's records, and return the previous ones if they differ.
     pub(super) fn replace_records(
         &mut self,
         records: &Arc<DiskRecords>,
@@ -67,7 +68,8 @@ impl Disks {
         self.records.unreported.iter().copied()
     }
 
-    /// Have the log checked again if it has a record of this node, which has reported or changed its state.
+    /// Schedule another comparison with the log if it has a record of this node. Called when the
+    /// node reports or changes state.
     pub(super) fn recheck_node(&mut self, node: NodeId) {
         if self.records.unreported.contains(&node) || self.records.found.contains_key(&node) {
             self.is_recorded = false;
@@ -82,7 +84,7 @@ impl Disks {
         self.set(node, &kept);
     }
 
-    /// Forget the nodes that are no members any more.
+    /// Forget the nodes that have left the cluster.
     pub(super) fn retain(&mut self, is_member: impl Fn(NodeId) -> bool) {
         let known = self.by_node.keys().chain(&self.older).copied();
         for id in known.filter(|id| !is_member(*id)).collect::<Vec<_>>() {
@@ -103,7 +105,7 @@ impl Disks {
         }
     }
 
-    /// Whether a node's worker knows no identities.
+    /// Whether a node's worker predates volume identities.
     pub fn is_older(&self, node: NodeId) -> bool {
         self.older.contains(&node)
     }
@@ -131,7 +133,7 @@ impl Disks {
     }
 }
 
-/// Whether a node runs services with a version that knows no identities.
+/// Whether a node runs services with a release that predates volume identities.
 pub(super) fn is_older(node: &NodeRecord) -> bool {
     let inventory = node.inventory.as_ref();
     inventory.is_some_and(|inventory| inventory.feature_level < Some(VOLUME_IDENTITY_LEVEL))

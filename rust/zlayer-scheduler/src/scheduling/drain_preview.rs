@@ -1,4 +1,4 @@
-//! Which replicas a drain finds no other place for, and whether it stops them or waits.
+//! Previews a drain: which replicas have no other place, and whether the drain stops them or waits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -100,7 +100,7 @@ impl StrandedReason {
 struct Displaced<'a> {
     service: &'a ServiceRecord,
     spec: &'a Spec,
-    /// Each with its node, and its replica unless that has ended.
+    /// Each slot's number, its node, and its replica unless that has exited.
     slots: Vec<(u32, NodeId, Option<&'a ReplicaRecord>)>,
     /// The slots were kept after scaling down, and so get no successors.
     is_surplus: bool,
@@ -115,7 +115,8 @@ impl Displaced<'_> {
 }
 
 impl Planner {
-    /// Try the moves of a drain on a copy of the fleet. Drains that are under way compete for the same room.
+    /// Try the moves of a drain on a copy of the fleet. Drains in progress compete for the same
+    /// capacity.
     ///
     /// # Errors
     /// [`Refusal::NodeNotFound`], or [`Refusal::Invalid`] for options that contradict each other.
@@ -172,7 +173,8 @@ impl Planner {
         })
     }
 
-    /// Find the slots that run only on closed nodes, and those that ran there last and wait for a place.
+    /// Find the slots that run only on closed nodes, and those that ran there last and wait for a
+    /// place.
     fn displaced<'a>(&self, state: &'a State, closed: &BTreeSet<NodeId>) -> Vec<Displaced<'a>> {
         let mut assigned: BTreeMap<ServiceId, BTreeSet<u32>> = BTreeMap::new();
         for item in closed

@@ -1,7 +1,7 @@
-//! Reports on assignments that the leader has not applied yet.
+//! Buffers reports that refer to assignments which the leader has not applied yet.
 //!
-//! A follower may apply an entry before a busy leader does, and its worker may have answered by then. A worker does not repeat a
-//! report, so the leader has to read it again.
+//! A follower may apply an entry before a busy leader does, and its worker may have reported by
+//! then. A worker does not repeat a report, so the leader has to process it again later.
 
 use std::collections::BTreeMap;
 
@@ -11,16 +11,16 @@ use zlayer_core::time::MonoMs;
 
 use super::report::NodeReport;
 
-/// Time for which a report is kept, milliseconds. A leader that lags longer has been replaced, so
-/// the revision is from before a restore.
+/// Time for which a report is kept, in milliseconds. A leader that lagged longer would have been
+/// replaced, so an older report's revision must be from before a restore.
 const KEPT_MS: u64 = 30_000;
 
-/// The newest report of each node, if it was early, and when it came.
+/// The newest report of each node, if it was early, with its arrival time.
 #[derive(Debug, Clone, Default)]
 pub(super) struct EarlyReports(BTreeMap<NodeId, (MonoMs, NodeReport)>);
 
 impl EarlyReports {
-    /// Note a node's newest report.
+    /// Keep a node's newest report if it is early.
     pub(super) fn record(&mut self, state: &State, node: NodeId, report: &NodeReport, now: MonoMs) {
         // In mode `static` each node has its own revisions, and repeats all reports.
         if report.revision > state.applied_index() && state.lineages().is_empty() {

@@ -1,4 +1,5 @@
-//! The endpoints of a service: the replicas that requests may be sent to. Every view of them shows what is decided here.
+//! Decides a service's endpoints: the replicas that requests may be sent to. DNS, the HTTP API and
+//! Python only display this decision.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -17,7 +18,7 @@ use crate::reconcile::View;
 /// `Suspect`; the rest is for its new session.
 const SILENCE_GRACE_MS: u64 = 5_000;
 
-/// Where the nodes are, and whether requests may be sent there.
+/// The address of each node, and whether requests may be sent there.
 #[derive(Debug, Clone, Default)]
 pub struct Reachability {
     nodes: BTreeMap<NodeId, NodeReach>,
@@ -31,7 +32,7 @@ pub struct Reachability {
 #[allow(clippy::struct_excessive_bools)] // They do not depend on each other.
 struct NodeReach {
     address: String,
-    /// Its range of private addresses.
+    /// Start of the node's range of private addresses.
     range: Option<Ipv4Addr>,
     is_loopback: bool,
     /// [`zlayer_core::record::Inventory::address_in_doubt`].
@@ -97,10 +98,11 @@ impl Reachability {
         self.nodes.insert(id, reach);
     }
 
-    /// Note a worker's report, and whether it announces a restart; return whether that may change any endpoints.
+    /// Record a worker's report, and whether it announces a restart. Return whether that may change
+    /// any endpoints.
     pub(super) fn record_report(&mut self, id: NodeId, is_restarting: bool, now: MonoMs) -> bool {
         let Some(node) = self.nodes.get_mut(&id) else { return false };
-        // A worker that is back may report before the log has its return.
+        // A reconnected worker may report before the log records its return.
         if is_restarting || node.liveness != Liveness::Suspect {
             node.is_restarting = is_restarting;
         }
@@ -136,12 +138,13 @@ impl Reachability {
         range.map(|range| private_address(range, number).to_string()).unwrap_or_default()
     }
 
-    /// Whether a node has another address than a loopback address.
+    /// Whether any node has a non-loopback address.
     pub(super) fn is_spread(&self) -> bool {
         self.off_loopback > 0
     }
 
-    /// Say why other machines may not reach a node's address, and what to set; none if they should.
+    /// Explain why other machines may be unable to reach a node's address, and what to set; `None`
+    /// if the address is fine.
     pub fn warning(&self, id: NodeId) -> Option<String> {
         let NodeReach { address, is_loopback, is_in_doubt, .. } = self.nodes.get(&id)?;
         if *is_loopback && (*is_in_doubt || self.is_spread()) {
@@ -212,14 +215,15 @@ mod tests {
         set_liveness(fleet, id, to, ConnectionEnd::Closed, START);
     }
 
-    /// Nodes from id 0 on.
+    /// Create nodes with these states, numbered from 0.
     fn fleet(states: &[Liveness]) -> Reachability {
         let mut fleet = Reachability::default();
         (0..).zip(states).for_each(|(id, liveness)| set(&mut fleet, id, *liveness));
         fleet
     }
 
-    /// The endpoints of a service with a replica on each of five nodes, whose fence is its node's id.
+    /// The endpoints of a service with a replica on each of five nodes, whose fence is its node's
+    /// id.
     fn chosen(fleet: &Reachability) -> Vec<u64> {
         fleet.choose((0..5).map(|id| (id, id))).into_iter().collect()
     }

@@ -1,4 +1,4 @@
-//! The fleet as the leader sees it: nodes, what is placed on them, and what their workers report.
+//! The leader's view of the fleet: nodes, their replicas, and their workers' reports.
 
 mod absent;
 mod reports;
@@ -41,20 +41,20 @@ const REQUEST_REPORT_WAIT_MS: u64 = 500;
 /// The fleet as the leader sees it.
 #[derive(Debug, Clone, Default)]
 pub struct FleetState {
-    /// Nodes with their room, and what is given to replicas.
+    /// The nodes' capacity, and the grants of replicas.
     pub fleet: Fleet,
-    /// What was seen of nodes and replicas.
+    /// The observed state of nodes and replicas.
     pub view: View,
     /// The latest reported status of each replica, by fence. A service's replica that was only
     /// reported as healthy has no entry.
     pub statuses: BTreeMap<u64, ReplicaStatus>,
     /// The healthy replicas that have no entry in `statuses`.
     steady: Steady,
-    /// Which workers do no work.
+    /// Workers that hold a lease but make no progress.
     stalls: Stalls,
-    /// What the event log says of stalls and of the deaths of guards.
+    /// Stalls and guard crashes, both reported and recorded in the event log.
     incidents: Incidents,
-    /// Where nodes are, and whether requests may be sent there.
+    /// The address of each node, and whether requests may be sent there.
     pub reachability: Reachability,
     /// Node names, for messages.
     pub names: NodeNames,
@@ -69,19 +69,22 @@ pub struct FleetState {
     /// For each new shared volume that has no node which suits all its users: the names of those
     /// users, by the volume's key, as of the last decision about one of them.
     pub(super) unplaced: BTreeMap<String, String>,
-    /// The services and jobs as they were last committed, to say who holds what.
+    /// The services and jobs as they were last committed, for naming the holders of resources.
     pub(super) records: BTreeMap<ServiceId, Arc<ServiceRecord>>,
     /// Revision of the assignments that each worker last reported as carried out.
     reported_revisions: BTreeMap<NodeId, u64>,
-    /// Nodes whose workers have yet to report, to a new leader or after a loss: since when, and the highest fence then.
+    /// Nodes whose workers have yet to report to a new leader or after a loss, each with the start
+    /// of the wait and the highest fence at that time.
     awaited: BTreeMap<NodeId, (MonoMs, u64)>,
-    /// Time over which the workers of the last leader spread their dials, milliseconds.
+    /// Time over which the previous leader's workers spread their reconnects, in milliseconds.
     spread_ms: u64,
-    /// Highest fence when this leader took over. It does not know the past of the replicas up to there.
+    /// Highest fence when this leader took over. The history of replicas up to that fence is
+    /// unknown.
     inherited_fence: u64,
     /// [`NodeRecord::fence_at_start`] of the nodes that have one.
     fences_at_start: BTreeMap<NodeId, u64>,
-    /// Nodes whose workers may neither get assignments nor report, though they hold a lease: they are Suspect.
+    /// Suspect nodes: they hold a lease, but their workers may be unable to get assignments or to
+    /// report.
     suspect: BTreeSet<NodeId>,
     /// Nodes that have not reported since they became Suspect, each with the time of its return.
     stale: BTreeMap<NodeId, MonoMs>,
@@ -90,13 +93,13 @@ pub struct FleetState {
     /// A worker that was shutting down has reported that it runs again, so its capacity is
     /// available. No event records this.
     pub(super) has_new_capacity: bool,
-    /// Revision of the newest event that was followed.
+    /// Revision of the newest event that was processed.
     last_event: u64,
     /// For each lost node, the `per_node` services that no longer count on it.
     written_off: BTreeMap<NodeId, BTreeSet<ServiceId>>,
 }
 
-/// A hold as the leader has seen it last.
+/// A hold on a volume, as the leader last observed it.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ObservedHold {
     pub(super) hold: Hold,
@@ -115,7 +118,7 @@ pub(super) struct Touched {
     pub(super) has_new_capacity: bool,
 }
 
-/// A replica that ended without having been told to.
+/// A replica that exited without being told to stop.
 pub(super) struct Failed {
     pub(super) service: ServiceId,
     pub(super) slot: u32,
@@ -186,9 +189,11 @@ impl FleetState {
         });
     }
 
-    /// Follow the events since the last call, as far as they are kept; return the services that they concern.
+    /// Process the events since the last call, as far as they are retained. Return the affected
+    /// services.
     pub(super) fn follow(&mut self, state: &State, now: MonoMs) -> Touched {
-        // In mode `static` each node has a level of its own, and all of them read the records of jobs.
+        // In mode `static` each node has a level of its own, and all of them read the records of
+        // jobs.
         self.view.keeps_history = state.feature_level() >= HISTORY_LEVEL
             && (state.lineages().is_empty() || !state.nodes().any(is_below_history_level));
         self.view.has_owners_level = state.feature_level() >= zlayer_core::job::OWNERS_LEVEL;
@@ -224,7 +229,8 @@ impl FleetState {
                 self.follow_event(state, event, now, &mut touched);
             }
         }
-        // That changes the warnings about replicas on loopback addresses.
+        // The first or last non-loopback node changes the warnings about replicas on loopback
+        // addresses.
         touched.all |= was_spread != self.reachability.is_spread();
         touched
     }
@@ -329,7 +335,7 @@ impl FleetState {
         } else {
             self.view.not_ready.remove(&id);
             self.written_off.remove(&id);
-            // Its worker may have reported before the log had its return.
+            // The worker may have reported before the log recorded its return.
             if self.view.lost.remove(&id).is_some()
                 && let Some((since, _)) = self.awaited.get_mut(&id)
             {
@@ -339,7 +345,7 @@ impl FleetState {
         record.liveness == Liveness::Ready && !drains
     }
 
-    /// Note whether a node may still run replicas from before a restore.
+    /// Record whether a node may still run replicas from before a restore.
     fn await_confirmation(&mut self, node: &NodeRecord, now: MonoMs) {
         let may_run = node.inventory.is_some() && node.liveness != Liveness::Left;
         if self.view.first_service_since_restore > 0
@@ -368,7 +374,8 @@ impl FleetState {
         }
     }
 
-    /// Note for how long nodes had been lost when this leader took over, by the cluster's `time`.
+    /// Compute how long each node had been lost before this leader took over. `time` is the cluster
+    /// time.
     pub(super) fn backdate_losses(&mut self, state: &State, now: MonoMs, time: UnixMs) {
         for (id, loss) in &mut self.view.lost {
             let lost_ms = state.node(*id).map_or(0, |node| time.0.saturating_sub(node.since_ms.0));
@@ -376,19 +383,21 @@ impl FleetState {
         }
     }
 
-    /// Whether the workers of a service have said what became of its replicas, as far as they can.
+    /// Whether all workers of a service have reported on its replicas, or the wait for them has
+    /// timed out.
     ///
     /// Without those reports, serving replicas would look as if they were starting, and the wrong
     /// replicas would be stopped.
     pub(super) fn has_all_reports(&self, service: &ServiceRecord, now: MonoMs) -> bool {
-        // Nothing is concluded from the silence of a lane.
+        // Decisions about jobs never depend on a missing report.
         service.job.is_some()
             || !service
                 .replicas()
                 .any(|(_, replica)| self.is_awaited(replica, now, REPORT_WAIT_MS + self.spread_ms))
     }
 
-    /// Whether a report on a service is likely to come in a moment, so that a requested change should wait for it.
+    /// Whether a report on a service is likely to come in a moment, so that a requested change
+    /// should wait for it.
     pub(super) fn expects_report_soon(
         &self,
         state: &State,
@@ -403,7 +412,7 @@ impl FleetState {
             })
     }
 
-    /// Whether the first report on a replica has been awaited for at most this time, milliseconds.
+    /// Whether the first report on a replica has been awaited for at most `within_ms`.
     fn is_awaited(&self, replica: &ReplicaRecord, now: MonoMs, within_ms: u64) -> bool {
         let node = replica.grant.node;
         let awaited = self.awaited.get(&node).filter(|_| !self.view.not_ready.contains(&node));
@@ -411,7 +420,8 @@ impl FleetState {
             .is_some_and(|(since, fence)| replica.fence <= *fence && now.since(*since) <= within_ms)
     }
 
-    /// Whether a node holds a lease of an earlier leader, and its worker has not reported to this one.
+    /// Whether a node holds a lease of an earlier leader, and its worker has not reported to this
+    /// one.
     fn is_unheard(&self, node: NodeId) -> bool {
         self.awaited.contains_key(&node)
             && !self.reported_revisions.contains_key(&node)
@@ -446,8 +456,8 @@ impl FleetState {
     /// Prepare the view for a decision about a service. Replicas without a report count as
     /// starting.
     ///
-    /// No deadline runs while a worker is out of contact. Its lease may outlast them, and a dead machine would then hold an update
-    /// or roll it back.
+    /// No deadline runs while a worker is out of contact. Its lease may outlast the deadlines, and
+    /// a dead machine would then hold an update or roll it back.
     pub(super) fn prepare_view(&mut self, service: &ServiceRecord, now: MonoMs) {
         self.write_off(service, now);
         self.view.in_doubt.clear();
@@ -465,7 +475,8 @@ impl FleetState {
             let observed = self.view.replicas.entry(replica.fence);
             let observed = observed.or_insert(Observed { placed: now, stage });
             let is_stalled = self.stalls.stalled.contains_key(&replica.grant.node);
-            // A start that a stalled worker has not made is tried elsewhere. All else waits for that worker.
+            // A replica that a stalled worker has not started is tried elsewhere. Other replicas
+            // wait for that worker.
             if is_missed {
                 self.view.causes.insert(replica.fence, Cause::Node);
             }
@@ -499,7 +510,7 @@ impl FleetState {
         }
     }
 
-    /// Forget replicas, and free what they were given.
+    /// Forget replicas, and release their grants.
     pub(super) fn forget(&mut self, service: &ServiceRecord, fences: &[u64]) {
         for fence in fences {
             self.view.replicas.remove(fence);

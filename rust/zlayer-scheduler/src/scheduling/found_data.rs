@@ -1,5 +1,5 @@
-//! Keeps the log's records of found data in step with the workers' reports. A worker's report
-//! takes precedence; until it arrives, the log's record is used.
+//! Records found data in the log: volume copies that workers report, but that no volume record
+//! names. A worker's report takes precedence; until it arrives, the log's record is used.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use super::fleet_state::FleetState;
 /// pass over all copies.
 const ROUND_MS: u64 = 200;
 
-/// Number of nodes and copies at which a command is full, and takes no further node.
+/// Number of nodes and copies at which a command is full.
 const ITEMS_PER_COMMAND_MAX: usize = 250;
 
 impl FleetState {
@@ -68,7 +68,8 @@ impl FleetState {
         self.has_new_capacity |= records.unreported.is_empty() && !before.unreported.is_empty();
     }
 
-    /// Forget the found copies of an absent node that a connected one has: the machine has enrolled again.
+    /// Forget the found copies of an absent node if a connected node reports the same copies: the
+    /// machine has enrolled again under a new id.
     fn forget_reenrolled(&mut self, state: &State, node: NodeId) {
         let is_away = |node: NodeId| self.is_silent(node) || self.view.not_ready.contains(&node);
         if !is_away(node) {
@@ -83,7 +84,7 @@ impl FleetState {
         self.disks.set(node, &kept);
     }
 
-    /// Return the nodes of a restored backup that may have volumes of which nothing is known.
+    /// Return the nodes that have not reported since a restore, and so may have unknown volumes.
     pub(super) fn unreported(&self) -> impl Iterator<Item = NodeId> {
         self.disks.unreported().filter(|node| !self.has_reported(*node))
     }

@@ -30,9 +30,10 @@ pub(super) struct Incidents {
     pub(super) recorded_stalls: BTreeMap<NodeId, Stall>,
     /// Detail of each node's latest event `guard_died`.
     recorded_deaths: BTreeMap<NodeId, String>,
-    /// The death in each worker's latest report.
+    /// The guard crash in each worker's latest report.
     reported_deaths: BTreeMap<NodeId, GuardDeath>,
-    /// The deferred deletions in each worker's latest report, and whether each has been seen in the event log.
+    /// The deferred deletions in each worker's latest report, and whether each has been seen in the
+    /// event log.
     reported_deletions: BTreeMap<NodeId, BTreeMap<DeferredDeletion, bool>>,
     /// The events that were proposed recently, and when.
     proposed: Vec<(NodeId, EventKind, MonoMs)>,
@@ -40,7 +41,7 @@ pub(super) struct Incidents {
 }
 
 impl Incidents {
-    /// Take note of an event.
+    /// Update the recorded incidents from an event.
     pub(super) fn follow(&mut self, EventRecord { kind, node_id, detail, .. }: &EventRecord) {
         match kind {
             EventKind::Stalled => {
@@ -54,7 +55,7 @@ impl Incidents {
         }
     }
 
-    /// Take the death in a worker's report; return whether its previous report did not have it.
+    /// Store the guard crash in a worker's report, and return whether it is new.
     pub(super) fn take_death(&mut self, node: NodeId, death: Option<GuardDeath>) -> bool {
         let Some(death) = death else {
             self.reported_deaths.remove(&node);
@@ -63,7 +64,7 @@ impl Incidents {
         self.reported_deaths.insert(node, death) != Some(death)
     }
 
-    /// Take the deferred deletions in a worker's report.
+    /// Store the deferred deletions in a worker's report.
     pub(super) fn take_deletions(&mut self, node: NodeId, deletions: &[DeferredDeletion]) {
         let known = self.reported_deletions.remove(&node).unwrap_or_default();
         if !deletions.is_empty() {

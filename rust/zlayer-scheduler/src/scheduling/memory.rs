@@ -1,4 +1,4 @@
-//! What the leader remembers of a service between two decisions.
+//! The leader's in-memory state of a service between two decisions.
 
 use std::collections::BTreeMap;
 
@@ -11,11 +11,11 @@ use zlayer_core::workload::needs::NeedsStep;
 
 use crate::placement::{Avoid, Failures};
 
-/// What the leader remembers of a service between two decisions.
+/// The leader's in-memory state of a service between two decisions.
 #[derive(Debug, Clone, Default)]
 #[allow(clippy::struct_excessive_bools)] // They are independent of each other.
 pub struct ServiceMemory {
-    /// The rollout with the leader's own waits, as it was decided last.
+    /// The rollout as last decided, including the timers that are not written to the log.
     pub rollout: Option<Rollout>,
     /// Nodes on which replicas of the version that is rolled out failed.
     pub failures: Failures,
@@ -25,18 +25,18 @@ pub struct ServiceMemory {
     pub in_flight: bool,
     /// A request had to wait for a decision in flight, and is expected to retry before this time.
     pub(super) request_retry_until: MonoMs,
-    /// What its needs add to the entry that is being decided.
+    /// Steps from the service's needs, for the entry that is being decided.
     pub(super) needs: Vec<NeedsStep>,
     /// Starts that are placed, and wait for the next entries.
     pub(super) later: Vec<NewReplica>,
     /// A replica has failed since the starts in `later` were placed, so they may not be wanted any
     /// more.
     pub(super) has_new_failure: bool,
-    /// Slots for which no node has room.
+    /// Number of slots for which no node has capacity.
     pub pending: usize,
     /// The numbers of those slots.
     pub pending_slots: Vec<u32>,
-    /// The runs of a job whose turn it is, each with the number of lanes that it has no room for.
+    /// A job's active runs, each with the number of lanes for which it found no capacity.
     pub runs: Vec<(u64, u32)>,
     /// Workers' remarks on lanes that do not run as declared: the run number, the node, and the
     /// text.
@@ -50,10 +50,10 @@ pub struct ServiceMemory {
     pub is_suspended: bool,
     /// The job has lanes, or had at the last decision.
     pub(super) has_lanes: bool,
-    /// What the fleet holds for the job, while a decision that starts or forgets lanes is in
+    /// The job as the fleet accounts for it, while a decision that starts or forgets lanes is in
     /// flight.
     pub(super) unsettled: Option<Box<Unsettled>>,
-    /// What is waited for.
+    /// The conditions that the service is waiting for.
     pub waits: Vec<Wait>,
     /// When the service must be reconciled again even if nothing changes.
     pub reconcile_at: Option<MonoMs>,
@@ -61,11 +61,12 @@ pub struct ServiceMemory {
     pub(super) pause_ms: u64,
     /// Earliest time of the next report-triggered reconciliation.
     pub(super) pause_until: MonoMs,
-    /// Changes whenever anything changes that the planner knows of the service or its replicas.
+    /// Counter that increases with every change to the service or its replicas.
     pub stamp: u64,
 }
 
-/// A job as a decision found it, and the lanes that the decision starts, each with the number of its run.
+/// A job's record before a decision, and the lanes that the decision starts, each with its run
+/// number.
 #[derive(Debug, Clone)]
 pub(super) struct Unsettled {
     pub(super) service: ServiceRecord,
@@ -73,7 +74,8 @@ pub(super) struct Unsettled {
 }
 
 impl ServiceMemory {
-    /// Return how nodes are avoided for the lanes of a run; with `run` 0, for the replicas of a service.
+    /// Return the nodes that a run's lanes should avoid; with `run` 0, those that a service's
+    /// replicas should avoid.
     pub fn avoid(&self, run: u64, now: MonoMs) -> BTreeMap<NodeId, Avoid> {
         let of_run = self.avoided.get(&run).into_iter().flatten();
         let mut avoid = self.failures.avoided(now);

@@ -1,5 +1,5 @@
-//! The leader's decisions about services: from what the control state has and what workers report to the next entries of the
-//! log.
+//! The planner, which turns the control state and the workers' reports into the next log entries
+//! for services and jobs.
 //!
 //! ```text
 //!  control state ── follow ──┐
@@ -8,9 +8,9 @@
 //!                                    └──── committed, undone or lost ────────┘
 //! ```
 //!
-//! A [`Planner`] lasts as long as one leadership. [`crate::reconcile`] decides about one service;
-//! this module knows which services to reconcile, and remembers what no entry has: since when a
-//! replica is healthy, what failed where.
+//! A [`Planner`] lasts for one term of leadership. [`crate::reconcile`] decides about one service.
+//! This module knows which services to reconcile, and keeps the state that is not in the log, such
+//! as since when a replica has been healthy and on which nodes it has failed.
 
 mod agenda;
 mod application_request;

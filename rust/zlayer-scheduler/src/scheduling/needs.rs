@@ -18,8 +18,8 @@ use super::needed_tasks::task_needs_state;
 use super::revival;
 use crate::reconcile::PlanBug;
 
-/// Maximum number of outputs, its own and needed ones, in a job's record in mode `static`, where
-/// nodes copy the record in one message.
+/// Maximum number of outputs in a job's record in mode `static`, including those that it needs from
+/// other jobs. Nodes copy the record in one message.
 pub const STATIC_OUTPUTS_MAX: u32 = 2_000;
 
 /// One evaluation of the needs of a service or job.
@@ -83,7 +83,8 @@ impl NeedsEvaluator<'_> {
         Ok(steps)
     }
 
-    /// Return a run that was cancelled for a run which has been retried since, if none of its needs would cancel it again.
+    /// Return a run that was cancelled because a needed run failed, if that run has been retried
+    /// since and no need would cancel it again.
     fn next_revival(&self, service: &ServiceRecord) -> Option<u64> {
         let mut cancelled = revival::candidates(self.state, service);
         let (number, _) = cancelled.find(|(_, run)| {
@@ -94,7 +95,7 @@ impl NeedsEvaluator<'_> {
         service.job.as_ref()?.has_room().then_some(number)
     }
 
-    /// Whether a needed job has run since the newest run of this one was made.
+    /// Whether a needed job has run since this job's newest run was created.
     fn is_stale(&self, service: &ServiceRecord) -> bool {
         let is_manual = service.job_spec().is_some_and(|spec| spec.schedule.is_none());
         let last = service.job.as_ref().and_then(|job| job.runs.get(&job.last_run));
@@ -186,7 +187,8 @@ impl NeedsEvaluator<'_> {
                     state
                 }
                 (_, Some(bound)) if end.is_some() => {
-                    // A job that is being removed still has its runs, whose tasks may have yet to stop.
+                    // A job that is being removed still has its runs, whose tasks may have yet to
+                    // stop.
                     let job =
                         self.state.service_by_id(bound.id).and_then(|record| record.job.as_ref());
                     let state = task_state(bound).unwrap_or_else(|| {
@@ -212,7 +214,8 @@ impl NeedsEvaluator<'_> {
         new
     }
 
-    /// A needed service has to have rolled out `version` or a later one, and to serve.
+    /// Evaluate a need on a service, which must have rolled out `version` or a later one, and must
+    /// be serving.
     fn service_need_state(&self, name: &str, needed: &ServiceRecord, version: u64) -> NeedsState {
         let (rollout, target) = (&needed.rollout, needed.rollout.target());
         let waiting = needed.waiting.as_ref().filter(|waiting| {
@@ -242,7 +245,8 @@ impl NeedsEvaluator<'_> {
         }
     }
 
-    /// Whether the first version of a service was given up, or still fails after its `update.healthy_within`.
+    /// Whether the first version of a service was given up, or still fails after its
+    /// `update.healthy_within`.
     fn first_version_failed(&self, needed: &ServiceRecord) -> bool {
         let rollout = &needed.rollout;
         let limit_ms = needed.spec(rollout.to).map_or(0, |spec| spec.update.healthy_within_ms);
@@ -254,7 +258,8 @@ impl NeedsEvaluator<'_> {
             && (!rollout.keeps_trying() || needed.replicas().any(is_overdue))
     }
 
-    /// Return the endpoints of a service that do not keep crashing; none while a new leader waits for its reports.
+    /// Return the endpoints of a service that do not keep crashing; none while a new leader waits
+    /// for its reports.
     fn serving<'s>(&self, needed: &'s ServiceRecord) -> Vec<(u32, &'s ReplicaRecord)> {
         let FleetState { reachability, view, .. } = self.fleet;
         if !self.fleet.has_all_reports(needed, self.now) {
@@ -295,7 +300,8 @@ impl NeedsEvaluator<'_> {
     }
 }
 
-/// Mark the run that a verb has just retried, so that the runs which were cancelled for it come back.
+/// Mark the run that a verb has just retried, so that the runs which its failure cancelled are
+/// revived.
 pub(super) fn mark_retried(
     state: &State,
     service: &mut Arc<ServiceRecord>,
@@ -320,7 +326,7 @@ pub(super) fn futile_retry(after: &ServiceRecord, run: Option<u64>) -> Option<Re
     Some(Refusal::Invalid { field: "needs".into(), why: reason })
 }
 
-/// Return the qualified names of the services and jobs whose changes concern a service or job.
+/// Return the qualified names of the services and jobs whose changes affect `service`.
 pub(super) fn watched(state: &State, service: &ServiceRecord) -> impl Iterator<Item = String> {
     let mut names = names_in_use(service);
     let cancelled = revival::candidates(state, service);
@@ -353,8 +359,9 @@ fn bind(service: &ServiceRecord, run: Option<&RunRecord>, needed: &ServiceRecord
     Some(Bound { id: needed.id, number, is_met: false })
 }
 
-/// Whether the run that another run waits for was cancelled, has a successor, and belongs to somebody else. Then the successor
-/// is needed instead: a colleague's schedule that replaces its own run must not cancel the one that waits.
+/// Whether the awaited run was cancelled, has a successor, and belongs to another owner. Then the
+/// successor is needed instead: another owner's schedule that replaces its own run must not cancel
+/// the waiting run.
 fn is_replaced_by_other(
     service: &ServiceRecord,
     run: Option<&RunRecord>,

@@ -1,4 +1,4 @@
-//! Why replicas and tasks have no node, in the words that every view shows.
+//! Explains why replicas and tasks have no node. All views show these texts.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +19,7 @@ use super::fleet_state::FleetState;
 /// Maximum number of holders that a message names; the rest are only counted.
 const HOLDERS_NAMED: usize = 3;
 
-/// Room that a service or a run wants.
+/// The capacity that a service or a run is waiting for.
 #[derive(Debug, Clone, Copy)]
 pub struct Wanted<'a> {
     /// The service or job.
@@ -30,7 +30,7 @@ pub struct Wanted<'a> {
     pub slots: &'a [u32],
     /// The number of a job's run.
     pub run: Option<u64>,
-    /// Nodes on which it failed recently.
+    /// Nodes on which the version failed recently.
     pub avoid: &'a BTreeMap<NodeId, Avoid>,
 }
 
@@ -40,12 +40,12 @@ impl<'a> Wanted<'a> {
     }
 }
 
-/// What keeps a replica from one node.
+/// The reason why a replica can't be placed on one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Obstacle {
     /// The node and its reason.
     pub miss: Miss,
-    /// Names of the services and jobs that hold what is missing, those with the most first.
+    /// Names of the services and jobs that hold the missing resource, the largest holder first.
     pub holders: Vec<String>,
     /// The reason with its figures and holders, such as `gpu: wants 1, free 0, held by job train`.
     pub text: String,
@@ -109,7 +109,8 @@ impl FleetState {
         misses.into_iter().map(describe).collect()
     }
 
-    /// Return how much of what each node lacks is held by whom: a name, and `service`, `job` or `project`.
+    /// For each node, return who holds the missing resource and how much. A holder is a name and a
+    /// kind: `service`, `job` or `project`.
     fn held<'a>(
         &'a self,
         wanted: &Wanted<'a>,
@@ -148,7 +149,7 @@ impl FleetState {
                 add(holder, node, amount_held(reason, &reserved.demand, &reserved.grant.ports));
             }
         }
-        // At its submission, a service holds places that no record has yet.
+        // A service that is being submitted holds places that are in no record yet.
         let demand = &wanted.spec.place;
         let ports: Vec<u16> = demand.ports.iter().map(|port| port.port).collect();
         for (node, reason) in reasons {
@@ -167,7 +168,8 @@ impl FleetState {
         self.fleet.is_too_small_for(&spec.demand(), needed)
     }
 
-    /// Say why a service or a run has no room. None if there is room, so that it waits for something else.
+    /// Explain why a service or a run has no capacity. Return `None` if it has, and so waits for
+    /// something else.
     pub fn shortage(&self, wanted: &Wanted<'_>) -> Option<Shortage> {
         if let Some(explanation) = self.awaited_volume(wanted) {
             return Some(Shortage { nearest: None, explanation });
@@ -242,11 +244,11 @@ impl FleetState {
         ahead.find(|(node, _)| could_fit(node)).map(|(_, name)| name).or(for_quota)
     }
 
-    /// Place as many tasks of a gang as fit. Return the start of a text that says so, and the misses of the next task on the
-    /// nodes that would take more if they were empty.
+    /// Place as many tasks of a gang as fit. Return a message prefix with that number, and the next
+    /// task's misses on the nodes that would take more if they were empty.
     ///
     /// # Errors
-    /// The whole text, if the gang would not fit even then.
+    /// Returns the complete message if the gang would not fit even on empty nodes.
     fn gang_misses(&self, wanted: &Wanted<'_>, count: u32) -> Result<(String, Vec<Miss>), String> {
         let (id, demand) = (wanted.service.id, &*self.view.demand(wanted.service, wanted.spec));
         let mut empty = self.fleet.emptied();
@@ -278,12 +280,13 @@ fn foreign_project<'a>(wanted: &Wanted<'_>, name: &'a str) -> Option<&'a str> {
     Some(project_of(name)).filter(|other| project != DEFAULT && *other != project)
 }
 
-/// Return the name of a service or job as it is read in the project that wants room.
+/// Return the name of a service or job as seen from the waiting project.
 fn display_name(wanted: &Wanted<'_>, name: &str) -> String {
     QualifiedName::of(name).seen_from(project_of(&wanted.service.name))
 }
 
-/// Return how much a replica with this demand and these ports holds of what a reason says is missing.
+/// Return how much of the resource that `reason` names is held by a replica with this demand and
+/// these ports.
 fn amount_held(reason: &PlacementReason, demand: &Demand, ports: &[u16]) -> u64 {
     match reason {
         PlacementReason::Cpu { .. } => demand.cpu_millicores.into(),

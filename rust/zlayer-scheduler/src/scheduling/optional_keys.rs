@@ -1,9 +1,13 @@
-//! Keys that a new version gets only if every node knows them, so that an older worker is not skipped for their sake:
-//! [`zlayer_core::service::Spec::exact_requirements`], [`zlayer_core::service::Spec::reachable_route`] and
-//! [`zlayer_core::job::JobSpec::wait_for_reader`]. It gets
-//! [`zlayer_core::job::JobSpec::keep_results_for_ms`] and [`Affinity::Auto`] if every server knows those.
+//! Sets optional keys of a new version only if the whole cluster supports them, so that no older
+//! worker is skipped because of them.
 //!
-//! A version keeps its keys for life, so one that started before an upgrade also starts after it.
+//! [`zlayer_core::service::Spec::exact_requirements`],
+//! [`zlayer_core::service::Spec::reachable_route`] and
+//! [`zlayer_core::job::JobSpec::wait_for_reader`] need support from every node.
+//! [`zlayer_core::job::JobSpec::keep_results_for_ms`] and [`Affinity::Auto`] need support from
+//! every server.
+//!
+//! A version's keys never change, so a version that started before an upgrade also starts after it.
 
 use zlayer_core::application::APPLICATIONS_LEVEL;
 use zlayer_core::job::{OWNERS_LEVEL, RESULTS_LEVEL};
@@ -17,13 +21,13 @@ use super::application_request::ApplicationRequest;
 use super::decision::ServiceRequest;
 use super::submission_order::SUBMISSIONS_LEVEL;
 
-/// Level that brought these keys.
+/// Feature level that introduced `exact_requirements` and `wait_for_reader`.
 const LEVEL: FeatureLevel = 5;
 
-/// Level that brought `reachable_route`.
+/// Feature level that introduced `reachable_route`.
 const REACHABLE_LEVEL: FeatureLevel = 6;
 
-/// Return the request with these keys decided in the spec that it applies, if any.
+/// Set the optional keys in the spec that a request applies, if any.
 pub(super) fn resolve(state: &State, mut request: ServiceRequest) -> ServiceRequest {
     let ServiceVerb::Apply { spec, .. } = &mut request.verb else { return request };
     let are_all_new = || state.feature_level() >= LEVEL && !has_old_worker(state, LEVEL);
@@ -63,7 +67,8 @@ pub(super) fn resolve(state: &State, mut request: ServiceRequest) -> ServiceRequ
     if let Some(job) = &mut spec.job {
         job.only = only;
     }
-    // A commit alone is no reason to refuse a version. Workers never get it, but in mode `static` all nodes do.
+    // A note that has only a commit is dropped rather than rejected. Workers never get notes,
+    // except in mode `static`.
     let is_readable =
         || state.feature_level() >= LEVEL && state.lineages().is_empty() || are_all_new();
     let note = if keeps_results(state) { note } else { note.and_then(VersionNote::kept) };
@@ -72,14 +77,16 @@ pub(super) fn resolve(state: &State, mut request: ServiceRequest) -> ServiceRequ
 }
 
 impl ApplicationRequest {
-    /// Leave out the optional keys that a leader of this level does not know: it would refuse the whole request.
+    /// Remove the optional keys that a leader of this level does not know, because it would reject
+    /// the whole request.
     pub fn suit_leader(&mut self, level: FeatureLevel) {
         self.submission.take_if(|_| level < SUBMISSIONS_LEVEL);
     }
 }
 
 impl ServiceRequest {
-    /// Leave out the optional keys that a leader of this level does not know: it would refuse the whole request.
+    /// Remove the optional keys that a leader of this level does not know, because it would reject
+    /// the whole request.
     pub fn suit_leader(&mut self, level: FeatureLevel) {
         // `is_admin` matters only for work under a token's own account, which such a leader can't
         // have.

@@ -1,4 +1,4 @@
-//! What one member of a project may do to the runs of another.
+//! Protects the runs of one project member from changes by another.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,8 @@ use zlayer_core::state::State;
 
 use super::fleet_state::FleetState;
 
-/// Refuse a change that stops another owner's tasks or deletes its outputs, whatever its verb, and also by way of needs.
+/// Reject a change that stops another owner's tasks or deletes their outputs, whether directly or
+/// through needs.
 pub(super) fn check(
     state: &State,
     actor: &str,
@@ -53,8 +54,8 @@ pub(super) fn check(
     )
 }
 
-/// Return the runs that would be cancelled with these runs of a job, or with the removal of a job or service, because they wait
-/// for it directly or through others.
+/// Return the runs that would be cancelled with these runs of a job, or with the removal of a job
+/// or service, because they wait for it directly or through others.
 fn dependent_runs<'a>(
     state: &'a State,
     job: &ServiceRecord,

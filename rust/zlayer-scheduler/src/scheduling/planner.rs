@@ -1,4 +1,4 @@
-//! Decides what services run where, during one leadership.
+//! The planner, which decides where services run during one term of leadership.
 
 mod deciding;
 mod due;
@@ -36,7 +36,7 @@ use crate::reconcile::update_reserve;
 /// accumulate only while nobody calls it.
 const REMOVED_MAX: usize = 10_000;
 
-/// Decides what services run where, during one leadership.
+/// Decides where services run during one term of leadership.
 #[derive(Debug, Clone)]
 #[allow(clippy::struct_excessive_bools)] // They are independent of each other.
 pub struct Planner {
@@ -46,8 +46,8 @@ pub struct Planner {
     growing: BTreeSet<String>,
     /// Services with a scheduled time for their next reconciliation.
     timed: Agenda<MonoMs>,
-    /// Large services that have news from reports, or wait for reports, until their pause is over. Also jobs that wait for a
-    /// request.
+    /// Large services with new or outstanding reports, until their pause is over. Also jobs that
+    /// wait for a request to be retried.
     paused: Agenda<MonoMs>,
     /// Finished jobs, which only wait for their runs to expire, in the cluster's time.
     resting: Agenda<UnixMs>,
@@ -64,15 +64,15 @@ pub struct Planner {
     backlog: Backlog,
     /// The newest [`ServiceMemory::stamp`].
     stamp: u64,
-    /// Services that may look different from outside since [`Planner::take_changed`].
+    /// Services whose visible state may have changed since [`Planner::take_changed`].
     changed: BTreeSet<String>,
     /// Everything must be reloaded from the control state: at the start, and whenever the fleet may
     /// differ from the records. The reload waits for decisions in flight, because they hold places
     /// that no record has. Nothing is decided until then.
     must_load: bool,
-    /// When the reservations have to be decided again; none while no run has its turn.
+    /// When the reservations have to be recomputed; `None` while there are no runs.
     reserve_at: Option<MonoMs>,
-    /// The cluster's time at a moment of the monotonic clock.
+    /// A monotonic time, and the cluster time at that moment.
     time: (MonoMs, UnixMs),
     /// The servers have yet to agree on that time.
     is_time_open: bool,
@@ -171,7 +171,8 @@ impl Planner {
         (known, self.changed.is_empty())
     }
 
-    /// Have [`Planner::take_changed`] name these services, which somebody has begun to watch.
+    /// Make [`Planner::take_changed`] return these services, because a client has started to watch
+    /// them.
     pub fn note_watched(&mut self, names: impl IntoIterator<Item = String>) {
         self.changed.extend(names);
     }
@@ -199,7 +200,7 @@ impl Planner {
         may_load
     }
 
-    /// Take the reports of workers.
+    /// Process a batch of worker reports.
     pub fn take_reports(&mut self, state: &State, now: MonoMs, reports: &[(NodeId, NodeReport)]) {
         self.follow(state, now);
         for (node, report) in reports {
@@ -246,7 +247,7 @@ impl Planner {
         self.fleet.take_incidents(state, now)
     }
 
-    /// Remember where a replica has failed, and settle what is to blame.
+    /// Record where a replica has failed, and decide whether its version or its node is to blame.
     fn record_failure(&mut self, service: &ServiceRecord, failure: &Failed, now: MonoMs) {
         let Failed { slot, fence, node, .. } = *failure;
         let description = self.describe(service, slot, fence, node);
@@ -297,7 +298,7 @@ impl Planner {
         Some(format!("{}.{slot} on node {node}: {detail}", local_name(&service.name)))
     }
 
-    /// Note that a decision was committed.
+    /// Record that a decision was committed.
     pub fn committed(&mut self, decision: &Decision, state: &State, now: MonoMs) {
         let Decision { change, service, is_new, .. } = decision;
         self.fleet.forget(service, &change.give_up);
@@ -343,7 +344,7 @@ impl Planner {
         }
     }
 
-    /// Note that a decision was not committed.
+    /// Record that a decision was not committed, and release its grants.
     pub fn undone(&mut self, decision: &Decision) {
         decision.change.undo(&decision.service, &mut self.fleet.fleet);
         self.fleet.view.quotas.set(&decision.service, [], &[]);
@@ -387,15 +388,16 @@ impl Planner {
         self.services.get(name).is_some_and(|memory| memory.in_flight)
     }
 
-    /// Return the number of services and jobs that it remembers.
+    /// Return the number of services and jobs that the planner tracks.
     pub fn service_count(&self) -> usize {
         self.services.len()
     }
 
-    /// Check that these declarations of one project can share their volumes, before the first of them is applied.
+    /// Check that these declarations of one project can share their volumes, before the first of
+    /// them is applied.
     ///
     /// # Errors
-    /// Why they can't.
+    /// Returns the reason if they can't.
     pub fn announce(
         &mut self,
         state: &State,
@@ -410,7 +412,7 @@ impl Planner {
         &self.fleet
     }
 
-    /// Return what is remembered of a service.
+    /// Return the in-memory state of a service.
     pub fn memory(&self, name: &str) -> Option<&ServiceMemory> {
         self.services.get(name)
     }

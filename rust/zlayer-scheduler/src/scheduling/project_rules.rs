@@ -24,7 +24,7 @@ pub(super) fn admitted(state: &State, request: &ServiceRequest) -> Result<Servic
     Ok(request)
 }
 
-/// Check a service as it is once a request is carried out.
+/// Check a request against its project's rules. `after` is the service with the request applied.
 pub(super) fn check(
     state: &State,
     request: &ServiceRequest,
@@ -72,7 +72,8 @@ fn check_recorded_volumes(
     keys.try_for_each(|key| member.check_recorded(&key, volumes.slots_of(&key), |_| true))
 }
 
-/// Knowing a hash is not enough to get the artifact.
+/// Reject artifacts that the project has not uploaded: knowing a hash must not be enough to get
+/// one.
 fn check_artifacts(
     state: &State,
     project: &str,

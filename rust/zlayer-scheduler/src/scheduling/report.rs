@@ -24,7 +24,8 @@ pub struct NodeReport {
     /// The worker's replicas. A replica that was assigned at `revision` or earlier and is not
     /// listed has ended.
     pub replicas: Vec<ReplicaStatus>,
-    /// Fences of further replicas, whose status is [`ReplicaStatus::healthy`]. A leader reads them from [`PACKED_LEVEL`] on.
+    /// Fences of further replicas, whose status is [`ReplicaStatus::healthy`]. A leader reads them
+    /// from [`PACKED_LEVEL`] on.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schemars(skip))]
     pub healthy: Vec<u64>,
@@ -42,16 +43,19 @@ pub struct NodeReport {
     /// The files that the tasks of lanes have left on the node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left: Vec<LeftFiles>,
-    /// Its guard does not answer, so `replicas` may be out of date. Servers read it from feature level 7 on.
+    /// Its guard does not answer, so `replicas` may be out of date. Servers read it from feature
+    /// level 7 on.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub guard_silent: bool,
     /// The latest death of its guard, if that is recent. Servers read it from feature level 7 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub guard_death: Option<GuardDeath>,
-    /// Its daemon's event loop does not run, so the rest may be out of date. The session sets it. Servers read it from feature level 8 on.
+    /// Its daemon's event loop does not run, so the rest may be out of date. The session sets it.
+    /// Servers read it from feature level 8 on.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub daemon_silent: bool,
-    /// Folders that it keeps because they contain mounts, the oldest first. Servers read it from feature level 8 on.
+    /// Folders that it keeps because they contain mounts, the oldest first. Servers read it from
+    /// feature level 8 on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deferred_deletions: Vec<DeferredDeletion>,
 }
@@ -72,7 +76,8 @@ impl NodeReport {
         self.replicas.extend(self.healthy.drain(..).map(ReplicaStatus::healthy));
     }
 
-    /// Return the sorted fences of the replicas whose status is [`ReplicaStatus::healthy`], wherever they are listed.
+    /// Return the sorted fences of all replicas whose status is [`ReplicaStatus::healthy`], from
+    /// both lists.
     pub(super) fn all_healthy(&self) -> Vec<u64> {
         let mut fences = Vec::with_capacity(self.healthy.len() + self.replicas.len());
         fences.extend_from_slice(&self.healthy);
@@ -86,7 +91,7 @@ impl NodeReport {
         fences
     }
 
-    /// Leave out what a leader below [`zlayer_core::job::RESULTS_LEVEL`] can't read.
+    /// Remove the data that a leader below [`zlayer_core::job::RESULTS_LEVEL`] can't read.
     pub fn drop_results(&mut self) {
         self.left.clear();
         for cause in self.replicas.iter_mut().filter_map(|replica| replica.cause.as_mut()) {
@@ -126,13 +131,13 @@ pub struct ReplicaStatus {
 }
 
 impl ReplicaStatus {
-    /// Make the status of a replica that is healthy, has never been restarted, and of which there is nothing else to say.
+    /// Create the status of a healthy replica without restarts or details.
     pub fn healthy(fence: u64) -> Self {
         let (state, detail) = (ReplicaState::Healthy, String::new());
         Self { fence, state, restarts: 0, detail, cause: None, successor: None }
     }
 
-    /// Whether it is [`ReplicaStatus::healthy`].
+    /// Whether this status equals [`ReplicaStatus::healthy`].
     pub fn is_just_healthy(&self) -> bool {
         *self == Self::healthy(self.fence)
     }
@@ -168,7 +173,8 @@ pub enum ReplicaCause {
     NeedsGone,
     /// No server has the checkpoint of a lane's next task.
     CheckpointGone,
-    /// The program is missing or not executable: the worker could not start it, or a shell could not.
+    /// The program is missing or not executable: the worker could not start it, or a shell could
+    /// not.
     NoProgram,
     /// The replica runs, but a tunnel or a published port that it needs does not work. Servers read
     /// it from feature level 7 on.

@@ -1,7 +1,9 @@
-//! Which runs a retry brings back: those that were cancelled because the retried run had not succeeded.
+//! Finds the runs that a retry revives: those that were cancelled because the retried run had
+//! failed.
 //!
-//! A retry marks its run (`RunRecord::revives`). The leader then reopens each cancelled run that is bound to it, and marks
-//! that one too. So a whole pipeline follows, step by step, without the caller and across elections.
+//! A retry marks its run (`RunRecord::revives`). The leader then reopens each cancelled run that
+//! needs it, and marks that run too. So a whole pipeline restarts step by step, without the caller
+//! and across elections.
 
 use std::collections::BTreeSet;
 
@@ -50,13 +52,15 @@ pub(super) fn candidates<'a>(
     })
 }
 
-/// An interactive task would have no caller, and a project may have changed its settings or revoked an account.
+/// Whether a run may be revived. An interactive task would have no caller, and a project may have
+/// changed its settings or revoked an account.
 fn may_start(state: &State, service: &ServiceRecord, run: &RunRecord) -> bool {
     let job = service.spec(run.version).ok().and_then(|spec| spec.job.as_ref());
     job.is_some_and(|job| !job.interactive) && state.outdated(service, run.version).is_none()
 }
 
-/// Whether its owner has made a later run that needs the same run. Only that one comes back.
+/// Whether the run's owner has created a later run that needs the same run. Only the later run is
+/// revived.
 fn is_superseded(state: &State, service: &ServiceRecord, number: u64, run: &RunRecord) -> bool {
     let awaited_ids: BTreeSet<RunId> =
         awaited(state, run).map(|(_, need, _)| (need.id, need.number)).collect();
@@ -67,13 +71,13 @@ fn is_superseded(state: &State, service: &ServiceRecord, number: u64, run: &RunR
     bound.any(|need| awaited_ids.contains(&(need.id, need.number)))
 }
 
-/// Whether a run that this one was waiting for has been retried since this one was made.
+/// Whether a run that `run` was waiting for has been retried since `run` was created.
 pub(super) fn is_need_retried(state: &State, run: &RunRecord) -> bool {
     awaited(state, run).any(|(.., needed)| needed.revives && needed.created_ms > run.created_ms)
 }
 
-/// Return the runs that the retry of a run is expected to revive, in the order of the pipeline. A needed service that has failed
-/// meanwhile can still keep one back.
+/// Return the runs that the retry of a run is expected to revive, in pipeline order. A needed
+/// service that has failed meanwhile can still prevent a revival.
 pub fn cancelled_for<'a>(
     state: &'a State,
     job: &ServiceRecord,

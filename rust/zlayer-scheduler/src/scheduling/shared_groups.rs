@@ -1,4 +1,5 @@
-//! Which services, jobs and volumes have to be on one node because they share volumes, and which nodes can take them.
+//! Groups the services, jobs and volumes that must be on one node because they share volumes, and
+//! finds nodes for each group.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +24,7 @@ const NAMED_MAX: usize = 5;
 /// A declaration that names shared volumes.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct User<'a> {
-    /// 0 for one that is not stored yet.
+    /// 0 for a declaration that is not stored yet.
     pub(super) id: ServiceId,
     pub(super) name: &'a str,
     pub(super) spec: &'a Spec,
@@ -37,7 +38,8 @@ impl<'a> User<'a> {
     }
 }
 
-/// Return the declarations with a shared volume from which replicas or tasks may still start without a further request.
+/// Return the declarations with a shared volume from which replicas or tasks may still start
+/// without a further request.
 pub(super) fn users<'a>(state: &'a State, key: &str) -> Vec<User<'a>> {
     let name = shared_name(key).unwrap_or_default();
     let mut users = Vec::new();
@@ -54,12 +56,13 @@ pub(super) struct Group<'a> {
     pub(super) users: Vec<User<'a>>,
     /// Keys of their shared volumes that have no node yet.
     pub(super) new: BTreeSet<String>,
-    /// The nodes of their other volumes, each with the qualified name of one.
+    /// The nodes of their existing volumes, each with the qualified name of one volume there.
     pub(super) fixed: BTreeMap<NodeId, String>,
 }
 
 impl<'a> Group<'a> {
-    /// Find the group of a declaration. Those that are `given` take the place of the stored ones with their names.
+    /// Find the group of a declaration. Declarations in `given` replace stored ones with the same
+    /// names.
     ///
     /// A volume that already has a node constrains each of its users separately, so its other users
     /// do not join the group.
@@ -94,7 +97,7 @@ impl<'a> Group<'a> {
         group
     }
 
-    /// Name its users for a message.
+    /// List the group's users for a message.
     pub(super) fn names(&self) -> String {
         let names: BTreeSet<&str> = self.users.iter().map(|user| local_name(user.name)).collect();
         let first = names.iter().take(NAMED_MAX).copied().collect::<Vec<_>>().join(", ");
@@ -106,7 +109,8 @@ impl<'a> Group<'a> {
 }
 
 impl FleetState {
-    /// Check that a group could be on one node. A declaration that no node suits yet may wait for one, as any other does.
+    /// Check that a group could be on one node. A declaration that no node suits yet may wait for
+    /// one, like any other declaration.
     ///
     /// # Errors
     /// The reason, and a remedy.
@@ -151,7 +155,7 @@ impl FleetState {
         Ok(())
     }
 
-    /// Say that two volumes are on different nodes, and how to bring them together.
+    /// Explain that two volumes are on different nodes, and how to bring them together.
     pub(super) fn explain_split(
         &self,
         (node, volume): (&NodeId, &String),
@@ -169,7 +173,8 @@ impl FleetState {
         (text, advice)
     }
 
-    /// Return the nodes that could run all of a group, the best first: those with room for everything, and few volumes.
+    /// Return the nodes that could run all of a group, the best first: those with room for
+    /// everything, and few volumes.
     pub(super) fn nodes_for(
         &self,
         users: &[User<'_>],
@@ -220,7 +225,7 @@ impl FleetState {
     }
 }
 
-/// Say why the replicas of one declaration can't all be on one node.
+/// Explain why the replicas of one declaration can't all be on one node, if they can't.
 pub(super) fn crowding_error(User { name, spec, replicas, .. }: User<'_>) -> Option<String> {
     let place = &spec.place;
     let gang = spec.job.as_ref().filter(|job| job.gang).map(|job| job.count);
@@ -238,7 +243,7 @@ pub(super) fn crowding_error(User { name, spec, replicas, .. }: User<'_>) -> Opt
     ))
 }
 
-/// Say why two declarations can't use one folder on one node.
+/// Explain why two declarations can't use one directory on one node, if they can't.
 pub(super) fn conflict(user: User<'_>, other: User<'_>) -> Option<String> {
     let name = local_name(other.name);
     let is_service = !user.spec.is_job() && !other.spec.is_job();
@@ -259,7 +264,7 @@ pub(super) fn conflict(user: User<'_>, other: User<'_>) -> Option<String> {
     })
 }
 
-/// Whether a worker changes the volume's owner to `one`'s account at each start, so that `other`
+/// Whether a worker changes the volume's owner to `user`'s account at each start, so that `other`
 /// could not use it.
 fn locks_out(user: User<'_>, other: User<'_>) -> bool {
     account(user).is_some()
@@ -267,7 +272,8 @@ fn locks_out(user: User<'_>, other: User<'_>) -> bool {
         && (account(other).is_some() || other.spec.image.is_some())
 }
 
-/// Return the account to which a worker gives the volume at each start. The users of images leave it as it is, and so does root.
+/// Return the account that a worker makes the volume's owner at each start. The owner is left
+/// unchanged for the users of images, and for root.
 fn account(User { name, spec, .. }: User<'_>) -> Option<&str> {
     let is_given = spec.image.is_none() || project_of(name) != zlayer_core::project::DEFAULT;
     spec.user.as_deref().filter(|user| is_given && *user != "root")

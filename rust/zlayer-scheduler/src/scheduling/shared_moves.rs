@@ -1,4 +1,4 @@
-//! Moves of volumes that shared volumes tie together.
+//! Plans the move of volumes that must stay together because their users share a volume.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,17 +13,18 @@ use crate::placement::PlacementReason;
 use super::fleet_state::FleetState;
 use super::shared_groups::User;
 
-/// What has to move together.
+/// Volumes that have to move together.
 #[derive(Debug)]
 pub struct Move {
-    /// Key and slot of each record of volumes, with the one that was asked for.
+    /// Key and slot of each volume record, including the requested one.
     pub slots: BTreeSet<(String, u32)>,
     /// The node to move them to, or why there is none.
     pub target: Result<NodeId, String>,
 }
 
 impl FleetState {
-    /// Plan the move of a slot's volumes to `to`, or else to the best node. None if no shared volume is concerned.
+    /// Plan the move of a slot's volumes to `to`, or else to the best node. None if no shared
+    /// volume is concerned.
     pub fn shared_move(
         &self,
         state: &State,
@@ -34,7 +35,7 @@ impl FleetState {
         let (mut slots, mut open) = (BTreeSet::new(), vec![(key.to_owned(), slot)]);
         let (mut users, mut seen) = (Vec::new(), BTreeSet::new());
         while let Some((key, slot)) = open.pop() {
-            // What is on another node already stays there.
+            // Volumes that are already on another node stay there.
             let is_here =
                 state.volumes().of_slot(&key, slot).is_some_and(|record| record.node == source);
             if !is_here || !slots.insert((key.clone(), slot)) {

@@ -1,4 +1,5 @@
-//! The leader's decisions about shared volumes: which declarations it refuses, where a new one goes, and who waits for one.
+//! Decisions about shared volumes: which declarations to reject, where a new volume goes, and which
+//! services wait for one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,14 +49,15 @@ pub(super) struct Choice {
     names: Vec<String>,
     /// Keys of all new volumes that have to be on the same node.
     keys: BTreeSet<String>,
-    /// The best first.
+    /// Candidate nodes, the best first.
     nodes: Vec<NodeId>,
-    /// Names of the users, if the version alone would have a node.
+    /// Names of all users, if only the other users prevent the placement.
     users: Option<String>,
 }
 
 impl FleetState {
-    /// Refuse a verb after which a service could not run beside the other users of its shared volumes.
+    /// Refuse a verb after which a service could not run beside the other users of its shared
+    /// volumes.
     pub(super) fn check_shared(
         &self,
         state: &State,
@@ -89,7 +91,8 @@ impl FleetState {
         }
         let group = Group::find(state, user, &[]);
         state.check_volume_count(&service.name, group.new.len())?;
-        // Labels may have changed since. That must not keep anybody from applying the same files.
+        // Labels may have changed since the last apply, but applying the same files again must
+        // still succeed.
         let before = state.service(&service.name);
         if before.is_some_and(|record| {
             record.spec(record.declared()) == Ok(spec) && record.wanted >= service.wanted
@@ -99,8 +102,9 @@ impl FleetState {
         self.check_group(state, &group).map_err(|reason| refusal(first, reason))
     }
 
-    /// Check that declarations of one project can be applied together, and prefer nodes that suit them all for their new volumes.
-    /// Otherwise the first one could make a volume where a later one can't run.
+    /// Check that declarations of one project can be applied together, and prefer nodes that suit
+    /// them all for their new volumes. Otherwise the first one could make a volume where a later
+    /// one can't run.
     ///
     /// # Errors
     /// The reason, starting with the name of one declaration.
@@ -114,7 +118,7 @@ impl FleetState {
             if let Some(project) = state.project(project_of(&declaration.name))
                 && project.name != DEFAULT
             {
-                // What the project refuses is reported when the declaration is applied.
+                // The project's errors are reported when the declaration is applied.
                 let _ = project.admit(&mut declaration.spec, Member { name: "", user: None });
             }
         }
@@ -217,7 +221,8 @@ impl FleetState {
         self.view.shared = shared;
     }
 
-    /// End a decision, and return its notes on shared volumes. `new_id` is the id of those that it makes.
+    /// Finish a decision, and return its records of shared volumes. New volumes get the id
+    /// `new_id`.
     pub(super) fn shared_notes(
         &mut self,
         service: &ServiceRecord,
@@ -254,7 +259,8 @@ impl FleetState {
         notes
     }
 
-    /// Say that a version waits because its volumes are on different nodes, or because no node suits all users of one.
+    /// Explain that a version waits because its volumes are on different nodes, or because no node
+    /// suits all users of a volume.
     pub(super) fn explain_no_common_node(
         &self,
         service: &ServiceRecord,

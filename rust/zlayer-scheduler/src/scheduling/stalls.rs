@@ -1,8 +1,9 @@
-//! Finds the workers that hold their leases but do no work.
+//! Detects workers that hold their leases but make no progress.
 //!
-//! Heartbeats come from a thread of their own, and go on while the rest of a daemon hangs. So the leader compares the revision that
-//! a worker reports with the one that it is assigned. That works with every release, and adds nothing to a heartbeat.
-//! A stall without a new assignment shows only on the worker, which reports a daemon or a guard that has gone silent.
+//! Heartbeats come from a separate thread, and continue while the rest of a daemon hangs. So the
+//! leader compares the revision that a worker reports with the revision of its assignments. That
+//! works with every release, and adds nothing to a heartbeat. Without a new assignment, only the
+//! worker itself can detect a stall, and it reports an unresponsive daemon or guard.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,7 +26,7 @@ const COUNTED_MS_MAX: u64 = 3_000;
 /// The stalled workers, and those that are behind their assignments.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Stalls {
-    /// Shared with the readers of nodes, who must not wait for the planner.
+    /// Shared with API readers, which must not wait for the planner.
     pub(super) stalled: Arc<BTreeMap<NodeId, Stall>>,
     /// Nodes that have stalled or recovered since this was last emptied.
     pub(super) changed: BTreeSet<NodeId>,
@@ -36,7 +37,7 @@ pub(super) struct Stalls {
 }
 
 impl Stalls {
-    /// Take a worker's report. `before` is the revision of its previous report to this leader.
+    /// Process a worker's report. `before` is the revision of its previous report to this leader.
     pub(super) fn take_report(
         &mut self,
         state: &State,
@@ -63,7 +64,8 @@ impl Stalls {
         }
     }
 
-    /// Count the time of the workers that are behind. `reported_revisions` has the revision that each has reported last.
+    /// Mark workers as stalled once they have been behind for too long. `reported_revisions` has
+    /// the revision that each worker reported last.
     pub(super) fn check(
         &mut self,
         state: &State,
@@ -77,7 +79,8 @@ impl Stalls {
         let lags =
             |node| is_behind(state, node, reported_revisions.get(&node).copied().unwrap_or(0));
         self.behind.retain(|node, _| lags(*node));
-        // A worker that has lost its server stays Ready while it waits for its turn to reconnect. Time counts in whole checks.
+        // A worker that has lost its server stays Ready while it waits for its turn to reconnect.
+        // Time counts in whole checks.
         let limit_ms = STALL_MS + reconnect_spread_ms(state) / CHECK_MS * CHECK_MS;
         let mut overdue = Vec::new();
         for (node, waited_ms) in &mut self.behind {
@@ -116,14 +119,16 @@ impl Stalls {
     }
 }
 
-/// Return the longest time over which the workers of a lost server spread their reconnects, milliseconds.
+/// Return the longest time over which the workers of a lost server spread their reconnects,
+/// milliseconds.
 pub(super) fn reconnect_spread_ms(state: &State) -> u64 {
     // No fewer than a majority of the servers were up.
     let majority = state.servers().filter(|server| !server.removed).count() / 2 + 1;
     LivenessLimits::default().reconnect_spread_ms((state.node_count() / majority) as u64, u64::MAX)
 }
 
-/// Whether a node's worker starts processes. A program that embeds one may hold the GIL for as long as it likes.
+/// Whether a node's worker starts processes. A program with an embedded worker may hold the GIL
+/// indefinitely, which is not a stall.
 fn can_stall(state: &State, node: NodeId) -> bool {
     let inventory = state.node(node).and_then(|node| node.inventory.as_ref());
     inventory.is_some_and(|inventory| inventory.attached.is_empty())

@@ -1,14 +1,14 @@
 //! The steady replicas: those for which reports need no processing while they stay healthy.
 //!
-//! A report lists all replicas of its node, and nearly all are as in the one before. Comparing sorted fences finds the others
-//! without a search in any map of the whole fleet.
+//! A report lists all replicas of its node, and nearly all are unchanged. Merging sorted lists of
+//! fences finds the changed ones without a lookup in any fleet-wide map.
 
 use std::collections::BTreeMap;
 
 use zlayer_core::record::NodeId;
 
-/// Sorted fences, by node, of the replicas of services that count as healthy, and whose last status was
-/// [`super::ReplicaStatus::healthy`]. That status is not stored.
+/// Sorted fences, by node, of the replicas of services that count as healthy, and whose last status
+/// was [`super::ReplicaStatus::healthy`]. That status is not stored.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Steady(BTreeMap<NodeId, Vec<u64>>);
 

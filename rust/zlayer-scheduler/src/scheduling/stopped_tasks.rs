@@ -1,10 +1,13 @@
-//! Outcomes from workers below [`zlayer_core::job::HISTORY_LEVEL`], which report a stopped task as succeeded if it exits with 0.
+//! Corrects outcomes from workers below [`zlayer_core::job::HISTORY_LEVEL`], which report a stopped
+//! task as succeeded if it exits with 0.
 
 use zlayer_core::job::{TaskEnd, TaskOutcome};
 
-/// Turn the last success of a lane that has ended into an interruption, unless it was reported before, while the lane ran.
+/// Turn the last success of a lane that has ended into an interruption, unless it was reported
+/// before, while the lane ran.
 ///
-/// The task may have finished just before its signal. Running it again is safer than calling unfinished work done.
+/// The task may have finished just before its signal. Running it again is safer than calling
+/// unfinished work done.
 pub(super) fn distrust_last_success(known: &[TaskOutcome], reported: &mut Vec<TaskOutcome>) {
     let started =
         reported.iter_mut().filter(|outcome| outcome.count > 0 && outcome.end != TaskEnd::Returned);

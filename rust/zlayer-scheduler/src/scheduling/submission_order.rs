@@ -1,7 +1,8 @@
 //! Keeps a slow apply from overwriting a change that was submitted after it.
 //!
-//! An apply may wait minutes for a registry or an upload before it reaches the leader. It carries its age, so the leader can
-//! place its submission on its own monotonic clock, and compare that with the submissions of the changes that it has accepted.
+//! An apply may wait minutes for a registry or an upload before it reaches the leader. It carries
+//! its age, so the leader can place its submission on its own monotonic clock, and compare that
+//! with the submissions of the changes that it has accepted.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -40,19 +41,20 @@ pub struct Submission {
 pub struct Arrival {
     /// The leader's monotonic time when the request arrived.
     pub at: MonoMs,
-    /// None for a request that is no apply, or comes from an earlier release. It counts as submitted on arrival, and is never
-    /// refused.
+    /// `None` for a request that is not an apply, or comes from an earlier release. Such a request
+    /// counts as submitted on arrival, and is never rejected.
     pub submission: Option<Submission>,
 }
 
 impl Arrival {
-    /// Return the time of submission, which is negative if that was before the leader's clock began.
+    /// Return the time of submission, which is negative if that was before the leader's clock
+    /// began.
     fn submitted_ms(self) -> i128 {
         i128::from(self.at.0) - i128::from(self.submission.map_or(0, |apply| apply.age_ms))
     }
 }
 
-/// What a change is about, by its qualified name.
+/// The object that a change affects, by qualified name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Subject {
     /// The declaration of a service or job, and whether it exists and runs.
@@ -63,7 +65,7 @@ enum Subject {
     Application(String),
 }
 
-/// What one request sets.
+/// The subjects that one request sets.
 #[derive(Debug, Default)]
 pub struct Effects {
     /// Each subject that it sets, and whether that differs from the state before.
@@ -73,7 +75,8 @@ pub struct Effects {
 }
 
 impl Effects {
-    /// Return the effects of a verb that leads from `before` to `after`; none if an apply can't undo it.
+    /// Return the effects of a verb that leads from `before` to `after`; none if an apply can't
+    /// undo it.
     pub fn of_service(
         verb: &ServiceVerb,
         before: Option<&ServiceRecord>,
@@ -103,7 +106,8 @@ impl Effects {
         Self { subjects: [(subject, true)].into(), action }
     }
 
-    /// Return the effects of an application's release, rollback or removal, by the states before and after it.
+    /// Return the effects of an application's release, rollback or removal, by the states before
+    /// and after it.
     pub fn of_application(before: &State, after: &State, name: &str) -> Self {
         let subjects = [(Subject::Application(name.to_owned()), true)].into();
         let mut effects = Self { subjects, action: "removal" };
@@ -164,12 +168,13 @@ pub struct SubmissionOrder {
 }
 
 impl SubmissionOrder {
-    /// Begin a leadership.
+    /// Start an empty history for a new leader.
     pub fn new(now: MonoMs) -> Self {
         Self { accepted: VecDeque::new(), complete_since: now }
     }
 
-    /// Check that a request overwrites nothing that was submitted after it. `now` is the present on both of the leader's clocks.
+    /// Check that a request overwrites nothing that was submitted after it. `now` is the current
+    /// monotonic time and cluster time.
     ///
     /// # Errors
     /// [`Refusal::Superseded`].
@@ -202,7 +207,8 @@ impl SubmissionOrder {
             .map_or(Ok(()), |subject| Err(superseded(&subject, "change")))
     }
 
-    /// Remember an accepted request. It also counts if it has changed nothing, since it confirms the present declaration.
+    /// Record an accepted request. A request that changed nothing also counts, since it confirms
+    /// the current declaration.
     pub fn record(&mut self, effects: Effects, arrival: Arrival, now: MonoMs) {
         // Callers read the clock before they wait for their turn, and `check` relies on the order.
         let decided_at = self.accepted.back().map_or(now, |last| now.max(last.decided_at));
@@ -221,7 +227,8 @@ impl SubmissionOrder {
     }
 }
 
-/// Return a subject that `effects` change, and that the log has changed at one of these cluster times.
+/// Return a subject that `effects` change, and that the log has changed at one of these cluster
+/// times.
 ///
 /// The log does not have the time of submission, so every such change counts as the later one.
 fn changed_during(

@@ -1,4 +1,4 @@
-//! Why a slot waits for its volumes, and the possible remedies.
+//! Explains why a slot waits for its volumes, and suggests remedies.
 
 use zlayer_core::advice::{Advice, AdviceVerb, Explanation};
 use zlayer_core::project::local_name;
@@ -18,7 +18,7 @@ use super::volumes::has_record;
 const EXPLAINED_MAX: usize = 100;
 
 impl FleetState {
-    /// Say why a replica that has a node does not run on its volumes, or may run on the wrong data.
+    /// Explain why a placed replica does not run on its volumes, or may run on the wrong data.
     pub fn volume_trouble(&self, service: &ServiceRecord) -> Option<Explanation> {
         let mut slots = self.view.volumes.slots_of(&service.name);
         let slot_trouble = slots.find_map(|(slot, record)| {
@@ -57,7 +57,8 @@ impl FleetState {
         Some(Explanation::new(text).advising(adopt).advising(discard))
     }
 
-    /// Name a node that keeps a slot from making the volume `shown` after a restore: a lost one first, which needs an operator.
+    /// Name a node that keeps a slot from creating the volume `shown` after a restore. A lost node
+    /// is preferred, because it needs an operator.
     fn explain_unreported_node(&self, spec: &Spec, slot: u32, shown: &str) -> Option<Explanation> {
         let may_have = |node: &NodeId| spec.kind != Kind::PerNode || *node == NodeId::from(slot);
         let nodes = || self.unreported().filter(may_have);
@@ -81,7 +82,7 @@ impl FleetState {
         keys.find_map(|key| self.slot_volume_trouble(&key, spec, 0))
     }
 
-    /// Say why its volumes keep a slot without a node.
+    /// Explain how its volumes prevent a slot from being placed.
     pub(super) fn awaited_volume(&self, wanted: &Wanted<'_>) -> Option<Explanation> {
         let Wanted { service, spec, slots, avoid, .. } = *wanted;
         if spec.has_shared_volumes() {
@@ -112,7 +113,8 @@ impl FleetState {
         Some(format!("volume {name} is on node {}: {reason}", self.names.of(record.node)).into())
     }
 
-    /// Say what keeps a slot of a service from its data, or all users from the shared volume with this key, unless it is only that its node has no room or is closed.
+    /// Explain why a slot, or all users of the shared volume with this key, can't reach the data.
+    /// Return `None` if the only problem is that the node is full or closed.
     fn slot_volume_trouble(&self, key: &str, spec: &Spec, slot: u32) -> Option<Explanation> {
         let record = self.view.volumes.of_slot(key, slot);
         let observed = self.holds.get(key).and_then(|holds| holds.get(&slot));
@@ -127,7 +129,7 @@ impl FleetState {
                 return Some(format!("volume {shown} is being copied").into());
             }
             let copies = Self::blocking_copies(&copies, spec, (slot, name));
-            // What a move has left behind is the last choice.
+            // A copy left behind by a move is the last choice.
             let best = copies.iter().min_by_key(|(node, copy)| {
                 (copy.superseded_at.is_some(), copy.is_staged, self.view.not_ready.contains(node))
             });
@@ -187,7 +189,8 @@ impl FleetState {
             .advising(adopt)
     }
 
-    /// Make advice about a found copy. It has the node's id, since a machine that enrols again keeps its name.
+    /// Create advice about a found copy. It uses the node's id, since a machine that enrols again
+    /// keeps its name.
     fn advice_for_copy(verb: AdviceVerb, node: NodeId, copy: &DiskVolume) -> Advice {
         Advice::new(verb, volume_name(&copy.service, copy.slot, &copy.name)).with(node)
     }

@@ -1,4 +1,5 @@
-//! The leader's decisions about named volumes: which identities to record, and which slots must not start.
+//! The leader's decisions about named volumes: which identities to record, and which slots must not
+//! start.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,9 +17,9 @@ use crate::reconcile::PlanBug;
 use super::fleet_state::{FleetState, ObservedHold};
 use super::obstacles::Wanted;
 
-/// Time for which a new leader of a restored cluster makes no volume while a node with a lease has
-/// yet to report, milliseconds. That is all the protection while the feature level is held
-/// below 7. This is longer than workers take to reconnect.
+/// Time for which a new leader of a restored cluster creates no volume while a node with a lease
+/// has yet to report, in milliseconds. This is the only protection while the feature level is below
+/// 7. It is longer than workers take to reconnect.
 const RESTORED_MS: u64 = 15_000;
 
 impl FleetState {
@@ -29,7 +30,7 @@ impl FleetState {
         copies
     }
 
-    /// Whether a volume's worker has reported its own data. None if that is not known.
+    /// Whether a volume's worker has reported the volume's data; `None` if that is not known.
     pub fn has_data(&self, service: &str, slot: u32, name: &str) -> Option<bool> {
         let record = self.view.volumes.of_slot(service, slot)?;
         let is_known = self.has_reported(record.node)
@@ -59,7 +60,8 @@ impl FleetState {
         copies.iter().copied().filter(concerns).collect()
     }
 
-    /// Return found data of a volume that a healthy replica of the service runs on: the replica may have the wrong copy.
+    /// Return found data of a volume that a healthy replica of the service runs on: the replica may
+    /// have the wrong copy.
     pub(crate) fn conflicting_copy(
         &self,
         service: &ServiceRecord,
@@ -119,7 +121,7 @@ impl FleetState {
             })
     }
 
-    /// Return the slots that would make a new volume, although its data may be there already.
+    /// Return the slots that would create a new volume although its data may already exist.
     fn withheld(&self, service: &ServiceRecord, now: MonoMs) -> BTreeSet<u32> {
         let spec = service.spec(service.rollout.target()).ok();
         let Some(spec) = spec.filter(|spec| spec.has_named_volumes() && self.identifies) else {
@@ -151,7 +153,8 @@ impl FleetState {
         slots.filter(waits).collect()
     }
 
-    /// Return the identities that an entry with these starts has to record. `new_id` is the id of the volumes that it makes.
+    /// Return the volume identities that an entry with these starts has to record. New volumes get
+    /// the id `new_id`.
     pub(super) fn volume_notes(
         &self,
         service: &ServiceRecord,
@@ -220,7 +223,8 @@ impl FleetState {
         matches!(stage, Some(Stage::Healthy { .. }))
     }
 
-    /// Find a node on which a slot could run after a move: `to`, or else the one with the fewest volumes.
+    /// Find a node on which a slot could run after a move: `to`, or else the one with the fewest
+    /// volumes.
     ///
     /// # Errors
     /// Why it could not run there, or on the node that comes closest.

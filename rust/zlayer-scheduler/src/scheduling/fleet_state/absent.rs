@@ -1,4 +1,4 @@
-//! How the leader treats replicas whose workers are out of contact.
+//! Tracks the lost nodes that a `per_node` service no longer counts on.
 
 use zlayer_core::service::{Kind, ServiceRecord, Spec};
 use zlayer_core::time::MonoMs;
@@ -6,8 +6,9 @@ use zlayer_core::time::MonoMs;
 use super::FleetState;
 
 impl FleetState {
-    /// Whether a service should have a replica in this slot. A `per_node` service does without a node that has been lost for
-    /// `disconnect.lost_after`, although the replica there stays assigned.
+    /// Whether a service should have a replica in this slot. A `per_node` service does not count a
+    /// node that has been lost for `disconnect.lost_after`, although the replica there stays
+    /// assigned.
     pub(crate) fn wants_slot(&self, service: &ServiceRecord, spec: &Spec, slot: u32) -> bool {
         if spec.kind == Kind::Service {
             return slot < service.wanted;

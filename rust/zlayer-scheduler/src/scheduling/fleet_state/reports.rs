@@ -1,4 +1,4 @@
-//! What the reports of workers change in the leader's view of the fleet.
+//! Applies workers' reports to the leader's view of the fleet.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +18,7 @@ use crate::scheduling::report::{NodeReport, ReplicaState, ReplicaStatus};
 use crate::scheduling::stopped_tasks::distrust_last_success;
 
 impl FleetState {
-    /// Note if a report shows that nothing from before a restore is left on a node.
+    /// Mark a node as confirmed if its report shows no replica from before a restore.
     fn confirm(&mut self, state: &State, node: NodeId, report: &NodeReport) {
         if self.view.first_service_since_restore == 0 || self.confirmed.contains(&node) {
             return;
@@ -40,7 +40,7 @@ impl FleetState {
         }
     }
 
-    /// Take a worker's report; return the services for which it has news, and the replicas that failed.
+    /// Apply a worker's report. Return the services that it changes, and the replicas that failed.
     pub(in crate::scheduling) fn take_report(
         &mut self,
         state: &State,
@@ -131,7 +131,8 @@ impl FleetState {
         (if concerns_all { services_on(state, node) } else { names_of(state, concerned) }, failed)
     }
 
-    /// Return what a report can change of a replica, even if its status is the same as before or missing.
+    /// Return the parts of a replica's state that a report can change even if its status is
+    /// unchanged or missing.
     fn replica_snapshot(&self, fence: u64) -> (Option<Observed>, bool, Option<Cause>) {
         let View { replicas, ended, causes, .. } = &self.view;
         (replicas.get(&fence).cloned(), ended.contains(&fence), causes.get(&fence).copied())
@@ -147,15 +148,15 @@ impl FleetState {
             && !self.view.successors.contains_key(&fence)
     }
 
-    /// Make the next report on a replica be processed in full. Call this before changing anything
-    /// that is known of the replica.
+    /// Force full processing of the next report on a replica. Call this before changing the
+    /// replica's observed state.
     pub(super) fn unmark_steady(&mut self, node: NodeId, fence: u64) {
         if self.steady.remove(node, fence) {
             self.statuses.insert(fence, ReplicaStatus::healthy(fence));
         }
     }
 
-    /// Check that no report which would change something is passed over.
+    /// Check that no replica counts as steady although a report could change its state.
     pub(in crate::scheduling) fn check_steady(&self) -> Result<(), String> {
         let is_wrong = |fence| !self.may_be_steady(fence) || self.statuses.contains_key(&fence);
         self.steady.all().find(|(_, fence)| is_wrong(*fence)).map_or(Ok(()), |(node, fence)| {
@@ -185,7 +186,7 @@ impl FleetState {
         known.dedup_by_key(|outcome| outcome.seq);
     }
 
-    /// Note what is to blame if a replica does not run.
+    /// Record what is to blame if a replica does not run.
     fn record_cause(
         &mut self,
         state: &State,
@@ -208,7 +209,8 @@ impl FleetState {
         }
     }
 
-    /// Note the exits that a report shows beyond the one before it. The death of the guard is no fault of the program.
+    /// Record the exits since the previous report. Exits caused by a guard crash do not count
+    /// against the program.
     fn record_exits(
         &mut self,
         state: &State,
@@ -241,7 +243,7 @@ impl FleetState {
         }
     }
 
-    /// Apply a replica's reported status. `is_told` says whether the replica was told to stop.
+    /// Apply a replica's reported status.
     fn observe(&mut self, status: &ReplicaStatus, was_told_to_stop: bool, now: MonoMs) {
         let observed = self.view.replicas.entry(status.fence);
         let observed = observed.or_insert(Observed { placed: now, stage: Stage::Starting });
@@ -280,7 +282,8 @@ impl FleetState {
         }
     }
 
-    /// Note that a replica is to run. If it was told to stop, another leader has decided otherwise.
+    /// Record that a replica should keep running. If it was told to stop, another leader has since
+    /// reversed that.
     pub(super) fn cancel_stop(&mut self, fence: u64, now: MonoMs) {
         let Some(observed) = self.view.replicas.get_mut(&fence) else { return };
         if matches!(observed.stage, Stage::Stopping { .. }) {

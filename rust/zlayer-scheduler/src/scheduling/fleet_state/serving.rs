@@ -17,8 +17,9 @@ impl FleetState {
         )
     }
 
-    /// Whether an earlier start of this replica would be known: either this leader or the worker's process has seen its whole life.
-    /// After a reboot, a worker reports an old replica like a new one.
+    /// Whether an earlier start of this replica would be known: either this leader or the worker's
+    /// process has seen its whole life. After a reboot, a worker reports an old replica like a new
+    /// one.
     pub(crate) fn knows_history_of(&self, replica: &ReplicaRecord) -> bool {
         replica.fence > self.inherited_fence
             || self
@@ -27,7 +28,8 @@ impl FleetState {
                 .is_some_and(|fence| replica.fence > *fence)
     }
 
-    /// Whether the last report on a replica may be out of date. An announced restart of the worker changes no replica.
+    /// Whether the last report on a replica may be out of date. An announced restart of the worker
+    /// changes no replica.
     pub(super) fn is_replica_in_doubt(&self, replica: &ReplicaRecord) -> bool {
         let node = replica.grant.node;
         self.awaited.get(&node).is_some_and(|(_, fence)| replica.fence <= *fence)
@@ -48,8 +50,9 @@ impl FleetState {
             && (!self.statuses.contains_key(fence) || self.view.causes.contains_key(fence))
     }
 
-    /// Whether a new version's replica had not been healthy for `update.healthy_for` when its worker went away. Even if the worker has
-    /// announced a restart, only its next report shows whether the replica has passed.
+    /// Whether a new version's replica had not been healthy for `update.healthy_for` when its
+    /// worker went away. Even if the worker has announced a restart, only its next report shows
+    /// whether the replica has passed.
     pub(super) fn is_probation_unobserved(
         &self,
         service: &ServiceRecord,
@@ -72,8 +75,9 @@ impl FleetState {
         }
     }
 
-    /// Whether a replica's worker has reconnected, and has not reported since. Stops wait for that report, because they can't be
-    /// undone. The wait is limited: the report may have overtaken the entry that made the node Suspect.
+    /// Whether a replica's worker has reconnected, and has not reported since. Stops wait for that
+    /// report, because they can't be undone. The wait is limited: the report may have overtaken the
+    /// entry that made the node Suspect.
     pub(super) fn has_just_returned(&self, replica: &ReplicaRecord, now: MonoMs) -> bool {
         let node = &replica.grant.node;
         !self.suspect.contains(node)

@@ -1,4 +1,4 @@
-//! What a stalled worker changes in the leader's view of the fleet.
+//! Applies worker stalls to the leader's view of the fleet.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,8 @@ impl FleetState {
         self.is_silent(node) || self.stalled().contains_key(&node)
     }
 
-    /// Read the recorded incidents. To a new leader, a recorded stall lasts until a report shows its end.
+    /// Read the recorded incidents. To a new leader, a recorded stall lasts until a report shows
+    /// its end.
     pub(super) fn load_incidents(&mut self, state: &State, is_new_leader: bool) {
         state.incidents().for_each(|event| self.incidents.follow(event));
         if is_new_leader {

@@ -22,12 +22,12 @@ use crate::scheduling::needs::{NeedsEvaluator, mark_retried};
 use crate::scheduling::next_reconcile::{next_reconcile_at, pause_ms};
 use crate::scheduling::{optional_keys, project_rules};
 
-/// Time for which the planner leaves a job to a request that found it busy, milliseconds. This
-/// covers several retries of a request.
+/// Time for which the planner leaves a job idle after a request found it busy, in milliseconds.
+/// This covers several retries of the request.
 const REQUEST_TURN_MS: u64 = 200;
 
 impl Planner {
-    /// Return the service as it is once a request is carried out.
+    /// Validate a request, and return a draft of the service with the request applied.
     ///
     /// # Errors
     /// [`Undecided`]: the service is busy, or the request is rejected.
@@ -54,7 +54,8 @@ impl Planner {
             request.verb = known.rollback_verb().map_err(refused)?;
         }
         let ServiceRequest { name, verb, actor, .. } = &request;
-        // In mode `static`, an older node would refuse the job's copy, and so not even stop its tasks.
+        // In mode `static`, an older node would refuse the job's copy, and so not even stop its
+        // tasks.
         if matches!(verb, ServiceVerb::Job(JobVerb::Kill { .. })) && !state.all_hold(KILL_LEVEL) {
             let reason =
                 "needs version 0.4.0 on all servers: upgrade them, or cancel without it".into();
@@ -126,7 +127,7 @@ impl Planner {
         refusal.map_or(Ok(draft), |refusal| Err(Undecided::Refused(refusal)))
     }
 
-    /// Make the draft of a service, with what follows from its needs.
+    /// Create the draft of a service, with its needs evaluated.
     pub(super) fn with_needs(
         &self,
         state: &State,
@@ -160,10 +161,10 @@ impl Planner {
         })
     }
 
-    /// Decide on a service; nothing if it is as it should be.
+    /// Decide the next change of a service; `None` if no change is needed.
     ///
-    /// Until it is told what became of the decision ([`Planner::committed`], [`Planner::undone`] or [`Planner::lost`]), the
-    /// planner decides nothing else about the service.
+    /// Until the outcome is reported ([`Planner::committed`], [`Planner::undone`] or
+    /// [`Planner::lost`]), the planner decides nothing else about the service.
     pub fn decide(&mut self, draft: Draft, now: MonoMs) -> Option<Decision> {
         let Draft { service, if_revision, replicas_before, request, needs, is_suspended, choices } =
             draft;
@@ -257,7 +258,7 @@ impl Planner {
             // A new service has a wait for each replica.
             memory.waits.shrink_to_fit();
             memory.pause_ms = pause_ms(&service, change.waits.len());
-            // Only an update fails at these deadlines; otherwise the wait goes on.
+            // Only an update fails at these deadlines; other waits continue.
             let can_fail = change.rollout.is_updating() && change.rollout.from.is_some();
             for wait in memory.waits.iter_mut().filter(|_| !can_fail) {
                 match wait.what {
@@ -272,7 +273,7 @@ impl Planner {
         self.conclude(service, change, if_revision, request)
     }
 
-    /// Make the entry of a change; none if nobody asked for it and it changes nothing.
+    /// Build the log entry for a change; `None` if the change is empty and no user requested it.
     pub(super) fn conclude(
         &mut self,
         service: ServiceRecord,

@@ -1,4 +1,4 @@
-//! Which services the planner has to reconcile, and when.
+//! Tracks which services the planner has to reconcile, and when.
 //!
 //! A reconciliation costs a pass over the replicas of one service. So a service is due only when
 //! something of its own has changed, a large service batches its reports, and a pass defers work
@@ -21,7 +21,7 @@ use crate::scheduling::next_reconcile::pause_ms;
 const SCAN_SHARE: usize = 10;
 
 impl Planner {
-    /// Note that something has changed for these services.
+    /// Mark these services as changed and due.
     pub(super) fn touch(&mut self, names: impl IntoIterator<Item = String>) {
         for name in names {
             self.mark_changed(&name);
@@ -58,9 +58,9 @@ impl Planner {
         self.take_some_due(state, now, usize::MAX)
     }
 
-    /// As [`Planner::take_due`], but take services only until their weight reaches `room`.
-    /// [`Planner::next_reconcile_at`] is then immediate. Jobs are always taken: they get room in
-    /// the order of the queue.
+    /// Like [`Planner::take_due`], but take services only until their total weight reaches
+    /// `budget`. If any are left, [`Planner::next_reconcile_at`] is immediate. Jobs are always
+    /// taken, because they get capacity in queue order.
     pub fn take_some_due(&mut self, state: &State, now: MonoMs, mut budget: usize) -> Vec<Draft> {
         let mut drafts = Vec::new();
         if self.must_load {
@@ -86,7 +86,8 @@ impl Planner {
         {
             budget = budget.saturating_sub(self.draft_or_defer(state, name, now, &mut drafts));
         }
-        // Room goes to those first that are ahead in the queue; services are in order of their names.
+        // Drafts that come first get capacity first. Jobs end up in queue order, and services in
+        // order of their names.
         drafts.sort_by(|a, b| a.service.name.cmp(&b.service.name));
         // Services that have freed capacity for their own successors go first, so that no other
         // service takes it.
@@ -123,7 +124,8 @@ impl Planner {
             self.resting.set(&name, None);
             return 0;
         };
-        // A job can have news after every commit, for hours. A service does not wait: others would take the room that it has freed.
+        // A job can change after every commit for hours, so it pauses to let a request in. A
+        // service does not pause, because others would take the capacity that it has freed.
         let request_retry_until = self.services.get(&name).map(|memory| memory.request_retry_until);
         if service.job.is_some() && request_retry_until > Some(now) {
             self.paused.set(&name, request_retry_until);

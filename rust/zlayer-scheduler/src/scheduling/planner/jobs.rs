@@ -31,7 +31,7 @@ const LEFT_MAX: usize = 200;
 
 const PREEMPTED: &str = "a task was preempted by a run with a higher priority; that costs no retry";
 
-/// Keep a remark about a run, unless it has the same one already.
+/// Add a remark to a run, unless the run already has the same remark.
 fn remark(ServiceMemory { remarks, .. }: &mut ServiceMemory, run: u64, node: NodeId, text: &str) {
     if !remarks.iter().any(|(number, _, known)| *number == run && known == text) {
         remarks.push((run, node, text.to_owned()));
@@ -62,7 +62,8 @@ impl Planner {
         self.resting.next().map(|at| now.plus(at.0.saturating_sub(time.0).min(SCHEDULE_POLL_MS)))
     }
 
-    /// Keep what a worker says of its healthy lanes, such as a limit that is not enforced: a lane may be gone before anybody looks.
+    /// Keep a worker's remarks on its healthy lanes, such as a limit that is not enforced. A lane
+    /// may exit before a user asks.
     pub(super) fn record_remarks(&mut self, state: &State, node: NodeId, report: &NodeReport) {
         let healthy = report.replicas.iter().filter(|status| status.state == ReplicaState::Healthy);
         // These causes are transient, and are shown as the run's message while they last.
@@ -92,7 +93,7 @@ impl Planner {
         }
     }
 
-    /// Keep what a worker says of the files of its lanes for the next decisions about their jobs.
+    /// Keep a worker's report of its lanes' files for the next decisions about their jobs.
     pub(super) fn record_left_files(&mut self, state: &State, node: NodeId, report: &NodeReport) {
         if report.left.is_empty() || !keeps_results(state) {
             return;
@@ -177,11 +178,12 @@ impl Planner {
             let calendar = calendar.map(|ms| now.plus(ms.clamp(1, SCHEDULE_POLL_MS)));
             let losses = change.waits.iter().filter_map(|wait| wait.deadline);
             let clock_poll = is_time_open.then(|| now.plus(POLL_MS));
-            // No event says that a hold has gone unrenewed, or that a new volume may be made now.
+            // No event reports that a hold has expired, or that a new volume may be created now.
             let awaits_volume = !view.shared.held.is_empty() || !view.shared.new.is_empty();
             let volume_poll =
                 (awaits_volume && !memory.runs.is_empty()).then(|| now.plus(PLACEMENT_RETRY_MS));
-            // Nor is a job woken when the busy node that it waits for is lost, drained or filled by a service.
+            // Nor is a job woken when the busy node that it waits for is lost, drained or filled by
+            // a service.
             let avoids = |run| job.avoided.get(run).is_some_and(|nodes| !nodes.is_empty());
             let awaits_node = job.missing.iter().any(|(run, lanes)| *lanes > 0 && avoids(run));
             let node_poll = awaits_node.then(|| now.plus(AVOIDING_POLL_MS));

@@ -1,4 +1,4 @@
-//! The planner's decisions about the queue, and what it shows of it.
+//! The planner's side of the queue: reservations, quotas and listings.
 
 use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
@@ -18,7 +18,7 @@ impl Planner {
         Round { queue, state, memories, fleet, view, now, time }
     }
 
-    /// Count again what projects hold.
+    /// Recount the quota usage of all projects.
     pub(super) fn load_quotas(&mut self, state: &State) {
         let view = &mut self.fleet.view;
         view.quotas = Quotas::default();
@@ -55,7 +55,8 @@ impl Planner {
         self.has_reconciled_once
     }
 
-    /// Return the first `most` entries of the queue that `is_shown` selects, and the number of all that it selects.
+    /// Return the first `limit` entries of the queue that `is_shown` selects, and the total number
+    /// that it selects.
     pub fn list_queue<'a>(
         &'a self,
         state: &'a State,

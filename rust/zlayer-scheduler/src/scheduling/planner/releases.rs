@@ -27,7 +27,8 @@ use crate::scheduling::project_rules;
 const REASON_CHARS_MAX: usize = 500;
 
 impl Planner {
-    /// Check a request about an application, and make its entry. Each service or job is checked as if it were asked for alone.
+    /// Check a request about an application, and build its entry. Each service or job is checked as
+    /// if it were requested alone.
     ///
     /// # Errors
     /// [`Undecided`]: a member is busy, or the request is rejected.
@@ -99,7 +100,7 @@ impl Planner {
         Ok(decision)
     }
 
-    /// Check one declaration of a release in a state that has those before it.
+    /// Check one declaration of a release, in a state that includes the declarations before it.
     fn admit_part(
         &mut self,
         state: &State,
@@ -138,7 +139,8 @@ impl Planner {
         Ok(NewPart { name: name.clone(), replicas: *replicas, spec, then })
     }
 
-    /// Return the entries that end releases. Each is conditional on its application's revision, so it may be proposed twice.
+    /// Return the entries that end releases. Each is conditional on its application's revision, so
+    /// it may be proposed twice.
     pub fn release_ends(&self, state: &State) -> Vec<Command> {
         let ends = state.applications().filter_map(|app| {
             let change = Box::new(self.release_outcome(state, app, app.open()?)?);
@@ -212,7 +214,8 @@ fn try_change(
     }
 }
 
-/// Return the members that later releases have created. What they took over existed before, and jobs may have outputs.
+/// Return the members that later releases have created. Adopted members existed before, and jobs
+/// may have outputs, so neither is included.
 fn created_since(state: &State, app: &ApplicationRecord, old: &Release) -> Vec<String> {
     let later = || app.releases.iter().filter(|release| release.number > old.number);
     let is_new = |name: &&str| {
@@ -270,7 +273,7 @@ fn invalid(field: &str, reason: String) -> Undecided {
     Refusal::Invalid { field: field.to_owned(), why: reason }.into()
 }
 
-/// Say which service or job a refusal is about.
+/// Add the name of the affected service or job to a refusal.
 fn with_member_name(name: &str, error: Undecided) -> Undecided {
     match error {
         Undecided::Refused(Refusal::Invalid { field, why: reason }) if field != "name" => {

@@ -1,7 +1,8 @@
-//! Keeps later runs out of the room that a large run has gathered.
+//! Keeps later runs out of the capacity that has been freed for a large run.
 //!
-//! A later run may have a reservation on the same node, for the room of a lane that has yet to end. If it started at once, it would
-//! use the large run's room meanwhile. With a stream of such runs, that room would never be free all at once.
+//! A later run may have a reservation on the same node, for the capacity of a lane that has yet to
+//! exit. If that run started immediately, it would use the large run's capacity meanwhile. With a
+//! stream of such runs, the large run would never find all of its capacity free together.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +25,8 @@ pub(super) struct Place<'a> {
 }
 
 impl Round<'_> {
-    /// Mark the places that `leaving` lanes still occupy. `fleet` holds all places, and the lanes that stay.
+    /// Mark the places that `leaving` lanes still occupy. `fleet` holds all places, and the lanes
+    /// that stay.
     pub(super) fn mark_occupied<'a>(
         self,
         mut fleet: Fleet,
@@ -63,7 +65,8 @@ impl Round<'_> {
         }
     }
 
-    /// Whether later runs have to wait for the end of a lane, on a node that is reserved for `first`.
+    /// Whether later runs have to wait for the end of a lane, on a node that is reserved for
+    /// `first`.
     fn keeps_room(self, lane: &HeldLane<'_>, first: &Waiter<'_>) -> bool {
         if first.queued.needed == 1 && lane.spec.place.covers(&first.queued.demand) {
             return false;

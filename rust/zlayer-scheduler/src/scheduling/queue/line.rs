@@ -18,7 +18,7 @@ const GROUPS_MAX: usize = 64;
 /// Two new jobs may have the same id until they are committed, so the name is part of the key.
 pub(super) type Key = (Age, Arc<str>);
 
-/// The rest of a line.
+/// The entries of a line that have not been visited yet.
 pub(super) type Rest<'a> = btree_map::Range<'a, Key, Queued>;
 
 /// A run that has not ended, or a service that holds resources or waits for room.
@@ -28,18 +28,18 @@ pub struct Queued {
     pub name: Arc<str>,
     /// Number of the run; 0 for a service.
     pub run: u64,
-    /// What one task or replica asks for.
+    /// Resources of one task or replica.
     pub demand: Demand,
     /// Lanes or replicas that it has.
     pub held: u32,
     /// Lanes or replicas that it has no room for.
     pub missing: u32,
-    /// Lanes without which it can't start.
+    /// Minimum number of lanes that it needs to start.
     pub(super) needed: u32,
     pub(super) age: Age,
     pub(super) account: Account,
     pub(super) is_gang: bool,
-    /// Room can be reserved for it.
+    /// Whether capacity can be reserved for this entry.
     pub(super) has_turn: bool,
     /// Nodes on which its replicas will take the room of their predecessors. They reserve none.
     pub(super) awaited_homes: Vec<NodeId>,
@@ -60,7 +60,7 @@ struct Group {
     keys: BTreeSet<Key>,
 }
 
-/// What one account has at one priority, oldest first.
+/// One account's entries at one priority, oldest first.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Line {
     entries: BTreeMap<Key, Queued>,
@@ -119,7 +119,8 @@ impl Line {
         2 * self.groups.len()
     }
 
-    /// Skip the entries after a key that have no turn, or are in a hopeless group. Return the rest, and one skipped entry of each group.
+    /// Skip the entries after a key that have no turn, or are in a hopeless group. Return the rest,
+    /// and one skipped entry of each group.
     pub(super) fn skip(
         &self,
         after: &Key,

@@ -1,4 +1,4 @@
-//! The queue as it is listed for users.
+//! Lists the queue for users.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -43,9 +43,11 @@ pub struct ProjectTotals {
 }
 
 impl<'a> Round<'a> {
-    /// Return the first `most` entries that `is_shown` selects, and the number of all that it selects.
+    /// Return the first `limit` entries that `is_shown` selects, and the total number that it
+    /// selects.
     ///
-    /// First come those that have all the room that they want, then those that wait for room, then those that wait for something else.
+    /// Fully placed entries come first, then those that wait for capacity, then those that wait for
+    /// something else.
     pub(in crate::scheduling) fn list(
         self,
         is_shown: &dyn Fn(&Account, &Queued) -> bool,
@@ -74,8 +76,9 @@ impl<'a> Round<'a> {
         (listed, total)
     }
 
-    /// Visit those that wait for room, until `visit` returns false. Within a priority, those with a reservation come in its order.
-    /// The others follow as their turns would come if all tasks took equally long.
+    /// Visit the entries that wait for capacity, until `visit` returns false. Within a priority,
+    /// entries with a reservation come first, in the order of their turns. The others follow in the
+    /// order in which they would get turns if all tasks took equally long.
     fn visit_waiting(self, visit: &mut dyn FnMut(&'a Account, &'a Queued) -> bool) -> Option<()> {
         let mut turns = self.turns();
         for level in self.queue.levels.values() {

@@ -1,12 +1,14 @@
 //! The queue for capacity: decides which work gets the resources that lanes free when they finish
 //! their tasks.
 //!
-//! Services come first. Runs follow by priority, then by fair share between their owners ([`crate::sharing`]), then by age.
+//! Services come first. Runs follow by priority, then by fair share between their owners
+//! ([`crate::sharing`]), then by age.
 //!
-//! * `index` has all that runs or waits, as of the last decision about each, in a `line` for each account.
-//! * `reserve` decides for whom room and quota are kept, and which lanes have to close.
-//! * `preempt` decides which tasks are stopped for that.
-//! * `clearing` keeps later runs out of the room that a large one has gathered.
+//! * `index` lists all running and waiting work, as of its last decision, with a `line` for each
+//!   account.
+//! * `reserve` decides which work gets capacity and quota reserved, and which lanes have to close.
+//! * `preempt` decides which tasks are stopped for those reservations.
+//! * `clearing` keeps later runs out of the capacity that has been freed for a large run.
 //! * `listing` shows the queue in the same order.
 
 mod clearing;

@@ -5,7 +5,8 @@
 //! Lanes that still fit afterwards keep running. If the run does not fit at all, no lane is
 //! stopped.
 //!
-//! Priorities only fall along a chain of preemptions, and the room is reserved for the run that it was made for. So preemption ends.
+//! Priorities only fall along a chain of preemptions, and the freed capacity is reserved for the
+//! preempting run. So preemption terminates.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -40,7 +41,8 @@ struct Attempt<'a> {
     waiter: &'a Waiter<'a>,
     wanted: usize,
     avoid: BTreeMap<NodeId, Avoid>,
-    /// The lanes that it may still start on each node that is reserved for somebody ahead of it.
+    /// The number of lanes that the run may still start on each node that is reserved for a waiter
+    /// ahead of it.
     shares: BTreeMap<NodeId, u32>,
     grants: Vec<Allocation>,
 }
@@ -62,7 +64,8 @@ impl Round<'_> {
                 .priority()
                 .is_some_and(|priority| priority > low || is_lax && priority == low)
         };
-        // The room of lanes that earlier rounds have preempted stays reserved until all of them have ended.
+        // The room of lanes that earlier rounds have preempted stays reserved until all of them
+        // have ended.
         let stopping = lanes.iter().filter(|lane| lane.stopping);
         let ending = stopping.filter_map(HeldLane::preemptible_above).min();
         let lowest = victims.first().map(|victim| victim.0).into_iter().chain(ending).min();
@@ -102,7 +105,8 @@ impl Round<'_> {
         concerned
     }
 
-    /// Begin a trial. Services take back the room that they have just freed, and the lanes that are stopping end.
+    /// Begin a trial. Services take back the room that they have just freed, and the lanes that are
+    /// stopping end.
     fn trial(self, lanes: &[HeldLane<'_>]) -> Trial {
         let mut trial = Trial { fleet: self.fleet.clone(), quotas: self.view.quotas.left.clone() };
         for (account, queued) in self.queue.entries().take_while(|(_, queued)| queued.run == 0) {
@@ -139,7 +143,8 @@ impl Round<'_> {
         victims
     }
 
-    /// Whether it would start if it had room. A gang keeps its reservation between two attempts.
+    /// Whether a waiter would start if it had capacity. A gang keeps its reservation between two
+    /// attempts.
     fn is_ready(self, Waiter { queued, service, .. }: &Waiter<'_>) -> bool {
         let run = service.job.as_ref().and_then(|job| job.runs.get(&queued.run));
         !queued.is_gang || run.is_some_and(|run| run.pending.ready(self.time) >= queued.needed)
@@ -154,7 +159,8 @@ impl Trial {
         }
     }
 
-    /// Hold the lanes of a victim again, unless the attempt needs what one of them has. Return whether they are held.
+    /// Restore a victim's lanes, unless the attempt needs the resources of one of them. Return
+    /// whether they were restored.
     fn put_back(&mut self, lanes: &[&HeldLane<'_>], attempt: &Attempt<'_>) -> bool {
         let Waiter { queued, .. } = attempt.waiter;
         for (index, HeldLane { service, spec, holder, grant, .. }) in lanes.iter().enumerate() {

@@ -1,11 +1,14 @@
 //! Decides for which work capacity and quota are reserved.
 //!
-//! A copy of the fleet and of the quotas is emptied of all lanes, and filled again lane by lane, in the order of the queue. What a
-//! waiting run gets there is reserved for it, and a lane that no longer fits there has to close after its task. So later runs use
-//! only what earlier ones leave, and a gang does not starve. A run that would not fit even then reserves nothing.
+//! A copy of the fleet and of the quotas is emptied of all lanes, and filled again lane by lane, in
+//! queue order. The capacity that a waiting run gets in the copy is reserved for it, and a lane
+//! that no longer fits has to close after its task. So later runs use only the capacity that
+//! earlier runs leave, and a gang does not starve. A run that would not fit even then reserves
+//! nothing.
 //!
-//! A reservation stays on its node for as long as it fits there. If it followed the best node, any change of a service could move
-//! it, and the room that lanes have left for it would go back to them.
+//! A reservation stays on its node for as long as it fits there. If it followed the best node, any
+//! change of a service could move it, and the lanes that closed for it would get their capacity
+//! back.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,20 +34,20 @@ const SHORT_TASK_MICROS: u64 = 300_000;
 /// Larger steps save searches, each of which passes over the run's nodes.
 const LANES_PER_STEP: u32 = 16;
 
-/// The entry of an account that is next.
+/// The entry that an account's next turn goes to.
 struct Current<'a> {
     waiter: Waiter<'a>,
     /// Its lanes that have yet to get their turn, the last first.
     lanes: Vec<HeldLane<'a>>,
     /// The nodes of its last reservation, the last first.
     kept: Vec<NodeId>,
-    /// New lanes that it has got so far.
+    /// Number of new lanes granted so far.
     granted: u32,
     /// Number of those new lanes that have to wait for quota.
     over_quota: u32,
 }
 
-/// What keeps a run from its first lane. It decides whose lanes could make room.
+/// The resource that a run lacks for its first lane. This determines whose lanes could make room.
 #[derive(Clone, Copy)]
 enum Lack {
     Node,
@@ -67,7 +70,7 @@ struct Filling<'a> {
     waiters: Vec<Waiter<'a>>,
     /// The indexes of the waiters that wait for their first lane, and what they lack.
     newcomers: Vec<(usize, Lack)>,
-    /// The room that the waiters have got, in their order.
+    /// The places reserved for the waiters, in their order.
     places: Vec<Place<'a>>,
     /// Lanes whose room has gone to a waiter.
     displaced: Vec<HeldLane<'a>>,
@@ -76,7 +79,8 @@ struct Filling<'a> {
 }
 
 impl Round<'_> {
-    /// Decide the reservations; return them with the names of the services and jobs that have something to do about them.
+    /// Compute the reservations. Return them with the names of the services and jobs that have to
+    /// act on them.
     pub(in crate::scheduling) fn reserve(self) -> (Reservations, BTreeSet<String>) {
         let mut filling = Filling {
             round: self,
@@ -111,7 +115,8 @@ impl Round<'_> {
 }
 
 impl<'a> Filling<'a> {
-    /// Give turns to the services, then to each priority. A run does not wait for quota that it can get by preemption.
+    /// Give turns to the services, then to each priority. A run does not wait for quota that it can
+    /// get by preemption.
     fn fill_levels(&mut self, lanes: &[HeldLane<'_>]) {
         let levels = &self.round.queue.levels;
         if let Some(services) = levels.get(&None) {
@@ -135,7 +140,7 @@ impl<'a> Filling<'a> {
         }
     }
 
-    /// Give turns to the accounts of one priority, until none has a use for another.
+    /// Give turns to the accounts of one priority, until no account wants another.
     fn fill(&mut self, level: &'a BTreeMap<Account, Line>) {
         let mut lines = BTreeMap::new();
         for (account, line) in level {
@@ -159,7 +164,7 @@ impl<'a> Filling<'a> {
         self.turns.enter(owner, waiter.queued.age, lanes.last().map(|lane| &lane.spec.place));
     }
 
-    /// Look up the next entry of a line that has a use for a turn.
+    /// Find the next entry of a line that can use a turn.
     fn open_next(
         &mut self,
         owner: usize,
@@ -184,7 +189,7 @@ impl<'a> Filling<'a> {
         }
     }
 
-    /// Look up an entry, unless it has no use for a turn.
+    /// Look up an entry, unless it can't use a turn.
     fn open(&mut self, owner: usize, queued: &'a Queued) -> Option<Current<'a>> {
         if !queued.has_turn {
             return None;
@@ -220,7 +225,8 @@ impl<'a> Filling<'a> {
         }
     }
 
-    /// Keep one of an entry's lanes, or else reserve new ones. Return whether it wants another turn.
+    /// Keep one of an entry's lanes, or else reserve new ones. Return whether it wants another
+    /// turn.
     fn take_turn(&mut self, owner: usize, current: &mut Current<'a>) -> bool {
         let queued = current.waiter.queued;
         if let Some(lane) = current.lanes.pop() {
@@ -270,8 +276,8 @@ impl<'a> Filling<'a> {
         is_allowed
     }
 
-    /// Whether a run that is ahead of a lane could start in its place. Nobody knows which task ends
-    /// next, so all such lanes get no further task until that run has started.
+    /// Whether a run that is ahead of a lane could start in its place. It is unknown which task
+    /// ends next, so all such lanes get no further task until that run has started.
     fn could_make_room(
         &self,
         HeldLane { service, spec, run, holder, grant, .. }: &HeldLane<'_>,

@@ -17,9 +17,9 @@ use crate::reconcile::{PlanBug, QueuePosition, View};
 use crate::scheduling::memory::ServiceMemory;
 use crate::sharing::Turns;
 
-/// Minimum and maximum time that a lane is charged in advance, milliseconds; between them, as long
-/// as the longest tasks take. A lane changes hands about that often, and the upper limit keeps the
-/// shares within a few percent.
+/// Minimum and maximum time that a lane is charged in advance, in milliseconds. Within these
+/// bounds, the charge is the longest mean task time of any run. A lane changes owners about that
+/// often, and the upper limit keeps the shares within a few percent.
 const ADVANCE_MS: (u64, u64) = (5_000, 300_000);
 
 /// The queue at one moment, with all that its decisions depend on.
@@ -42,7 +42,7 @@ pub(super) struct HeldLane<'a> {
     pub(super) run: u64,
     pub(super) holder: Holder<'a>,
     pub(super) grant: &'a Allocation,
-    /// None until the log has it.
+    /// `None` while the lane's start is in flight.
     pub(super) fence: Option<u64>,
     pub(super) stopping: bool,
 }
@@ -64,7 +64,7 @@ pub(super) struct Waiter<'a> {
 }
 
 impl<'a> Round<'a> {
-    /// Return a service as the fleet holds room for it.
+    /// Return the record of a service that matches the fleet's grants, and its in-memory state.
     pub(super) fn find(self, name: &str) -> Option<(&'a ServiceRecord, &'a ServiceMemory)> {
         let memory = self.memories.get(name)?;
         match &memory.unsettled {
