@@ -70,7 +70,8 @@ mod tests {
     use zlayer_core::resources::PortDemand;
 
     fn status(detail: &str, cause: Option<ReplicaCause>) -> ReplicaStatus {
-        let (state, detail) = (ReplicaState::Ended, detail.to_owned());
+        let state = ReplicaState::Ended;
+        let detail = detail.to_owned();
         ReplicaStatus { fence: 1, state, restarts: 0, detail, cause, successor: None }
     }
 

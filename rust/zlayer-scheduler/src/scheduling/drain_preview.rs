@@ -163,7 +163,8 @@ impl Planner {
         let items =
             stranded.iter().take(LISTED_MAX).map(|&(down, service, slot, node_id, reason)| {
                 let text = if slot < service.wanted { reason.text() } else { SURPLUS };
-                let (service, text) = (service.name.clone(), text.to_owned());
+                let service = service.name.clone();
+                let text = text.to_owned();
                 let node_name = self.fleet().names.of(node_id);
                 StrandedReplica { service, slot, node_id, node_name, down, reason, text }
             });

@@ -175,7 +175,8 @@ impl Reachability {
     /// period, if any, unless fewer than half would remain: then the fault is more likely between
     /// the workers and the servers than in the workers.
     fn choose(&self, healthy: impl Iterator<Item = (u64, NodeId)>) -> BTreeSet<u64> {
-        let (mut sure, mut doubtful) = (BTreeSet::new(), BTreeSet::new());
+        let mut sure = BTreeSet::new();
+        let mut doubtful = BTreeSet::new();
         for (fence, id) in healthy {
             match self.nodes.get(&id).map(|node| (node.liveness, node.is_restarting)) {
                 Some((Liveness::Suspect, false)) if !self.graces.contains_key(&id) => {

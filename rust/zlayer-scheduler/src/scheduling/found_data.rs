@@ -33,7 +33,8 @@ impl FleetState {
         let records = state.disk_records();
         let mut nodes: BTreeSet<NodeId> = self.disks.all().map(|(node, _)| node).collect();
         nodes.extend(records.found.keys().chain(&records.unreported));
-        let (mut disks, mut item_count) = (Vec::new(), 0);
+        let mut disks = Vec::new();
+        let mut item_count = 0;
         for node_id in nodes.into_iter().filter(|node| state.node(*node).is_some()) {
             self.forget_reenrolled(state, node_id);
             let copies = self.disks.on(node_id).iter();

@@ -60,7 +60,8 @@ impl NeedsEvaluator<'_> {
         }
         let judged = self.evaluate_all(service);
         apply_steps(service, judged)?;
-        let (target, mut moved) = (service.rollout.target(), None);
+        let target = service.rollout.target();
+        let mut moved = None;
         let addresses = |record: &ServiceRecord| {
             (record.address_variables(target), record.address_hosts(target))
         };
@@ -166,7 +167,8 @@ impl NeedsEvaluator<'_> {
         // A release also binds the services that take a route over from this one.
         let route_heirs = old.bound.keys().filter(|name| run.is_none() && !declared.contains(name));
         for name in declared.iter().chain(route_heirs) {
-            let (needed, known) = (self.state.needed(service, name), old.bound.get(name).copied());
+            let needed = self.state.needed(service, name);
+            let known = old.bound.get(name).copied();
             let known = known.filter(|bound| !is_replaced_by_other(service, run, needed, *bound));
             let end = service.needed_end(version, name);
             let task_state = |bound: Bound| {
@@ -217,7 +219,8 @@ impl NeedsEvaluator<'_> {
     /// Evaluate a need on a service, which must have rolled out `version` or a later one, and must
     /// be serving.
     fn service_need_state(&self, name: &str, needed: &ServiceRecord, version: u64) -> NeedsState {
-        let (rollout, target) = (&needed.rollout, needed.rollout.target());
+        let rollout = &needed.rollout;
+        let target = needed.rollout.target();
         let waiting = needed.waiting.as_ref().filter(|waiting| {
             waiting.version == version || target < version || needed.waits_to_begin()
         });
@@ -277,7 +280,8 @@ impl NeedsEvaluator<'_> {
     /// that already has an address keeps following slot 0 when the service grows: losing its
     /// variables would break it.
     fn new_address(&self, service: &ServiceRecord, name: &str) -> Option<Address> {
-        let (needed, known) = (self.state.needed(service, name)?, service.addresses.get(name));
+        let needed = self.state.needed(service, name)?;
+        let known = service.addresses.get(name);
         let is_counted = needed.spec(needed.rollout.target()).ok()?.kind == Kind::Service;
         if !is_counted || needed.wanted != 1 && known.is_none() {
             return None;

@@ -234,8 +234,8 @@ impl FleetState {
             let index = misses.binary_search_by_key(node, |miss| miss.node);
             index.is_ok_and(|index| misses[index].could_fit())
         };
-        let (position, service_name) =
-            (QueuePosition::of(wanted.service, run), &wanted.service.name);
+        let position = QueuePosition::of(wanted.service, run);
+        let service_name = &wanted.service.name;
         let is_limited =
             self.view.quotas.left.places(wanted.holder(), &wanted.spec.place) < u32::MAX;
         let for_quota =
@@ -250,7 +250,8 @@ impl FleetState {
     /// # Errors
     /// Returns the complete message if the gang would not fit even on empty nodes.
     fn gang_misses(&self, wanted: &Wanted<'_>, count: u32) -> Result<(String, Vec<Miss>), String> {
-        let (id, demand) = (wanted.service.id, &*self.view.demand(wanted.service, wanted.spec));
+        let id = wanted.service.id;
+        let demand = &*self.view.demand(wanted.service, wanted.spec);
         let mut empty = self.fleet.emptied();
         let max_count = empty.place(id, demand, count, &BTreeMap::new()).len();
         if max_count < count as usize {

@@ -35,7 +35,8 @@ pub(super) fn resolve(state: &State, mut request: ServiceRequest) -> ServiceRequ
         job.wait_for_reader = job.wait_for_reader && are_all_new();
         job.keep_results_for_ms.take_if(|_| !keeps_results(state));
     }
-    let (note, only) = (spec.note.take(), spec.take_only());
+    let note = spec.note.take();
+    let only = spec.take_only();
     let known = state.service(&request.name);
     let current = known.and_then(|known| known.spec(known.declared()).ok());
     // First compare the spec with the keys as they are stored, because an unchanged file must not

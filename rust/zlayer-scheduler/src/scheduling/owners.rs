@@ -20,8 +20,8 @@ pub(super) fn check(
     after: &ServiceRecord,
 ) -> Result<(), Refusal> {
     let no_job = JobRecord::default();
-    let (old, new) =
-        (before.job.as_ref().unwrap_or(&no_job), after.job.as_ref().unwrap_or(&no_job));
+    let old = before.job.as_ref().unwrap_or(&no_job);
+    let new = after.job.as_ref().unwrap_or(&no_job);
     let is_cut_short = |number, known: &RunRecord| {
         new.runs
             .get(&number)
@@ -48,7 +48,8 @@ pub(super) fn check(
     affected.find(|(job, _, run)| job.owner_of(run) != actor).map_or(
         Ok(()),
         |(job, number, run)| {
-            let (name, owner) = (job.name.clone(), job.owner_of(run).to_owned());
+            let name = job.name.clone();
+            let owner = job.owner_of(run).to_owned();
             Err(Refusal::NotOwner { name, run: number, owner })
         },
     )
@@ -63,7 +64,8 @@ fn dependent_runs<'a>(
     is_removed: bool,
 ) -> Vec<(&'a ServiceRecord, u64, &'a RunRecord)> {
     let mut ended: BTreeSet<(ServiceId, u64)> = numbers.map(|number| (job.id, number)).collect();
-    let (mut waiting, mut dependents) = (Vec::new(), Vec::new());
+    let mut waiting = Vec::new();
+    let mut dependents = Vec::new();
     let mut removed = is_removed.then(|| local_name(&job.name));
     let has_effect = is_removed || !ended.is_empty();
     for other in state.services_in(project_of(&job.name), "").take_while(|_| has_effect) {
@@ -94,7 +96,8 @@ impl FleetState {
     pub fn needs_of_others(&self, job: &ServiceRecord, run: &RunRecord) -> Vec<String> {
         let bound = run.needs.iter().flat_map(|needs| &needs.bound);
         let notes = bound.filter_map(|(name, bound)| {
-            let (needed, number) = (self.records.get(&bound.id)?, bound.number);
+            let needed = self.records.get(&bound.id)?;
+            let number = bound.number;
             let owner = needed.owner_of(needed.job.as_ref()?.runs.get(&number)?);
             let is_other = !owner.is_empty() && owner != job.owner_of(run);
             is_other.then(|| format!("it takes run {number} of {name}, which belongs to {owner}"))

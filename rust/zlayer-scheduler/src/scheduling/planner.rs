@@ -379,7 +379,8 @@ impl Planner {
 
     fn clear_in_flight(&mut self, name: &str) {
         if let Some(memory) = self.services.get_mut(name) {
-            (memory.in_flight, memory.unsettled) = (false, None);
+            memory.in_flight = false;
+            memory.unsettled = None;
         }
         self.due.insert(name.to_owned());
     }

@@ -13,7 +13,8 @@ use super::owners;
 
 /// Return the request with its project's settings in the spec that it applies, if any.
 pub(super) fn admitted(state: &State, request: &ServiceRequest) -> Result<ServiceRequest, Refusal> {
-    let (author, mut request) = (request.member(), request.clone());
+    let author = request.member();
+    let mut request = request.clone();
     let project = state.existing_project(project_of(&request.name))?;
     if let ServiceVerb::Apply { spec, .. } = &mut request.verb {
         spec.owner.clear();
@@ -65,7 +66,8 @@ fn check_recorded_volumes(
     let version = applied.or_else(|| started_version(&request.verb, before?, after));
     let spec = version.and_then(|version| after.spec(version).ok());
     let Some(spec) = spec.filter(|_| !request.is_admin) else { return Ok(()) };
-    let (member, volumes) = (request.member(), state.volumes());
+    let member = request.member();
+    let volumes = state.volumes();
     let is_named = |name: &str| spec.named_volumes().any(|volume| volume == name);
     member.check_recorded(&after.name, volumes.slots_of(&after.name), is_named)?;
     let mut keys = spec.shared_volumes().map(|name| shared_key(&after.name, name));

@@ -133,7 +133,8 @@ pub struct ReplicaStatus {
 impl ReplicaStatus {
     /// Create the status of a healthy replica without restarts or details.
     pub fn healthy(fence: u64) -> Self {
-        let (state, detail) = (ReplicaState::Healthy, String::new());
+        let state = ReplicaState::Healthy;
+        let detail = String::new();
         Self { fence, state, restarts: 0, detail, cause: None, successor: None }
     }
 

@@ -86,7 +86,8 @@ pub fn cancelled_for<'a>(
     let others = state.services_in(project_of(&job.name), "").map(AsRef::as_ref);
     let of_job = |other| candidates(state, other).map(move |(number, run)| (other, number, run));
     let mut cancelled: Vec<_> = others.flat_map(of_job).collect();
-    let (mut reopened, mut revived) = (BTreeSet::from([(job.id, number)]), Vec::new());
+    let mut reopened = BTreeSet::from([(job.id, number)]);
+    let mut revived = Vec::new();
     loop {
         let is_reopened = |bound: Bound| reopened.contains(&(bound.id, bound.number));
         let (next, rest): (Vec<_>, Vec<_>) = cancelled.into_iter().partition(|(_, _, run)| {

@@ -67,7 +67,8 @@ impl<'a> Group<'a> {
     /// A volume that already has a node constrains each of its users separately, so its other users
     /// do not join the group.
     pub(super) fn find(state: &'a State, first: User<'a>, given: &[User<'a>]) -> Self {
-        let (mut group, mut open) = (Self::default(), vec![first]);
+        let mut group = Self::default();
+        let mut open = vec![first];
         let is_given = |user: &User<'_>| {
             user.name == first.name || given.iter().any(|other| other.name == user.name)
         };
@@ -214,7 +215,9 @@ impl FleetState {
 
     /// Whether a node has room for all replicas of these services, and for one task of each job.
     pub(super) fn has_room(&self, users: &[User<'_>], node: NodeId) -> bool {
-        let (mut fleet, mut seen, avoid) = (self.fleet.clone(), BTreeSet::new(), BTreeMap::new());
+        let mut fleet = self.fleet.clone();
+        let mut seen = BTreeSet::new();
+        let avoid = BTreeMap::new();
         users.iter().filter(|user| seen.insert(user.name)).all(|user| {
             let demand = user.spec.demand();
             // Users that are not stored yet all have the id 0.

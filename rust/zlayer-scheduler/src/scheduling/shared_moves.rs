@@ -32,8 +32,10 @@ impl FleetState {
         to: Option<NodeId>,
     ) -> Option<Move> {
         let source = state.volumes().of_slot(key, slot)?.node;
-        let (mut slots, mut open) = (BTreeSet::new(), vec![(key.to_owned(), slot)]);
-        let (mut users, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut slots = BTreeSet::new();
+        let mut open = vec![(key.to_owned(), slot)];
+        let mut users = Vec::new();
+        let mut seen = BTreeSet::new();
         while let Some((key, slot)) = open.pop() {
             // Volumes that are already on another node stay there.
             let is_here =

@@ -21,7 +21,8 @@ pub(super) fn distrust_last_success(known: &[TaskOutcome], reported: &mut Vec<Ta
         return;
     }
     last.count -= 1;
-    let (fence, first) = (last.fence, last.first.saturating_add(last.count));
+    let fence = last.fence;
+    let first = last.first.saturating_add(last.count);
     reported.retain(|outcome| outcome.count > 0);
     reported.push(TaskOutcome::new(fence, seq, first, 1, TaskEnd::Interrupted));
 }

@@ -82,7 +82,8 @@ impl Effects {
         before: Option<&ServiceRecord>,
         after: &ServiceRecord,
     ) -> Self {
-        let (name, mut effects) = (after.name.clone(), Self::default());
+        let name = after.name.clone();
+        let mut effects = Self::default();
         let (subject, action) = match verb {
             ServiceVerb::Apply { replicas, .. } => {
                 effects.declare(before, after, replicas.is_some());
@@ -286,7 +287,8 @@ mod tests {
 
     #[test]
     fn the_later_submission_wins_whichever_arrives_first() {
-        let (mut order, state) = (SubmissionOrder::new(MonoMs(0)), State::new("zl-test".into()));
+        let mut order = SubmissionOrder::new(MonoMs(0));
+        let state = State::new("zl-test".into());
         order.record(setting("web", true), arrival(500, 1, 300), MonoMs(500));
         for (case, effects, arrival, is_accepted) in [
             ("submitted before it", setting("web", true), arrival(900, 2, 701), false),
@@ -310,7 +312,8 @@ mod tests {
     fn a_change_that_the_leader_does_not_remember_is_found_in_the_log() {
         let mut state = State::new("zl-test".into());
         let spec = Box::new(Spec::new(Run::Exec(vec!["serve".into()])));
-        let (verb, name) = (ServiceVerb::Apply { replicas: Some(0), spec }, "web".to_owned());
+        let verb = ServiceVerb::Apply { replicas: Some(0), spec };
+        let name = "web".to_owned();
         let step = Box::<ServiceStep>::default();
         let create = Command::ChangeService { name, if_revision: 0, verb: Some(verb), step };
         for (index, command) in (1..).zip([Command::RaiseFeatureLevel { to: 7 }, create]) {

@@ -167,8 +167,8 @@ impl FleetState {
         }
         let inherited = VolumeIdentity { id: 0, made: true };
         for new in starts {
-            let (node, record) =
-                (new.grant.node, self.view.volumes.of_slot(&service.name, new.slot));
+            let node = new.grant.node;
+            let record = self.view.volumes.of_slot(&service.name, new.slot);
             for name in service.spec(new.version).into_iter().flat_map(Spec::named_volumes) {
                 if !has_record(record, name) && !self.disks.is_older(node) {
                     let identity = VolumeIdentity { id: new_id, made: false };

@@ -78,7 +78,8 @@ impl FleetState {
         for outcome in &report.outcomes {
             outcomes.entry(outcome.fence).or_default().push(outcome.clone());
         }
-        let (healthy, mut concerned) = (report.all_healthy(), BTreeSet::new());
+        let healthy = report.all_healthy();
+        let mut concerned = BTreeSet::new();
         let others = self.steady.others(node, assigned.fences(), &healthy);
         for item in others.into_iter().filter_map(|fence| assigned.get(fence)) {
             let packed = healthy.binary_search(&item.fence).ok();
@@ -231,7 +232,8 @@ impl FleetState {
         let earlier =
             spec_of(state, item).and_then(|spec| self.view.exits_of(item.fence, spec, now));
         let (count, first) = earlier.map_or((0, now), |exits| (exits.count, exits.first));
-        let (count, lacks_program) = (count.saturating_add(new), lacks_program(status));
+        let count = count.saturating_add(new);
+        let lacks_program = lacks_program(status);
         if !has_guard_died {
             self.view.exits.insert(item.fence, Exits { count, first, last: now, lacks_program });
         }

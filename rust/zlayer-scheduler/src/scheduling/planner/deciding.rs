@@ -62,7 +62,8 @@ impl Planner {
             return Err(Undecided::Refused(Refusal::Invalid { field: "now".into(), why: reason }));
         }
         if verb.needs_tasks_level() && !state.all_hold(TASKS_LEVEL) {
-            let (command, needed) = ("change_service".into(), TASKS_LEVEL);
+            let command = "change_service".into();
+            let needed = TASKS_LEVEL;
             let level = state.feature_level().min(needed - 1);
             return Err(Undecided::Refused(Refusal::FeatureLevelTooLow { command, needed, level }));
         }
@@ -138,8 +139,8 @@ impl Planner {
         let applied =
             request.as_ref().filter(|request| matches!(request.verb, ServiceVerb::Apply { .. }));
         applied.map_or(Ok(()), |request| state.check_needs(&service, request.dry_run))?;
-        let (time, applied_by) =
-            (state.stamp().max(self.time(now)), applied.map(|request| &*request.actor));
+        let time = state.stamp().max(self.time(now));
+        let applied_by = applied.map(|request| &*request.actor);
         let evaluator = NeedsEvaluator { state, fleet: &self.fleet, now, time, applied_by };
         let verb = request.as_ref().map(|request| &request.verb);
         let needs = mark_retried(state, &mut service, verb, time)

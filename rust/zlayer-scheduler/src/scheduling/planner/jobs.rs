@@ -117,12 +117,14 @@ impl Planner {
         is_suspended: bool,
         now: MonoMs,
     ) -> Option<Decision> {
-        let (time, is_time_open) = (self.time(now), self.is_time_open);
+        let time = self.time(now);
+        let is_time_open = self.is_time_open;
         let memory = self.services.entry(service.name.clone()).or_default();
         memory.request_retry_until = MonoMs(0);
         if request.as_ref().is_some_and(|request| !request.dry_run) {
             // The caller may have fixed the job or the node, so forget earlier failures.
-            (memory.failures, memory.last_failure) = (Failures::default(), None);
+            memory.failures = Failures::default();
+            memory.last_failure = None;
         }
         memory.failures.forget(now);
         self.fleet.view.avoid = memory.failures.avoided(now);
@@ -146,7 +148,8 @@ impl Planner {
             job.step.left = memory.left.values().take(LEFT_MAX).cloned().collect();
             job.has_effect = true;
             // These files may be a reason to keep a run: that is judged once they are recorded.
-            (job.step.expire, job.step.remove) = (Vec::new(), false);
+            job.step.expire = Vec::new();
+            job.step.remove = false;
         }
         let job = change.job.as_ref()?;
         memory.has_lanes = !service.slots.is_empty() || !change.start.is_empty();

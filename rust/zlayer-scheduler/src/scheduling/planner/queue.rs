@@ -14,7 +14,9 @@ use crate::sharing::Quotas;
 impl Planner {
     fn round<'a>(&'a self, state: &'a State, now: MonoMs) -> Round<'a> {
         let FleetState { fleet, view, .. } = &self.fleet;
-        let (queue, memories, time) = (&self.queue, &self.services, self.time(now));
+        let queue = &self.queue;
+        let memories = &self.services;
+        let time = self.time(now);
         Round { queue, state, memories, fleet, view, now, time }
     }
 

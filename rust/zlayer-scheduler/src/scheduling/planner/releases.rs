@@ -38,7 +38,8 @@ impl Planner {
         request: &ApplicationRequest,
         now: MonoMs,
     ) -> Result<ApplicationDecision, Undecided> {
-        let (level, needed) = (state.feature_level(), APPLICATIONS_LEVEL);
+        let level = state.feature_level();
+        let needed = APPLICATIONS_LEVEL;
         if level < needed {
             return Err(
                 Refusal::FeatureLevelTooLow { command: "--app".into(), needed, level }.into()
@@ -144,7 +145,8 @@ impl Planner {
     pub fn release_ends(&self, state: &State) -> Vec<Command> {
         let ends = state.applications().filter_map(|app| {
             let change = Box::new(self.release_outcome(state, app, app.open()?)?);
-            let (name, if_revision) = (app.name.clone(), app.revision);
+            let name = app.name.clone();
+            let if_revision = app.revision;
             Some(Command::ChangeApplication { name, if_revision, change })
         });
         ends.collect()
@@ -156,7 +158,8 @@ impl Planner {
         app: &ApplicationRecord,
         release: &Release,
     ) -> Option<ApplicationChange> {
-        let (planted, mut is_done) = (self.fleet.view.planted, true);
+        let planted = self.fleet.view.planted;
+        let mut is_done = true;
         for part in release.parts.iter().filter(|part| part.decides()) {
             let service = state.member(app, &part.name).map(Arc::as_ref);
             // A rollback leaves a stopped service stopped.
@@ -200,14 +203,16 @@ fn try_change(
     request: &ApplicationRequest,
     change: ApplicationChange,
 ) -> Result<ApplicationDecision, Refusal> {
-    let (name, change) = (request.name.clone(), Box::new(change));
+    let name = request.name.clone();
+    let change = Box::new(change);
     let if_revision = state.application(&name).map_or(0, |app| app.revision);
     let command = Command::ChangeApplication { name, if_revision, change };
     let command = match request.actor.clone() {
         actor if actor.is_empty() => command,
         actor => Command::By { actor, command: Box::new(command) },
     };
-    let (entry, mut after) = (Entry { stamp_ms: state.stamp(), command }, state.clone());
+    let entry = Entry { stamp_ms: state.stamp(), command };
+    let mut after = state.clone();
     match after.apply(state.entry_index() + 1, &entry) {
         Outcome::Refused { refusal } => Err(refusal),
         _ => Ok(ApplicationDecision { command: entry.command, after }),

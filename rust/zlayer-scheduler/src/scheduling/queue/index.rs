@@ -37,7 +37,8 @@ impl Queue {
         memory: &ServiceMemory,
         view: &View,
     ) -> bool {
-        let (before, name) = (self.remove(&service.name), Arc::<str>::from(service.name.as_str()));
+        let before = self.remove(&service.name);
+        let name = Arc::<str>::from(service.name.as_str());
         let runs = service.job.iter().flat_map(JobRecord::unfinished);
         let runs = runs.map(|(number, run)| (number, run.version, run.created_ms));
         let service_entry = service.job.is_none().then(|| (0, service.rollout.target(), UnixMs(0)));
@@ -60,7 +61,8 @@ impl Queue {
             } else {
                 continue;
             };
-            let (job, age) = (spec.job.as_deref(), (created, service.id, run));
+            let job = spec.job.as_deref();
+            let age = (created, service.id, run);
             let account = Account::of(service, version, run);
             let queued = Queued {
                 name: Arc::clone(&name),

@@ -156,7 +156,10 @@ mod tests {
         let (age, name) = key(number);
         let demand = Demand { cpu_millicores, ..Demand::default() };
         let account = Account { project: String::new(), owner: String::new() };
-        let (run, missing, needed, is_gang) = (1, 1, 1, false);
+        let run = 1;
+        let missing = 1;
+        let needed = 1;
+        let is_gang = false;
         let queued = Queued {
             name,
             run,
@@ -175,7 +178,8 @@ mod tests {
 
     #[test]
     fn skipping_visits_one_entry_per_demand() {
-        let (mut line, visits) = (Line::default(), Cell::new(0));
+        let mut line = Line::default();
+        let visits = Cell::new(0);
         for number in 1..=2_000 {
             add(&mut line, number, number as u32 % 3, 0, number % 5 > 0);
         }

@@ -53,7 +53,9 @@ impl<'a> Round<'a> {
         is_shown: &dyn Fn(&Account, &Queued) -> bool,
         limit: usize,
     ) -> (Vec<Listed<'a>>, usize) {
-        let (mut listed, mut others, mut total) = (Vec::new(), Vec::new(), 0);
+        let mut listed = Vec::new();
+        let mut others = Vec::new();
+        let mut total = 0;
         for (account, queued) in
             self.queue.entries().filter(|(account, queued)| is_shown(account, queued))
         {
@@ -63,7 +65,8 @@ impl<'a> Round<'a> {
                 group.push(Listed { account, queued, position: None });
             }
         }
-        let (limit_here, mut position) = (limit.min(total - others.len()), 0);
+        let limit_here = limit.min(total - others.len());
+        let mut position = 0;
         self.visit_waiting(&mut |account, queued| {
             position += 1;
             if is_shown(account, queued) {
@@ -82,9 +85,11 @@ impl<'a> Round<'a> {
     fn visit_waiting(self, visit: &mut dyn FnMut(&'a Account, &'a Queued) -> bool) -> Option<()> {
         let mut turns = self.turns();
         for level in self.queue.levels.values() {
-            let (mut reserved, mut lines) = (BTreeMap::new(), BTreeMap::new());
+            let mut reserved = BTreeMap::new();
+            let mut lines = BTreeMap::new();
             for (account, line) in level {
-                let (owner, mut rest) = (turns.owner(account), VecDeque::new());
+                let owner = turns.owner(account);
+                let mut rest = VecDeque::new();
                 for queued in line.values() {
                     let claim = self.view.reservations.claims.get(&(queued.age.1, queued.run));
                     let claim = claim.filter(|claim| claim.lanes > 0 && queued.missing > 0);
@@ -124,8 +129,9 @@ impl<'a> Round<'a> {
     pub(in crate::scheduling) fn totals(self) -> Vec<ProjectTotals> {
         let mut totals = BTreeMap::new();
         for record in self.state.projects() {
-            let (project, weight, quota) =
-                (record.name.clone(), record.weight, record.quota.clone());
+            let project = record.name.clone();
+            let weight = record.weight;
+            let quota = record.quota.clone();
             totals.insert(
                 &record.name,
                 ProjectTotals { project, weight, quota, ..Default::default() },

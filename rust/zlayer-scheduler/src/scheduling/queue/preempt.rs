@@ -56,7 +56,8 @@ impl Round<'_> {
         waiters: &[Waiter<'_>],
         reservations: &mut Reservations,
     ) -> Vec<String> {
-        let (mut victims, mut concerned) = (self.victims(lanes), Vec::new());
+        let mut victims = self.victims(lanes);
+        let mut concerned = Vec::new();
         let is_above = |waiter: &Waiter<'_>, low: i32| {
             let is_lax = self.view.planted.is(PlanBug::EqualsPreempted);
             waiter
@@ -71,11 +72,13 @@ impl Round<'_> {
         let lowest = victims.first().map(|victim| victim.0).into_iter().chain(ending).min();
         let last = lowest.and_then(|low| waiters.iter().rposition(|waiter| is_above(waiter, low)));
         let Some(last) = last else { return concerned };
-        let (mut trial, mut served) = (self.trial(lanes), Vec::new());
+        let mut trial = self.trial(lanes);
+        let mut served = Vec::new();
         for waiter in
             waiters[..=last].iter().filter(|waiter| self.is_ready(waiter)).take(SEARCHES_MAX)
         {
-            let (mut attempt, mut taken) = (Attempt::new(waiter, reservations), 0);
+            let mut attempt = Attempt::new(waiter, reservations);
+            let mut taken = 0;
             while !attempt.fill(&mut trial)
                 && let Some((_, lanes)) =
                     victims.get(taken).filter(|victim| is_above(waiter, victim.0))
@@ -183,7 +186,8 @@ impl Trial {
 impl<'a> Attempt<'a> {
     fn new(waiter: &'a Waiter<'a>, reservations: &Reservations) -> Self {
         let wanted = reservations.claim(waiter.position).map_or(0, |claim| claim.lanes as usize);
-        let (shares, mut avoid) = (reservations.shares(waiter.position), waiter.avoid.clone());
+        let shares = reservations.shares(waiter.position);
+        let mut avoid = waiter.avoid.clone();
         let closed = shares.iter().filter(|(_, share)| **share == 0);
         avoid.extend(closed.map(|(node, _)| (*node, Avoid::FOR_THE_RUN)));
         Self { waiter, wanted, avoid, shares, grants: Vec::new() }
@@ -192,7 +196,8 @@ impl<'a> Attempt<'a> {
     /// Take the available capacity; return whether the attempt now has all the places that it
     /// wants.
     fn fill(&mut self, Trial { fleet, quotas }: &mut Trial) -> bool {
-        let (service, demand) = (self.waiter.service, &self.waiter.queued.demand);
+        let service = self.waiter.service;
+        let demand = &self.waiter.queued.demand;
         let holder = self.waiter.queued.account.holder();
         while self.grants.len() < self.wanted
             && quotas.places(holder, demand) > 0
@@ -209,7 +214,8 @@ impl<'a> Attempt<'a> {
     }
 
     fn undo(&mut self, trial: &mut Trial) {
-        let (service, demand) = (self.waiter.service, &self.waiter.queued.demand);
+        let service = self.waiter.service;
+        let demand = &self.waiter.queued.demand;
         let holder = self.waiter.queued.account.holder();
         for grant in self.grants.drain(..) {
             trial.fleet.release(service.id, demand, &grant);

@@ -144,7 +144,8 @@ impl<'a> Filling<'a> {
     fn fill(&mut self, level: &'a BTreeMap<Account, Line>) {
         let mut lines = BTreeMap::new();
         for (account, line) in level {
-            let (owner, mut rest) = (self.turns.owner(account), line.whole());
+            let owner = self.turns.owner(account);
+            let mut rest = line.whole();
             if let Some(current) = self.open_next(owner, line, &mut rest) {
                 self.enter(owner, &current);
                 lines.insert(owner, (current, line, rest));
@@ -180,7 +181,8 @@ impl<'a> Filling<'a> {
             visits += 1;
             if visits > line.skip_cost() {
                 let (after, skipped) = line.skip(key, |queued| self.is_hopeless(queued));
-                (*rest, visits) = (after, 0);
+                *rest = after;
+                visits = 0;
                 // Only the largest skipped run is charged, so one entry represents its group.
                 for queued in skipped {
                     self.pass_over(owner, queued);
@@ -303,10 +305,13 @@ impl<'a> Filling<'a> {
     /// projects can use the nodes.
     fn grant(&mut self, current: &mut Current<'a>, wanted: u32) -> u32 {
         let Waiter { queued, service, position, ref avoid } = current.waiter;
-        let (id, name, demand) = (service.id, &service.name, &queued.demand);
+        let id = service.id;
+        let name = &service.name;
+        let demand = &queued.demand;
         let holder = queued.account.holder();
         let allowed = self.quotas.places(holder, demand);
-        let (asked, mut grants) = (wanted.min(allowed) + current.over_quota, Vec::new());
+        let asked = wanted.min(allowed) + current.over_quota;
+        let mut grants = Vec::new();
         while grants.len() < asked as usize
             && let Some(node) = current.kept.pop()
         {

@@ -87,8 +87,8 @@ impl<'a> Round<'a> {
         let jobs = self.jobs_with_lanes().filter_map(|(service, _)| service.job.as_ref());
         let means = jobs.flat_map(JobRecord::unfinished).filter_map(|(_, run)| run.mean_micros());
         let advance_ms = (means.max().unwrap_or(0) / 1_000).clamp(ADVANCE_MS.0, ADVANCE_MS.1);
-        let (mut turns, planted) =
-            (Turns::new(self.fleet.capacity(), advance_ms), self.view.planted);
+        let mut turns = Turns::new(self.fleet.capacity(), advance_ms);
+        let planted = self.view.planted;
         for project in self.state.projects().filter(|_| !planted.is(PlanBug::WeightsIgnored)) {
             turns.set_weight(&project.name, project.weight);
         }
@@ -106,7 +106,8 @@ pub(super) fn held_lanes<'a>(
     memory: &'a ServiceMemory,
 ) -> impl Iterator<Item = HeldLane<'a>> {
     let lane = move |run, version, grant, fence, stopping| {
-        let (spec, holder) = (service.spec(version).ok()?, Holder::of(service, version, run));
+        let spec = service.spec(version).ok()?;
+        let holder = Holder::of(service, version, run);
         Some(HeldLane { service, spec, run, holder, grant, fence, stopping })
     };
     let recorded = service.job.iter().flat_map(|_| service.lanes());
