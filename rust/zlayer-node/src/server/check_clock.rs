@@ -57,16 +57,16 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn checks_that_begin_at_different_times_fall_on_the_same_ticks() {
-        let (clock, began, ms) = (CheckClock::new(), Instant::now(), Duration::from_millis);
+        let (clock, start, ms) = (CheckClock::new(), Instant::now(), Duration::from_millis);
         advance(ms(130)).await;
         let mut timer = clock.every(ms(500));
-        for at in [130, 500, 1_000] {
+        for elapsed_ms in [130, 500, 1_000] {
             timer.tick().await;
-            assert_eq!(began.elapsed(), ms(at));
+            assert_eq!(start.elapsed(), ms(elapsed_ms));
         }
         advance(ms(70)).await;
-        assert_eq!(clock.next(ms(1_000)), began + ms(2_000));
-        clock.align(began + ms(1_040));
-        assert_eq!(clock.next(ms(500)), began + ms(1_540));
+        assert_eq!(clock.next(ms(1_000)), start + ms(2_000));
+        clock.align(start + ms(1_040));
+        assert_eq!(clock.next(ms(500)), start + ms(1_540));
     }
 }

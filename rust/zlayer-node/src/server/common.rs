@@ -83,9 +83,9 @@ impl Common {
     }
 
     /// Stop the server permanently with this reason. The first reason stays.
-    pub(crate) fn fail(&self, why: String) {
-        tracing::error!(%why, "the server can't continue");
-        let _ = self.failure.reason.set(why);
+    pub(crate) fn fail(&self, reason: String) {
+        tracing::error!(why = %reason, "the server can't continue");
+        let _ = self.failure.reason.set(reason);
         self.stopping.cancel();
         self.wake.wake();
     }

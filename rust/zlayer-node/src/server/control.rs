@@ -52,7 +52,7 @@ impl ControlThread {
             tokio::select! {
                 Err(error) = accepting => shared.common.fail(format!("the worker port: {error}")),
                 never = log_turned_away(&shared) => match never {},
-                died = &mut ticker => note_ticker_end(&shared, died),
+                ticker_result = &mut ticker => note_ticker_end(&shared, ticker_result),
                 () = shared.common.stopping.cancelled() => {}
             }
             shared.common.stopping.cancel();
@@ -76,8 +76,8 @@ impl ControlThread {
 }
 
 /// Stop the server if the ticker has panicked: its engine must not decide any more.
-fn note_ticker_end(shared: &Shared, ended: Result<(), tokio::task::JoinError>) {
-    if let Err(error) = ended {
+fn note_ticker_end(shared: &Shared, result: Result<(), tokio::task::JoinError>) {
+    if let Err(error) = result {
         shared.common.fail(format!("the liveness engine: {error}"));
     }
 }

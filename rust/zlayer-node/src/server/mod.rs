@@ -270,11 +270,11 @@ impl ServerNode {
     /// Take at most `max` answers; the descriptor is unreadable afterwards unless more wait.
     pub fn drain(&self, max: usize) -> Vec<Completion> {
         self.shared().common.wake.clear();
-        let (taken, more) = self.parts.completions.take(max);
+        let (completions, more) = self.parts.completions.take(max);
         if more {
             self.shared().common.wake.wake();
         }
-        taken
+        completions
     }
 
     /// [`Within::nodes_json`] for the whole cluster.
@@ -483,7 +483,7 @@ impl ServerNode {
     /// Transfer the leadership to the most up-to-date voter, if this server leads; return whether another server leads
     /// then. A node of a cluster without a vote tells the others that it stops. For use before a shutdown, so that no election is needed. Blocks for `timeout` at most.
     pub fn hand_over(&self, timeout: Duration) -> bool {
-        let (done, handed) = channel();
+        let (done, result) = channel();
         let task: Pin<Box<dyn Future<Output = bool> + Send>> =
             match (&self.parts.replicated, &self.shared().static_cluster) {
                 (Some(replicated), _) => {
@@ -499,7 +499,7 @@ impl ServerNode {
             // Fails only if the wait below has timed out.
             let _ = done.send(task.await);
         });
-        handed.recv_timeout(timeout).unwrap_or(false)
+        result.recv_timeout(timeout).unwrap_or(false)
     }
 
     /// Close the port, end the sessions, flush the log and end the threads. Workers are asked to try another server;

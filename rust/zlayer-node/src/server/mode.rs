@@ -39,7 +39,7 @@ pub(crate) trait Mode: Send + Sync {
     fn is_leader_below(&self, common: &Common, level: FeatureLevel) -> bool {
         let leader = common.log.leadership().borrow().leader.filter(|id| *id != common.node_id);
         common.state.with_state(|state| {
-            leader.and_then(|id| state.server(id)).is_some_and(|it| it.levels.max < level)
+            leader.and_then(|id| state.server(id)).is_some_and(|server| server.levels.max < level)
         })
     }
 

@@ -158,9 +158,9 @@ pub(super) fn start(
     let metrics = Metrics { raft_port, ..Metrics::default() };
     let common = Common::new(&options, cluster_clock, log, wake);
     let shared = Arc::new(Shared::new(&options, common, tls, engine, metrics));
-    let start = |error| NodeError::io("start threads", error);
-    let shards = Shards::start(options.limits.threads).map_err(start)?;
-    let runtime = Builder::new_current_thread().enable_all().build().map_err(start)?;
+    let thread_error = |error| NodeError::io("start threads", error);
+    let shards = Shards::start(options.limits.threads).map_err(thread_error)?;
+    let runtime = Builder::new_current_thread().enable_all().build().map_err(thread_error)?;
     let control = runtime.handle().clone();
     let (ending, ended) = channel();
     let forwarder = Arc::new(Forwarder {
@@ -189,7 +189,7 @@ pub(super) fn start(
                 shared.common.fail(format!("the control thread panicked: {}", panic_text(&*panic)));
             }
         })
-        .map_err(start)?;
+        .map_err(thread_error)?;
     if let (Some(others), Some(raft)) = (&others, &options.raft) {
         others.begin(&shared, &forwarder, raft, &options);
     }
@@ -198,9 +198,9 @@ pub(super) fn start(
     }
     begin_transfers(&shared, &forwarder, net.as_deref(), &control);
     begin_tasks(&shared, &forwarder, &control, &options);
-    let (lock_client, keeping) =
+    let (lock_client, renewal_task) =
         LockClient::new(Arc::new(ServerLocks::new(&forwarder)), hold_clock);
-    supervision::supervise(&control, &shared.common, "the renewal of locks", keeping);
+    supervision::supervise(&control, &shared.common, "the renewal of locks", renewal_task);
     let replicated = others.map(|others| others.replicated);
     let parts = ServerParts {
         shared,
@@ -343,11 +343,11 @@ impl OtherServers {
             transport: self.net.transport(),
         };
         supervise("the relay of sessions to the leader", Box::pin(relay.run()));
-        let enrolled = MembershipSync {
+        let membership_sync = MembershipSync {
             sessions: Arc::clone(&shared.sessions),
             replicated: Arc::clone(&self.replicated),
         };
-        supervise("the sync of the membership", Box::pin(enrolled.run()));
+        supervise("the sync of the membership", Box::pin(membership_sync.run()));
         let clocks = ClockSync {
             common: shared.common.clone(),
             replicated: Arc::clone(&self.replicated),
@@ -419,7 +419,7 @@ fn timers(heartbeat_ms: u64) -> Timers {
 fn advertised(raft: &RaftOptions, net: &PeerNet) -> String {
     match raft.advertise.as_str() {
         "" => net.local_addr().to_string(),
-        named => named.to_owned(),
+        address => address.to_owned(),
     }
 }
 

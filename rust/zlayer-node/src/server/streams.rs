@@ -43,11 +43,11 @@ impl Streams {
 
     /// Wait for a stream of a node under the number `id`; return the caller's end of it.
     pub(crate) fn expect(&self, node: NodeId, id: u64) -> io::Result<OwnedFd> {
-        let (socket, callers) = pair()?;
+        let (socket, caller_end) = pair()?;
         let mut waiting = self.waiting();
-        waiting.retain(|_, one| one.since.elapsed() < OPEN_LIMIT);
+        waiting.retain(|_, caller| caller.since.elapsed() < OPEN_LIMIT);
         waiting.insert(id, Waiting { node, since: Instant::now(), socket });
-        Ok(callers)
+        Ok(caller_end)
     }
 
     /// Take over a connection that carries a stream or an artifact; `permit` is kept while a stream lasts. Does not block.
@@ -88,7 +88,7 @@ impl Streams {
         let mut waiting = self.waiting();
         waiting
             .get(&ticket.id)
-            .filter(|one| (self.own, one.node) == (ticket.server, ticket.node))?;
-        waiting.remove(&ticket.id).map(|one| one.socket)
+            .filter(|caller| (self.own, caller.node) == (ticket.server, ticket.node))?;
+        waiting.remove(&ticket.id).map(|caller| caller.socket)
     }
 }

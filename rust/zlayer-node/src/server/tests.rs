@@ -111,8 +111,8 @@ impl Bench {
 
     /// Commit so many transitions of one node that no older event is kept.
     async fn overflow_the_events(&self, node_id: NodeId) {
-        let mut told = 0;
-        while told < EVENTS_KEPT_MIN {
+        let mut committed = 0;
+        while committed < EVENTS_KEPT_MIN {
             let first =
                 self.shared.common.state.with_state(|state| state.node(node_id).unwrap().epoch);
             let items = (first..).take(TRANSITIONS_MAX).map(|epoch| Transition {
@@ -128,7 +128,7 @@ impl Bench {
             });
             let items = items.collect();
             self.propose(Command::Transition { items }).await;
-            told += TRANSITIONS_MAX;
+            committed += TRANSITIONS_MAX;
         }
     }
 
@@ -143,13 +143,13 @@ impl Bench {
 }
 
 /// Wait until the condition holds.
-async fn until(what: &str, is_so: impl Fn() -> bool) {
-    let asking = async {
-        while !is_so() {
+async fn until(description: &str, condition: impl Fn() -> bool) {
+    let polling = async {
+        while !condition() {
             sleep(Duration::from_millis(2)).await;
         }
     };
-    assert!(timeout(Duration::from_secs(30), asking).await.is_ok(), "{what}");
+    assert!(timeout(Duration::from_secs(30), polling).await.is_ok(), "{description}");
 }
 
 #[tokio::test]
@@ -170,41 +170,41 @@ async fn a_node_that_enrolled_a_moment_ago_is_served() {
 #[tokio::test]
 async fn events_that_were_dropped_before_they_were_followed_are_made_up_for() {
     let (bench, effects) = Bench::new();
-    let (gone, stays) = (bench.enrol(1).await, bench.enrol(2).await);
+    let (removed, kept) = (bench.enrol(1).await, bench.enrol(2).await);
     let shared = Arc::clone(&bench.shared);
     bench.propose(Command::RaiseFeatureLevel { to: 3 }).await;
     let client = bench.enrol_as(TokenRole::Client, 4).await;
-    let (of_gone, of_stays) = (bench.connect(gone), bench.connect(stays));
-    let of_client = bench.connect(client);
-    for (node, connection) in [(gone, &of_gone), (stays, &of_stays)] {
+    let (removed_connection, kept_connection) = (bench.connect(removed), bench.connect(kept));
+    let client_connection = bench.connect(client);
+    for (node, connection) in [(removed, &removed_connection), (kept, &kept_connection)] {
         shared.sessions.leases.open_session(node, SessionId(connection.id), 7).unwrap();
     }
     let ticker = Ticker::new(Arc::clone(&shared.port), effects);
-    bench.propose(Command::RemoveNode { node_id: gone, force: false }).await;
+    bench.propose(Command::RemoveNode { node_id: removed, force: false }).await;
     bench
         .propose(Command::SetDraining {
-            node_id: stays,
+            node_id: kept,
             draining: true,
             force: false,
             keep_serving: false,
             reason: String::new(),
         })
         .await;
-    let came = bench.enrol(3).await;
+    let added = bench.enrol(3).await;
     let peer = Command::JoinPeer { id: 2, name: "peer".into(), labels: Labels::new() };
     assert_eq!(bench.propose(peer).await, Outcome::Done);
-    bench.overflow_the_events(stays).await;
+    bench.overflow_the_events(kept).await;
     let ticking = tokio::spawn(ticker.run());
     until("the connection of the removed node ends", || {
-        of_gone.ending() == Some(SessionRefusal::Removed)
+        removed_connection.ending() == Some(SessionRefusal::Removed)
     })
     .await;
-    until("the new node is known", || shared.sessions.leases.engine.view(came).is_some()).await;
+    until("the new node is known", || shared.sessions.leases.engine.view(added).is_some()).await;
     until("the server that is a node is known", || shared.sessions.leases.engine.view(2).is_some())
         .await;
-    assert!(shared.sessions.leases.engine.view(gone).is_none());
-    assert!(of_stays.draining.load(std::sync::atomic::Ordering::Relaxed));
-    assert_eq!((of_stays.ending(), of_client.ending()), (None, None));
+    assert!(shared.sessions.leases.engine.view(removed).is_none());
+    assert!(kept_connection.draining.load(std::sync::atomic::Ordering::Relaxed));
+    assert_eq!((kept_connection.ending(), client_connection.ending()), (None, None));
     shared.common.stopping.cancel();
     ticking.await.unwrap();
 }
@@ -271,15 +271,15 @@ async fn a_tick_goes_on_until_all_that_is_due_is_decided() {
         // A lost connection: the expiry brake does not apply.
         shared.sessions.leases.session_ended(node, SessionId(node), ConnectionEnd::Reset, None);
     }
-    let (mut before, mut most) = (0, 0);
+    let (mut before, mut per_tick_max) = (0, 0);
     while before < NODES {
         ticker.tick();
         let expired = shared.sessions.leases.engine.stats().expiries;
-        most = most.max(expired - before);
+        per_tick_max = per_tick_max.max(expired - before);
         before = expired;
         sleep(Duration::from_millis(100)).await;
     }
-    assert!(most > 1_000, "{most} in one tick");
+    assert!(per_tick_max > 1_000, "{per_tick_max} in one tick");
 }
 
 #[tokio::test]

@@ -126,6 +126,6 @@ async fn check_artifact(
     if forwarder.admin.common.state.with_state(|state| state.has_artifact(project, sha256)) {
         return Ok(());
     }
-    let why = format!("project {project} has no artifact {sha256}");
-    Err(ArtifactError::new(Reason::Missing, why).into())
+    let message = format!("project {project} has no artifact {sha256}");
+    Err(ArtifactError::new(Reason::Missing, message).into())
 }

@@ -164,7 +164,7 @@ impl Handlers for Handler {
             let copy = state.with_state(State::clone);
             backup::save(&path, &copy, Clock::unix())
         });
-        let failed = |why: String| AdminError::Backup { why };
+        let failed = |reason: String| AdminError::Backup { why: reason };
         let header = saved.await.map_err(|error| failed(error.to_string()))?;
         Ok(Reply::new(&header.map_err(|error| failed(error.to_string()))?))
     }

@@ -21,8 +21,11 @@ impl SignInCodes {
     pub(crate) fn keep(&self, code: SignInCode, now: MonoMs) {
         let mut codes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         codes.retain(|(_, expires)| *expires > now);
-        let mut of_owner = (0..codes.len()).filter(|index| codes[*index].0.owner == code.owner);
-        if let Some(oldest) = of_owner.next().filter(|_| of_owner.count() + 1 >= PER_OWNER_MAX) {
+        let mut owner_indexes =
+            (0..codes.len()).filter(|index| codes[*index].0.owner == code.owner);
+        if let Some(oldest) =
+            owner_indexes.next().filter(|_| owner_indexes.count() + 1 >= PER_OWNER_MAX)
+        {
             codes.remove(oldest);
         }
         let expires = MonoMs(now.0.saturating_add(code.ttl_ms));

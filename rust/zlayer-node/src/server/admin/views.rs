@@ -208,17 +208,17 @@ fn node_facts(state: &State, scope: &Scope, record: &NodeRecord) -> NodeFacts {
 
 /// Return the resources that are reserved on a node: in total, and by services alone.
 fn reserved_on(state: &State, node: NodeId) -> [Amounts; 2] {
-    let (mut all, mut of_services) = (Amounts::default(), Amounts::default());
+    let (mut total, mut by_services) = (Amounts::default(), Amounts::default());
     for item in state.assignments(node).into_iter().flat_map(|assigned| assigned.items()) {
         if let Some(Ok(spec)) =
             state.service_by_id(item.service).map(|service| service.spec(item.version))
         {
-            let sum = if spec.is_job() { &mut all } else { &mut of_services };
+            let sum = if spec.is_job() { &mut total } else { &mut by_services };
             sum.add(&Amounts::of(&spec.place, 1));
         }
     }
-    all.add(&of_services);
-    [all, of_services]
+    total.add(&by_services);
+    [total, by_services]
 }
 
 /// Return the names to show for what holds a part of a node. Another project appears once, under the project's name.
@@ -335,7 +335,10 @@ pub(crate) fn clients(admin: &Admin, after: NodeId, limit: usize) -> Vec<u8> {
         grants: record.grants.clone(),
         profile: record.profile.clone(),
         token_jti: record.token_jti.clone(),
-        certificate_not_after_ms: record.certificates.last().map(|held| held.not_after_ms),
+        certificate_not_after_ms: record
+            .certificates
+            .last()
+            .map(|certificate| certificate.not_after_ms),
     };
     let (items, revision) = admin.common.state.with_state(|state| {
         let page = state.clients().filter(|client| client.id > after).take(limit).map(view);
@@ -402,7 +405,8 @@ pub(crate) fn events(admin: &Admin, scope: &Scope, query: &EventsQuery) -> Vec<u
 pub(crate) fn status(admin: &Admin, scope: &Scope, version: &str, listen: &str) -> Vec<u8> {
     let counts = admin.sessions.leases.engine.counts();
     let health = cluster_health(admin);
-    let other_leaders = admin.sessions.mode.probed(&admin.common).map(|all| all.other_leaders);
+    let other_leaders =
+        admin.sessions.mode.probed(&admin.common).map(|probed| probed.other_leaders);
     let (mut workers, revision) = admin.common.state.with_state(|state| {
         let mut workers = WorkerCounts::default();
         for record in state.nodes() {
@@ -509,7 +513,7 @@ fn peers(health: &LogHealth) -> Vec<PeerView> {
 
 /// All metrics by name, including the given gauges of the worker port.
 pub(crate) fn metrics(admin: &Admin, port_gauges: &[(&str, u64)]) -> Vec<u8> {
-    let mut all = admin.sessions.metrics.read();
+    let mut values = admin.sessions.metrics.read();
     let (counts, stats, health) = (
         admin.sessions.leases.engine.counts(),
         admin.sessions.leases.engine.stats(),
@@ -522,7 +526,7 @@ pub(crate) fn metrics(admin: &Admin, port_gauges: &[(&str, u64)]) -> Vec<u8> {
     let (members, events, level) = admin.common.state.with_state(|state| {
         (state.node_count() as u64, state.event_counts(), state.feature_level())
     });
-    let more: [(&str, u64); 38] = [
+    let gauges: [(&str, u64); 38] = [
         ("members", members),
         ("nodes", counts.nodes),
         ("leases", counts.leases),
@@ -562,18 +566,18 @@ pub(crate) fn metrics(admin: &Admin, port_gauges: &[(&str, u64)]) -> Vec<u8> {
         ("snapshots_total", health.snapshots),
         ("snapshots_failed_total", health.snapshots_failed),
     ];
-    all.extend(more.iter().chain(port_gauges).map(|&(name, value)| (name.to_owned(), value)));
+    values.extend(gauges.iter().chain(port_gauges).map(|&(name, value)| (name.to_owned(), value)));
     for (name, times) in [("commit_us", health.commit), ("fsync_us", health.fsync)] {
-        all.extend(times.up_to().map(|(bound, count)| (format!("{name}_up_to_{bound}"), count)));
-        all.insert(format!("{name}_count"), times.count);
-        all.insert(format!("{name}_sum"), times.sum_us);
+        values.extend(times.up_to().map(|(bound, count)| (format!("{name}_up_to_{bound}"), count)));
+        values.insert(format!("{name}_count"), times.count);
+        values.insert(format!("{name}_sum"), times.sum_us);
     }
     for ClassCount { class, kept, dropped } in events {
-        all.insert(format!("events_kept_{}", class.name()), kept);
-        all.insert(format!("events_dropped_total_{}", class.name()), dropped);
+        values.insert(format!("events_kept_{}", class.name()), kept);
+        values.insert(format!("events_dropped_total_{}", class.name()), dropped);
     }
     let (skew_ms, wrong) = admin.common.cluster_clock.skew();
-    all.insert("clock_skew_ms_max".to_owned(), skew_ms);
-    all.insert("clocks_wrong".to_owned(), wrong);
-    bytes(&all)
+    values.insert("clock_skew_ms_max".to_owned(), skew_ms);
+    values.insert("clocks_wrong".to_owned(), wrong);
+    bytes(&values)
 }

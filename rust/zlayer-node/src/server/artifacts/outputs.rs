@@ -32,14 +32,14 @@ impl OpenLanes {
 
     /// Whether a file has the outputs of a lane that is gone; none if it has no outputs.
     pub(super) fn have_left(&self, path: &Path) -> Option<bool> {
-        fence_of(path).map(|at| at <= self.last_fence && !self.present.contains(&at))
+        fence_of(path).map(|fence| fence <= self.last_fence && !self.present.contains(&fence))
     }
 }
 
 fn fence_of(path: &Path) -> Option<u64> {
-    let (file, mut mark) = (File::open(path).ok()?, [0; MARK_BYTES]);
-    let at = file.metadata().ok()?.len().checked_sub(MARK_BYTES as u64)?;
-    file.read_exact_at(&mut mark, at).ok()?;
-    let text = std::str::from_utf8(&mark).ok()?.trim_end_matches('\0');
+    let (file, mut trailer) = (File::open(path).ok()?, [0; MARK_BYTES]);
+    let offset = file.metadata().ok()?.len().checked_sub(MARK_BYTES as u64)?;
+    file.read_exact_at(&mut trailer, offset).ok()?;
+    let text = std::str::from_utf8(&trailer).ok()?.trim_end_matches('\0');
     text.strip_prefix("zlayer outputs of lane ")?.parse().ok()
 }

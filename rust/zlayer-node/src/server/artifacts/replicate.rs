@@ -59,10 +59,10 @@ impl Artifacts {
         size: u64,
         leaving: Option<NodeId>,
     ) -> Result<(), ArtifactError> {
-        let found = self.find(sha256, false)?;
-        if found != size {
-            let why = format!("the artifact {sha256} has {found} bytes, not {size}");
-            return Err(ArtifactError::new(Reason::Corrupt, why));
+        let actual_size = self.find(sha256, false)?;
+        if actual_size != size {
+            let message = format!("the artifact {sha256} has {actual_size} bytes, not {size}");
+            return Err(ArtifactError::new(Reason::Corrupt, message));
         }
         self.fetch(sha256, size)?;
         let mut holders = self.holders();
@@ -77,12 +77,13 @@ impl Artifacts {
                 Ok((_, label, Err(error))) => failures.push((label, error)),
                 Err(_) if holders.act_with.is_some_and(|enough| copies >= enough) => break,
                 Err(_) => {
-                    let (all, needed) = (holders.voters.len(), holders.majority());
-                    let summary =
-                        format!("the artifact is on {copies} of {all} servers, and needs {needed}");
+                    let (voters, needed) = (holders.voters.len(), holders.majority());
+                    let summary = format!(
+                        "the artifact is on {copies} of {voters} servers, and needs {needed}"
+                    );
                     let error = ArtifactError::of_all(&summary, &failures);
-                    let is_lasting = error.reason >= Reason::Corrupt;
-                    let reason = if is_lasting { error.reason } else { Reason::Unavailable };
+                    let is_permanent = error.reason >= Reason::Corrupt;
+                    let reason = if is_permanent { error.reason } else { Reason::Unavailable };
                     return Err(ArtifactError { reason, ..error });
                 }
             }
@@ -96,7 +97,7 @@ impl Artifacts {
         let (mut link, offset) = loop {
             match Link::ask(to, sha256, Verb::Put { size }) {
                 Err(error) if error.reason == Reason::Busy => pauses.wait(stopping)?,
-                asked => break asked?,
+                result => break result?,
             }
         };
         link.send_file(&self.path(sha256)?, offset, stopping)?;

@@ -26,13 +26,16 @@ const ARTIFACTS_FROM: FeatureLevel = 4;
 fn files_of(state: &State, request: &ApplicationRequest) -> BTreeMap<String, (u64, String)> {
     let specs: Vec<(&String, &Spec)> = match &request.verb {
         ApplicationVerb::Release { declarations, .. } => {
-            declarations.iter().map(|one| (&one.name, &*one.spec)).collect()
+            declarations.iter().map(|declaration| (&declaration.name, &*declaration.spec)).collect()
         }
         ApplicationVerb::RollBack { to } => {
             let old =
                 state.application(&request.name).and_then(|app| app.rollback_target(*to).ok());
             let parts = old.into_iter().flat_map(|release| &release.parts);
-            parts.filter(|one| !one.spec.runs_once()).map(|one| (&one.name, &*one.spec)).collect()
+            parts
+                .filter(|part| !part.spec.runs_once())
+                .map(|part| (&part.name, &*part.spec))
+                .collect()
         }
         ApplicationVerb::Remove => Vec::new(),
     };
@@ -82,8 +85,8 @@ impl Artifacts {
             for (sha256, (size, member)) in files {
                 let copied = self.on_thread(move |this| this.replicate(&sha256, size, None));
                 copied.await.map_err(|error| {
-                    let why = format!("{member}: {error}; nothing has changed");
-                    ArtifactError::new(error.reason, why)
+                    let message = format!("{member}: {error}; nothing has changed");
+                    ArtifactError::new(error.reason, message)
                 })?;
             }
         } else if let &AdminRequest::Remove { id, even_without_quorum: false, .. } = request {
@@ -155,19 +158,19 @@ impl Artifacts {
         for (sha256, (size, _)) in self.common.state.with_state(in_use) {
             match self.replicate(&sha256, size, Some(id)) {
                 Err(error) if error.reason >= Reason::TooLarge => {
-                    let why = format!(
+                    let message = format!(
                         "server {id} stays until the others can store its artifacts: {error}"
                     );
-                    return Err(ArtifactError::new(error.reason, why));
+                    return Err(ArtifactError::new(error.reason, message));
                 }
                 // A transfer can fail while the quorum holds, so the removal itself might succeed.
                 Err(error)
                     if error.reason == Reason::Unavailable
                         && (id == self.common.node_id || self.size(&sha256).is_none()) =>
                 {
-                    let why =
+                    let message =
                         format!("server {id} stays until the others have its artifacts: {error}");
-                    return Err(ArtifactError::new(error.reason, why));
+                    return Err(ArtifactError::new(error.reason, message));
                 }
                 // This server stays and has a copy, or the artifact is already lost.
                 Ok(()) | Err(_) => {}

@@ -57,10 +57,10 @@ impl Artifacts {
     }
 
     fn admit(self: &Arc<Self>, caller: Caller) -> Result<Slot, ArtifactError> {
-        let (id, own_max, all_max) = match caller {
+        let (id, caller_max, total_max) = match caller {
             Caller::Worker(id) => {
                 let has_work = |state: &State| {
-                    state.assignments(id).is_some_and(|all| all.items().next().is_some())
+                    state.assignments(id).is_some_and(|assigned| assigned.items().next().is_some())
                 };
                 if !self.common.state.with_state(has_work) {
                     return Err(not_assigned());
@@ -69,15 +69,15 @@ impl Artifacts {
             }
             Caller::Server(id) => {
                 if !self.holders().others.iter().any(|(member, _)| *member == id) {
-                    let why = format!("server {id} is not a member");
-                    return Err(ArtifactError::new(Reason::Refused, why));
+                    let message = format!("server {id} is not a member");
+                    return Err(ArtifactError::new(Reason::Refused, message));
                 }
                 (id, PER_SERVER_MAX, usize::MAX)
             }
         };
         let mut open = self.transfers.lock().unwrap_or_else(PoisonError::into_inner);
-        if open.get(&id).is_some_and(|own| *own >= own_max)
-            || open.values().sum::<usize>() >= all_max
+        if open.get(&id).is_some_and(|count| *count >= caller_max)
+            || open.values().sum::<usize>() >= total_max
         {
             return Err(ArtifactError::new(Reason::Busy, "it is busy with other transfers"));
         }
@@ -140,7 +140,7 @@ impl Artifacts {
             let declared = job.spec(lane.version).ok()?.job.as_ref()?;
             // Runs share the outputs that carry over, and a task's next checkpoint replaces its last.
             let mut sizes: BTreeMap<_, _> =
-                job.outputs().map(|one| (&one.sha256, one.size)).collect();
+                job.outputs().map(|output| (&output.sha256, output.size)).collect();
             let tasks = lane.lane.as_ref()?;
             let running = tasks.tasks.first().map(|range| range.seq);
             if let Some((_, last)) =
@@ -151,15 +151,15 @@ impl Artifacts {
             let project = project_of(&job.name).to_owned();
             (declared.archives_per_task() > 0).then(|| (sizes.values().sum::<u64>(), project))
         });
-        let ((used, project), most) =
+        let ((used, project), limit) =
             (used.ok_or_else(not_assigned)?, self.options.outputs_bytes_max);
-        if used.saturating_add(size) <= most {
+        if used.saturating_add(size) <= limit {
             return self.check_share(&project, size);
         }
-        let why = format!(
-            "{size} bytes beside the job's {used} exceed artifacts.max_outputs_per_job, which is {most}"
+        let message = format!(
+            "{size} bytes beside the job's {used} exceed artifacts.max_outputs_per_job, which is {limit}"
         );
-        Err(ArtifactError::new(Reason::TooLarge, why))
+        Err(ArtifactError::new(Reason::TooLarge, message))
     }
 
     /// Receive what this server lacks of an artifact.
@@ -179,7 +179,7 @@ impl Artifacts {
 /// Whether a replica on this node runs a version with this file, is about to be replaced by one, or needs this output or
 /// checkpoint.
 fn is_assigned(state: &State, node: NodeId, sha256: &str) -> bool {
-    state.assignments(node).into_iter().flat_map(|all| all.items()).any(|item| {
+    state.assignments(node).into_iter().flat_map(|assigned| assigned.items()).any(|item| {
         let Some(service) = state.service_by_id(item.service) else { return false };
         let versions = [Some(item.version), item.successor].into_iter().flatten();
         let mut specs = versions.filter_map(|version| service.spec(version).ok());
@@ -189,7 +189,7 @@ fn is_assigned(state: &State, node: NodeId, sha256: &str) -> bool {
                 .lane
                 .iter()
                 .flat_map(|lane| service.checkpoints_of(lane))
-                .any(|(_, one)| one.sha256 == sha256)
+                .any(|(_, checkpoint)| checkpoint.sha256 == sha256)
     })
 }
 

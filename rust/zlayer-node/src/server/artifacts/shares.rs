@@ -37,11 +37,11 @@ impl Artifacts {
         if fits(held) {
             return Ok(());
         }
-        let why = format!(
+        let message = format!(
             "project {project} has {held} bytes of artifacts and outputs, and {size} more would leave too little of the disk of server {} for other projects: remove jobs that have ended, or add space",
             self.common.node_id
         );
-        Err(ArtifactError::new(Reason::Disk, why))
+        Err(ArtifactError::new(Reason::Disk, message))
     }
 
     fn bytes_of(&self, project: &str) -> u64 {

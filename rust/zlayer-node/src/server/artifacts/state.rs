@@ -85,9 +85,9 @@ impl Artifacts {
     }
 
     pub(super) fn holders(&self) -> Holders {
-        let own = self.common.node_id;
+        let own_id = self.common.node_id;
         let (transport, log) = self.others.get().cloned().unwrap_or_default();
-        let (mut servers, mut voters) = (BTreeMap::new(), BTreeSet::from([own]));
+        let (mut servers, mut voters) = (BTreeMap::new(), BTreeSet::from([own_id]));
         if let Some(log) = log.upgrade() {
             let members = log.members();
             servers.extend(members.peers.into_iter().map(|(id, peer)| (id, peer.raft_addr)));
@@ -96,11 +96,15 @@ impl Artifacts {
             servers.extend(cluster.peers.iter().map(|peer| (peer.id, peer.api_addr.clone())));
             voters.extend(servers.keys());
         }
-        servers.remove(&own);
+        servers.remove(&own_id);
         let source =
             |(id, addr)| Some((id, transport.upgrade()?.artifact_source(&Target { id, addr })));
         let others = servers.into_iter().filter_map(source).collect();
-        Holders { others, voters, act_with: self.static_cluster.as_ref().map(|all| all.act_with) }
+        Holders {
+            others,
+            voters,
+            act_with: self.static_cluster.as_ref().map(|options| options.act_with),
+        }
     }
 
     /// Return how to dial another server.
@@ -128,12 +132,13 @@ impl Artifacts {
     }
 
     pub(super) fn check_size(&self, size: u64) -> Result<(), ArtifactError> {
-        let most = self.options.bytes_max;
-        if size <= most {
+        let limit = self.options.bytes_max;
+        if size <= limit {
             return Ok(());
         }
-        let why = format!("the artifact has {size} bytes, and artifacts.max_size allows {most}");
-        Err(ArtifactError::new(Reason::TooLarge, why))
+        let message =
+            format!("the artifact has {size} bytes, and artifacts.max_size allows {limit}");
+        Err(ArtifactError::new(Reason::TooLarge, message))
     }
 
     /// Make sure that this server has a copy: ask each of the others once.
@@ -148,7 +153,7 @@ impl Artifacts {
     /// Verify this server's copy, and delete it if it is damaged; another server's copy then replaces it.
     pub(super) fn verify(&self, sha256: &str) {
         let Ok(path) = self.path(sha256) else { return };
-        if sha256_of(&path).is_ok_and(|found| found != sha256) && fs::remove_file(&path).is_ok() {
+        if sha256_of(&path).is_ok_and(|actual| actual != sha256) && fs::remove_file(&path).is_ok() {
             tracing::warn!(sha256, "deleted a damaged copy of an artifact");
             self.missed.notify_one();
         }
@@ -173,20 +178,20 @@ pub(super) fn spawn(work: impl FnOnce() + Send + 'static) {
 }
 
 pub(super) fn in_use(state: &State) -> InUse {
-    let mut found = InUse::new();
+    let mut artifacts = InUse::new();
     for service in state.services_after("") {
         for (sha256, bytes) in service.stored() {
-            let (size, services) = found.entry(sha256.to_owned()).or_default();
+            let (size, services) = artifacts.entry(sha256.to_owned()).or_default();
             *size = bytes;
             services.insert(service.name.clone());
         }
     }
     for app in state.applications() {
         for (member, (sha256, bytes)) in app.stored() {
-            let (size, services) = found.entry(sha256.to_owned()).or_default();
+            let (size, services) = artifacts.entry(sha256.to_owned()).or_default();
             *size = bytes;
             services.insert(zlayer_core::names::qualified::sibling(&app.name, member));
         }
     }
-    found
+    artifacts
 }

@@ -51,19 +51,19 @@ impl Artifacts {
         let mut due = Instant::now() + ROUND_INTERVAL.min(keep_unused);
         let (mut next_scan, mut lanes) = (Instant::now(), Arc::new(OpenLanes::default()));
         loop {
-            let look = self.common.checks.next(LOOK_INTERVAL);
-            let mut is_due = timeout_at(look, self.missed.notified()).await.is_ok();
+            let next_check = self.common.checks.next(LOOK_INTERVAL);
+            let mut is_due = timeout_at(next_check, self.missed.notified()).await.is_ok();
             let applied = self.common.state.with_state(State::applied_index);
-            let begin = Instant::now();
+            let start = Instant::now();
             // The outputs of a short job can come and go between two scans of the state.
             if self.has_new.swap(false, Ordering::Relaxed) {
-                due = due.min(begin + RETRY_INTERVAL);
+                due = due.min(start + RETRY_INTERVAL);
             }
-            is_due |= begin >= due;
-            if (is_due || begin >= next_scan) && std::mem::replace(&mut index, applied) != applied {
+            is_due |= start >= due;
+            if (is_due || start >= next_scan) && std::mem::replace(&mut index, applied) != applied {
                 let (newest, open) =
                     self.common.state.with_state(|state| (in_use(state), OpenLanes::of(state)));
-                next_scan = begin + begin.elapsed() * SCAN_SHARE;
+                next_scan = start + start.elapsed() * SCAN_SHARE;
                 is_due |= newest != *used;
                 (used, lanes) = (Arc::new(newest), Arc::new(open));
             }
@@ -111,24 +111,31 @@ impl Artifacts {
         }
         let listed = *self.listed.lock().unwrap_or_else(PoisonError::into_inner);
         // In mode `static`, a fence does not tell what this node has heard of.
-        let may_hurry =
-            self.static_cluster.is_none() && listed.is_none_or(|at| at.elapsed() >= keep_unused);
+        let may_delete_early = self.static_cluster.is_none()
+            && listed.is_none_or(|listed_at| listed_at.elapsed() >= keep_unused);
         memory.is_deleting = false;
         for entry in fs::read_dir(&self.folder).into_iter().flatten().flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
             if used.contains_key(&name) || !name.split('.').next().is_some_and(is_sha256) {
                 continue;
             }
-            let left =
-                if may_hurry && is_sha256(&name) { lanes.have_left(&entry.path()) } else { None };
-            let keep =
-                if left == Some(true) { keep_unused.min(OUTPUTS_GRACE) } else { keep_unused };
+            let has_lane_ended = if may_delete_early && is_sha256(&name) {
+                lanes.have_left(&entry.path())
+            } else {
+                None
+            };
+            let keep = if has_lane_ended == Some(true) {
+                keep_unused.min(OUTPUTS_GRACE)
+            } else {
+                keep_unused
+            };
             let since = before.get(&name).copied().unwrap_or_else(Instant::now);
-            let modified = entry.metadata().and_then(|found| found.modified());
+            let modified = entry.metadata().and_then(|metadata| metadata.modified());
             // A time in the future comes from a clock that was set back.
-            let is_touched = modified.is_ok_and(|at| at.elapsed().is_ok_and(|age| age < keep));
+            let is_touched =
+                modified.is_ok_and(|modified_at| modified_at.elapsed().is_ok_and(|age| age < keep));
             if since.elapsed() < keep || is_touched {
-                memory.is_deleting |= left.is_some();
+                memory.is_deleting |= has_lane_ended.is_some();
                 memory.unused.insert(name, since);
             } else if fs::remove_file(entry.path()).is_ok() {
                 tracing::info!(file = name, "deleted an artifact that no kept version uses");

@@ -79,11 +79,11 @@ impl Caller {
     /// The replica is no longer assigned.
     pub(super) fn project(&self) -> Result<String, Status> {
         let Some(fence) = self.replica() else { return Ok(DEFAULT.to_owned()) };
-        let found = self.sessions.common.state.with_state(|state| {
+        let project = self.sessions.common.state.with_state(|state| {
             let (service, _) = state.assigned_version(self.node_id(), fence)?;
             Some(project_of(&service.name).to_owned())
         });
-        found.ok_or_else(|| SessionRefusal::Removed.status())
+        project.ok_or_else(|| SessionRefusal::Removed.status())
     }
 
     /// Whether this is a worker, which has a lease.

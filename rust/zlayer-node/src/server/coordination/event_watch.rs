@@ -53,13 +53,14 @@ impl EventCursor {
 
     /// Return the response that a watch begins with, if any: a gap for a caller that has read another log, else its mark.
     fn begin(&mut self, state: &State) -> Option<v1::WatchEventsResponse> {
-        let (own, asked) = (mark_of(state, self.after), self.asked_mark.unwrap_or(0));
-        let is_other = self.after > state.revision() || (own != 0 && asked != 0 && own != asked);
-        if is_other {
+        let (local_mark, caller_mark) = (mark_of(state, self.after), self.asked_mark.unwrap_or(0));
+        let is_other_log = self.after > state.revision()
+            || (local_mark != 0 && caller_mark != 0 && local_mark != caller_mark);
+        if is_other_log {
             self.after = state.revision();
         }
-        (is_other || self.asked_mark.is_some())
-            .then(|| self.response(state, Vec::new(), is_other.into()))
+        (is_other_log || self.asked_mark.is_some())
+            .then(|| self.response(state, Vec::new(), is_other_log.into()))
     }
 
     fn response(
@@ -72,22 +73,27 @@ impl EventCursor {
         v1::WatchEventsResponse { events, revision: self.after, lost, mark }
     }
 
-    fn read(&mut self, state: &State, all: bool, own: &str) -> v1::WatchEventsResponse {
+    fn read(
+        &mut self,
+        state: &State,
+        include_all: bool,
+        caller_project: &str,
+    ) -> v1::WatchEventsResponse {
         let (after, classes) = (self.after, self.classes.clone());
-        let project = (own != DEFAULT).then(|| own.to_owned());
+        let project = (caller_project != DEFAULT).then(|| caller_project.to_owned());
         let query = EventsQuery { after, before: None, limit: EVENTS_MAX, classes, project };
         let page = state.events(&query);
         let is_full = page.events.len() == EVENTS_MAX;
         let last = page.events.last().map_or(0, |event| event.revision);
         self.after = if is_full { last } else { page.last_revision.max(after) };
-        let mut room = MessageBudget::default();
+        let mut budget = MessageBudget::default();
         let mut events = Vec::new();
-        for event in page.events.iter().filter(|event| all || event.kind.is_of_nodes()) {
-            let mut event = message(state, event, all);
-            if own != DEFAULT {
+        for event in page.events.iter().filter(|event| include_all || event.kind.is_of_nodes()) {
+            let mut event = message(state, event, include_all);
+            if caller_project != DEFAULT {
                 event.service = local_name(&event.service).into();
             }
-            if !room.takes(&event) {
+            if !budget.takes(&event) {
                 // The next response begins with this event.
                 self.after = event.revision - 1;
                 break;
@@ -105,7 +111,7 @@ impl Cursor for EventCursor {
     type Response = v1::WatchEventsResponse;
 
     fn next(&mut self, caller: &Caller) -> Result<Option<Self::Response>, Status> {
-        let (all, own) = (sees_all(caller)?, caller.project()?);
+        let (include_all, project) = (sees_all(caller)?, caller.project()?);
         if mem::take(&mut self.is_new)
             && let Some(first) = caller.sessions.common.state.with_state(|state| self.begin(state))
         {
@@ -113,8 +119,11 @@ impl Cursor for EventCursor {
         }
         loop {
             let before = self.after;
-            let response =
-                caller.sessions.common.state.with_state(|state| self.read(state, all, &own));
+            let response = caller
+                .sessions
+                .common
+                .state
+                .with_state(|state| self.read(state, include_all, &project));
             if !response.events.is_empty() || response.lost > 0 {
                 return Ok(Some(response));
             }
@@ -131,7 +140,7 @@ impl Cursor for EventCursor {
 
 /// Convert the core's record of an event. The detail and the actor are included only for callers that may see all
 /// events.
-fn message(state: &State, event: &EventRecord, all: bool) -> v1::Event {
+fn message(state: &State, event: &EventRecord, include_all: bool) -> v1::Event {
     let EventRecord { revision, at_ms, kind, node_id, node_name, service, reason, .. } =
         event.clone();
     v1::Event {
@@ -142,8 +151,8 @@ fn message(state: &State, event: &EventRecord, all: bool) -> v1::Event {
         node_name,
         service,
         reason: reason.map(|reason| nodes::name(&reason)).unwrap_or_default(),
-        detail: if all { event.detail.clone() } else { String::new() },
-        actor: if all { event.actor.clone() } else { String::new() },
+        detail: if include_all { event.detail.clone() } else { String::new() },
+        actor: if include_all { event.actor.clone() } else { String::new() },
         node: state.node(node_id).map(|record| nodes::message(state, record)),
     }
 }

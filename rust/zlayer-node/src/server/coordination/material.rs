@@ -36,7 +36,8 @@ pub(super) async fn answer(
     if caller.replica().is_some() {
         return Err(of_refusal(&Refusal::NotAssigned { node_id, fence }));
     }
-    let unavailable = |why| of_refusal(&Refusal::Invalid { field: "request".into(), why });
+    let unavailable =
+        |reason| of_refusal(&Refusal::Invalid { field: "request".into(), why: reason });
     let wanted = wanted.ok_or_else(|| unavailable("names nothing that this server has".into()))?;
     if let Wanted::NetworkMap(request) = wanted {
         return Box::pin(super::network_map::answer(caller, services, request)).await;
@@ -63,14 +64,14 @@ pub(super) async fn answer(
 
 async fn read<T>(
     caller: &Caller,
-    look: impl Fn(&State) -> Result<T, Refusal>,
+    lookup: impl Fn(&State) -> Result<T, Refusal>,
 ) -> Result<T, Status> {
-    if let Ok(found) = caller.sessions.common.state.with_state(&look) {
-        return Ok(found);
+    if let Ok(value) = caller.sessions.common.state.with_state(&lookup) {
+        return Ok(value);
     }
     // The worker may have its assignment from a server that is ahead of this one.
     caller.fresh().await?;
-    caller.sessions.common.state.with_state(&look).map_err(|refusal| of_refusal(&refusal))
+    caller.sessions.common.state.with_state(&lookup).map_err(|refusal| of_refusal(&refusal))
 }
 
 /// Return the addresses that a node's replica gets, and a page of the outputs that it reads.
@@ -79,7 +80,8 @@ fn needs(state: &State, node_id: NodeId, fence: u64, skipped: u32) -> Option<Vec
     let service = state.service_by_id(item.service)?;
     let run = item.lane.as_ref().and_then(|lane| service.job.as_ref()?.runs.get(&lane.run));
     let jobs = run.into_iter().flat_map(|run| &run.needed_outputs);
-    let all = jobs.flat_map(|(job, all)| all.iter().map(move |(index, one)| (job, index, one)));
+    let all =
+        jobs.flat_map(|(job, all)| all.iter().map(move |(index, output)| (job, index, output)));
     let mut rest = all.skip(skipped as usize);
     let outputs: Vec<_> = rest.by_ref().take(OUTPUTS_PER_PAGE).collect();
     let (variables, more) = (service.address_variables(item.version), rest.next().is_some());
@@ -97,13 +99,17 @@ fn checkpoint(state: &State, node_id: NodeId, fence: u64, seq: u64) -> Option<Ve
         .iter()
         .find(|range| (range.seq..range.seq + u64::from(range.count)).contains(&seq))?;
     let mut saved = state.service_by_id(item.service)?.checkpoints_of(lane);
-    serde_json::to_vec(&saved.find(|(of, _)| *of == seq).map(|(_, one)| one)).ok()
+    serde_json::to_vec(
+        &saved.find(|(task_seq, _)| *task_seq == seq).map(|(_, checkpoint)| checkpoint),
+    )
+    .ok()
 }
 
 /// Return a page of the folders in which the replicas of any project may have made links, and those of the replica's own project.
 fn allowed_paths(state: &State, node_id: NodeId, fence: u64, after: &str) -> Option<Vec<u8>> {
     let (_, version) = state.assigned_version(node_id, fence)?;
-    let own = state.project(&version.spec.project).map_or(&[][..], |project| &project.allow_paths);
+    let own_paths =
+        state.project(&version.spec.project).map_or(&[][..], |project| &project.allow_paths);
     let mut all = BTreeMap::<&str, bool>::new();
     for project in state.projects() {
         let has_all_rights = project.user.as_deref().is_none_or(|user| user == "root");
@@ -113,7 +119,7 @@ fn allowed_paths(state: &State, node_id: NodeId, fence: u64, after: &str) -> Opt
     }
     let more = all.len() > PATHS_PER_PAGE;
     let paths: BTreeMap<_, _> = all.into_iter().take(PATHS_PER_PAGE).collect();
-    serde_json::to_vec(&json!({"paths": paths, "own": own, "more": more})).ok()
+    serde_json::to_vec(&json!({"paths": paths, "own": own_paths, "more": more})).ok()
 }
 
 /// Return what the embedding program has to produce, if the node is entitled to it.

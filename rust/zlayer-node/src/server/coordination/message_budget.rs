@@ -29,7 +29,7 @@ pub(super) fn page<T: zlayer_wire::Message>(
     records: impl Iterator<Item = T>,
     limit: u32,
 ) -> Vec<T> {
-    let most = if limit == 0 { PAGE_MAX } else { PAGE_MAX.min(limit as usize) };
-    let mut room = MessageBudget::default();
-    records.take(most).take_while(|record| room.takes(record)).collect()
+    let records_max = if limit == 0 { PAGE_MAX } else { PAGE_MAX.min(limit as usize) };
+    let mut budget = MessageBudget::default();
+    records.take(records_max).take_while(|record| budget.takes(record)).collect()
 }

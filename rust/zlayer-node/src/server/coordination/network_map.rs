@@ -61,13 +61,13 @@ async fn changed_page(
     let mut feed = None;
     loop {
         events.borrow_and_update();
-        let begin = Instant::now();
+        let start = Instant::now();
         let map = look(services, node, &mut feed);
         *is_known = map.is_some();
         if let Some(page) = map.and_then(|map| page(&map, request)) {
             return page;
         }
-        sleep((begin.elapsed() * SHARE).clamp(REST.0, REST.1)).await;
+        sleep((start.elapsed() * SHARE).clamp(REST.0, REST.1)).await;
         tokio::select! {
             Ok(()) = events.changed() => {}
             Some(()) = async { feed.as_mut()?.changed().await.ok() } => {}

@@ -7,8 +7,8 @@ use zlayer_wire::v1;
 use crate::server::admin::views::{node_state, replicas_on};
 
 /// Return the name that a record's enum has in JSON.
-pub(super) fn name(of: &impl serde::Serialize) -> String {
-    let value = serde_json::to_value(of).unwrap_or_default();
+pub(super) fn name(variant: &impl serde::Serialize) -> String {
+    let value = serde_json::to_value(variant).unwrap_or_default();
     value.as_str().unwrap_or_default().to_owned()
 }
 

@@ -67,8 +67,8 @@ pub(crate) fn request_bytes_max(limits: &ServerLimits) -> usize {
     limits.message_bytes_max.max(TRANSACTION_BYTES_MAX)
 }
 
-fn invalid(field: &str, why: &impl ToString) -> Status {
-    call_refusal::of_refusal(&Refusal::Invalid { field: field.into(), why: why.to_string() })
+fn invalid(field: &str, reason: &impl ToString) -> Status {
+    call_refusal::of_refusal(&Refusal::Invalid { field: field.into(), why: reason.to_string() })
 }
 
 /// Return the outcome of a command, or the status of its refusal or failure.
@@ -105,8 +105,8 @@ impl Coordination {
         locks: Vec<v1::HeldLock>,
     ) -> Result<(Vec<v1::HeldLock>, Vec<v1::HeldLock>), Status> {
         if locks.len() > LOCKS_PER_CALL {
-            let why = format!("at most {LOCKS_PER_CALL}, got {}", locks.len());
-            return Err(invalid("locks", &why));
+            let reason = format!("at most {LOCKS_PER_CALL}, got {}", locks.len());
+            return Err(invalid("locks", &reason));
         }
         let (mut allowed, mut refused) = (Vec::new(), Vec::new());
         for lock in locks {
@@ -132,8 +132,8 @@ impl Coordination {
             others.filter(|lock| lock.name.starts_with(&prefix)).count()
         });
         if wanted.queue || held >= SESSION_LOCKS_MAX {
-            let why = format!("{prefix} has at most {SESSION_LOCKS_MAX} locks, and no queues");
-            return Err(invalid("name", &why));
+            let reason = format!("{prefix} has at most {SESSION_LOCKS_MAX} locks, and no queues");
+            return Err(invalid("name", &reason));
         }
         Ok(())
     }
@@ -175,14 +175,15 @@ impl Coordination {
         requests: Vec<v1::TransactRequest>,
     ) -> Vec<Result<u64, Status>> {
         let mut commands = Vec::with_capacity(requests.len());
-        let admitted = join_all(requests.into_iter().map(|one| Self::admit(caller, one))).await;
-        let present = self.sessions.common.state.with_state(State::applied_index);
+        let admitted =
+            join_all(requests.into_iter().map(|request| Self::admit(caller, request))).await;
+        let applied_index = self.sessions.common.state.with_state(State::applied_index);
         let decide = |admitted| match admitted {
             Ok(Some(command)) => {
                 commands.push(command);
                 None
             }
-            Ok(None) => Some(Ok(present)),
+            Ok(None) => Some(Ok(applied_index)),
             Err(status) => Some(Err(status)),
         };
         let decided: Vec<_> = admitted.into_iter().map(decide).collect();
@@ -196,12 +197,12 @@ impl Coordination {
         &self,
         caller: &Caller,
         stale: bool,
-        look: impl FnOnce(&State) -> T,
+        lookup: impl FnOnce(&State) -> T,
     ) -> Result<Response<T>, Status> {
         if !stale {
             caller.fresh().await?;
         }
-        Ok(Response::new(self.sessions.common.state.with_state(look)))
+        Ok(Response::new(self.sessions.common.state.with_state(lookup)))
     }
 }
 
@@ -236,9 +237,9 @@ impl CoordinationService for Coordination {
         let (caller, request) = self.begin(request)?;
         let (locks, refused) = self.split(&caller, request.locks).await?;
         let locks = locks.into_iter().map(lock_of).collect();
-        let gone = lock_calls::renew(&self.forwarder, locks).await.map_err(|why| {
+        let gone = lock_calls::renew(&self.forwarder, locks).await.map_err(|reason| {
             let error = zlayer_raft::ProposeError::NoLeader;
-            tracing::debug!(why, "leases of locks were not renewed");
+            tracing::debug!(why = reason, "leases of locks were not renewed");
             call_refusal::of_error(&error.into())
         })?;
         let gone = gone.into_iter().map(lock_message).chain(refused).collect();
@@ -254,7 +255,7 @@ impl CoordinationService for Coordination {
         let wait = Duration::from_millis(wait_ms).min(AWAIT_MAX);
         let turn =
             self.sessions.common.state.lock_turn(locks.iter().map(|lock| lock.fence).collect());
-        let news = async {
+        let decided_locks = async {
             loop {
                 let mut response =
                     v1::AwaitLocksResponse { gone: gone.clone(), ..Default::default() };
@@ -271,7 +272,7 @@ impl CoordinationService for Coordination {
                 turn.decided().await;
             }
         };
-        let response = caller.until_end(timeout(wait, news)).await?;
+        let response = caller.until_end(timeout(wait, decided_locks)).await?;
         Ok(Response::new(response.unwrap_or_default()))
     }
 
@@ -315,9 +316,9 @@ impl CoordinationService for Coordination {
     ) -> Result<Response<v1::GetValueResponse>, Status> {
         let (caller, v1::GetValueRequest { key, stale }) = self.begin(request)?;
         caller.check(Grant::ReadValues(key.clone())).await?;
-        let look =
+        let lookup =
             |state: &State| v1::GetValueResponse { value: state.value(&key).map(values::message) };
-        self.read(&caller, stale, look).await
+        self.read(&caller, stale, lookup).await
     }
 
     async fn list_values(
@@ -327,11 +328,11 @@ impl CoordinationService for Coordination {
         let (caller, request) = self.begin(request)?;
         let v1::ListValuesRequest { prefix, after, limit, stale } = request;
         caller.check(Grant::ReadValues(prefix.clone())).await?;
-        let look = |state: &State| v1::ListValuesResponse {
+        let lookup = |state: &State| v1::ListValuesResponse {
             values: page(state.values(&prefix, &after).map(values::message), limit),
             revision: state.applied_index(),
         };
-        self.read(&caller, stale, look).await
+        self.read(&caller, stale, lookup).await
     }
 
     async fn transact(
@@ -349,10 +350,10 @@ impl CoordinationService for Coordination {
     ) -> Result<Response<v1::TransactBatchResponse>, Status> {
         let (caller, v1::TransactBatchRequest { transactions }) = self.begin(request)?;
         if transactions.len() > batcher::ITEMS_MAX {
-            let why = format!("at most {}, got {}", batcher::ITEMS_MAX, transactions.len());
-            return Err(invalid("transactions", &why));
+            let reason = format!("at most {}, got {}", batcher::ITEMS_MAX, transactions.len());
+            return Err(invalid("transactions", &reason));
         }
-        let _room = caller.make_room(transactions.len()).await;
+        let _permit = caller.make_room(transactions.len()).await;
         let written = self.write_all(&caller, transactions).await;
         let results = written.into_iter().map(call_refusal::to_result).collect();
         Ok(Response::new(v1::TransactBatchResponse { results }))
@@ -393,15 +394,15 @@ impl CoordinationService for Coordination {
         let v1::ListNodesRequest { selector, after_id, limit, stale } = request;
         caller.check(Grant::ReadNodes).await?;
         let selector: Selector = selector.parse().map_err(|error| invalid("selector", &error))?;
-        let look = |state: &State| {
-            let found =
+        let lookup = |state: &State| {
+            let matching =
                 state.nodes_after(after_id).filter(|node| selector.matches(&node.all_labels()));
             v1::ListNodesResponse {
-                nodes: page(found.map(|node| nodes::message(state, node)), limit),
+                nodes: page(matching.map(|node| nodes::message(state, node)), limit),
                 revision: state.revision(),
             }
         };
-        self.read(&caller, stale, look).await
+        self.read(&caller, stale, lookup).await
     }
 
     async fn get_replica_material(

@@ -20,29 +20,29 @@ pub(super) async fn answer(
     lanes: &[EndedLane],
 ) -> Result<FindUnlistedLanesResponse, Status> {
     if !caller.is_node() || caller.replica().is_some() || lanes.len() > LANES_MAX {
-        let why = format!("only a worker may ask, about at most {LANES_MAX} lanes");
-        return Err(of_refusal(&Refusal::Invalid { field: "lanes".into(), why }));
+        let reason = format!("only a worker may ask, about at most {LANES_MAX} lanes");
+        return Err(of_refusal(&Refusal::Invalid { field: "lanes".into(), why: reason }));
     }
-    let look = || caller.sessions.common.state.with_state(|state| unlisted(state, lanes));
-    let found = look();
-    if found.unlisted.is_empty() {
-        return Ok(found);
+    let lookup = || caller.sessions.common.state.with_state(|state| unlisted(state, lanes));
+    let response = lookup();
+    if response.unlisted.is_empty() {
+        return Ok(response);
     }
     // The worker deletes files on this answer, and this server may not have the job yet.
     caller.fresh().await?;
-    Ok(look())
+    Ok(lookup())
 }
 
 fn unlisted(state: &State, lanes: &[EndedLane]) -> FindUnlistedLanesResponse {
-    let mut found = FindUnlistedLanesResponse::default();
-    for (at, lane) in (0..).zip(lanes) {
+    let mut response = FindUnlistedLanesResponse::default();
+    for (index, lane) in (0..).zip(lanes) {
         let service = state.service(&lane.job);
         if !service.is_some_and(|job| job.lists_lane(lane.fence)) {
-            found.unlisted.push(at);
+            response.unlisted.push(index);
         }
         if service.is_some_and(|service| service.job.is_none()) {
-            found.of_services.push(at);
+            response.of_services.push(index);
         }
     }
-    found
+    response
 }

@@ -64,18 +64,18 @@ pub(super) fn transaction(
 
 /// Convert a binding of the worker `node`, or of a client.
 fn binding_of(binding: v1::Binding, node: Option<NodeId>) -> Result<record::Binding, Refusal> {
-    let why = match (binding.to, node) {
+    let reason = match (binding.to, node) {
         (Some(To::Lock(v1::HeldLock { name, fence })), _) => {
             return Ok(record::Binding::Lock { name, fence });
         }
-        (Some(To::NodeId(id)), Some(own)) if id == 0 || id == own => {
-            return Ok(record::Binding::Node(own));
+        (Some(To::NodeId(id)), Some(caller_id)) if id == 0 || id == caller_id => {
+            return Ok(record::Binding::Node(caller_id));
         }
         (Some(To::NodeId(_)), Some(_)) => "a value can be bound to no other worker's lease",
         (Some(To::NodeId(_)), None) => "a client has no lease: bind the value to a lock",
         (None, _) => "neither `node_id` nor `lock` is set",
     };
-    Err(Refusal::Invalid { field: "binding".into(), why: why.into() })
+    Err(Refusal::Invalid { field: "binding".into(), why: reason.into() })
 }
 
 #[cfg(test)]

@@ -86,10 +86,10 @@ struct Pace {
 
 impl Pace {
     /// Count a poll. Returns the time to wait for, if the poll is not allowed now.
-    fn next_turn(&mut self, now: Instant, gap: Duration) -> Option<Instant> {
-        let begin = self.busy_until.map_or(now, |until| until.max(now));
-        self.busy_until = Some(begin + gap);
-        begin.checked_sub(gap * LOOKS_SAVED).filter(|turn| *turn > now)
+    fn next_turn(&mut self, now: Instant, interval: Duration) -> Option<Instant> {
+        let start = self.busy_until.map_or(now, |until| until.max(now));
+        self.busy_until = Some(start + interval);
+        start.checked_sub(interval * LOOKS_SAVED).filter(|turn| *turn > now)
     }
 }
 

@@ -84,9 +84,9 @@ fn respond(
     response: &mut Message,
 ) -> ResponseCode {
     response.queries.clone_from(&request.queries);
-    if let Some(asked) = &request.edns {
+    if let Some(request_edns) = &request.edns {
         let edns = response.edns.insert(Edns::new());
-        edns.set_max_payload(UDP_BYTES_MAX).set_dnssec_ok(asked.flags().dnssec_ok);
+        edns.set_max_payload(UDP_BYTES_MAX).set_dnssec_ok(request_edns.flags().dnssec_ok);
     }
     if request.version() > 0 {
         return ResponseCode::BADVERS;
@@ -170,7 +170,7 @@ fn look_up(
         RecordType::ANY => addresses,
         _ => &[],
     };
-    response.answers.extend(window.of(wanted).map(|one| address_record(query.name.clone(), one)));
+    response.answers.extend(window.of(wanted).map(|ip| address_record(query.name.clone(), ip)));
     Some(true)
 }
 

@@ -30,13 +30,13 @@ pub(super) struct LiveZone {
 
 impl LiveZone {
     /// Use the zone, once the feed has filled it. A service that is looked up is watched from then on.
-    pub(super) fn read<T>(&self, look: impl FnOnce(Option<&Zone>) -> T) -> T {
+    pub(super) fn read<T>(&self, reader: impl FnOnce(Option<&Zone>) -> T) -> T {
         let zone = self.zone.read().unwrap_or_else(PoisonError::into_inner);
-        let found = look(zone.is_listed.then_some(&*zone));
+        let result = reader(zone.is_listed.then_some(&*zone));
         if zone.has_new_query() {
             self.new_query.notify_one();
         }
-        found
+        result
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, Zone> {
@@ -69,13 +69,13 @@ impl LiveZone {
                 self.write().follow(std::mem::take(&mut pages));
                 must_scan = true;
             }
-            let begin = Instant::now();
-            if must_scan && begin >= next_scan {
+            let start = Instant::now();
+            if must_scan && start >= next_scan {
                 let selection = self.write().declare(common.state.with_state(sizes));
                 feed.select(&selection);
                 reader.select(selection);
                 (must_scan, next_scan) =
-                    (false, Instant::now() + (begin.elapsed() * REST.0).min(REST.1));
+                    (false, Instant::now() + (start.elapsed() * REST.0).min(REST.1));
             }
             self.changes.send_replace(());
             tokio::select! {

@@ -90,12 +90,12 @@ impl DnsPort {
         });
         let stopped = stop.clone();
         let thread = std::thread::Builder::new().name("zlayer-dns".into()).spawn(move || {
-            let why = match catch_unwind(AssertUnwindSafe(|| self.serve(&responder, &stopped))) {
+            let reason = match catch_unwind(AssertUnwindSafe(|| self.serve(&responder, &stopped))) {
                 Ok(Ok(())) => return,
                 Ok(Err(error)) => error.to_string(),
                 Err(panic) => panic_text(&*panic).to_owned(),
             };
-            responder.services.common.fail(format!("the DNS port: {why}"));
+            responder.services.common.fail(format!("the DNS port: {reason}"));
         });
         let thread = thread.map_err(|error| common.fail(format!("the DNS port: {error}")));
         DnsThread { stop, thread: thread.ok() }

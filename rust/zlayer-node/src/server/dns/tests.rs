@@ -76,23 +76,23 @@ fn a_large_service_is_watched_from_its_first_query_and_never_looks_empty() {
 #[test]
 fn a_service_of_a_project_has_names_below_that_project_only() {
     let zone = zone("red..web", ["10.0.0.5"]);
-    let found = |name, kind| ask(&zone, &format!("{name}.zlayer.internal."), kind);
-    assert_eq!(data(&found("web.service.red.project", RecordType::A).answers), ["10.0.0.5"]);
-    assert_eq!(found("_http._tcp.web.service.red.project", RecordType::SRV).answers.len(), 1);
+    let resolve = |name, kind| ask(&zone, &format!("{name}.zlayer.internal."), kind);
+    assert_eq!(data(&resolve("web.service.red.project", RecordType::A).answers), ["10.0.0.5"]);
+    assert_eq!(resolve("_http._tcp.web.service.red.project", RecordType::SRV).answers.len(), 1);
     for name in ["web.service", "web.service.blue.project", "web.red.project"] {
-        assert_eq!(found(name, RecordType::A).response_code, ResponseCode::NXDomain, "{name}");
+        assert_eq!(resolve(name, RecordType::A).response_code, ResponseCode::NXDomain, "{name}");
     }
     for name in ["project", "red.project", "service.red.project"] {
-        assert_eq!(found(name, RecordType::A).response_code, ResponseCode::NoError, "{name}");
+        assert_eq!(resolve(name, RecordType::A).response_code, ResponseCode::NoError, "{name}");
     }
 }
 
 #[test]
 fn endpoints_are_found_by_either_name_and_the_targets_resolve() {
     let zone = zone("Web", ["10.0.0.5", "10.0.0.5", "fd00::7", "!10.0.0.6"]);
-    let found = |name, kind| data(&ask(&zone, name, kind).answers);
-    assert_eq!(found("wEB.Service.zlayer.internal.", RecordType::A), ["10.0.0.5"]);
-    assert_eq!(found("web.service.zlayer.internal.", RecordType::AAAA), ["fd00::7"]);
+    let resolve = |name, kind| data(&ask(&zone, name, kind).answers);
+    assert_eq!(resolve("wEB.Service.zlayer.internal.", RecordType::A), ["10.0.0.5"]);
+    assert_eq!(resolve("web.service.zlayer.internal.", RecordType::AAAA), ["fd00::7"]);
     let srv = ask(&zone, SRV_NAME, RecordType::SRV);
     let (v4, v6) = ("10-0-0-5.addr.zlayer.internal.", "fd00-0-0-0-0-0-0-7.addr.zlayer.internal.");
     assert_eq!(
@@ -100,8 +100,8 @@ fn endpoints_are_found_by_either_name_and_the_targets_resolve() {
         [format!("1 1 20001 {v4}"), format!("1 1 20002 {v4}"), format!("1 1 20003 {v6}")]
     );
     assert_eq!(data(&srv.additionals), ["10.0.0.5", "fd00::7"]);
-    assert_eq!(found(v4, RecordType::A), ["10.0.0.5"]);
-    assert_eq!(found(v6, RecordType::AAAA), ["fd00::7"]);
+    assert_eq!(resolve(v4, RecordType::A), ["10.0.0.5"]);
+    assert_eq!(resolve(v6, RecordType::AAAA), ["fd00::7"]);
 }
 
 #[test]
@@ -139,9 +139,9 @@ fn a_large_service_is_cut_to_what_the_client_takes() {
         (700, Transport::Tcp, None, 65_535, false, 700),
         (5_000, Transport::Tcp, Some(512), 65_535, false, 750),
     ] {
-        let (zone, asked) =
+        let (zone, request) =
             (zone("web", addresses(count)), query(SRV_NAME, RecordType::SRV, payload));
-        let (bytes, _) = answer(Some(&zone), &asked, transport, 3).unwrap();
+        let (bytes, _) = answer(Some(&zone), &request, transport, 3).unwrap();
         let response = Message::from_vec(&bytes).unwrap();
         let distinct: BTreeSet<String> = data(&response.answers).into_iter().collect();
         let case = format!("{count} {transport:?} {payload:?}: {} records", distinct.len());
@@ -171,11 +171,11 @@ fn the_do_and_cd_bits_are_echoed() {
     let zone = zone("web", ["10.0.0.5"]);
     for name in [SRV_NAME, "none.zlayer.internal.", "example.org."] {
         for bits in [(false, false), (true, false), (false, true), (true, true)] {
-            let mut asked = Message::from_vec(&query(name, RecordType::SRV, Some(512))).unwrap();
-            asked.edns.as_mut().unwrap().set_dnssec_ok(bits.0);
-            asked.metadata.checking_disabled = bits.1;
+            let mut request = Message::from_vec(&query(name, RecordType::SRV, Some(512))).unwrap();
+            request.edns.as_mut().unwrap().set_dnssec_ok(bits.0);
+            request.metadata.checking_disabled = bits.1;
             let (bytes, _) =
-                answer(Some(&zone), &asked.to_vec().unwrap(), Transport::Udp, 0).unwrap();
+                answer(Some(&zone), &request.to_vec().unwrap(), Transport::Udp, 0).unwrap();
             let response = Message::from_vec(&bytes).unwrap();
             let is_ok = response.edns.as_ref().unwrap().flags().dnssec_ok;
             assert_eq!((is_ok, response.checking_disabled), bits, "{name}");
@@ -194,15 +194,15 @@ async fn an_answer_leaves_from_the_address_that_was_asked() {
         let server = tokio::net::UdpSocket::from_std(bound).unwrap();
         let client = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
         for last in [2, 1, 3] {
-            let asked = std::net::SocketAddr::from((
+            let destination = std::net::SocketAddr::from((
                 [127, 0, 0, last],
                 server.local_addr().unwrap().port(),
             ));
-            client.send_to(b"query", asked).await.unwrap();
+            client.send_to(b"query", destination).await.unwrap();
             let mut data = [0; 16];
             let (length, path) = udp::receive(&server, &mut data).await.unwrap();
             udp::send(&server, &data[..length], &path).await.unwrap();
-            assert_eq!(client.recv_from(&mut data).await.unwrap(), (5, asked), "{wildcard}");
+            assert_eq!(client.recv_from(&mut data).await.unwrap(), (5, destination), "{wildcard}");
         }
     }
 }

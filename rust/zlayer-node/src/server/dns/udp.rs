@@ -55,10 +55,12 @@ pub(super) async fn receive(
         // Use the larger kind of address, which has space for either.
         let mut source = SockAddr::from(SocketAddr::from(([0_u16; 8], 0)));
         // SAFETY: only the kernel writes to the two buffers, and it writes initialised bytes.
-        let (mut buffers, room) =
+        let (mut buffers, control_buffer) =
             unsafe { ([MaybeUninitSlice::new(uninit(data))], uninit(&mut control)) };
-        let mut message =
-            MsgHdrMut::new().with_addr(&mut source).with_buffers(&mut buffers).with_control(room);
+        let mut message = MsgHdrMut::new()
+            .with_addr(&mut source)
+            .with_buffers(&mut buffers)
+            .with_control(control_buffer);
         let length = SockRef::from(socket).recvmsg(&mut message, 0)?;
         let control_bytes = message.control_len();
         let source = source.as_socket().ok_or(io::ErrorKind::InvalidData)?;

@@ -87,10 +87,10 @@ impl ClockSync {
         }
     }
 
-    fn note_failure(&self, target: &Target, sent: MonoMs, why: &str) {
+    fn note_failure(&self, target: &Target, sent: MonoMs, reason: &str) {
         if self.common.reach().note_failure(target.id, sent, self.common.clock.now()) {
             let (server, raft_addr) = (target.id, target.addr.as_str());
-            tracing::warn!(server, raft_addr, why, "can't reach another server");
+            tracing::warn!(server, raft_addr, why = reason, "can't reach another server");
         }
     }
 }

@@ -216,7 +216,9 @@ impl EventFollower {
     }
 
     fn set_draining(&self, node: NodeId, draining: bool) {
-        self.sessions.registry.each_of(node, |c| c.draining.store(draining, Ordering::Relaxed));
+        self.sessions
+            .registry
+            .each_of(node, |connection| connection.draining.store(draining, Ordering::Relaxed));
     }
 
     /// Bring every node up to date, because some of the events since the last call are no longer retained.

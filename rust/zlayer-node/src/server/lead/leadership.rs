@@ -69,7 +69,7 @@ pub(crate) fn server_nodes(sessions: &Sessions) -> Vec<NodeId> {
 /// Take over a session on this server's own connections that another leader answered until now.
 pub(crate) fn adopt_session(sessions: &Sessions, info: SessionInfo) {
     let SessionInfo { session, node, incarnation, flags, granted } = info;
-    let taken = if flags.acked && flags.awaited == 0 {
+    let result = if flags.acked && flags.awaited == 0 {
         sessions.leases.announce_session(node, session, incarnation, granted)
     } else {
         // The session's stream gets a lease of its own with its next report.
@@ -80,12 +80,14 @@ pub(crate) fn adopt_session(sessions: &Sessions, info: SessionInfo) {
             }
         })
     };
-    match taken {
+    match result {
         // Look this up again: the worker may have begun to leave since `info` was read.
         Ok(()) if sessions.local.is_leaving(session) => {
             sessions.leases.engine.handle(Event::Leaving { node, session });
         }
         Ok(()) | Err(SessionOpenError::NotLeading) => {}
-        Err(SessionOpenError::Refused(why)) => sessions.registry.end_session(node, session, why),
+        Err(SessionOpenError::Refused(refusal)) => {
+            sessions.registry.end_session(node, session, refusal)
+        }
     }
 }

@@ -46,9 +46,9 @@ impl LevelSync {
             };
             match checked {
                 Ok(()) => logged.clear(),
-                Err(why) if why != logged => {
-                    tracing::warn!(why, "the feature level is not settled yet; retrying");
-                    logged = why;
+                Err(reason) if reason != logged => {
+                    tracing::warn!(why = reason, "the feature level is not settled yet; retrying");
+                    logged = reason;
                 }
                 Err(_) => {}
             }
@@ -83,12 +83,13 @@ impl LevelSync {
     fn announcement(&self) -> Option<Command> {
         let members = self.replicated.as_ref()?.members();
         let id = self.common.node_id;
-        let own = members.peers.get(&id)?;
-        let known = self.common.state.with_state(|state| state.server(id).map(|own| own.levels));
+        let member = members.peers.get(&id)?;
+        let known =
+            self.common.state.with_state(|state| state.server(id).map(|server| server.levels));
         (known != Some(self.own)).then(|| Command::NoteServer {
             id,
-            raft_addr: own.raft_addr.clone(),
-            api_addr: own.api_addr.clone(),
+            raft_addr: member.raft_addr.clone(),
+            api_addr: member.api_addr.clone(),
             levels: Some(self.own),
         })
     }
@@ -106,15 +107,16 @@ impl LevelSync {
 
 fn next_level(
     state: &State,
-    own: LevelRange,
+    own_levels: LevelRange,
     members: impl Iterator<Item = NodeId>,
 ) -> Option<FeatureLevel> {
     // A member that is not recorded yet has announced nothing.
     let unrecorded =
         members.filter(|id| state.server(*id).is_none()).map(|_| LevelRange::UNANNOUNCED);
     let recorded = state.servers().filter(|server| !server.removed).map(|server| server.levels);
-    let spoken = recorded.chain(unrecorded).map(|levels| levels.max).fold(own.max, u32::min);
-    (spoken > state.feature_level()).then_some(spoken)
+    let supported =
+        recorded.chain(unrecorded).map(|levels| levels.max).fold(own_levels.max, u32::min);
+    (supported > state.feature_level()).then_some(supported)
 }
 
 #[cfg(test)]
@@ -139,9 +141,10 @@ mod tests {
 
     #[test]
     fn the_level_rises_to_what_every_member_speaks() {
-        let own = LevelRange { min: 1, max: 2 };
-        let next =
-            |state: &State, members: &[NodeId]| next_level(state, own, members.iter().copied());
+        let own_levels = LevelRange { min: 1, max: 2 };
+        let next = |state: &State, members: &[NodeId]| {
+            next_level(state, own_levels, members.iter().copied())
+        };
         let all = state(vec![note(1, 2), note(2, 3)]);
         assert_eq!(next(&all, &[1, 2]), Some(2));
         assert_eq!(next(&all, &[1, 2, 3]), None, "3 has said nothing yet");

@@ -113,7 +113,7 @@ impl MembershipSync {
                             );
                         }
                     }
-                    Err(why) => defer(&mut retries, id, &step, why),
+                    Err(reason) => defer(&mut retries, id, &step, reason),
                 }
             }
         }
@@ -159,21 +159,21 @@ fn defer(
     retries: &mut HashMap<NodeId, RetryState>,
     id: NodeId,
     step: &MembershipStep,
-    why: String,
+    reason: String,
 ) {
     let retry = retries.entry(id).or_insert_with(|| RetryState {
         until: Instant::now(),
         next: RETRY_FIRST,
         why: String::new(),
     });
-    if retry.why != why {
+    if retry.why != reason {
         tracing::warn!(
             server = id,
             ?step,
-            why,
+            why = reason,
             "a membership change is not finished yet; retrying"
         );
-        retry.why = why;
+        retry.why = reason;
     }
     retry.until = Instant::now() + retry.next;
     retry.next = (retry.next * 2).min(RETRY_MAX);

@@ -65,7 +65,7 @@ impl NodeRetention {
             })
         }) {
             after = node_id;
-            let why = match overdue {
+            let reason = match overdue {
                 _ if engine.view(node_id).is_some_and(|node| node.connected) => continue,
                 Overdue::MayRunReplicas => {
                     let remove = Advice::new(AdviceVerb::NodeRemove, node_id);
@@ -91,7 +91,7 @@ impl NodeRetention {
                 tracing::warn!(
                     node = node_id,
                     name,
-                    why,
+                    why = reason,
                     "can't remove a node that is past node_retention"
                 );
             }

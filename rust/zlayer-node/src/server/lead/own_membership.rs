@@ -73,21 +73,21 @@ impl OwnMembership {
 
     /// Have the cluster record where workers reach this server, unless it has; a failure is tried again.
     async fn note_worker_address(&self) {
-        let (id, own) = (self.own.id, self.sessions.server_list.own());
+        let (id, address) = (self.own.id, self.sessions.server_list.own());
         let is_due = self.sessions.common.state.with_state(|state| {
-            state.server(id).is_some_and(|server| !server.removed && server.worker_addr != own)
+            state.server(id).is_some_and(|server| !server.removed && server.worker_addr != address)
         });
-        if own.is_empty() || !is_due {
+        if address.is_empty() || !is_due {
             return;
         }
-        let command = Command::NoteWorkerAddress { id, worker_addr: own.to_owned() };
+        let command = Command::NoteWorkerAddress { id, worker_addr: address.to_owned() };
         match self.forwarder.submit(ControlRequest::Command(command)).await {
             Ok(AdminResponse::Outcome(Outcome::Refused { refusal })) => {
-                tracing::warn!(worker_addr = own, %refusal, "this server is not advertised");
+                tracing::warn!(worker_addr = address, %refusal, "this server is not advertised");
             }
-            Ok(_) => tracing::info!(worker_addr = own, "this server is advertised to workers"),
+            Ok(_) => tracing::info!(worker_addr = address, "this server is advertised to workers"),
             Err(error) => {
-                tracing::debug!(worker_addr = own, %error, "the cluster has not recorded it yet");
+                tracing::debug!(worker_addr = address, %error, "the cluster has not recorded it yet");
             }
         }
     }
@@ -96,7 +96,9 @@ impl OwnMembership {
     async fn note_name(&self) {
         let command = Command::NameServer { id: self.own.id, name: self.name.clone() };
         let is_due = self.sessions.common.state.with_state(|state| {
-            state.server(self.own.id).is_some_and(|own| !own.removed && own.name != self.name)
+            state
+                .server(self.own.id)
+                .is_some_and(|server| !server.removed && server.name != self.name)
                 && state.check_level(&command).is_ok()
         });
         if is_due
@@ -124,11 +126,14 @@ impl OwnMembership {
         if self.sessions.common.state.with_state(|state| state.ca_rotation().is_none()) {
             return Vec::new();
         }
-        let came = RefCell::new(Vec::new());
-        self.sessions.registry.each(|it| came.borrow_mut().push((it.node_id, it.not_after)));
+        let connected = RefCell::new(Vec::new());
+        self.sessions.registry.each(|connection| {
+            connected.borrow_mut().push((connection.node_id, connection.not_after))
+        });
         self.sessions.common.state.with_state(|state| {
-            let came = came.into_inner().into_iter();
-            let followed = came.filter(|(id, not_after)| state.is_unconfirmed(*id, *not_after));
+            let connected = connected.into_inner().into_iter();
+            let followed =
+                connected.filter(|(id, not_after)| state.is_unconfirmed(*id, *not_after));
             followed.map(|(id, _)| id).take(CONFIRMED_MAX).collect()
         })
     }

@@ -25,15 +25,19 @@ pub(super) fn note_servers(sessions: &Sessions) {
 pub(super) fn next_moves(sessions: &Sessions) -> Option<SessionMoves> {
     let heard = |silent_ms: Option<u64>| silent_ms.is_some_and(|silent| silent < HEARD_MS);
     let peers = sessions.common.log.health().peers.into_iter();
-    let mut able: Vec<_> = peers
+    let mut eligible: Vec<_> = peers
         .filter(|peer| heard(peer.silent_ms) && peer.lag <= VOTER_LAG_MAX)
         .map(|peer| peer.id)
         .collect();
-    able.push(sessions.common.node_id);
+    eligible.push(sessions.common.node_id);
     let mut counts: BTreeMap<NodeId, u64> = sessions.common.state.with_state(|state| {
         let servers = state.servers().filter(|server| !server.removed);
         let reachable = servers.filter(|server| !server.worker_addr.is_empty());
-        reachable.map(|server| server.id).filter(|id| able.contains(id)).map(|id| (id, 0)).collect()
+        reachable
+            .map(|server| server.id)
+            .filter(|id| eligible.contains(id))
+            .map(|id| (id, 0))
+            .collect()
     });
     if counts.len() < 2 {
         return None;

@@ -71,13 +71,13 @@ impl Ticker {
         let sessions = Arc::clone(&port.sessions);
         let events = EventFollower::new(Arc::clone(&port));
         let mut leadership = sessions.common.log.leadership();
-        let own = leadership.borrow_and_update().own;
+        let own_leadership = leadership.borrow_and_update().own;
         // With several servers, none leads before a quorum has confirmed it.
-        let state = match own.filter(|_| sessions.leases.engine.is_leader()) {
-            Some(own) => {
+        let state = match own_leadership.filter(|_| sessions.leases.engine.is_leader()) {
+            Some(own_leadership) => {
                 sessions.leases.locks.begin(sessions.common.clock.now());
                 sessions.leases.engine.handle_all(load_events(&sessions));
-                LeadershipState::Leader(own)
+                LeadershipState::Leader(own_leadership)
             }
             None => LeadershipState::Follower,
         };
@@ -253,20 +253,22 @@ impl Ticker {
 
     /// Act on a change of the leader.
     fn update_leadership(&mut self) {
-        let own = self.leadership.borrow_and_update().own;
+        let own_leadership = self.leadership.borrow_and_update().own;
         let id = match &self.state {
             LeadershipState::Confirming(id, _) | LeadershipState::Leader(id) => Some(*id),
             LeadershipState::Follower => None,
         };
-        if own == id {
+        if own_leadership == id {
             return;
         }
         if id.is_some() {
             self.step_down();
         }
-        if let Some(own) = own {
-            self.state =
-                LeadershipState::Confirming(own, self.sessions.common.log.confirm_leader());
+        if let Some(own_leadership) = own_leadership {
+            self.state = LeadershipState::Confirming(
+                own_leadership,
+                self.sessions.common.log.confirm_leader(),
+            );
         }
     }
 
@@ -320,13 +322,13 @@ impl Ticker {
         match effect {
             Effect::Propose(transition) => self.queued.push_back(transition),
             Effect::Refresh { node } => self.refresh(node),
-            Effect::CloseSession { node, session, why } => {
-                let why = match why {
+            Effect::CloseSession { node, session, why: reason } => {
+                let refusal = match reason {
                     CloseReason::Removed => SessionRefusal::Removed,
                     CloseReason::Duplicate => SessionRefusal::Superseded,
                 };
-                self.sessions.registry.end_session(node, session, why);
-                self.sessions.remote.end_session(session, why);
+                self.sessions.registry.end_session(node, session, refusal);
+                self.sessions.remote.end_session(session, refusal);
             }
             Effect::DuplicateSession { node, old, new } => {
                 self.sessions.metrics.duplicate_sessions.add(1);

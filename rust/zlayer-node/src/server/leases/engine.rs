@@ -70,7 +70,7 @@ impl SharedLiveness {
         limits: LivenessLimits,
     ) -> (Self, UnboundedReceiver<EngineEffect>) {
         let (liveness, beats) = LivenessEngine::new(ttl, limits);
-        let (effects, carried_out) = unbounded_channel();
+        let (effects, receiver) = unbounded_channel();
         let engine = Self {
             clock,
             ttl,
@@ -84,7 +84,7 @@ impl SharedLiveness {
             deferred: AtomicBool::new(false),
             effects,
         };
-        (engine, carried_out)
+        (engine, receiver)
     }
 
     /// The current engine's fast path for heartbeats.
@@ -217,7 +217,7 @@ impl SharedLiveness {
     /// Whether the last tick left work undone, so that the next one is due immediately.
     pub(crate) fn is_behind(&self) -> bool {
         let liveness = self.liveness();
-        liveness.next_wakeup().is_some_and(|at| at <= self.clock.now())
+        liveness.next_wakeup().is_some_and(|wakeup| wakeup <= self.clock.now())
     }
 
     /// Open a session, or renew the lease of an open one that had expired.

@@ -101,8 +101,8 @@ impl LockLeases {
 impl Table {
     /// Synchronize the table with the holders and waiters in the state.
     fn update(&mut self, state: &State, now: MonoMs) {
-        let is_there = |held: &HeldLock| state.lock(&held.name)?.ttl_of(held.fence);
-        self.leases.retain(|held, _| is_there(held).is_some());
+        let ttl_of = |held: &HeldLock| state.lock(&held.name)?.ttl_of(held.fence);
+        self.leases.retain(|held, _| ttl_of(held).is_some());
         for lock in state.locks() {
             for (fence, ttl_ms) in lock.leases() {
                 let held = HeldLock { name: lock.name.clone(), fence };
@@ -150,8 +150,8 @@ mod tests {
 
     /// Check every 100 ms up to `until`.
     fn look(leases: &LockLeases, held: &Held, from: u64, until: u64) -> Vec<HeldLock> {
-        let looks = (from..=until).step_by(100);
-        looks.flat_map(|at| leases.due(&held.state, MonoMs(at))).collect()
+        let times = (from..=until).step_by(100);
+        times.flat_map(|now_ms| leases.due(&held.state, MonoMs(now_ms))).collect()
     }
 
     #[test]

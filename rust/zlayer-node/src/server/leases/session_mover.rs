@@ -33,9 +33,9 @@ impl SessionMover {
 
     /// Take one of the moves for a node whose heartbeat is answered at the server `at`: return the server to move to. A server
     /// that is a node itself stays where it is.
-    pub(crate) fn take(&self, at: NodeId, node: NodeId) -> Option<NodeId> {
+    pub(crate) fn take(&self, server: NodeId, node: NodeId) -> Option<NodeId> {
         let planned = self.0.load();
-        let planned = planned.as_ref().filter(|planned| planned.from.contains(&at))?;
+        let planned = planned.as_ref().filter(|planned| planned.from.contains(&server))?;
         if node < FIRST_WORKER_ID {
             return None;
         }

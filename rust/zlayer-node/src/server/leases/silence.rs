@@ -109,9 +109,9 @@ mod tests {
         let mut awaited = AwaitedServers::default();
         awaited.begin([1, 2, 3]);
         let mut events = Vec::new();
-        for look in 0..20 {
+        for round in 0..20 {
             // The third one gets its session in time.
-            events.extend(awaited.look(&peers, |node| node == 3 && look == 1));
+            events.extend(awaited.look(&peers, |node| node == 3 && round == 1));
         }
         assert_eq!(events, [Event::Unheard { node: 1 }]);
         assert!(!awaited.is_empty(), "the second one answers, and has no session yet");

@@ -110,9 +110,9 @@ impl<T: Transport> ConnectionDriver<T> {
         if self.connection.makes_calls() { CALLER_IDLE_MAX.max(idle_max) } else { idle_max }
     }
 
-    fn set_timer(&mut self, phase: TimerPhase, at: Instant) {
+    fn set_timer(&mut self, phase: TimerPhase, deadline: Instant) {
         self.phase = phase;
-        self.timer.as_mut().reset(at);
+        self.timer.as_mut().reset(deadline);
         // A reset timer is registered by the next poll; make sure that there is one.
         self.waker.wake_by_ref();
     }

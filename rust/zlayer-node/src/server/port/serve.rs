@@ -168,15 +168,15 @@ fn admit(
         connection.expect_reports(state, &port.common.limits);
         state.is_client(identity.node_id)
     });
-    let most = if is_client {
+    let connections_max = if is_client {
         port.common.limits.connections_per_client_max
     } else {
         port.common.limits.connections_per_node_max
     };
-    let usage = port.sessions.registry.insert(&connection, most);
+    let usage = port.sessions.registry.insert(&connection, connections_max);
     // Looked up after registering: an earlier change is seen here, a later one reaches the connection by the registry.
-    if let Err(why) = port.sessions.prepare(&connection) {
-        connection.refuse_all(why);
+    if let Err(refusal) = port.sessions.prepare(&connection) {
+        connection.refuse_all(refusal);
     }
     if port.sessions.has_outage() {
         connection.refuse_all(SessionRefusal::NoLeader);

@@ -85,13 +85,13 @@ pub(crate) async fn route(
     let mut read = Vec::new();
     loop {
         let mut chunk = [0_u8; CHUNK_BYTES];
-        let room = CHUNK_BYTES.min(bytes_max - read.len());
-        let n = stream.read(&mut chunk[..room]).await.map_err(HelloError::Io)?;
-        if n == 0 {
+        let capacity = CHUNK_BYTES.min(bytes_max - read.len());
+        let count = stream.read(&mut chunk[..capacity]).await.map_err(HelloError::Io)?;
+        if count == 0 {
             return Err(HelloError::Closed);
         }
-        read.extend_from_slice(&chunk[..n]);
-        let mut rest = &chunk[..n];
+        read.extend_from_slice(&chunk[..count]);
+        let mut rest = &chunk[..count];
         while !rest.is_empty() {
             // A read from memory fails only when rustls' buffer is full.
             if acceptor.read_tls(&mut rest).map_err(|_| HelloError::TooLong)? == 0 {
@@ -119,7 +119,9 @@ fn choose(
     stream: &TcpStream,
 ) -> Result<Route, HelloError> {
     let hello = accepted.client_hello();
-    let asks_for = |name: &str| hello.server_name().is_some_and(|n| n.eq_ignore_ascii_case(name));
+    let asks_for = |name: &str| {
+        hello.server_name().is_some_and(|offered_name| offered_name.eq_ignore_ascii_case(name))
+    };
     if asks_for(&names.server) {
         let offers_only = |name| hello.alpn().is_some_and(|offered| offered.eq([name]));
         let is_transfer = offers_only(tls::ARTIFACT_ALPN) || offers_only(tls::STREAM_ALPN);

@@ -108,13 +108,13 @@ async fn pump(
 ) -> io::Result<()> {
     let mut chunk = vec![0_u8; CHUNK_BYTES];
     loop {
-        let n = from.read(&mut chunk).await?;
-        if n == 0 {
+        let count = from.read(&mut chunk).await?;
+        if count == 0 {
             return to.shutdown().await;
         }
         activity.note();
-        budget = budget.checked_sub(n as u64).ok_or(io::ErrorKind::QuotaExceeded)?;
-        to.write_all(&chunk[..n]).await?;
+        budget = budget.checked_sub(count as u64).ok_or(io::ErrorKind::QuotaExceeded)?;
+        to.write_all(&chunk[..count]).await?;
     }
 }
 

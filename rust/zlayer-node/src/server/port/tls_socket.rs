@@ -201,9 +201,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> TlsSocket<S> {
         SCRATCH.with_borrow_mut(|scratch| {
             let kept = self.incoming.len();
             scratch[..kept].copy_from_slice(&self.incoming);
-            let mut room = ReadBuf::new(&mut scratch[kept..]);
-            ready!(Pin::new(&mut self.tcp).poll_read(cx, &mut room))?;
-            let bytes = room.filled().len();
+            let mut buffer = ReadBuf::new(&mut scratch[kept..]);
+            ready!(Pin::new(&mut self.tcp).poll_read(cx, &mut buffer))?;
+            let bytes = buffer.filled().len();
             if bytes == 0 {
                 return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
             }
@@ -306,7 +306,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TlsSocket<S> {
     ) -> Poll<io::Result<usize>> {
         ready!(self.poll_send(cx))?;
         let fragment = &bytes[..bytes.len().min(FRAGMENT_BYTES)];
-        self.seal(cx, |traffic, room| traffic.encrypt(fragment, room))?;
+        self.seal(cx, |traffic, buffer| traffic.encrypt(fragment, buffer))?;
         Poll::Ready(Ok(fragment.len()))
     }
 
@@ -322,7 +322,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TlsSocket<S> {
                 clippy::redundant_closure_for_method_calls,
                 reason = "the method itself is of one lifetime only"
             )]
-            self.seal(cx, |traffic, room| traffic.queue_close_notify(room))?;
+            self.seal(cx, |traffic, buffer| traffic.queue_close_notify(buffer))?;
             ready!(self.poll_send(cx))?;
         }
         Pin::new(&mut self.tcp).poll_shutdown(cx)

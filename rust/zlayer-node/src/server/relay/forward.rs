@@ -69,9 +69,9 @@ pub(crate) async fn announce(
     transport: &PeerTransport,
     to: NodeId,
     addr: String,
-    own: &MemberOptions,
+    member: &MemberOptions,
 ) {
-    let Ok(body) = serde_json::to_vec(&ControlRequest::Announce(own.clone())) else { return };
+    let Ok(body) = serde_json::to_vec(&ControlRequest::Announce(member.clone())) else { return };
     let target = Target { id: to, addr };
     match timeout(ANNOUNCE_LIMIT, transport.forward(&target, Bytes::from(body))).await {
         Ok(Ok(_)) => {}
@@ -184,8 +184,8 @@ impl Forwarder {
         }
         match self.send(server, &request).await {
             Forwarded::Answered(result) => result,
-            Forwarded::Undelivered(why) | Forwarded::Lost(why) => {
-                Err(ProposeError::Unknown { why }.into())
+            Forwarded::Undelivered(reason) | Forwarded::Lost(reason) => {
+                Err(ProposeError::Unknown { why: reason }.into())
             }
         }
     }
@@ -256,12 +256,12 @@ impl Forwarder {
                 }
                 Some(leader) => match self.send_to_leader(leader, request).await {
                     Forwarded::Answered(result) => result,
-                    Forwarded::Lost(why) => Err(ProposeError::Unknown { why }.into()),
-                    Forwarded::Undelivered(why) => {
-                        if let Some(refusal) = self.too_new(request, &why) {
+                    Forwarded::Lost(reason) => Err(ProposeError::Unknown { why: reason }.into()),
+                    Forwarded::Undelivered(reason) => {
+                        if let Some(refusal) = self.too_new(request, &reason) {
                             return Ok(Outcome::Refused { refusal }.into());
                         }
-                        tracing::debug!(leader, why, "a request did not reach the leader");
+                        tracing::debug!(leader, why = reason, "a request did not reach the leader");
                         Err(ProposeError::NoLeader.into())
                     }
                 },
@@ -290,8 +290,8 @@ impl Forwarder {
     }
 
     /// Return the refusal for a request that the leader could not read, because it runs an earlier release.
-    fn too_new(&self, request: &ControlRequest, why: &str) -> Option<Refusal> {
-        if !zlayer_core::events::released_texts::is_unreadable_request(why) {
+    fn too_new(&self, request: &ControlRequest, reason: &str) -> Option<Refusal> {
+        if !zlayer_core::events::released_texts::is_unreadable_request(reason) {
             return None;
         }
         self.admin.common.state.with_state(|state| match request {
@@ -332,7 +332,7 @@ impl Forwarder {
         result: Result<AdminResponse, AdminError>,
     ) -> Result<AdminResponse, AdminError> {
         let Some((replicated, _)) = &self.others else { return result };
-        replicated.why_no_quorum().await.map_or(result, |why| Err(why.into()))
+        replicated.why_no_quorum().await.map_or(result, |reason| Err(reason.into()))
     }
 
     /// Send a request to the leader, and abandon it soon after another server becomes the leader. Otherwise the connection to an
@@ -365,7 +365,7 @@ impl Forwarder {
         };
         let body = match request.encode(self.has_batches()) {
             Ok(body) => Bytes::from(body),
-            Err(why) => return Forwarded::Undelivered(why),
+            Err(reason) => return Forwarded::Undelivered(reason),
         };
         let target = Target { id: leader, addr };
         let sent = async {
@@ -382,13 +382,13 @@ impl Forwarder {
         };
         let response = match timeout(request.limit(), sent).await {
             Ok(Ok(response)) => response,
-            Ok(Err(TransportError::Unreachable(why))) => return Forwarded::Undelivered(why),
+            Ok(Err(TransportError::Unreachable(reason))) => return Forwarded::Undelivered(reason),
             Ok(Err(error)) => return Forwarded::Lost(error.to_string()),
             Err(_) => return Forwarded::Lost(format!("server {leader} did not answer in time")),
         };
         match decode_answer(&response) {
             Ok(result) => Forwarded::Answered(result),
-            Err(why) => Forwarded::Lost(format!("server {leader}: {why}")),
+            Err(reason) => Forwarded::Lost(format!("server {leader}: {reason}")),
         }
     }
 }

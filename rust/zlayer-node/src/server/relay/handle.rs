@@ -50,7 +50,7 @@ fn refuse_node_of_server(
     let command = if let Command::By { command, .. } = command { command } else { command };
     let Command::RemoveNode { node_id: id, .. } = command else { return None };
     admin.common.state.with_state(|state| state.node(*id).map(drop))?;
-    let why = match replicated {
+    let reason = match replicated {
         Some(replicated) if replicated.members().peers.contains_key(id) => {
             let remove = Advice::new(AdviceVerb::RaftRemove, id);
             format!("{id} is a server: {remove} removes it, with its node")
@@ -60,7 +60,7 @@ fn refuse_node_of_server(
         }
         _ => return None,
     };
-    Some(Refusal::Invalid { field: "node_id".into(), why })
+    Some(Refusal::Invalid { field: "node_id".into(), why: reason })
 }
 
 /// A new server gets the id after the last recorded one. Skip this server's own id, which is recorded only a moment after it has

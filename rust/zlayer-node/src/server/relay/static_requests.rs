@@ -199,13 +199,14 @@ fn refuse(request: &ControlRequest) -> Option<Refusal> {
     match classify_command(command).1 {
         InStaticMode::Supported => None,
         InStaticMode::NeedsConsensus(feature) => {
-            let why = format!("mode static has no {feature}, which need consensus: use mode raft");
-            Some(Refusal::Invalid { field: "mode".into(), why })
+            let reason =
+                format!("mode static has no {feature}, which need consensus: use mode raft");
+            Some(Refusal::Invalid { field: "mode".into(), why: reason })
         }
         InStaticMode::Configured(field) => {
-            let why =
+            let reason =
                 "mode static has this in its configuration: change cluster.peers on every node";
-            Some(Refusal::Invalid { field: field.into(), why: why.into() })
+            Some(Refusal::Invalid { field: field.into(), why: reason.into() })
         }
     }
 }
@@ -223,10 +224,10 @@ fn refuse_first_token_or_secret(
         return None;
     }
     let id = cluster.node_below(TOKENS_AND_SECRETS_FROM)?;
-    let why = format!(
+    let reason = format!(
         "node {id} has not answered yet, or is too old for API tokens and secrets: start or upgrade it first"
     );
-    Some(Refusal::Invalid { field: "mode".into(), why })
+    Some(Refusal::Invalid { field: "mode".into(), why: reason })
 }
 
 /// Refuse a service that grants its replicas a feature that this mode does not have.
@@ -236,10 +237,10 @@ fn refuse_grants(request: &ControlRequest) -> Option<Refusal> {
     let grant = spec.allow.iter().find(|grant| {
         !matches!(grant, Grant::ReadNodes | Grant::ReadServices | Grant::ReadEvents)
     })?;
-    let why = format!(
+    let reason = format!(
         "mode static has no values, locks or elections, which need a vote: remove {grant}, or use mode raft"
     );
-    Some(Refusal::Invalid { field: "allow".into(), why })
+    Some(Refusal::Invalid { field: "allow".into(), why: reason })
 }
 
 /// Refuse a job whose record is too large to copy, or that both sides of a network partition could start.
@@ -249,19 +250,19 @@ fn refuse_job(cluster: &StaticCluster, request: &ControlRequest) -> Option<Refus
     let job = spec.job.as_deref()?;
     if job.count.saturating_mul(job.keep_runs).saturating_mul(job.archives_per_task()) > OUTPUTS_MAX
     {
-        let why = format!(
+        let reason = format!(
             "in mode static, count times keep_runs is at most {OUTPUTS_MAX} for a job with outputs or a checkpoint, and half of that with both"
         );
-        return Some(Refusal::Invalid { field: "job.count".into(), why });
+        return Some(Refusal::Invalid { field: "job.count".into(), why: reason });
     }
     let field = [("job.schedule", job.schedule.is_some()), ("job.gang", job.gang)];
     let (field, _) = field.into_iter().find(|(_, is_set)| *is_set)?;
     let majority = cluster.options.peers.len() / 2 + 1;
     (cluster.options.act_with < majority).then(|| {
-        let why = format!(
+        let reason = format!(
             "in mode static, each part of a cut network would start it: set cluster.act_with to `majority` ({majority}) on every node, or use mode raft"
         );
-        Refusal::Invalid { field: field.into(), why }
+        Refusal::Invalid { field: field.into(), why: reason }
     })
 }
 

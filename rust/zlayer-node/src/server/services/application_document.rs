@@ -84,9 +84,10 @@ pub(super) fn changed(before: &State, after: &State, name: &str) -> ApplicationC
     let removed = members().filter(is_removed).map(|member| (&*member.name, None));
     let routes = concerned.iter().map(|member| (&*member.name, member.declared_route()));
     notes.extend(before.exposed_paths(&routes.chain(removed).collect()));
-    let of_volumes = before.release_volume_warnings(after, name).into_iter();
+    let volume_warnings = before.release_volume_warnings(after, name).into_iter();
     notes.extend(
-        of_volumes.map(|VolumeWarning { service, text }| format!("warning: {service}: {text}")),
+        volume_warnings
+            .map(|VolumeWarning { service, text }| format!("warning: {service}: {text}")),
     );
     let mut specs = members().flat_map(|member| member.current_specs());
     if release.is_none() && specs.any(Spec::has_named_volumes) {

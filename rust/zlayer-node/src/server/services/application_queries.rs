@@ -95,8 +95,9 @@ fn view(
         let record =
             records.iter().map(Arc::as_ref).find(|record| local_name(&record.name) == name);
         let judged = record.map(|record| {
-            let of_job = JobDocument::of(planner, record, now).and_then(|job| job.verdict(None));
-            (record, of_job.unwrap_or_else(|| judge.service(record).0))
+            let job_verdict =
+                JobDocument::of(planner, record, now).and_then(|job| job.verdict(None));
+            (record, job_verdict.unwrap_or_else(|| judge.service(record).0))
         });
         let member_facts = MemberFacts::of(app, name, judged);
         let is_job = record.map_or_else(

@@ -32,8 +32,8 @@ pub(crate) async fn change(
 ) -> Handled<ApplicationChanged> {
     let refused = |refusal| Ok(Reply::refused(refusal));
     if !services.sessions.mode.has_common_log() {
-        let why = "mode static has no applications, because its nodes can't agree on one change of several services: apply without --app, or use mode raft";
-        return refused(Refusal::Invalid { field: "mode".into(), why: why.into() });
+        let reason = "mode static has no applications, because its nodes can't agree on one change of several services: apply without --app, or use mode raft";
+        return refused(Refusal::Invalid { field: "mode".into(), why: reason.into() });
     }
     let arrival = Arrival { at: services.common.clock.now(), submission: request.submission };
     let (request, deadline) = (Arc::new(request), Instant::now() + BUSY_LIMIT);

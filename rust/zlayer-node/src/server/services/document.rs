@@ -30,13 +30,13 @@ pub(super) fn change(
     let Decision { service, change, is_new, .. } = decision;
     let version = service.version_after(verb);
     let spec = service.spec(version).ok();
-    let room = wanted_room(service, &change.pending, &fleet.view.avoid);
-    let lacking = room.filter(|_| !change.pending.is_empty());
-    let reasons = lacking.map(|room| reasons::counts(fleet, &room)).unwrap_or_default();
+    let placement = wanted_room(service, &change.pending, &fleet.view.avoid);
+    let lacking = placement.filter(|_| !change.pending.is_empty());
+    let reasons = lacking.map(|placement| reasons::counts(fleet, &placement)).unwrap_or_default();
     let updates = !matches!(verb, ServiceVerb::Stop | ServiceVerb::Start | ServiceVerb::Remove);
     let mut notes =
         spec.filter(|_| updates).map(|spec| notes(fleet, decision, spec)).unwrap_or_default();
-    let shortage = lacking.and_then(|room| fleet.shortage(&room));
+    let shortage = lacking.and_then(|placement| fleet.shortage(&placement));
     notes.extend(shortage.map(|shortage| format!("waiting for room: {shortage}")));
     notes.extend(service.waiting.as_ref().map(ToString::to_string));
     ServiceChanged {
@@ -102,8 +102,8 @@ fn lack_of_room(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Option<
     if old.is_empty() || service.intent != Intent::Run {
         return None;
     }
-    let room = Wanted { service, spec, slots: &[], run: None, avoid: &fleet.view.avoid };
-    let full = fleet.misses(&room).into_iter().filter(|miss| miss.reason.is_lack_of_room());
+    let placement = Wanted { service, spec, slots: &[], run: None, avoid: &fleet.view.avoid };
+    let full = fleet.misses(&placement).into_iter().filter(|miss| miss.reason.is_lack_of_room());
     let mut full: BTreeMap<NodeId, Miss> = full.map(|miss| (miss.node, miss)).collect();
     let stopped: BTreeSet<u64> = change.stop.iter().copied().collect();
     let tight = old.iter().filter(|(_, replica)| full.contains_key(&replica.grant.node));
@@ -115,7 +115,7 @@ fn lack_of_room(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Option<
     }
     let scope = if is_certain { "" } else { " where no other node is as good" };
     let (name, node) = (local_name(&service.name), fleet.names.of(replica.grant.node));
-    let obstacle = fleet.obstacles(&room, vec![full.remove(&replica.grant.node)?]).pop()?;
+    let obstacle = fleet.obstacles(&placement, vec![full.remove(&replica.grant.node)?]).pop()?;
     Some(format!(
         "order: stop_first{scope}, because there is no room for a new replica beside {name}.{slot} on node {node}: {}",
         obstacle.text
@@ -197,8 +197,9 @@ pub(super) fn message(
     now: MonoMs,
 ) -> Option<Explanation> {
     let avoid = memory.failures.avoided(now);
-    let room = wanted_room(service, &memory.pending_slots, &avoid).filter(|_| memory.pending > 0);
-    let shortage = room.and_then(|room| fleet.shortage(&room));
+    let placement =
+        wanted_room(service, &memory.pending_slots, &avoid).filter(|_| memory.pending > 0);
+    let shortage = placement.and_then(|placement| fleet.shortage(&placement));
     // Omit a wait that the shortage or the failure explains better.
     let awaited = memory.waits.first().filter(|wait| match wait.what {
         WaitFor::Place { .. } => wait.deadline.is_some() || shortage.is_none(),
@@ -271,13 +272,13 @@ pub(super) fn service(
     service: &ServiceRecord,
     memory: &ServiceMemory,
     judged: Judged,
-    why: bool,
+    with_reasons: bool,
     names: &BTreeMap<NodeId, String>,
     now: MonoMs,
 ) -> Option<ServiceView> {
     let spec = service.spec(service.rollout.target()).ok()?;
     let avoid = memory.failures.avoided(now);
-    let room = wanted_room(service, &memory.pending_slots, &avoid)?;
+    let placement = wanted_room(service, &memory.pending_slots, &avoid)?;
     let name_of = |id: NodeId| names.get(&id).map_or("", String::as_str);
     let proven = service.proven_versions();
     let versions = service.versions.iter().map(|(version, record)| VersionView {
@@ -318,8 +319,12 @@ pub(super) fn service(
         former: former.collect(),
         waits: waits.collect(),
         changes_waiting: 0,
-        reasons: if why || memory.pending > 0 { reasons::counts(fleet, &room) } else { Vec::new() },
-        nodes: if why { reasons::by_node(fleet, &room) } else { Vec::new() },
+        reasons: if with_reasons || memory.pending > 0 {
+            reasons::counts(fleet, &placement)
+        } else {
+            Vec::new()
+        },
+        nodes: if with_reasons { reasons::by_node(fleet, &placement) } else { Vec::new() },
     };
     Some(ServiceView { details, spec: spec.clone(), superseded: None })
 }

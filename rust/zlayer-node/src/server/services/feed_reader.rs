@@ -32,10 +32,10 @@ pub(crate) fn selected<'a>(
     selection: &'a ServiceSelection,
 ) -> impl Iterator<Item = &'a Arc<ServiceRecord>> {
     let all = state.services_after("").take_while(move |_| selection.all);
-    let of_projects =
+    let in_projects =
         selection.projects.iter().flat_map(move |project| state.services_in(project, ""));
     let named = selection.names.iter().filter_map(move |name| state.service(name));
-    all.chain(of_projects).chain(named).filter(|service| service.job.is_none())
+    all.chain(in_projects).chain(named).filter(|service| service.job.is_none())
 }
 
 /// What a reader's pages contain.

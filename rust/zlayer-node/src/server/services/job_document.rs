@@ -91,8 +91,8 @@ impl<'a> JobDocument<'a> {
 
     /// The verdict on the job, with the details of the run that caused it. `shown` is a run whose summary has been built already.
     pub(super) fn verdict(&self, shown: Option<&RunSummary>) -> Option<Verdict> {
-        let (verdict, about) = JobFacts::of(self.planner, self.service, self.now)?.verdict();
-        let detail = about.and_then(|number| {
+        let (verdict, cause_run) = JobFacts::of(self.planner, self.service, self.now)?.verdict();
+        let detail = cause_run.and_then(|number| {
             let run = self.job.runs.get(&number)?;
             let shown =
                 shown.filter(|shown| shown.run == number).map(|summary| summary.message.clone());
@@ -101,7 +101,7 @@ impl<'a> JobDocument<'a> {
         // A healthy job's verdict has no reason of its own, so show what the requested run is waiting for.
         let waiting = shown.filter(|run| verdict.reason.is_empty() && run.ended_ms.is_none());
         let verdict = verdict.with_detail(detail.or_else(|| waiting?.message.clone()));
-        Some(self.advised(verdict, about))
+        Some(self.advised(verdict, cause_run))
     }
 
     /// If the run is blocked, add the commands that its message suggests.
@@ -215,8 +215,10 @@ impl<'a> JobDocument<'a> {
         let unmet = run.filter(|run| run.waits_for_needs() || run.failed_need().is_some());
         response.notes.extend(unmet.and_then(|run| self.message(number, run, 0)));
         let missing = decision.change.job.iter().flat_map(|job| &job.missing);
-        response.pending =
-            missing.filter(|(run_number, _)| *run_number == number).map(|(_, n)| *n as usize).sum();
+        response.pending = missing
+            .filter(|(run_number, _)| *run_number == number)
+            .map(|(_, count)| *count as usize)
+            .sum();
         if let Some(run) = run.filter(|_| response.pending > 0) {
             response.reasons = self.explain(number, reasons::counts);
             let is_idle = response.start == 0 && self.service.lanes_of(number).next().is_none();
@@ -346,8 +348,9 @@ impl<'a> JobDocument<'a> {
             ));
         }
         let time = self.planner.time(self.now);
-        let back_off =
-            |at: UnixMs| format!("next attempt in {} s", (at.0 - time.0).div_ceil(1_000));
+        let back_off = |ready_at: UnixMs| {
+            format!("next attempt in {} s", (ready_at.0 - time.0).div_ceil(1_000))
+        };
         match running {
             0 if run.pending.ready(time) == 0 => run.pending.next_ready(time).map(back_off),
             0 if self.missing(number) > 0 => Some(self.lack_of_room(number, run)),
@@ -357,7 +360,7 @@ impl<'a> JobDocument<'a> {
 
     fn lack_of_room(&self, number: u64, run: &RunRecord) -> String {
         let spec = self.service.spec(run.version).ok();
-        let what = if spec.and_then(|spec| spec.job.as_ref()).is_some_and(|job| job.gang) {
+        let summary = if spec.and_then(|spec| spec.job.as_ref()).is_some_and(|job| job.gang) {
             format!("waiting for room for all {} tasks of the gang", run.count)
         } else {
             "waiting for room".to_owned()
@@ -369,8 +372,8 @@ impl<'a> JobDocument<'a> {
         let failure = avoided.or_else(|| self.memory?.last_failure.clone());
         let failure = failure.map(|failure| format!("; {failure}")).unwrap_or_default();
         match self.explain(number, FleetState::shortage) {
-            Some(shortage) => format!("{what}: {shortage}{failure}"),
-            None => what,
+            Some(shortage) => format!("{summary}: {shortage}{failure}"),
+            None => summary,
         }
     }
 

@@ -56,7 +56,10 @@ pub(crate) async fn from_feed(
 fn assigned(state: &StateView, query: &NodeReplicasQuery) -> Vec<(Arc<ServiceRecord>, u32, u64)> {
     let scope = Scope::of(query.project.as_deref());
     state.with_state(|state| {
-        let items = state.assignments(query.node_id).into_iter().flat_map(|all| all.items());
+        let items = state
+            .assignments(query.node_id)
+            .into_iter()
+            .flat_map(|assignments| assignments.items());
         let replicas = items.filter_map(|item| {
             let service = state.service_by_id(item.service)?;
             let is_listed = service.job.is_none() && scope.contains(&service.name);

@@ -262,8 +262,8 @@ impl SharedPlanner {
             let notes =
                 state.with_state(|state| remarks::on_change(state, &decision, &request.verb));
             document.notes.extend(notes);
-            let of_member = |state: &State| on_member(state, &decision.service, &request.verb);
-            document.notes.extend(state.with_state(of_member));
+            let member_note = |state: &State| on_member(state, &decision.service, &request.verb);
+            document.notes.extend(state.with_state(member_note));
             Ok::<_, Undecided>((decision, document))
         });
         let (decision, document) = decided?;

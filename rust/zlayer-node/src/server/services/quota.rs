@@ -53,10 +53,10 @@ impl ServiceQuota {
         }
         let services = all();
         let used = self.count(&services);
-        let of_project =
+        let in_project =
             services.iter().filter(|service| project_of(&service.name) == project_of(&after.name));
         let held =
-            of_project.filter_map(|service| self.counted.get(&service.id)).map(|(_, bytes)| *bytes);
+            in_project.filter_map(|service| self.counted.get(&service.id)).map(|(_, bytes)| *bytes);
         let what = "bytes of all services with their kept versions";
         // No other server checks this store, so its reserve does not wait for the active level.
         let admitted =

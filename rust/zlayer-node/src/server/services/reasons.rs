@@ -30,11 +30,11 @@ pub(super) fn counts(fleet: &FleetState, wanted: &Wanted<'_>) -> Vec<ReasonCount
 
 /// Return the reason of each node, in order of their ids.
 pub(super) fn by_node(fleet: &FleetState, wanted: &Wanted<'_>) -> Vec<NodeReason> {
-    let of_node = |Obstacle { miss, text, .. }| NodeReason {
+    let to_reason = |Obstacle { miss, text, .. }| NodeReason {
         node_id: miss.node,
         node_name: fleet.names.get(miss.node).to_owned(),
         reason: miss.reason.kind(),
         text,
     };
-    fleet.obstacles(wanted, fleet.misses(wanted)).into_iter().map(of_node).collect()
+    fleet.obstacles(wanted, fleet.misses(wanted)).into_iter().map(to_reason).collect()
 }

@@ -11,8 +11,8 @@ use super::rollback_remarks;
 /// Return the notes on a change that has not been applied to `state` yet.
 pub(super) fn on_change(state: &State, decision: &Decision, verb: &ServiceVerb) -> Vec<String> {
     let after = &decision.service;
-    let of_volumes = volume_warnings(state, after, verb);
-    let Some(before) = state.service(&after.name) else { return of_volumes };
+    let warnings = volume_warnings(state, after, verb);
+    let Some(before) = state.service(&after.name) else { return warnings };
     let remarks = match verb {
         _ if after.intent == Intent::Remove => [dependents(state, after), kept_volumes(after)],
         ServiceVerb::Apply { .. } => [moved_tag(before, after), replacements(decision)],
@@ -22,7 +22,7 @@ pub(super) fn on_change(state: &State, decision: &Decision, verb: &ServiceVerb) 
         ServiceVerb::Restart => [None, replacements(decision)],
         _ => [None, None],
     };
-    let mut remarks: Vec<String> = remarks.into_iter().flatten().chain(of_volumes).collect();
+    let mut remarks: Vec<String> = remarks.into_iter().flatten().chain(warnings).collect();
     // A release adds these notes once, for all of its services.
     if verb.application().is_none() {
         remarks.extend(state.exposed_paths(&[(&*after.name, after.declared_route())].into()));

@@ -80,7 +80,7 @@ pub(super) fn cancelled_runs(
     if !matches!(request.verb, ServiceVerb::Apply { .. }) {
         return (replaced.map(|(number, _)| number).collect(), Vec::new());
     }
-    let did = if request.dry_run { "would cancel" } else { "cancelled" };
+    let action = if request.dry_run { "would cancel" } else { "cancelled" };
     let note = |(number, run): (u64, &RunRecord)| {
         let by = match (run.scheduled_ms, run.by.as_str()) {
             (Some(_), _) => " by the schedule".to_owned(),
@@ -89,7 +89,7 @@ pub(super) fn cancelled_runs(
         };
         let version = run.version;
         let text = format!(
-            "{did} run {number} (version {version}), which was queued{by} and had not started; \
+            "{action} run {number} (version {version}), which was queued{by} and had not started; \
              {} queues it again",
             Advice::new(AdviceVerb::JobRetry, &service.name).with(number)
         );

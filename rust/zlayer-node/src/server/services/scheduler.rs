@@ -58,7 +58,7 @@ impl Scheduler {
         loop {
             trim_after_removals(services, &mut peaks);
             let now = services.common.clock.now();
-            let wait = due.take().map(|at| Duration::from_millis(at.since(now)));
+            let wait = due.take().map(|due_at| Duration::from_millis(due_at.since(now)));
             let idle = services.common.checks.next(IDLE_INTERVAL);
             let next = wait.map_or(idle, |wait| idle.min(Instant::now() + wait.min(IDLE_INTERVAL)));
             tokio::select! {
@@ -172,9 +172,9 @@ pub(crate) async fn plan<T: Send + 'static>(
 
 /// Id of this server's leadership, while a quorum confirms it.
 pub(crate) fn leader(services: &Services) -> Option<LeaderId> {
-    let own = services.leadership.borrow().own;
+    let own_leadership = services.leadership.borrow().own;
     let leads = services.sessions.mode.may_lead(&services.common);
-    own.filter(|_| leads && services.sessions.leases.engine.is_leader())
+    own_leadership.filter(|_| leads && services.sessions.leases.engine.is_leader())
 }
 
 pub(crate) fn leader_or_error(services: &Services) -> Result<LeaderId, AdminError> {
@@ -236,8 +236,8 @@ pub(crate) async fn change_service(
     if matches!(&request.verb, ServiceVerb::Apply { spec, .. } if spec.network.is_some())
         && !services.sessions.mode.has_common_log()
     {
-        let why = "mode static has no private networks, because its nodes can't agree on addresses: remove the key, or use mode raft";
-        let refusal = Refusal::Invalid { field: "network".into(), why: why.into() };
+        let reason = "mode static has no private networks, because its nodes can't agree on addresses: remove the key, or use mode raft";
+        let refusal = Refusal::Invalid { field: "network".into(), why: reason.into() };
         return Ok(Reply::refused(refusal));
     }
     let change = tokio::spawn(decide_and_commit(Arc::clone(services), Arc::new(request)));

@@ -88,8 +88,8 @@ impl ServiceTable {
     /// Set a service with all its replicas, or remove it with them.
     pub(crate) fn set_service(&mut self, name: &Arc<str>, items: ServiceItems) {
         self.partial.remove(name);
-        let of_service = (Arc::clone(name), 0)..(Arc::clone(name), NOTICE);
-        let current = self.items.range(of_service).map(|((_, fence), _)| *fence);
+        let key_range = (Arc::clone(name), 0)..(Arc::clone(name), NOTICE);
+        let current = self.items.range(key_range).map(|((_, fence), _)| *fence);
         let gone: Vec<u64> = current.filter(|fence| !items.contains_key(fence)).collect();
         for fence in gone {
             self.set((Arc::clone(name), fence), None);

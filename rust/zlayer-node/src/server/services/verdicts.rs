@@ -71,9 +71,9 @@ impl<'a> Judge<'a> {
             let Some(service) = all.iter().find(|service| service.name == finding.name) else {
                 continue;
             };
-            let of_job = JobDocument::of(self.planner, service, self.now);
-            let of_job = of_job.and_then(|job| job.verdict(None));
-            finding.verdict = of_job.unwrap_or_else(|| {
+            let job_verdict = JobDocument::of(self.planner, service, self.now);
+            let job_verdict = job_verdict.and_then(|job| job.verdict(None));
+            finding.verdict = job_verdict.unwrap_or_else(|| {
                 self.tallied(service, tallies.get(self.planner, service, self.now).0).0
             });
         }

@@ -43,10 +43,10 @@ fn view<'a>(
         .filter(|(node, copy)| is_requested(&copy.service) && !state.volumes().names(*node, copy))
         .map(|(node_id, copy)| FoundCopy { node_id, node_name: fleet.names.get(node_id), copy });
     let (mut missing, mut records) = (Vec::new(), Vec::new());
-    for (service, slot, own) in
+    for (service, slot, record) in
         state.volumes().slots().filter(|(service, ..)| is_requested(service))
     {
-        for name in own.names.keys() {
+        for name in record.names.keys() {
             let has_data = fleet.has_data(service, slot, name);
             if has_data == Some(false) {
                 missing.push(format!("{service}.{slot}.{name}"));
@@ -54,10 +54,10 @@ fn view<'a>(
             records.extend(requested.map(|_| VolumeRecord {
                 slot,
                 name,
-                node_id: own.node,
-                id: own.id_of(name),
-                failed_moves: own.failed_moves,
-                is_held: own.hold.is_some_and(|hold| hold.is_fresh(state.stamp().max(time))),
+                node_id: record.node,
+                id: record.id_of(name),
+                failed_moves: record.failed_moves,
+                is_held: record.hold.is_some_and(|hold| hold.is_fresh(state.stamp().max(time))),
                 state: state.volume_use(service, slot, name),
                 has_data,
             }));
@@ -68,9 +68,10 @@ fn view<'a>(
     let moved = requested.zip(query.move_slot);
     let shared = moved.and_then(|slot| fleet.shared_move(state, slot, query.move_to));
     let (slots, target) = shared.map(|Move { slots, target }| (slots, target)).unzip();
-    let own = service.zip(query.move_slot);
-    let target = target
-        .or_else(|| own.map(|(service, slot)| fleet.target_of_move(service, slot, query.move_to)));
+    let service_slot = service.zip(query.move_slot);
+    let target = target.or_else(|| {
+        service_slot.map(|(service, slot)| fleet.target_of_move(service, slot, query.move_to))
+    });
     let others =
         slots.into_iter().flatten().filter(|(key, slot)| moved != Some((key.as_str(), *slot)));
     let tied = others.filter_map(|(service, slot)| {

@@ -62,7 +62,9 @@ impl Addresses {
     ) {
         let mut local = self.local.lock().unwrap_or_else(PoisonError::into_inner);
         local.remove(&connection.node_id);
-        let Some(inventory) = inventory.filter(|one| one.address.is_empty()) else { return };
+        let Some(inventory) = inventory.filter(|inventory| inventory.address.is_empty()) else {
+            return;
+        };
         if !self.choose(state, connection, origin, inventory) {
             let (weak, inventory) = (Arc::downgrade(connection), inventory.clone());
             local.insert(
@@ -79,7 +81,8 @@ impl Addresses {
             return changed;
         }
         self.local.lock().unwrap_or_else(PoisonError::into_inner).retain(|node, worker| {
-            let open = worker.connection.upgrade().filter(|one| one.socket.end().is_none());
+            let open =
+                worker.connection.upgrade().filter(|connection| connection.socket.end().is_none());
             let Some(connection) = open else { return false };
             if !worker.is_final {
                 worker.is_final =
@@ -88,7 +91,7 @@ impl Addresses {
             // Compare even after it was recorded: the inventory from the worker's hello may reach the log later.
             if state
                 .node(*node)
-                .is_some_and(|one| one.inventory.as_ref() != Some(&worker.inventory))
+                .is_some_and(|record| record.inventory.as_ref() != Some(&worker.inventory))
             {
                 changed.push((*node, worker.inventory.clone()));
             }
@@ -140,5 +143,5 @@ fn outward(to: IpAddr) -> Option<IpAddr> {
     let socket = UdpSocket::bind((any, 0)).ok()?;
     // This only looks the route up: nothing is sent.
     socket.connect((to, 9)).ok()?;
-    Some(socket.local_addr().ok()?.ip()).filter(|own| *own != to && !own.is_loopback())
+    Some(socket.local_addr().ok()?.ip()).filter(|source| *source != to && !source.is_loopback())
 }

@@ -82,21 +82,24 @@ fn parts(
             && let Ok(spec) = service.spec(item.version)
             && !spec.volumes.is_empty()
         {
-            let own = state.volumes().of_slot(&service.name, item.slot);
-            wire.volumes = own.map(identities_to_wire).unwrap_or_default();
+            let slot_volumes = state.volumes().of_slot(&service.name, item.slot);
+            wire.volumes = slot_volumes.map(identities_to_wire).unwrap_or_default();
             // The slot may have had a volume of its own under the name of a shared one.
-            wire.volumes.retain(|one| !spec.shares(&one.name));
+            wire.volumes.retain(|volume| !spec.shares(&volume.name));
             let shared = state.volumes().shared(&service.name, spec.shared_volumes());
-            wire.volumes.extend(shared.flat_map(|(_, own)| identities_to_wire(own)));
-            bytes +=
-                wire.volumes.iter().map(|one| ASSIGNMENT_BYTES + one.name.len()).sum::<usize>();
+            wire.volumes.extend(shared.flat_map(|(_, record)| identities_to_wire(record)));
+            bytes += wire
+                .volumes
+                .iter()
+                .map(|volume| ASSIGNMENT_BYTES + volume.name.len())
+                .sum::<usize>();
         }
         part.set.push(wire);
     }
     parts.push(part);
     let last = parts.len() - 1;
-    let parts = parts.into_iter().enumerate().map(|(at, part)| {
-        let kind = if is_snapshot && at == 0 {
+    let parts = parts.into_iter().enumerate().map(|(index, part)| {
+        let kind = if is_snapshot && index == 0 {
             let AssignmentDelta { set: assignments, versions, .. } = part;
             Kind::Snapshot(AssignmentSnapshot { assignments, versions })
         } else {
@@ -105,7 +108,7 @@ fn parts(
         WatchAssignmentsResponse {
             revision,
             kind: Some(kind),
-            more: at < last,
+            more: index < last,
             source_address: String::new(),
         }
     });
@@ -114,7 +117,8 @@ fn parts(
 
 /// Whether a worker needs the version of a replica to stop it: a new process of the worker does not have it yet.
 fn is_stop_delayed(state: &State, item: &Assignment) -> bool {
-    let spec = state.service_by_id(item.service).and_then(|one| one.spec(item.version).ok());
+    let spec =
+        state.service_by_id(item.service).and_then(|service| service.spec(item.version).ok());
     spec.is_some_and(|spec| spec.update.unready_first_ms > 0)
 }
 

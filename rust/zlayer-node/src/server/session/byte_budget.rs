@@ -48,9 +48,9 @@ fn nanos(now: MonoMs) -> u64 {
 }
 
 /// Take up to `bytes` out of `room`; return how many did not fit.
-fn take(room: &AtomicU64, bytes: u64) -> u64 {
-    let before =
-        room.fetch_update(Relaxed, Relaxed, |left| (left > 0).then(|| left.saturating_sub(bytes)));
+fn take(allowance: &AtomicU64, bytes: u64) -> u64 {
+    let before = allowance
+        .fetch_update(Relaxed, Relaxed, |left| (left > 0).then(|| left.saturating_sub(bytes)));
     bytes.saturating_sub(before.unwrap_or(0))
 }
 

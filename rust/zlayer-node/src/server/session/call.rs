@@ -150,7 +150,7 @@ pub(crate) fn source<T>(request: &mut tonic::Request<T>) -> Result<CallSource, S
 /// # Errors
 /// The refusal of the connection.
 pub(crate) fn check_served(sessions: &Sessions, connection: &Connection) -> Result<(), Status> {
-    connection.refused().map_or(Ok(()), |why| Err(refuse(sessions, why.into())))
+    connection.refused().map_or(Ok(()), |refusal| Err(refuse(sessions, refusal.into())))
 }
 
 /// Count a refusal, and return its status.

@@ -40,7 +40,7 @@ impl Claim {
             return None;
         }
         let source = connection.address.ip().to_canonical();
-        let address = hello.local_address.parse::<SocketAddr>().map_or(source, |own| own.ip());
+        let address = hello.local_address.parse::<SocketAddr>().map_or(source, |local| local.ip());
         // Use both: machines behind one proxy share the source address, and containers on different hosts may share
         // their local address.
         let both = format!("{address} {source}");
@@ -77,7 +77,9 @@ impl Claims {
 
 /// Whether a node has a session here whose worker answers. TCP can't tell: a proxy answers for a host that is gone.
 pub(crate) async fn session_answers(registry: &Registry, node_id: NodeId) -> bool {
-    let Some(connection) = registry.in_session(node_id).filter(|found| found.was_answered()) else {
+    let Some(connection) =
+        registry.in_session(node_id).filter(|connection| connection.was_answered())
+    else {
         return false;
     };
     let (before, limit) = (connection.reports(), Instant::now() + BEAT_LIMIT);

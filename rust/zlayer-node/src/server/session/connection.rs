@@ -156,8 +156,9 @@ impl Connection {
     }
 
     /// End every stream with this refusal, and close the connection soon after. The first call decides.
-    pub(crate) fn end(&self, why: SessionRefusal) {
-        let first = self.ending.compare_exchange(0, why as u8, Ordering::AcqRel, Ordering::Relaxed);
+    pub(crate) fn end(&self, refusal: SessionRefusal) {
+        let first =
+            self.ending.compare_exchange(0, refusal as u8, Ordering::AcqRel, Ordering::Relaxed);
         if first.is_ok() {
             self.nudge.wake();
         }
@@ -165,8 +166,9 @@ impl Connection {
 
     /// Refuse every request with this, but keep the connection, so that the peer gets the status. Without a stream that
     /// keeps it open, the connection is closed as idle.
-    pub(crate) fn refuse_all(&self, why: SessionRefusal) {
-        let _ = self.refused.compare_exchange(0, why as u8, Ordering::AcqRel, Ordering::Relaxed);
+    pub(crate) fn refuse_all(&self, refusal: SessionRefusal) {
+        let _ =
+            self.refused.compare_exchange(0, refusal as u8, Ordering::AcqRel, Ordering::Relaxed);
     }
 
     /// Why requests are refused, if they are.
@@ -243,7 +245,8 @@ impl Connection {
 
     /// What the worker was granted, for a new leader; nothing before the first answer.
     pub(crate) fn granted(&self, now: MonoMs) -> Granted {
-        let next_beat = Some(MonoMs(self.next_beat.load(Ordering::Relaxed))).filter(|at| at.0 != 0);
+        let next_beat =
+            Some(MonoMs(self.next_beat.load(Ordering::Relaxed))).filter(|due| due.0 != 0);
         // Should the last answer be lost, the worker relies on an earlier one, which may have had a longer TTL.
         let left_ms =
             MonoMs(u64::from(self.lease_end_secs.load(Ordering::Relaxed)) * 1_000).since(now);
@@ -312,8 +315,8 @@ impl Connection {
     /// Raise the connection's byte budget to cover reports of the replicas assigned to the node.
     pub(crate) fn expect_reports(&self, state: &State, limits: &ServerLimits) {
         let assigned = state.assignments(self.node_id);
-        let replicas = assigned.map_or(0, |all| all.fences().len());
-        let has_lanes = assigned.is_some_and(|all| all.has_lanes());
+        let replicas = assigned.map_or(0, |assignments| assignments.fences().len());
+        let has_lanes = assigned.is_some_and(|assignments| assignments.has_lanes());
         let replicas = replicas + usize::from(has_lanes) * super::byte_budget::OUTCOMES_AS_REPLICAS;
         self.socket.budget.expect_replicas(replicas, limits.message_bytes_max);
     }

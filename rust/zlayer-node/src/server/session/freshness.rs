@@ -34,7 +34,7 @@ impl Freshness {
         self.wake.notify_one();
         async move {
             // An error means that the server has stopped, which ends the connection too.
-            let _ = confirmed.wait_for(|upto| *upto >= ticket).await;
+            let _ = confirmed.wait_for(|newest| *newest >= ticket).await;
         }
     }
 
@@ -42,13 +42,13 @@ impl Freshness {
     pub(crate) async fn run(&self, log: &dyn ControlLog, stopping: &CancellationToken) {
         loop {
             // Requests that arrive after this load are served by the next round.
-            let upto = self.asked.load(Ordering::Acquire);
-            let is_asked = upto > *self.confirmed.borrow();
+            let newest = self.asked.load(Ordering::Acquire);
+            let is_requested = newest > *self.confirmed.borrow();
             tokio::select! {
                 () = stopping.cancelled() => return,
-                () = self.wake.notified(), if !is_asked => {}
-                result = log.read_barrier(), if is_asked => match result {
-                    Ok(()) => drop(self.confirmed.send_replace(upto)),
+                () = self.wake.notified(), if !is_requested => {}
+                result = log.read_barrier(), if is_requested => match result {
+                    Ok(()) => drop(self.confirmed.send_replace(newest)),
                     Err(_) => sleep(RETRY_INTERVAL).await,
                 },
             }

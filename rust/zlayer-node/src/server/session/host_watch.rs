@@ -63,8 +63,8 @@ impl HostWatch {
         for mut host in hosts {
             // After an error the socket is closed, or left to the user timeout.
             if let Ok(Some(wait_ms)) = host.look(keepalive_secs, patience_ms) {
-                let at = now.plus(wait_ms).0;
-                due.entry(MonoMs(at - at % QUICK_PROBE_MS)).or_default().push(host);
+                let due_ms = now.plus(wait_ms).0;
+                due.entry(MonoMs(due_ms - due_ms % QUICK_PROBE_MS)).or_default().push(host);
             }
         }
     }
@@ -160,12 +160,12 @@ mod tests {
     fn a_host_that_answers_is_left_alone_until_its_next_answer_is_due() {
         let watch = HostWatch::default();
         let _connected = connect(&watch, 1);
-        let next_looks = || watch.due.lock().unwrap().keys().copied().collect::<Vec<_>>();
+        let next_checks = || watch.due.lock().unwrap().keys().copied().collect::<Vec<_>>();
         watch.tick(MonoMs(0), 10_000, 0);
-        let planned = next_looks();
+        let planned = next_checks();
         assert!(matches!(planned[..], [MonoMs(1..=8_000)]), "{planned:?}");
         watch.tick(MonoMs(planned[0].0 - 1), 10_000, 0);
-        assert_eq!(next_looks(), planned);
+        assert_eq!(next_checks(), planned);
     }
 
     #[test]

@@ -82,7 +82,11 @@ struct Inner {
 
 impl Inner {
     fn forget_closed(&mut self, now: MonoMs) {
-        while self.closed.front().is_some_and(|(at, _)| now.since(*at) > CLOSED_KEPT_MS) {
+        while self
+            .closed
+            .front()
+            .is_some_and(|(closed_at, _)| now.since(*closed_at) > CLOSED_KEPT_MS)
+        {
             self.closed.pop_front();
         }
     }
@@ -287,7 +291,7 @@ impl LocalSessions {
                 let granted = entry.flags.acked.then(|| entry.connection.granted(now));
                 let Granted { next_beat, lease_ms } = granted.unwrap_or_default();
                 updates.opened.push(OpenSession {
-                    next_beat_in_ms: next_beat.map(|at| at.since(now)),
+                    next_beat_in_ms: next_beat.map(|due| due.since(now)),
                     lease_ms,
                     ..opened(*session, entry)
                 });
@@ -412,30 +416,34 @@ mod tests {
     fn a_new_leader_is_told_when_the_next_beat_of_a_session_that_goes_on_is_due() {
         let sessions = one_session();
         let connection = sessions.connection(SESSION).unwrap();
-        let told = || sessions.begin_relay(NOW)[0].opened[0].next_beat_in_ms;
+        let announced_beat = || sessions.begin_relay(NOW)[0].opened[0].next_beat_in_ms;
         sessions.request_ack(SESSION);
-        assert_eq!(told(), None, "nobody has answered it");
+        assert_eq!(announced_beat(), None, "nobody has answered it");
         sessions.note_acked(SESSION);
-        assert_eq!(told(), None, "the answer is on its way");
+        assert_eq!(announced_beat(), None, "the answer is on its way");
         connection.note_ack(NOW, &Ack { next_beat_in_ms: 700, ..ACK });
         let next_beat = sessions.all(NOW)[0].granted.next_beat;
-        assert_eq!((told(), next_beat), (Some(700), Some(NOW.plus(700))));
+        assert_eq!((announced_beat(), next_beat), (Some(700), Some(NOW.plus(700))));
         connection.note_ack(MonoMs(900), &ACK);
-        assert_eq!(told(), Some(0), "it is overdue");
+        assert_eq!(announced_beat(), Some(0), "it is overdue");
     }
 
     #[test]
     fn a_new_leader_is_told_the_longest_lease_that_a_worker_may_rely_on() {
         let sessions = one_session();
         let connection = sessions.connection(SESSION).unwrap();
-        let told = |now| sessions.begin_relay(now)[0].opened[0].lease_ms;
+        let announced_lease = |now| sessions.begin_relay(now)[0].opened[0].lease_ms;
         sessions.note_acked(SESSION);
-        assert_eq!(told(NOW), None);
+        assert_eq!(announced_lease(NOW), None);
         connection.note_ack(NOW, &Ack { ttl_ms: 600_000, grace_ms: 10_000, ..ACK });
-        assert_eq!(told(NOW.plus(100_000)), Some(610_000));
+        assert_eq!(announced_lease(NOW.plus(100_000)), Some(610_000));
         connection.note_ack(NOW.plus(100_000), &Ack { ttl_ms: 10_000, grace_ms: 10_000, ..ACK });
-        assert_eq!(told(NOW.plus(100_000)), Some(510_000), "the shorter answer may be lost");
-        assert_eq!(told(NOW.plus(900_000)), Some(20_000));
+        assert_eq!(
+            announced_lease(NOW.plus(100_000)),
+            Some(510_000),
+            "the shorter answer may be lost"
+        );
+        assert_eq!(announced_lease(NOW.plus(900_000)), Some(20_000));
     }
 
     #[test]
@@ -445,8 +453,8 @@ mod tests {
         connection.note_ack(NOW, &ACK);
         sessions.note_closed(&connection, NOW);
         sessions.close(SESSION, ConnectionEnd::Closed, false);
-        let told = sessions.begin_relay(NOW.plus(CLOSED_KEPT_MS));
-        assert_eq!(told[0].closed, [ClosedSession { node_id: 1000, lease_ms: 1_000 }]);
+        let updates = sessions.begin_relay(NOW.plus(CLOSED_KEPT_MS));
+        assert_eq!(updates[0].closed, [ClosedSession { node_id: 1000, lease_ms: 1_000 }]);
         assert!(sessions.begin_relay(NOW.plus(CLOSED_KEPT_MS + 1)).is_empty());
     }
 

@@ -71,23 +71,23 @@ impl LogRequests {
     /// Deliver a worker's response. It is dropped if no request waits for it, or if the request was for another worker.
     pub(crate) fn answer(&self, node: NodeId, answer: SendLogsRequest) {
         let mut waiting = self.waiting();
-        if waiting.get(&answer.id).is_some_and(|(asked, _)| *asked == node)
-            && let Some((_, waits)) = waiting.remove(&answer.id)
+        if waiting.get(&answer.id).is_some_and(|(requested_node, _)| *requested_node == node)
+            && let Some((_, sender)) = waiting.remove(&answer.id)
         {
             // The requester may be gone.
-            let _ = waits.send(answer);
+            let _ = sender.send(answer);
         }
     }
 }
 
 /// Make the document of a read that failed: the reader stays where it was.
-fn failed(query: &LogsQuery, why: &str) -> LogsPart {
+fn failed(query: &LogsQuery, reason: &str) -> LogsPart {
     LogsPart {
         fence: query.fence,
         next: query.cursor,
         skipped: 0,
         ended: false,
-        error: why.to_owned(),
+        error: reason.to_owned(),
         error_code: None,
         records: Vec::new(),
     }
@@ -102,7 +102,7 @@ fn record(record: &LogRecord) -> LogLine {
         std::str::from_utf8(end)
             .is_err_and(|error| error.valid_up_to() == 0 && error.error_len().is_none())
     };
-    let mut ends = (data.len().saturating_sub(3)..data.len()).map(|at| &data[at..]);
+    let mut ends = (data.len().saturating_sub(3)..data.len()).map(|start| &data[start..]);
     let text = String::from_utf8_lossy(data).into_owned();
     LogLine {
         at_ms: record.at_ms,
@@ -133,13 +133,17 @@ mod tests {
 
     #[test]
     fn a_character_that_is_cut_is_listed_by_its_bytes() {
-        let of = |data: &[u8]| record(&LogRecord { data: data.to_vec(), ..LogRecord::default() });
-        let cut = of(&"€a😀".as_bytes()[1..7]);
+        let convert =
+            |data: &[u8]| record(&LogRecord { data: data.to_vec(), ..LogRecord::default() });
+        let cut = convert(&"€a😀".as_bytes()[1..7]);
         assert_eq!(cut.text, "\u{fffd}\u{fffd}a\u{fffd}");
         assert_eq!((cut.head, cut.tail), (vec![0x82, 0xac], vec![0xf0, 0x9f, 0x98]));
-        assert_eq!((of(b"a\xff").data, of(b"a").data), (Some(Value(b"a\xff".to_vec())), None));
+        assert_eq!(
+            (convert(b"a\xff").data, convert(b"a").data),
+            (Some(Value(b"a\xff".to_vec())), None)
+        );
         for uncut in ["€".as_bytes(), b"a\xff", b"\xe2a", b""] {
-            assert!(of(uncut).head.is_empty() && of(uncut).tail.is_empty(), "{uncut:?}");
+            assert!(convert(uncut).head.is_empty() && convert(uncut).tail.is_empty(), "{uncut:?}");
         }
     }
 }

@@ -57,9 +57,10 @@ impl MaterialRequests {
         let (answer, answered) = oneshot::channel();
         {
             let mut queue = self.queue();
-            queue.waiting.retain(|_, one| !one.answer.is_closed());
-            let own = queue.waiting.values().filter(|one| one.node_id == node_id).count();
-            if own >= PER_WORKER_MAX || queue.waiting.len() >= WAITING_MAX {
+            queue.waiting.retain(|_, waiting| !waiting.answer.is_closed());
+            let node_pending =
+                queue.waiting.values().filter(|waiting| waiting.node_id == node_id).count();
+            if node_pending >= PER_WORKER_MAX || queue.waiting.len() >= WAITING_MAX {
                 return None;
             }
             queue.last_id += 1;
@@ -74,7 +75,8 @@ impl MaterialRequests {
     /// Wait for the oldest request that was not taken yet.
     pub(crate) async fn next(&self) -> MaterialRequest {
         loop {
-            let oldest = self.queue().waiting.values_mut().find_map(|one| one.request.take());
+            let oldest =
+                self.queue().waiting.values_mut().find_map(|waiting| waiting.request.take());
             if let Some(request) = oldest {
                 return request;
             }

@@ -99,10 +99,10 @@ impl Registry {
     }
 
     /// End every connection of a node, and forget its usage.
-    pub(crate) fn forget_node(&self, node_id: NodeId, why: SessionRefusal) {
-        self.replicas.end_of(Some(node_id), why);
+    pub(crate) fn forget_node(&self, node_id: NodeId, refusal: SessionRefusal) {
+        self.replicas.end_of(Some(node_id), refusal);
         if let Some(entry) = self.nodes().remove(&node_id) {
-            entry.connections.iter().for_each(|connection| connection.end(why));
+            entry.connections.iter().for_each(|connection| connection.end(refusal));
         }
     }
 
@@ -121,7 +121,10 @@ impl Registry {
     /// Call `visit` for each open connection of a worker or client.
     pub(crate) fn each(&self, visit: impl Fn(&Connection)) {
         let nodes = self.nodes();
-        nodes.values().flat_map(|entry| &entry.connections).for_each(|c| visit(c));
+        nodes
+            .values()
+            .flat_map(|entry| &entry.connections)
+            .for_each(|connection| visit(connection));
     }
 
     /// The newest connection of a node that carries a session.
@@ -130,18 +133,18 @@ impl Registry {
     }
 
     /// End the connection that carries this session, if it is open.
-    pub(crate) fn end_session(&self, node_id: NodeId, session: SessionId, why: SessionRefusal) {
+    pub(crate) fn end_session(&self, node_id: NodeId, session: SessionId, refusal: SessionRefusal) {
         self.each_of(node_id, |connection| {
             if connection.session() == Some(session) {
-                connection.end(why);
+                connection.end(refusal);
             }
         });
     }
 
     /// End all connections.
-    pub(crate) fn end_all(&self, why: SessionRefusal) {
-        self.each(|connection| connection.end(why));
-        self.replicas.end_of(None, why);
+    pub(crate) fn end_all(&self, refusal: SessionRefusal) {
+        self.each(|connection| connection.end(refusal));
+        self.replicas.end_of(None, refusal);
     }
 
     /// Store the resources that a node reported through another server.
@@ -213,12 +216,12 @@ mod tests {
     #[test]
     fn a_removed_node_ends_all_its_connections_and_no_other() {
         let registry = Registry::default();
-        let (mine, remote_id) = (connection(&registry, 1000), connection(&registry, 1001));
-        registry.insert(&mine, 4);
-        registry.insert(&remote_id, 4);
+        let (removed, other) = (connection(&registry, 1000), connection(&registry, 1001));
+        registry.insert(&removed, 4);
+        registry.insert(&other, 4);
         registry.forget_node(1000, SessionRefusal::Removed);
-        assert_eq!(mine.ending(), Some(SessionRefusal::Removed));
-        assert_eq!(remote_id.ending(), None);
+        assert_eq!(removed.ending(), Some(SessionRefusal::Removed));
+        assert_eq!(other.ending(), None);
     }
 
     #[test]

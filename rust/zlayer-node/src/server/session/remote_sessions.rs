@@ -39,13 +39,13 @@ impl RemoteSessions {
     }
 
     /// End a session at its follower, if a follower serves it.
-    pub(crate) fn end_session(&self, session: SessionId, why: SessionRefusal) {
+    pub(crate) fn end_session(&self, session: SessionId, refusal: SessionRefusal) {
         let ended_session = self.sessions().remove(&session);
         if let Some(RemoteSession { remote_id, answers, .. }) = ended_session {
             // Fails only if the follower is gone, and the session with it.
             let _ = answers.send(Ok(RelaySessionsResponse {
                 acks: Vec::new(),
-                ended: vec![ended(remote_id, why)],
+                ended: vec![ended(remote_id, refusal)],
             }));
         }
     }
@@ -77,6 +77,6 @@ impl RemoteSessions {
 }
 
 /// Make the message that ends a session at its follower.
-pub(crate) fn ended(remote_id: u64, why: SessionRefusal) -> EndedSession {
-    EndedSession { session: remote_id, reason: why.name().into() }
+pub(crate) fn ended(remote_id: u64, refusal: SessionRefusal) -> EndedSession {
+    EndedSession { session: remote_id, reason: refusal.name().into() }
 }

@@ -21,20 +21,20 @@ impl ReplicaConnections {
     }
 
     /// Add a connection. Beyond `most`, the replica's oldest ones are ended.
-    pub(super) fn insert(&self, connection: &Arc<Connection>, fence: u64, most: usize) {
+    pub(super) fn insert(&self, connection: &Arc<Connection>, fence: u64, limit: usize) {
         let mut all = self.all();
-        let own = all.entry((connection.node_id, fence)).or_default();
-        own.push(Arc::clone(connection));
-        for old in &own[..own.len().saturating_sub(most)] {
+        let connections = all.entry((connection.node_id, fence)).or_default();
+        connections.push(Arc::clone(connection));
+        for old in &connections[..connections.len().saturating_sub(limit)] {
             old.end(SessionRefusal::TooManyConnections);
         }
     }
 
     pub(super) fn remove(&self, connection: &Connection, fence: u64) {
         let (mut all, key) = (self.all(), (connection.node_id, fence));
-        let Some(own) = all.get_mut(&key) else { return };
-        own.retain(|other| other.id != connection.id);
-        if own.is_empty() {
+        let Some(connections) = all.get_mut(&key) else { return };
+        connections.retain(|other| other.id != connection.id);
+        if connections.is_empty() {
             all.remove(&key);
         }
     }
@@ -46,12 +46,16 @@ impl ReplicaConnections {
     }
 
     /// End the connections of a replica.
-    pub(crate) fn end(&self, replica: (NodeId, u64), why: SessionRefusal) {
-        self.all().get(&replica).into_iter().flatten().for_each(|one| one.end(why));
+    pub(crate) fn end(&self, replica: (NodeId, u64), refusal: SessionRefusal) {
+        self.all()
+            .get(&replica)
+            .into_iter()
+            .flatten()
+            .for_each(|connection| connection.end(refusal));
     }
 
     /// End the connections of the replicas of one node, or of all nodes.
-    pub(super) fn end_of(&self, node: Option<NodeId>, why: SessionRefusal) {
-        self.connected(node).into_iter().for_each(|replica| self.end(replica, why));
+    pub(super) fn end_of(&self, node: Option<NodeId>, refusal: SessionRefusal) {
+        self.connected(node).into_iter().for_each(|replica| self.end(replica, refusal));
     }
 }

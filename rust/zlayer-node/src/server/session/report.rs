@@ -262,9 +262,9 @@ impl<I> ReportStream<I> {
         self.sessions.local.open(session, hello.incarnation, &connection);
         let ack = match self.reopen(hello.incarnation) {
             Ok(ack) => ack,
-            Err(why) => {
+            Err(refusal) => {
                 self.sessions.local.close(session, ConnectionEnd::Ended, false);
-                return Err(why.into());
+                return Err(refusal.into());
             }
         };
         connection.is_holder.store(hello.machine.is_some(), Ordering::Relaxed);
@@ -280,7 +280,7 @@ impl<I> ReportStream<I> {
     /// separately.
     fn note_software(&self, hello: &Hello) {
         let node = self.caller.connection.node_id;
-        let is_news = |software: &Software| {
+        let has_changed = |software: &Software| {
             self.sessions.common.state.with_state(|state| {
                 let known = state.node(node).map(|record| &record.profile);
                 known.is_some_and(|known| {
@@ -288,10 +288,10 @@ impl<I> ReportStream<I> {
                 })
             })
         };
-        let news = Software::of_hello(&hello.version)
-            .filter(|one| node >= FIRST_WORKER_ID && is_news(one));
+        let changed = Software::of_hello(&hello.version)
+            .filter(|software| node >= FIRST_WORKER_ID && has_changed(software));
         let mut due = self.sessions.worker_reports.software.lock();
-        match news {
+        match changed {
             Some(software) => due.insert(node, software),
             None => due.remove(&node),
         };
@@ -346,7 +346,7 @@ impl<I> ReportStream<I> {
                     Ok(None)
                 }
             }
-            Err(SessionOpenError::Refused(why)) => Err(why),
+            Err(SessionOpenError::Refused(refusal)) => Err(refusal),
         }
     }
 
@@ -391,9 +391,11 @@ impl<I> ReportStream<I> {
     /// Address of the server that the worker is asked to move to; empty if it is to stay.
     fn move_to(&self) -> String {
         let (connection, sessions) = (&self.caller.connection, &self.sessions);
-        let own =
+        let planned_here =
             || sessions.leases.session_mover.take(sessions.common.node_id, connection.node_id);
-        let Some(server) = connection.take_move().or_else(own) else { return String::new() };
+        let Some(server) = connection.take_move().or_else(planned_here) else {
+            return String::new();
+        };
         sessions.common.state.with_state(|state| {
             state.server(server).map(|server| server.worker_addr.clone()).unwrap_or_default()
         })
@@ -401,16 +403,16 @@ impl<I> ReportStream<I> {
 
     /// End the session from this side. The other streams of the connection end with the same status.
     fn refuse(&mut self, refused: Refused) -> Status {
-        let why = refused.why;
-        self.sessions.metrics.sessions_refused.add(why.name());
+        let refusal = refused.why;
+        self.sessions.metrics.sessions_refused.add(refusal.name());
         tracing::info!(
             node_id = self.caller.connection.node_id,
             address = %self.caller.connection.address,
-            why = why.name(),
+            why = refusal.name(),
             "session ended"
         );
-        self.finish(why == SessionRefusal::Aged);
-        self.caller.connection.end(why);
+        self.finish(refusal == SessionRefusal::Aged);
+        self.caller.connection.end(refusal);
         refused.status()
     }
 
@@ -449,8 +451,8 @@ impl<I> ReportStream<I> {
         match phase {
             SessionPhase::Open { .. } => {
                 self.sessions.metrics.sessions_closed.add(1);
-                let asked = hand_over.then_some(Handover::Asked);
-                self.sessions.leases.session_ended(node, self.session, end, asked);
+                let handover = hand_over.then_some(Handover::Asked);
+                self.sessions.leases.session_ended(node, self.session, end, handover);
             }
             SessionPhase::Leaving => {
                 self.sessions.metrics.sessions_closed.add(1);
@@ -476,8 +478,8 @@ where
             if let SessionPhase::Done = this.phase {
                 return Poll::Ready(None);
             }
-            if let Some(why) = this.caller.connection.ending() {
-                return Poll::Ready(Some(Err(this.refuse(why.into()))));
+            if let Some(refusal) = this.caller.connection.ending() {
+                return Poll::Ready(Some(Err(this.refuse(refusal.into()))));
             }
             if call::is_over(&mut this.deadline, cx) {
                 this.finish(false);
@@ -504,8 +506,10 @@ where
             let next = if let SessionPhase::Claiming(waiting) = &mut this.phase {
                 let ruling = ready!(Pin::new(&mut waiting.1).poll(cx));
                 let report = std::mem::take(&mut waiting.0);
-                if let Err(why) = ruling.unwrap_or_else(|_| Err(SessionRefusal::Stopping.into())) {
-                    return Poll::Ready(Some(Err(this.refuse(why))));
+                if let Err(refused) =
+                    ruling.unwrap_or_else(|_| Err(SessionRefusal::Stopping.into()))
+                {
+                    return Poll::Ready(Some(Err(this.refuse(refused))));
                 }
                 this.phase = SessionPhase::Admitted;
                 Some(Ok(report))
@@ -521,7 +525,7 @@ where
                         return Poll::Ready(Some(Ok(ack)));
                     }
                     Ok(None) => {}
-                    Err(why) => return Poll::Ready(Some(Err(this.refuse(why)))),
+                    Err(refused) => return Poll::Ready(Some(Err(this.refuse(refused)))),
                 },
             }
         }

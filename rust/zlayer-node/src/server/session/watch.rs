@@ -168,12 +168,12 @@ impl AssignmentStream {
             }
             opening.fresh = None;
         }
-        let looks = match &mut opening.catch_up {
-            Some((next, looks)) => {
+        let checks_left = match &mut opening.catch_up {
+            Some((next, checks_left)) => {
                 if next.as_mut().poll(cx).is_pending() {
                     return false;
                 }
-                *looks
+                *checks_left
             }
             None => CATCH_UP_LOOKS,
         };
@@ -182,13 +182,13 @@ impl AssignmentStream {
             let is_lost = matches!(liveness, Some(Liveness::Unreachable | Liveness::Left));
             (state.applied_index(), is_lost)
         });
-        if !is_lost && (applied >= opening.last_revision || looks == 0) {
+        if !is_lost && (applied >= opening.last_revision || checks_left == 0) {
             return true;
         }
         let mut next = Box::pin(sleep(CATCH_UP_INTERVAL));
         // Registers the waker.
         let _ = next.as_mut().poll(cx);
-        opening.catch_up = Some((next, looks.saturating_sub(1)));
+        opening.catch_up = Some((next, checks_left.saturating_sub(1)));
         false
     }
 
@@ -199,22 +199,22 @@ impl AssignmentStream {
             Progress::Opening(opening) => (opening.last_revision, true),
             Progress::Sent(revision) => (*revision, false),
         };
-        let mut found = self.sessions.common.state.with_state(|state| {
+        let mut parts = self.sessions.common.state.with_state(|state| {
             self.connection.expect_reports(state, &self.sessions.common.limits);
             responses(state, self.connection.node_id, since, is_first)
         });
-        if let Some(last) = found.last_mut() {
+        if let Some(last) = parts.last_mut() {
             last.source_address = self.sessions.addresses.of(&self.connection).to_string();
         }
         // Not in the first response: a worker could ask for the same history again and again.
         if !is_first
-            && let Some(Kind::Delta(delta)) = found.first().and_then(|one| one.kind.as_ref())
+            && let Some(Kind::Delta(delta)) = parts.first().and_then(|part| part.kind.as_ref())
         {
             self.allow_reports(delta.removed.len());
         }
-        self.progress = Progress::Sent(found.last().map_or(since, |last| last.revision));
+        self.progress = Progress::Sent(parts.last().map_or(since, |last| last.revision));
         self.has_requests = true;
-        self.parts = found.into();
+        self.parts = parts.into();
     }
 
     /// Refund the reports about ended replicas to the rate limit: the cluster caused them.
@@ -236,9 +236,9 @@ impl Stream for AssignmentStream {
         if self.done {
             return Poll::Ready(None);
         }
-        if let Some(why) = self.connection.ending() {
+        if let Some(refusal) = self.connection.ending() {
             self.done = true;
-            return Poll::Ready(Some(Err(why.status())));
+            return Poll::Ready(Some(Err(refusal.status())));
         }
         if call::is_over(&mut self.deadline, cx) {
             self.done = true;

@@ -95,10 +95,10 @@ impl WorkerReports {
     /// Forget the report of a session that has ended.
     pub(crate) fn forget(&self, node: NodeId, session: SessionId) {
         let mut inner = self.inner();
-        if inner.newest.get(&node).is_some_and(|(of, _)| *of == session) {
+        if inner.newest.get(&node).is_some_and(|(owner, _)| *owner == session) {
             inner.newest.remove(&node);
         }
-        if inner.deferred.get(&node).is_some_and(|(of, _)| *of == session) {
+        if inner.deferred.get(&node).is_some_and(|(owner, _)| *owner == session) {
             inner.deferred.remove(&node);
         }
     }
@@ -125,12 +125,14 @@ impl WorkerReports {
             inner.unsent.remove(&node);
             inner.next = node.saturating_add(1);
             if let Some((_, report)) = inner.newest.get(&node) {
-                let sizes = report.replicas.iter().map(|one| REPLICA_BYTES + one.detail.len());
+                let sizes =
+                    report.replicas.iter().map(|replica| REPLICA_BYTES + replica.detail.len());
                 // Count healthy replicas at full size: they may have to be unpacked for the leader.
                 bytes += sizes.sum::<usize>()
                     + report.healthy.len() * REPLICA_BYTES
                     + (report.outcomes.len() + report.left.len()) * OUTCOME_BYTES;
-                let volumes = report.volumes.iter().map(|one| one.service.len() + one.name.len());
+                let volumes =
+                    report.volumes.iter().map(|volume| volume.service.len() + volume.name.len());
                 bytes += volumes.map(|names| REPLICA_BYTES + names).sum::<usize>();
                 bytes += report.deferred_deletions.len() * 2 * DETAIL_MAX;
                 taken.push((node, report.clone()));

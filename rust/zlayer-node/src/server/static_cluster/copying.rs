@@ -78,13 +78,13 @@ impl StaticCluster {
     pub(super) async fn reconcile(
         &self,
         common: &Common,
-        with: NodeId,
+        peer_id: NodeId,
         on_adopted: &OnAdopted,
     ) -> Result<(), String> {
         let known = loop {
-            let own = common.state.with_state(|state| state.lineages().clone());
-            let request = ControlRequest::ReadDesired(own.into_iter().collect());
-            let answer = self.ask(with, &request, COPY_LIMIT).await;
+            let lineages = common.state.with_state(|state| state.lineages().clone());
+            let request = ControlRequest::ReadDesired(lineages.into_iter().collect());
+            let answer = self.ask(peer_id, &request, COPY_LIMIT).await;
             let answer = desired::read(answer)?;
             if answer.items.is_empty() {
                 break answer.lineages;
@@ -106,7 +106,8 @@ impl StaticCluster {
             let lacking: Vec<_> =
                 common.state.with_state(|state| state.desired_beyond(&known).collect());
             for item in lacking {
-                let answer = self.ask(with, &ControlRequest::Adopt(vec![item]), COPY_LIMIT).await;
+                let answer =
+                    self.ask(peer_id, &ControlRequest::Adopt(vec![item]), COPY_LIMIT).await;
                 // The peer accepts once it sees this node as the leader; the next probe retries.
                 if matches!(answer, Err(AdminError::Log(ProposeError::NotLeader { .. }))) {
                     break;
@@ -125,9 +126,9 @@ impl StaticCluster {
         self.departures.note_own();
         let request = ControlRequest::Leave(self.incarnation);
         let others = self.options.peers.iter().filter(|peer| peer.id != self.node_id);
-        let told =
+        let confirmations =
             others.map(async |peer| is_done(&self.ask(peer.id, &request, LEAVE_LIMIT).await));
-        join_all(told).await.contains(&true)
+        join_all(confirmations).await.contains(&true)
     }
 
     /// Send a request to another node, and wait for its answer.
@@ -141,16 +142,15 @@ impl StaticCluster {
         let (Some(peer), Some(transport)) = (peer, self.transport.get()) else {
             return Err(ProposeError::NoLeader.into());
         };
-        let unknown = |why: String| Err(ProposeError::Unknown { why }.into());
+        let unknown = |reason: String| Err(ProposeError::Unknown { why: reason }.into());
         let body = match serde_json::to_vec(request) {
             Ok(body) => Bytes::from(body),
             Err(error) => return unknown(error.to_string()),
         };
         let target = Target { id, addr: peer.api_addr.clone() };
         match timeout(limit, transport.forward(&target, body)).await {
-            Ok(Ok(answer)) => {
-                decode_answer(&answer).unwrap_or_else(|why| unknown(format!("node {id}: {why}")))
-            }
+            Ok(Ok(answer)) => decode_answer(&answer)
+                .unwrap_or_else(|reason| unknown(format!("node {id}: {reason}"))),
             // The request was certainly not executed.
             Ok(Err(TransportError::Unreachable(_))) => Err(ProposeError::NoLeader.into()),
             Ok(Err(error)) => unknown(format!("node {id}: {error}")),

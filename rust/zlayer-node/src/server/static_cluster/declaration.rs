@@ -118,9 +118,9 @@ async fn watch_leader(cluster: &StaticCluster, common: &Common) {
     let (mut leader, mut others, mut since) = (0, Vec::new(), common.clock.now());
     loop {
         let log = *common.log.leadership().borrow();
-        let now = cluster.update_leadership(&common.state, log, common.clock.now());
-        if now != leader {
-            leader = now;
+        let current_leader = cluster.update_leadership(&common.state, log, common.clock.now());
+        if current_leader != leader {
+            leader = current_leader;
             tracing::info!(leader, "the live node with the lowest id is now the leader");
         }
         let named = cluster.observations.view().other_leaders(leader);
@@ -142,8 +142,8 @@ async fn watch_leader(cluster: &StaticCluster, common: &Common) {
             let log = Arc::clone(&common.log);
             // A slow disk must not keep this node from seeing who leads.
             tokio::spawn(async move {
-                let noted = log.propose(Command::NoteLeaders { leaders }).await;
-                tracing::debug!(?noted, "the leaders are recorded");
+                let outcome = log.propose(Command::NoteLeaders { leaders }).await;
+                tracing::debug!(noted = ?outcome, "the leaders are recorded");
             });
         }
         tokio::select! {

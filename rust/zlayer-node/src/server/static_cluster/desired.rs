@@ -27,7 +27,8 @@ pub(crate) fn answer(state: &State, known: Vec<(ItemKey, Lineage)>) -> DesiredAn
         is_first || bytes <= ANSWER_BYTES_MAX
     });
     let items = items.collect();
-    let lineages = state.lineages().iter().map(|(key, all)| (key.clone(), all.clone())).collect();
+    let lineages =
+        state.lineages().iter().map(|(key, lineage)| (key.clone(), lineage.clone())).collect();
     DesiredAnswer { items, lineages }
 }
 
@@ -36,7 +37,7 @@ pub(crate) fn answer(state: &State, known: Vec<(ItemKey, Lineage)>) -> DesiredAn
 /// # Errors
 /// Why there is none, for operators.
 pub(crate) fn read(answer: Result<AdminResponse, AdminError>) -> Result<DesiredAnswer, String> {
-    let failed = |why: String| format!("its desired state can't be read: {why}");
+    let failed = |reason: String| format!("its desired state can't be read: {reason}");
     match answer {
         Ok(AdminResponse::Document(document)) => {
             // As bytes, like requests: reading a `Value` would compile the large derived code again.

@@ -76,7 +76,7 @@ impl HealthDocument {
     /// The health document of this node, for the node that asks.
     pub(crate) fn of(cluster: &StaticCluster, common: &Common, asker: NodeId) -> Self {
         let inventory =
-            |state: &State| state.node(cluster.node_id).and_then(|own| own.inventory.clone());
+            |state: &State| state.node(cluster.node_id).and_then(|node| node.inventory.clone());
         let inventory = common.state.with_state(inventory);
         Self {
             protocol: PROTOCOL,
@@ -92,10 +92,16 @@ impl HealthDocument {
             leader: cluster.leader(&common.state),
             desired: common.state.with_state(State::desired_digest).to_string(),
             wall_ms: Clock::unix().0,
-            inventory: inventory.as_ref().map(|own| own.at_level(MIN)),
-            containers: inventory.as_ref().map(|own| own.containers).unwrap_or_default(),
-            gpu_model: inventory.as_ref().map(|own| own.gpu_model.clone()).unwrap_or_default(),
-            address: inventory.map(|own| own.address).unwrap_or_default(),
+            inventory: inventory.as_ref().map(|inventory| inventory.at_level(MIN)),
+            containers: inventory
+                .as_ref()
+                .map(|inventory| inventory.containers)
+                .unwrap_or_default(),
+            gpu_model: inventory
+                .as_ref()
+                .map(|inventory| inventory.gpu_model.clone())
+                .unwrap_or_default(),
+            address: inventory.map(|inventory| inventory.address).unwrap_or_default(),
             feature_level: Some(MAX),
             secret_hash: cluster.secrets.hash_of(cluster.node_id),
             misses: Some(runs_of(&cluster.misses())),
@@ -151,7 +157,7 @@ mod tests {
             HealthDocument::read(document.to_string().as_bytes(), 2, "zl-a")
         };
         assert_eq!(read(&good).unwrap().1, 9);
-        for (field, value, told) in [
+        for (field, value, expected) in [
             ("protocol", serde_json::json!(2), "version 2"),
             ("node_id", serde_json::json!(3), "node 3"),
             ("cluster_id", serde_json::json!("zl-b"), "zl-b"),
@@ -160,8 +166,8 @@ mod tests {
         ] {
             let mut bad = good.clone();
             bad[field] = value;
-            let why = read(&bad).unwrap_err();
-            assert!(why.contains(told), "{field}: {why}");
+            let error = read(&bad).unwrap_err();
+            assert!(error.contains(expected), "{field}: {error}");
         }
     }
 }

@@ -90,10 +90,10 @@ impl Observations {
     }
 
     /// See [`PeerView::bad`].
-    pub(super) fn bad(&self, id: NodeId, why: &str) -> bool {
+    pub(super) fn bad(&self, id: NodeId, reason: &str) -> bool {
         let mut view = self.view();
         let had_leader = view.named_by(id).is_some();
-        let is_new = view.bad(id, why);
+        let is_new = view.bad(id, reason);
         if had_leader || is_new {
             self.notify.notify_one();
         }

@@ -95,21 +95,21 @@ impl PeerLists {
     /// Note what a probe found; `None` if the node did not answer. Return whether that is a change.
     ///
     /// A list that lacks this node is remembered: a removed node must not take over when it loses sight of the others.
-    pub(super) fn note(&self, id: NodeId, found: Option<Difference>) -> bool {
+    pub(super) fn note(&self, id: NodeId, difference: Option<Difference>) -> bool {
         let mut seen = self.seen();
         let kept = || seen.get(&id).filter(|before| before.lacks_own).cloned();
-        let now = found.or_else(kept).unwrap_or_default();
-        let before = seen.insert(id, now.clone());
-        if now.differs && before.as_ref() != Some(&now) {
+        let current = difference.or_else(kept).unwrap_or_default();
+        let before = seen.insert(id, current.clone());
+        if current.differs && before.as_ref() != Some(&current) {
             tracing::warn!(
                 node = id,
-                lacks_this_node = now.lacks_own,
-                stops_changes = now.is_far,
+                lacks_this_node = current.lacks_own,
+                stops_changes = current.is_far,
                 "a node has a different cluster.peers: {} shows what is left to do",
                 Advice::new(AdviceVerb::Status, "")
             );
         }
-        before != Some(now)
+        before != Some(current)
     }
 
     /// Whether this node may take part: it has probed all others, and is not excluded.
@@ -131,8 +131,8 @@ impl PeerLists {
     /// The differences, for operators; `None` if there are none.
     pub(crate) fn view(&self) -> Option<PeerListsView> {
         let seen = self.seen();
-        let ids = |is_so: fn(&Difference) -> bool| -> Vec<NodeId> {
-            seen.iter().filter(|(_, seen)| is_so(seen)).map(|(id, _)| *id).collect()
+        let ids = |predicate: fn(&Difference) -> bool| -> Vec<NodeId> {
+            seen.iter().filter(|(_, seen)| predicate(seen)).map(|(id, _)| *id).collect()
         };
         let view = PeerListsView {
             different: ids(|seen| seen.differs),
@@ -155,8 +155,8 @@ mod tests {
         PeerLists::new(own, ids.iter().copied().collect(), format!("{ids:?}"))
     }
 
-    fn probe(from: &PeerLists, of: &PeerLists) {
-        from.note(of.own, Some(from.compare(&of.hash_for(from.own), Some(&of.runs()))));
+    fn probe(from: &PeerLists, target: &PeerLists) {
+        from.note(target.own, Some(from.compare(&target.hash_for(from.own), Some(&target.runs()))));
     }
 
     #[test]

@@ -147,9 +147,9 @@ impl PeerProbe {
                 let is_ready = || health.ready.then_some(()).ok_or_else(|| STARTING.to_owned());
                 reconciled.and_then(|()| is_ready()).map(|()| (health, incarnation))
             }
-            Err(why) => {
+            Err(reason) => {
                 self.note_list(None);
-                Err(why)
+                Err(reason)
             }
         };
         match checked {
@@ -160,7 +160,7 @@ impl PeerProbe {
                 }
                 self.cluster.observations.good(id, received, health.leader);
             }
-            Err(why) => {
+            Err(reason) => {
                 if let Some(session) = self.session.take() {
                     self.sessions.leases.session_ended(
                         id,
@@ -169,8 +169,8 @@ impl PeerProbe {
                         None,
                     );
                 }
-                if self.cluster.observations.bad(id, &why) {
-                    tracing::info!(node = id, why, "a node failed its health probe");
+                if self.cluster.observations.bad(id, &reason) {
+                    tracing::info!(node = id, why = reason, "a node failed its health probe");
                 }
             }
         }
@@ -197,14 +197,14 @@ impl PeerProbe {
         let limit_ms = self.cluster.observations.view().rules().answer_limit_ms();
         let limit = Duration::from_millis(limit_ms);
         let deadline = Instant::now() + limit;
-        let mut asked = timeout_at(deadline, self.transport.health(&self.target)).await;
-        if !matches!(asked, Ok(Ok(_))) {
+        let mut result = timeout_at(deadline, self.transport.health(&self.target)).await;
+        if !matches!(result, Ok(Ok(_))) {
             self.transport.drop_health_connection(self.target.id);
         }
-        if matches!(asked, Ok(Err(_))) {
-            asked = timeout_at(deadline, self.transport.health(&self.target)).await;
+        if matches!(result, Ok(Err(_))) {
+            result = timeout_at(deadline, self.transport.health(&self.target)).await;
         }
-        asked.unwrap_or(Err(TransportError::TimedOut)).map_err(|error| error.to_string())
+        result.unwrap_or(Err(TransportError::TimedOut)).map_err(|error| error.to_string())
     }
 
     /// Whether a good response to the probe sent at `sent` counts. It counts immediately, unless the node had failed.
@@ -257,9 +257,10 @@ impl PeerProbe {
     /// not ready yet.
     async fn reconcile(&self, health: &HealthDocument) -> Result<(), String> {
         let (cluster, sessions) = (&self.cluster, &self.sessions);
-        let own = sessions.common.state.with_state(State::desired_digest).to_string();
+        let own_digest = sessions.common.state.with_state(State::desired_digest).to_string();
         let leads = health.leader == cluster.node_id;
-        if own != health.desired && (leads || !cluster.is_ready(sessions.common.clock.now())) {
+        if own_digest != health.desired && (leads || !cluster.is_ready(sessions.common.clock.now()))
+        {
             cluster.reconcile(&sessions.common, self.target.id, &self.on_adopted).await?;
         }
         cluster.observations.caught_up(self.target.id, health.ready);
@@ -282,18 +283,19 @@ impl PeerProbe {
             }
             inventory.at_level(active)
         });
-        let (is_renamed, is_refitted) = self.sessions.common.state.with_state(|state| {
+        let (is_renamed, has_new_inventory) = self.sessions.common.state.with_state(|state| {
             state.node(id).map_or((false, false), |node| {
                 let is_renamed = !name.is_empty() && node.name != *name;
                 (is_renamed, node.inventory != *inventory)
             })
         });
         let rename = Command::JoinPeer { id, name: name.clone(), labels: Labels::new() };
-        let refit = Command::NoteInventory { node_id: id, inventory: inventory.clone() };
-        let commands = [is_renamed.then_some(rename), is_refitted.then_some(refit)];
+        let record_inventory = Command::NoteInventory { node_id: id, inventory: inventory.clone() };
+        let commands =
+            [is_renamed.then_some(rename), has_new_inventory.then_some(record_inventory)];
         for command in commands.into_iter().flatten() {
-            let noted = self.sessions.common.log.propose(command).await;
-            tracing::debug!(node = id, ?noted, "a node has reported its details");
+            let outcome = self.sessions.common.log.propose(command).await;
+            tracing::debug!(node = id, noted = ?outcome, "a node has reported its details");
         }
     }
 }

@@ -34,20 +34,20 @@ impl Locks {
         drop(Ticker::new(Arc::clone(&shared.port), effects));
         let clock_ms = Arc::new(AtomicU64::new(0));
         let (read, reads) = (Arc::clone(&clock_ms), AtomicU64::new(0));
-        let began = std::time::Instant::now();
+        let start = std::time::Instant::now();
         let clock = HoldClock::reading(move || {
             let number = reads.fetch_add(1, Ordering::Relaxed) as usize;
             let jump = jumps.get(number).copied().unwrap_or(0);
             let moved = read.fetch_add(jump, Ordering::Relaxed) + jump;
-            began.elapsed() + Duration::from_millis(moved)
+            start.elapsed() + Duration::from_millis(moved)
         });
         let forwarder = Arc::new(Forwarder {
             admin: Arc::clone(&shared.admin),
             others: None,
             static_cluster: None,
         });
-        let (client, keeping) = LockClient::new(Arc::new(ServerLocks::new(&forwarder)), clock);
-        tokio::spawn(keeping);
+        let (client, renewal_task) = LockClient::new(Arc::new(ServerLocks::new(&forwarder)), clock);
+        tokio::spawn(renewal_task);
         let completions = Completions::new(10_000, Arc::clone(&shared.common.wake));
         Self { client, completions, shared, clock_ms, _bench: bench }
     }
@@ -162,7 +162,7 @@ async fn who_gives_up_leaves_the_queue_and_hears_who_has_the_lock() {
     let Ok(AdminResponse::Outcome(Outcome::Refused { refusal })) = &refused.result else {
         panic!("{refused:?}")
     };
-    assert!(matches!(refusal, Refusal::LockHeld { fence: of, .. } if *of == fence));
+    assert!(matches!(refusal, Refusal::LockHeld { fence: held_fence, .. } if *held_fence == fence));
     let waiters =
         locks.shared.common.state.with_state(|state| state.lock("a").unwrap().waiters.len());
     assert_eq!(waiters, 0);

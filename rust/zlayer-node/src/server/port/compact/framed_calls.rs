@@ -51,14 +51,15 @@ impl FramedCalls {
         out: &mut FrameWriter,
     ) -> io::Result<()> {
         let (number, part) = frame.numbered().map_err(io::Error::other)?;
-        let at = self.calls.iter().position(|(own, _)| *own == number);
-        let mut request = match (frame.kind, at) {
+        let index = self.calls.iter().position(|(call_number, _)| *call_number == number);
+        let mut request = match (frame.kind, index) {
             (FrameKind::Cancel, _) => {
-                drop(at.map(|at| self.calls.remove(at)));
+                drop(index.map(|index| self.calls.remove(index)));
                 return Ok(());
             }
             (FrameKind::ResponseCredit, _) => {
-                if let Some(Stage::Sending { unconfirmed, .. }) = at.map(|at| &mut self.calls[at].1)
+                if let Some(Stage::Sending { unconfirmed, .. }) =
+                    index.map(|index| &mut self.calls[index].1)
                 {
                     *unconfirmed = unconfirmed.saturating_sub(CREDIT_BYTES);
                 }
@@ -66,15 +67,15 @@ impl FramedCalls {
             }
             (_, None) if self.calls.len() < limits.streams_max as usize => Vec::new(),
             (_, None) => return Err(io::Error::other("more calls than the limit allows")),
-            (_, Some(at)) => match self.calls.remove(at).1 {
+            (_, Some(index)) => match self.calls.remove(index).1 {
                 Stage::Receiving(request) => request,
                 _ => return Err(io::Error::other("a call's number is in use")),
             },
         };
         self.confirm(part.len(), limits, out);
         // The service rejects an oversized message by its length prefix, so the rest need not be kept.
-        let room = request_bytes_max(limits) + HEAD_BYTES_MAX - request.len();
-        request.extend_from_slice(&part[..part.len().min(room)]);
+        let capacity = request_bytes_max(limits) + HEAD_BYTES_MAX - request.len();
+        request.extend_from_slice(&part[..part.len().min(capacity)]);
         let stage = match frame.kind {
             FrameKind::RequestPart => Stage::Receiving(request),
             _ => Stage::Waiting(service.answer(parse(&request.into())?)),

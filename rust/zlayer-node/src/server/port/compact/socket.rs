@@ -106,8 +106,8 @@ impl Compact {
 
     /// Whether more may be read from the socket.
     fn has_room(&self) -> bool {
-        let of_calls = self.tunnel.as_deref().map_or(0, |(pipe, _)| pipe.unread());
-        self.outgoing.len().max(self.session.unread()).max(of_calls) < BACKLOG_BYTES
+        let tunnel_bytes = self.tunnel.as_deref().map_or(0, |(pipe, _)| pipe.unread());
+        self.outgoing.len().max(self.session.unread()).max(tunnel_bytes) < BACKLOG_BYTES
     }
 
     /// Read from the socket. Returns true if it has nothing more, and so will wake the task.

@@ -109,7 +109,7 @@ async fn dribble(
 }
 
 fn pattern(bytes: usize) -> Vec<u8> {
-    (0..bytes).map(|at| (at % 251) as u8).collect()
+    (0..bytes).map(|index| (index % 251) as u8).collect()
 }
 
 #[tokio::test]
@@ -177,9 +177,9 @@ async fn a_reader_that_is_slow_holds_the_writer_back() {
         theirs.read_to_end(&mut received).await.unwrap();
         received
     });
-    let mut at = 0;
-    while at < sent.len() {
-        at += ours.write(&sent[at..]).await.unwrap();
+    let mut offset = 0;
+    while offset < sent.len() {
+        offset += ours.write(&sent[offset..]).await.unwrap();
         assert!(ours.outgoing.len() <= RECORD_BYTES, "one record waits at most");
     }
     ours.shutdown().await.unwrap();
@@ -277,11 +277,11 @@ async fn garbage_after_the_handshake_ends_it_with_an_alert() {
     let error = ours.read(&mut [0; 8]).await.unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::InvalidData);
     drop(ours);
-    let mut said = Vec::new();
-    socket.read_to_end(&mut said).await.unwrap();
-    session.read_tls(&mut said.as_slice()).unwrap();
-    let told = session.process_new_packets().unwrap_err().to_string();
-    assert!(told.contains("BadRecordMac"), "{told}");
+    let mut received = Vec::new();
+    socket.read_to_end(&mut received).await.unwrap();
+    session.read_tls(&mut received.as_slice()).unwrap();
+    let alert = session.process_new_packets().unwrap_err().to_string();
+    assert!(alert.contains("BadRecordMac"), "{alert}");
 }
 
 #[tokio::test]

@@ -34,10 +34,10 @@ fn goodbye(bench: &Bench) -> ReportStream {
 async fn a_goodbye_that_is_never_recorded_is_refused_after_a_time() {
     let (bench, _effects) = Bench::new();
     // Nothing carries out what the engine proposes.
-    let (mut stream, began) = (goodbye(&bench), Instant::now());
+    let (mut stream, start) = (goodbye(&bench), Instant::now());
     let refused = stream.next().await.unwrap().unwrap_err();
     // The clock stands still but for timers.
-    assert_eq!(began.elapsed().as_secs(), LEAVING_LIMIT.as_secs());
+    assert_eq!(start.elapsed().as_secs(), LEAVING_LIMIT.as_secs());
     assert_eq!(SessionRefusal::of(&refused), Some(SessionRefusal::NoLeader), "{refused:?}");
     assert!(SessionRefusal::NoLeader.retry_after_ms().is_some());
 }
