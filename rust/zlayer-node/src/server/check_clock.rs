@@ -1,4 +1,5 @@
-//! The times of periodic checks. They fall on ticks, so that an idle thread wakes once for all of them.
+//! Timers for periodic checks. They are aligned to the server's tick, so that an idle thread wakes
+//! once for all checks.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -22,7 +23,8 @@ impl CheckClock {
         Self(Arc::new(Mutex::new(Instant::now())))
     }
 
-    /// Count periods from this tick on. A tick that is late delays all later ones, so this is repeated.
+    /// Count periods from this tick on. Call this regularly, because a late tick delays all later
+    /// ticks.
     pub(crate) fn align(&self, tick: Instant) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = tick;
     }
@@ -42,7 +44,7 @@ impl CheckClock {
 }
 
 impl CheckTimer {
-    /// Wait for the next time. Times that were missed count as one.
+    /// Wait for the next tick. Missed ticks are merged into one.
     pub(crate) async fn tick(&mut self) {
         sleep_until(self.due).await;
         self.due = self.clock.next(self.period);

@@ -18,7 +18,8 @@ use crate::cluster_clock::ClusterClock;
 use crate::options::{ServerLimits, ServerOptions};
 use crate::wake_fd::WakeFd;
 
-/// Constants and handles. Each part has its own clone, so a heartbeat reaches them without following another pointer.
+/// Constants and handles that all parts of a server share. Each part has its own clone, which saves
+/// heartbeats a pointer dereference.
 #[derive(Clone)]
 pub(crate) struct Common {
     pub(crate) cluster_id: String,
@@ -26,12 +27,12 @@ pub(crate) struct Common {
     pub(crate) clock: Clock,
     /// The cluster's time, for stamps, tokens and certificates.
     pub(crate) cluster_clock: Arc<ClusterClock>,
-    /// The disks of this server and of the others.
+    /// The disk usage of this server and of the other servers.
     pub(crate) disks: Arc<Disks>,
-    /// When periodic checks are made.
+    /// The clock that periodic checks are aligned to.
     pub(crate) checks: CheckClock,
     pub(crate) limits: ServerLimits,
-    /// The software version of this server, and the last one that each other server reported.
+    /// The software version of this server, and the version that each other server last reported.
     pub(crate) servers_software: Arc<SoftwareTable>,
     pub(crate) log: Arc<dyn ControlLog>,
     pub(crate) state: Arc<StateView>,
@@ -47,9 +48,9 @@ pub(crate) struct Common {
 #[derive(Default)]
 struct Failure {
     reason: OnceLock<String>,
-    /// Whether it was removed from the cluster.
+    /// Whether this server was removed from the cluster.
     removed: AtomicBool,
-    /// Whether another machine is this server.
+    /// Whether another machine runs with this server's id.
     copied: AtomicBool,
 }
 
@@ -82,7 +83,7 @@ impl Common {
         }
     }
 
-    /// Stop the server permanently with this reason. The first reason stays.
+    /// Stop the server permanently. If this is called more than once, the first reason is retained.
     pub(crate) fn fail(&self, reason: String) {
         tracing::error!(why = %reason, "the server can't continue");
         let _ = self.failure.reason.set(reason);

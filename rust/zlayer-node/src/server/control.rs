@@ -22,16 +22,17 @@ use crate::peers::PeerNet;
 use crate::port_metrics::TurnedAway;
 use crate::refusal::SessionRefusal;
 
-/// Time for the last statuses to reach the workers: twice what a connection takes to end.
+/// Time for the final statuses to reach the workers at shutdown: twice the time that a connection
+/// takes to close.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Interval between log lines about rejected connections.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Time between two checks whether connections are left.
+/// Interval between checks for connections that are still open at shutdown.
 const DRAIN_CHECK: Duration = Duration::from_millis(10);
 
-/// What the control thread owns.
+/// The resources that the control thread owns.
 pub(super) struct ControlThread {
     pub(super) shared: Arc<Shared>,
     pub(super) forwarder: Arc<Forwarder>,
@@ -43,7 +44,7 @@ pub(super) struct ControlThread {
 }
 
 impl ControlThread {
-    /// Run until the server stops, then end everything in order: port, proposals, sessions, log.
+    /// Run until the server stops, then shut down in order: port, proposals, sessions, log.
     pub(super) fn run(self, runtime: &Runtime) {
         let Self { shared, forwarder, ticker, shards, listener, net } = self;
         runtime.block_on(async {
@@ -59,7 +60,8 @@ impl ControlThread {
             if !ticker.is_finished() {
                 note_ticker_end(&shared, ticker.await);
             }
-            // Nothing is proposed any more, so that no worker is recorded as lost because its server stopped.
+            // Proposals have stopped by now, so no worker is recorded as lost because its server
+            // stopped.
             shared.sessions.registry.end_all(SessionRefusal::Stopping);
             let until = Instant::now() + DRAIN_TIMEOUT;
             while shared.port.connections.used() > 0 && Instant::now() < until {
@@ -75,7 +77,8 @@ impl ControlThread {
     }
 }
 
-/// Stop the server if the ticker has panicked: its engine must not decide any more.
+/// Stop the server if the ticker has panicked, because the liveness engine's decisions can't be
+/// trusted then.
 fn note_ticker_end(shared: &Shared, result: Result<(), tokio::task::JoinError>) {
     if let Err(error) = result {
         shared.common.fail(format!("the liveness engine: {error}"));

@@ -36,7 +36,7 @@ const PACKED_DEPTH_MAX: usize = 16;
 pub(crate) enum ControlRequest {
     /// Propose a command.
     Command(Command),
-    /// Handle an admin request. Released servers know it as `asked`.
+    /// Handle an admin request. Its name on the wire is `asked`, as in earlier releases.
     #[serde(rename = "asked")]
     Admin(AdminRequest),
     /// Use this address for the sender from now on.
@@ -101,7 +101,8 @@ impl ControlRequest {
         }
     }
 
-    /// Return a copy of an apply whose age includes a delay on this server; none if that changes nothing.
+    /// Return a copy of an apply request with `delay` added to its age; `None` for other requests,
+    /// or if the delay is under a millisecond.
     pub(super) fn aged_by(&self, delay: Duration) -> Option<Box<Self>> {
         let delay_ms = u64::try_from(delay.as_millis()).ok().filter(|delay_ms| *delay_ms > 0)?;
         let aged = |apply: Submission| {

@@ -1,4 +1,4 @@
-//! The disks of the servers' data folders.
+//! Tracks the disk usage of each server's data folder.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use zlayer_core::record::NodeId;
 use zlayer_scheduler::verdict::Disk;
 
-/// This server's disk usage, and the last usage that each other server reported.
+/// This server's disk usage, and the usage that each other server last reported.
 #[derive(Debug)]
 pub(crate) struct Disks {
     own: NodeId,
@@ -16,7 +16,7 @@ pub(crate) struct Disks {
 }
 
 impl Disks {
-    /// `folder` is on the disk of the server `own`, which is this one.
+    /// `own_id` is this server's id, and `folder` is a directory on the disk to measure.
     pub(crate) fn new(own: NodeId, folder: PathBuf) -> Self {
         Self { own, folder, others: Mutex::default() }
     }
@@ -25,7 +25,7 @@ impl Disks {
         self.others.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Note what another server says of its disk.
+    /// Record the disk usage that another server has reported.
     pub(crate) fn note(&self, id: NodeId, disk: Option<Disk>) {
         match disk {
             Some(disk) => self.others().insert(id, disk),
@@ -33,7 +33,7 @@ impl Disks {
         };
     }
 
-    /// Return a server's disk; none if it is not known.
+    /// Return a server's disk usage; `None` if it is not known.
     pub(crate) fn of(&self, id: NodeId) -> Option<Disk> {
         if id != self.own {
             return self.others().get(&id).copied();

@@ -15,7 +15,8 @@
 //!  embedding program ── ServerNode ── admin: requests, views, metrics
 //! ```
 //!
-//! A folder uses only those to its right. Its state is the struct in its `state.rs`; `shared` puts these together.
+//! Each folder uses only the folders to its right, and has its state in its `state.rs`. `shared`
+//! combines those states.
 //!
 //! ```text
 //! lead > port > coordination > relay > admin > streams > artifacts > dns > services > static_cluster > session > leases > mode > common
@@ -86,7 +87,7 @@ pub struct ServerNode {
     parts: ServerParts,
     running: Mutex<Option<RunningControl>>,
     value_watches: value_watch::Watches,
-    /// Id of the process that the threads live in.
+    /// Id of the process that started the threads, to detect a fork.
     process: u32,
 }
 
@@ -94,13 +95,14 @@ impl ServerNode {
     /// Start a server; return once the worker port listens.
     ///
     /// # Errors
-    /// [`NodeError`] when an option, the identity, the address or the control log can't be used. Nothing runs
-    /// then.
+    /// [`NodeError`] when an option, the identity, the address or the control log can't be used. No
+    /// thread is left running then.
     pub fn start(options: &ServerOptions) -> Result<Self, NodeError> {
         Self::with_clocks(options, Clock::new(), HoldClock::new())
     }
 
-    /// As [`ServerNode::start`], with the clock that all leases are counted by, also those of the locks that it holds.
+    /// As [`ServerNode::start`], with a custom clock for all leases, including those of the locks
+    /// that this server holds.
     ///
     /// # Errors
     /// As [`ServerNode::start`].
@@ -127,12 +129,12 @@ impl ServerNode {
         self.parts.net.as_ref().map(|net| net.local_addr())
     }
 
-    /// Return the server as a scope sees it.
+    /// Return a view of the server that is limited to one scope.
     pub fn within(&self, scope: Scope) -> Within<'_> {
         Within { parts: &self.parts, scope }
     }
 
-    /// [`Within::admin_request`] for the whole cluster. Answered as [`ServerNode::submit`] is.
+    /// [`Within::admin_request`] for the whole cluster. [`ServerNode::drain`] returns the response.
     pub fn admin_request(&self, ticket: u64, request: AdminRequest) {
         self.within(Scope::All).admin_request(ticket, request);
     }
@@ -145,7 +147,7 @@ impl ServerNode {
         &self.parts.shared.admin
     }
 
-    /// Start work on a request; its answer goes into the completions.
+    /// Start a request. Its response is added to the completions.
     fn begin(&self, ticket: u64, request: ControlRequest) {
         if let Some(pending) = self.parts.completions.begin(ticket) {
             let forwarder = Arc::clone(&self.parts.forwarder);
@@ -165,8 +167,9 @@ impl ServerNode {
         self.parts.local_addr
     }
 
-    /// Propose a command, on the leader if that is another server. [`ServerNode::drain`] returns its answer under the
-    /// same ticket, once the command is durable and applied, refused, or given up. Never blocks.
+    /// Propose a command, forwarding it if another server is the leader. [`ServerNode::drain`]
+    /// returns the response under the same ticket, once the command is durable and applied, is
+    /// refused, or has failed. Never blocks.
     pub fn submit(&self, ticket: u64, command: Command) {
         self.begin(ticket, ControlRequest::Command(command));
     }
@@ -176,9 +179,10 @@ impl ServerNode {
         Arc::clone(&self.shared().common.log)
     }
 
-    /// Acquire a lock, and renew its lease until it is released or lost. Answered twice: under `ticket` once the lock
-    /// is held, or with the failure; then under `ended` once it is no longer held, with `{"lost": reason}`, where the
-    /// reason is null if it was released. A lock that is held does not count as a command in progress.
+    /// Acquire a lock, and renew its lease until it is released or lost. There are two responses.
+    /// The first, under `ticket`, comes when the lock is acquired or the attempt fails. The second,
+    /// under `ended`, comes when the lock is no longer held: `{"lost": reason}`, where the reason
+    /// is null after a release. A held lock does not count as a command in flight.
     pub fn acquire_lock(&self, ticket: u64, ended: u64, request: LockRequest) {
         let Some(acquired) = self.parts.completions.begin(ticket) else { return };
         let ended = self.parts.completions.begin_uncounted(ended);
@@ -188,7 +192,8 @@ impl ServerNode {
             .spawn(Arc::clone(&self.parts.lock_client).hold(request, cancelled, acquired, ended));
     }
 
-    /// Cancel the acquisition with this ticket. A lock that is held already stays held.
+    /// Cancel the acquisition with this ticket. If the lock has already been acquired, it stays
+    /// held.
     pub fn cancel_acquire(&self, ticket: u64) {
         self.parts.lock_client.cancel(ticket);
     }
@@ -203,8 +208,8 @@ impl ServerNode {
         }
     }
 
-    /// Wait until a queued lock request is granted, or has left the queue. Answered by a document, as
-    /// [`ServerNode::submit`] is: `{"claim": "held"}`, `waiting` after `limit`, or `gone`.
+    /// Wait until a queued lock request is granted, or has left the queue. [`ServerNode::drain`]
+    /// returns `{"claim": …}` with `held`, `gone`, or `waiting` if `limit` has passed.
     pub fn await_lock(&self, ticket: u64, lock: HeldLock, limit: Duration) {
         let pending = self.parts.completions.begin_uncounted(ticket);
         let shared = Arc::clone(&self.parts.shared);
@@ -213,8 +218,8 @@ impl ServerNode {
         });
     }
 
-    /// Carry out writes, each independently, in as few log entries as they fit. Each is answered under its ticket, as
-    /// [`ServerNode::submit`] is.
+    /// Submit independent writes, in as few log entries as possible. [`ServerNode::drain`] returns
+    /// the response to each write under its ticket.
     pub fn write(&self, writes: Vec<(u64, ValueWrite)>) {
         let (pending, writes) = self.parts.completions.begin_all(writes);
         let forwarder = Arc::clone(&self.parts.forwarder);
@@ -224,20 +229,22 @@ impl ServerNode {
         });
     }
 
-    /// The value of a key, as this server has it.
+    /// Read the value of a key from this server's state.
     pub fn stored_value(&self, key: &str) -> Option<StoredValue> {
         self.shared().common.state.with_state(|state| state.value(key).map(StoredValue::from))
     }
 
-    /// A page of the values whose keys begin with `prefix`, after the key `after`, as this server has them.
+    /// Read a page of the values whose keys begin with `prefix`, after the key `after`, from this
+    /// server's state.
     pub fn stored_values(&self, prefix: &str, after: &str, limit: usize) -> Vec<StoredValue> {
         self.shared().common.state.with_state(|state| {
             views::values_page(state, prefix, after, limit).map(StoredValue::from).collect()
         })
     }
 
-    /// Wait for the next part of the watch with this number: of the values whose keys begin with `prefix`, from the revision
-    /// `seen` and its `mark` on. Answered as [`ServerNode::submit`] is: by a document if `as_json`, else by the changes.
+    /// Wait for the next changes of a watch on the keys that begin with `prefix`. A new watch
+    /// starts after the revision `seen`, whose mark is `mark`. [`ServerNode::drain`] returns the
+    /// changes, as a JSON document if `as_json` is set.
     pub fn next_values(
         &self,
         ticket: u64,
@@ -262,12 +269,13 @@ impl ServerNode {
         self.value_watches.close(watch);
     }
 
-    /// File descriptor that is readable while answers, new events or a terminal error wait. Lives as long as `self`.
+    /// File descriptor that is readable while responses, new events or a fatal error are pending.
+    /// It stays open as long as `self` exists.
     pub fn wake_fd(&self) -> RawFd {
         self.shared().common.wake.fd()
     }
 
-    /// Take at most `max` answers; the descriptor is unreadable afterwards unless more wait.
+    /// Take at most `max` responses. The wake descriptor stays readable only if more are pending.
     pub fn drain(&self, max: usize) -> Vec<Completion> {
         self.shared().common.wake.clear();
         let (completions, more) = self.parts.completions.take(max);
@@ -327,8 +335,8 @@ impl ServerNode {
         self.admin().common.state.with_state(|state| state.projects().count())
     }
 
-    /// Wait for a worker's next request for private material that it is entitled to. Answered by a document, as
-    /// [`ServerNode::submit`] is.
+    /// Wait for a worker's next authorized request for private material. [`ServerNode::drain`]
+    /// returns the request as a document.
     pub fn next_material_request(&self, ticket: u64) {
         let pending = self.parts.completions.begin_uncounted(ticket);
         let sessions = Arc::clone(&self.shared().sessions);
@@ -338,7 +346,8 @@ impl ServerNode {
         });
     }
 
-    /// Have the embedding program decrypt a secret for itself. Answered by `{"text": …}`; null if that can't be done.
+    /// Decrypt a secret for the embedding program's own use. The response is `{"text": …}`, with
+    /// null if the secret can't be decrypted.
     pub fn open_secret(&self, ticket: u64, name: String) {
         let pending = self.parts.completions.begin_uncounted(ticket);
         let sessions = Arc::clone(&self.shared().sessions);
@@ -354,20 +363,23 @@ impl ServerNode {
         });
     }
 
-    /// Answer a request for material with the content, or with the reason why there is none.
+    /// Respond to a request for material with the content, or with the reason why it is
+    /// unavailable.
     pub fn answer_material(&self, id: u64, produced: Result<Vec<u8>, String>) {
         self.shared().sessions.material_requests.answer(id, produced);
     }
 
-    /// Return the caller's end of a stream of a node. [`AdminRequest::OpenStream`] with the same `id` asks the node for it.
+    /// Return the caller's end of a stream to a node. [`AdminRequest::OpenStream`] with the same
+    /// `id` asks the node to open the other end.
     ///
     /// # Errors
-    /// No socket can be made.
+    /// The socket pair can't be created.
     pub fn expect_stream(&self, node: NodeId, id: u64) -> std::io::Result<OwnedFd> {
         self.shared().port.streams.expect(node, id)
     }
 
-    /// What this server has to do for the CA: the rotation that is in progress, or the certificate that is left.
+    /// The state of the CA: the rotation in progress, or the certificate that the last rotation
+    /// produced.
     pub fn ca_json(&self) -> Vec<u8> {
         ca_views::ca(self.admin())
     }
@@ -382,7 +394,8 @@ impl ServerNode {
         token_views::token_nodes(self.admin(), jti, after, limit)
     }
 
-    /// Whether the first release wrote a token's record, and whether a rotation of the CA was ever begun.
+    /// Return whether a token was created by the first release, and whether a CA rotation has ever
+    /// started.
     pub fn token_origin(&self, jti: &str) -> (bool, bool) {
         let state = &self.shared().common.state;
         state.with_state(|state| {
@@ -480,8 +493,10 @@ impl ServerNode {
         Ok(())
     }
 
-    /// Transfer the leadership to the most up-to-date voter, if this server leads; return whether another server leads
-    /// then. A node of a cluster without a vote tells the others that it stops. For use before a shutdown, so that no election is needed. Blocks for `timeout` at most.
+    /// Transfer the leadership to the most up-to-date voter, if this server leads. Returns whether
+    /// another server has become the leader. In mode `static`, notify the other nodes that this
+    /// node is stopping instead. Call this before a shutdown to avoid an election. Blocks for at
+    /// most `timeout`.
     pub fn hand_over(&self, timeout: Duration) -> bool {
         let (done, result) = channel();
         let task: Pin<Box<dyn Future<Output = bool> + Send>> =

@@ -1,4 +1,5 @@
-//! The trait that hides the difference between servers with a common log and the nodes of a cluster without a vote.
+//! The trait that hides the difference between servers with a common log and nodes in mode
+//! `static`.
 
 use std::collections::BTreeSet;
 
@@ -13,19 +14,21 @@ use zlayer_raft::{Leadership, PeerHealth, Role};
 use super::common::Common;
 use crate::answers::members::{MemberSight, PeerListsView};
 
-/// How a cluster finds its leader and spreads its decisions. The defaults are those of [`CommonLog`].
+/// How a cluster finds its leader and replicates its decisions. The default methods implement
+/// [`CommonLog`].
 pub(crate) trait Mode: Send + Sync {
-    /// Whether every server learns what one has committed.
+    /// Whether all servers share one log, so that each of them learns of every commit.
     fn has_common_log(&self) -> bool {
         true
     }
 
-    /// A watch of the leader, which decides what runs where.
+    /// Subscribe to changes of the leader, which decides what runs where.
     fn leadership(&self, common: &Common) -> watch::Receiver<Leadership> {
         common.log.leadership()
     }
 
-    /// False if another node leads, whatever this one's log says.
+    /// Whether this server may lead. False if another node leads, regardless of this server's own
+    /// log.
     fn may_lead(&self, _: &Common) -> bool {
         true
     }
@@ -35,7 +38,7 @@ pub(crate) trait Mode: Send + Sync {
         common.state.with_state(State::feature_level)
     }
 
-    /// Whether another server leads whose release lacks this level.
+    /// Whether the leader is another server, and its release does not support this feature level.
     fn is_leader_below(&self, common: &Common, level: FeatureLevel) -> bool {
         let leader = common.log.leadership().borrow().leader.filter(|id| *id != common.node_id);
         common.state.with_state(|state| {
@@ -43,14 +46,14 @@ pub(crate) trait Mode: Send + Sync {
         })
     }
 
-    /// The servers whose wall clocks decide on the time.
+    /// The servers whose wall clocks determine the cluster time.
     fn clock_voters(&self, common: &Common) -> BTreeSet<NodeId> {
         let health = common.log.health();
         let others = health.peers.iter().filter(|peer| peer.is_voter).map(|peer| peer.id);
         others.chain((health.role != Role::Learner).then_some(common.node_id)).collect()
     }
 
-    /// Return a decision of the planner as it is logged.
+    /// Convert a decision of the planner to the command that is written to the log.
     fn entry_of(&self, _: &Common, command: Command) -> Command {
         command
     }
@@ -60,7 +63,7 @@ pub(crate) trait Mode: Send + Sync {
         Box::pin(async { Vec::new() })
     }
 
-    /// What probes have found; `None` where the log knows the servers.
+    /// The results of the health probes in mode `static`; `None` in the other modes.
     fn probed(&self, _: &Common) -> Option<Probed> {
         None
     }
@@ -70,34 +73,35 @@ pub(crate) trait Mode: Send + Sync {
         Vec::new()
     }
 
-    /// Ids of the nodes whose admin secrets are not in the log, and which have this hash if one is given.
+    /// Ids of the nodes whose admin secrets are not in the log. With a hash, only the node whose
+    /// secret has that hash.
     fn secret_holders(&self, _hash: Option<&str>) -> Vec<NodeId> {
         Vec::new()
     }
 }
 
-/// One server, or several that vote.
+/// The mode of a single server, and of several servers that use Raft.
 pub(crate) struct CommonLog;
 
 impl Mode for CommonLog {}
 
-/// A cluster without a vote, as one of its nodes sees it.
+/// A cluster in mode `static`, as one of its nodes sees it.
 pub(crate) struct Probed {
     pub(crate) leader: NodeId,
     /// The nodes that others consider the leader, if they disagree with this node.
     pub(crate) other_leaders: Vec<NodeId>,
-    /// Every listed node, this one too.
+    /// Every configured node, including this node.
     pub(crate) nodes: Vec<ProbedNode>,
     /// The other nodes, in the same order.
     pub(crate) peers: Vec<PeerHealth>,
-    /// How the nodes' lists differ, if they do.
+    /// How the nodes' peer lists differ, if they do.
     pub(crate) lists: Option<PeerListsView>,
 }
 
 pub(crate) struct ProbedNode {
     pub(crate) id: NodeId,
     pub(crate) api_addr: String,
-    /// The last probe found it healthy.
+    /// Whether the node passed its last probe.
     pub(crate) answers: bool,
     pub(crate) sight: Option<MemberSight>,
 }

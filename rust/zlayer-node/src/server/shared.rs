@@ -1,4 +1,5 @@
-//! Puts the parts of a server's state together. The folders never see the whole: each is handed the part that it needs.
+//! Combines the parts of a server's state. No folder sees the whole state: each receives only the
+//! part that it needs.
 
 use std::sync::Arc;
 

@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use zlayer_core::record::NodeId;
 
-/// Longest version or commit that is kept, in bytes.
+/// Maximum length of a version and commit in a worker's hello, in bytes.
 const TEXT_MAX: usize = 64;
 
 /// A build of zlayer-native.
@@ -18,7 +18,7 @@ pub(crate) struct Software {
 }
 
 impl Software {
-    /// Read the version in a worker's hello, `VERSION` or `VERSION+COMMIT`.
+    /// Parse the version in a worker's hello: `VERSION` or `VERSION+COMMIT`.
     pub(crate) fn of_hello(text: &str) -> Option<Self> {
         let (version, commit) = text.split_once('+').unwrap_or((text, ""));
         (1..=TEXT_MAX)
@@ -27,7 +27,7 @@ impl Software {
     }
 }
 
-/// The software of some nodes, by id.
+/// The software that each node runs, by node id.
 #[derive(Debug, Default)]
 pub(crate) struct SoftwareTable(Mutex<BTreeMap<NodeId, Software>>);
 
@@ -37,12 +37,12 @@ impl SoftwareTable {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Return the software of a node, with empty texts if it is not known.
+    /// Return the software of a node. Its fields are empty if it is not known.
     pub(crate) fn of(&self, id: NodeId) -> Software {
         self.lock().get(&id).cloned().unwrap_or_default()
     }
 
-    /// Note what a node runs.
+    /// Record the software that a node runs.
     pub(crate) fn note(&self, id: NodeId, version: &str, commit: &str) {
         self.lock().insert(id, Software { version: version.to_owned(), commit: commit.to_owned() });
     }

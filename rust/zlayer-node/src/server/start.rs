@@ -60,7 +60,8 @@ use crate::{accept, client_verifier};
 /// Log size in bytes at which a snapshot is taken. Replaying that much takes about a second.
 const SNAPSHOT_BYTES: u64 = 16 * 1024 * 1024;
 
-/// The same for a replicated log, which keeps the entries of two snapshots in memory. Small entries take half as much again there.
+/// The snapshot threshold of a replicated log. It is lower because that log keeps two snapshots'
+/// worth of entries in memory, where small entries take 1.5 times their size.
 const REPLICATED_SNAPSHOT_BYTES: u64 = SNAPSHOT_BYTES / 2;
 
 /// A server that has been started.
@@ -69,14 +70,14 @@ pub(super) struct Started {
     pub(super) running: RunningControl,
 }
 
-/// What the methods of [`super::ServerNode`] work with.
+/// The handles that the methods of [`super::ServerNode`] use.
 pub(super) struct ServerParts {
     pub(super) shared: Arc<Shared>,
     pub(super) completions: Arc<Completions>,
     pub(super) local_addr: SocketAddr,
     /// Connections to the other servers; `None` on a single server.
     pub(super) net: Option<Arc<PeerNet>>,
-    /// The log that is replicated over them; `None` where each node has its own.
+    /// The Raft log; `None` on a single server and in mode `static`.
     pub(super) replicated: Option<Arc<Replicated>>,
     pub(super) forwarder: Arc<Forwarder>,
     pub(super) lock_client: Arc<LockClient>,
@@ -84,14 +85,14 @@ pub(super) struct ServerParts {
     pub(super) control: Handle,
 }
 
-/// The connections to the other servers, and the log that is replicated over them.
+/// The connections to the other servers, and the Raft log that uses them.
 struct OtherServers {
-    /// Dropped first: it runs on a thread of `net`.
+    /// Declared first so that it is dropped first, because it runs on a thread of `net`.
     replicated: Arc<Replicated>,
     net: Arc<PeerNet>,
 }
 
-/// The control thread, to be ended by a shutdown.
+/// A handle to the control thread, which a shutdown joins.
 pub(super) struct RunningControl {
     thread: JoinHandle<()>,
     /// Disconnects when the thread has ended.
@@ -99,7 +100,7 @@ pub(super) struct RunningControl {
 }
 
 impl RunningControl {
-    /// Wait for the end of the thread, for `timeout` at most.
+    /// Wait at most `timeout` for the thread to exit.
     pub(super) fn join(self, timeout: Duration) {
         // Disconnects also if the thread panicked; the only other error is the timeout.
         if self.ended.recv_timeout(timeout) == Err(RecvTimeoutError::Timeout) {
@@ -113,7 +114,8 @@ impl RunningControl {
 /// Start a server; return once the worker port listens.
 ///
 /// # Errors
-/// [`NodeError`] when an option, the identity, the address or the control log can't be used. Nothing runs then.
+/// [`NodeError`] when an option, the identity, the address or the control log can't be used. No
+/// thread is left running then.
 pub(super) fn start(
     options: &ServerOptions,
     clock: Clock,
@@ -361,7 +363,7 @@ impl OtherServers {
     }
 }
 
-/// Return the options with the worker port's own number in its address for workers, where that says 0.
+/// Return the options, with port 0 in the address for workers replaced by the port that was bound.
 fn with_worker_port(options: &ServerOptions, port: u16) -> ServerOptions {
     let mut options = options.clone();
     if let Some(raft) = &mut options.raft
@@ -372,7 +374,8 @@ fn with_worker_port(options: &ServerOptions, port: u16) -> ServerOptions {
     options
 }
 
-/// The limits of the liveness engine. In a cluster without a vote, a node must respond within the failure threshold.
+/// The limits of the liveness engine. In mode `static`, a node must respond within the failure
+/// threshold.
 fn liveness_limits(options: &ServerOptions) -> LivenessLimits {
     let mut limits = LivenessLimits::default();
     if let Some(others) = &options.static_cluster {
@@ -403,7 +406,7 @@ fn open_single(
     SingleVoter::open_on(log, environment).map_err(|error| NodeError::Log(error.to_string()))
 }
 
-/// Timers of the log for this time between heartbeats, in milliseconds; 0 takes the defaults.
+/// Return the Raft timers for a heartbeat interval in milliseconds; 0 selects the defaults.
 fn timers(heartbeat_ms: u64) -> Timers {
     let mut timers = Timers::default();
     if heartbeat_ms != 0 {
@@ -415,7 +418,7 @@ fn timers(heartbeat_ms: u64) -> Timers {
     timers
 }
 
-/// Address at which the others reach this server.
+/// The address at which the other servers reach this server.
 fn advertised(raft: &RaftOptions, net: &PeerNet) -> String {
     match raft.advertise.as_str() {
         "" => net.local_addr().to_string(),

@@ -1,5 +1,5 @@
-//! A server's part in streams: it joins the connections that workers open to the callers that wait for them, here or at
-//! another server.
+//! Connects each stream that a worker opens to the caller that waits for it, on this server or
+//! another.
 
 use std::collections::HashMap;
 use std::io;
@@ -26,7 +26,7 @@ struct Waiting {
 /// The streams of one server.
 pub(crate) struct Streams {
     own: NodeId,
-    /// Knows how to dial the other servers.
+    /// Used to connect to the other servers.
     artifacts: Arc<Artifacts>,
     waiting: Mutex<HashMap<u64, Waiting>>,
     carrier: Carrier,
@@ -41,7 +41,7 @@ impl Streams {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Wait for a stream of a node under the number `id`; return the caller's end of it.
+    /// Register a caller for the stream `id` from a node, and return the caller's socket.
     pub(crate) fn expect(&self, node: NodeId, id: u64) -> io::Result<OwnedFd> {
         let (socket, caller_end) = pair()?;
         let mut waiting = self.waiting();
@@ -50,7 +50,8 @@ impl Streams {
         Ok(caller_end)
     }
 
-    /// Take over a connection that carries a stream or an artifact; `permit` is kept while a stream lasts. Does not block.
+    /// Take over a connection that carries a stream or an artifact. `permit` is held until the
+    /// stream ends. Does not block.
     pub(crate) fn serve(
         self: &Arc<Self>,
         mut accepted: Accepted,
@@ -68,7 +69,8 @@ impl Streams {
             if let Caller::Worker(node) = caller {
                 ticket.node = node;
             }
-            // Not held while the stream lasts: dropping the last reference ends all streams.
+            // This reference is dropped before copying starts, so that dropping the server's
+            // reference can end all streams.
             let streams = streams.upgrade().ok_or(io::ErrorKind::NotFound)?;
             if let Some(socket) = streams.take(ticket) {
                 drop(streams);
@@ -83,7 +85,8 @@ impl Streams {
         });
     }
 
-    /// Take the socket of the caller at this server whom a ticket is for.
+    /// Remove and return the socket of the caller that a ticket is for, if that caller waits on
+    /// this server.
     fn take(&self, ticket: Ticket) -> Option<UnixStream> {
         let mut waiting = self.waiting();
         waiting

@@ -1,4 +1,5 @@
-//! Background tasks that a server can't do without: a panic in one stops the server, which reports the reason.
+//! Runs a server's essential background tasks. A panic in any of them stops the server, which
+//! reports the reason.
 
 use std::any::Any;
 use std::fmt::Display;
@@ -34,7 +35,7 @@ pub(crate) fn watch(
         match task.await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => common.fail(format!("{name}: {error}")),
-            // Otherwise its runtime has ended.
+            // If the task did not panic, it was cancelled because its runtime has shut down.
             Err(ended) => {
                 if let Ok(panic) = ended.try_into_panic() {
                     common.fail(format!("{name} panicked: {}", panic_text(&*panic)));

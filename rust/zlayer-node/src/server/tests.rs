@@ -44,7 +44,7 @@ pub(super) struct Bench {
 }
 
 impl Bench {
-    /// The server, and the effects of its engine.
+    /// Create the server, and the receiver of its engine's effects.
     pub(super) fn new() -> (Self, UnboundedReceiver<EngineEffect>) {
         let dir = TempDir::new().unwrap();
         let key = KeyPair::generate().unwrap();
@@ -109,7 +109,7 @@ impl Bench {
         }
     }
 
-    /// Commit so many transitions of one node that no older event is kept.
+    /// Commit enough transitions of one node to evict all older events.
     async fn overflow_the_events(&self, node_id: NodeId) {
         let mut committed = 0;
         while committed < EVENTS_KEPT_MIN {
@@ -157,7 +157,7 @@ async fn a_node_that_enrolled_a_moment_ago_is_served() {
     let (bench, _effects) = Bench::new();
     let (node, removed) = (bench.enrol(1).await, bench.enrol(2).await);
     bench.propose(Command::RemoveNode { node_id: removed, force: false }).await;
-    // The engine has not been told of any of them.
+    // The engine has not loaded either node yet.
     let open = |node| {
         bench.shared.sessions.leases.open_session(node, SessionId(1), 7).map(|(_, ack)| ack.ttl_ms)
     };
@@ -239,7 +239,7 @@ async fn a_goodbye_is_answered_though_the_answer_to_its_proposal_was_lost() {
     ticking.await.unwrap();
 }
 
-/// A lease of ten minutes, in paused time.
+/// Uses a lease of ten minutes, in paused time.
 #[tokio::test(start_paused = true)]
 async fn a_lease_expires_after_its_ttl_and_grace_and_not_before() {
     let (bench, effects) = Bench::new();

@@ -82,7 +82,8 @@ impl Within<'_> {
         project_views::owned_work(&self.parts.shared.admin, &self.scope, owner)
     }
 
-    /// Whether a member may enter a replica of a service or job, or without a fence use its volumes: `{"refusal": null, …}`.
+    /// Whether a project member may enter the replica with this fence or, without a fence, use the
+    /// service's volumes: `{"refusal": null, …}`.
     pub fn access_json(&self, name: &str, fence: Option<u64>, member: Member<'_>) -> Vec<u8> {
         project_views::access(&self.parts.shared.admin, &self.scope.qualify(name), fence, member)
     }

@@ -166,7 +166,8 @@ pub(super) fn observed(admin: &Admin, ids: &[NodeId]) -> BTreeMap<String, Observ
         .collect()
 }
 
-/// What the control state says about a node. It is copied out, so that the state is not locked while the view is built.
+/// A node's data from the control state. It is copied out, so that the state is not locked while
+/// the view is built.
 struct NodeFacts {
     record: NodeRecord,
     replicas: usize,
@@ -221,7 +222,8 @@ fn reserved_on(state: &State, node: NodeId) -> [Amounts; 2] {
     [total, by_services]
 }
 
-/// Return the names to show for what holds a part of a node. Another project appears once, under the project's name.
+/// Return the display names of the services that use a node's resources. Services of another
+/// project appear once, as that project's name.
 fn holders<'a>(scope: &Scope, names: impl IntoIterator<Item = &'a String>) -> Vec<String> {
     let mut seen = BTreeSet::new();
     let all = names.into_iter().map(|name| scope.holder(name));
@@ -305,7 +307,7 @@ pub(crate) fn nodes(admin: &Admin, scope: &Scope, query: &NodesQuery) -> Vec<u8>
     bytes(&NodesPage(Page { items, revision, consistency: consistency(admin) }))
 }
 
-/// One node; `None` if there is none.
+/// One node; `None` if there is no such node.
 pub(crate) fn node(admin: &Admin, scope: &Scope, id: NodeId) -> Option<Vec<u8>> {
     let record = admin
         .common
@@ -347,7 +349,7 @@ pub(crate) fn clients(admin: &Admin, after: NodeId, limit: usize) -> Vec<u8> {
     bytes(&ClientsPage(Page { items, revision, consistency: consistency(admin) }))
 }
 
-/// A key's record; `None` if there is none.
+/// A key's record; `None` if the key does not exist.
 pub(crate) fn value(admin: &Admin, key: &str) -> Option<Vec<u8>> {
     admin.common.state.with_state(|state| state.value(key).cloned()).map(|record| bytes(&record))
 }

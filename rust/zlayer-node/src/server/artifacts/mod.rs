@@ -1,7 +1,8 @@
 //! The artifacts that a server stores: files in one folder, each named by its SHA-256.
 //!
-//! `replicate` copies an artifact to a majority before an entry may name it. `upkeep` fetches what this server lacks, and
-//! deletes what no kept version names. `serve` answers workers and other servers.
+//! `replicate` copies an artifact to a majority of the servers before a log entry may refer to it.
+//! `upkeep` fetches missing artifacts, and deletes those that no retained version refers to.
+//! `serve` handles transfers with workers and other servers.
 
 pub(super) mod outputs;
 mod replicate;

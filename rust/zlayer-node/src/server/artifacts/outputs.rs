@@ -10,7 +10,7 @@ use std::path::Path;
 
 use zlayer_core::state::State;
 
-/// Size of the block after the end of the archive.
+/// Size of the trailer that follows the archive and contains the fence.
 const MARK_BYTES: usize = 512;
 
 /// The lanes that may still report an outcome.
@@ -30,7 +30,8 @@ impl OpenLanes {
         Self { present, last_fence: state.last_fence() }
     }
 
-    /// Whether a file has the outputs of a lane that is gone; none if it has no outputs.
+    /// Whether a file contains the outputs of a lane that has ended; `None` if it is not an archive
+    /// of outputs.
     pub(super) fn have_left(&self, path: &Path) -> Option<bool> {
         fence_of(path).map(|fence| fence <= self.last_fence && !self.present.contains(&fence))
     }

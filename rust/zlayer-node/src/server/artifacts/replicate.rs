@@ -25,9 +25,10 @@ fn ask_all(
 }
 
 impl Artifacts {
-    /// Return the size of an artifact that any server has.
+    /// Look for an artifact on all servers, and return its size.
     ///
-    /// With `is_quick`, a majority without it ends the search, so that a silent server delays no upload.
+    /// With `is_quick`, the search ends once a majority lacks the artifact, so that an unresponsive
+    /// server does not delay uploads.
     pub(super) fn find(&self, sha256: &str, is_quick: bool) -> Answer {
         self.path(sha256)?;
         if let Some(size) = self.retain(sha256) {
@@ -52,7 +53,8 @@ impl Artifacts {
         Err(ArtifactError { reason: Reason::Missing, ..error })
     }
 
-    /// Return once a majority of the voters has the artifact on disk, not counting one that is `leaving`.
+    /// Copy an artifact until a majority of the voters has it on disk. The server `leaving` is not
+    /// counted.
     pub(super) fn replicate(
         self: &Arc<Self>,
         sha256: &str,
@@ -91,7 +93,8 @@ impl Artifacts {
         Ok(())
     }
 
-    /// Send another server what it lacks of an artifact; wait while it is busy.
+    /// Send another server the part of an artifact that it is missing. Retries while that server is
+    /// busy.
     fn put(&self, to: &Source, sha256: &str, size: u64) -> Answer {
         let (stopping, mut pauses) = (&self.common.stopping, Pauses::new());
         let (mut link, offset) = loop {

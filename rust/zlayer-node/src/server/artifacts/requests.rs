@@ -1,4 +1,4 @@
-//! Carries out requests about artifacts, and prepares those requests that depend on one.
+//! Handles requests about artifacts, and replicates the artifacts that other requests depend on.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
@@ -22,7 +22,8 @@ use crate::requests::{AdminRequest, ServiceRequest};
 /// The feature level from which every server takes part in transfers.
 const ARTIFACTS_FROM: FeatureLevel = 4;
 
-/// Return the artifacts that a release or a rollback needs, by hash: the size of each, and a service or job that has it.
+/// Return the artifacts that a release or a rollback needs, by hash, each with its size and a
+/// service or job that uses it.
 fn files_of(state: &State, request: &ApplicationRequest) -> BTreeMap<String, (u64, String)> {
     let specs: Vec<(&String, &Spec)> = match &request.verb {
         ApplicationVerb::Release { declarations, .. } => {
@@ -95,7 +96,8 @@ impl Artifacts {
         Ok(())
     }
 
-    /// Name the likely cause of a failed transfer: servers that are too old for artifacts.
+    /// Add the likely cause to the error of a failed transfer, if some servers are too old to
+    /// support artifacts.
     fn with_level(&self, mut error: ArtifactError) -> ArtifactError {
         let level = self.common.state.with_state(State::feature_level);
         if error.reason == Reason::Unavailable && level < ARTIFACTS_FROM {
@@ -130,7 +132,8 @@ impl Artifacts {
         Ok(ArtifactFile { size, path })
     }
 
-    /// Check the size of an upload, and then the disk; an error names this server.
+    /// Check the size of an upload, and then the free disk space. An error includes this server's
+    /// id.
     fn admit_upload(
         &self,
         size: u64,
@@ -153,7 +156,8 @@ impl Artifacts {
         }
     }
 
-    /// Copy every artifact to a majority of the servers that stay: the one that leaves may have the last copy.
+    /// Copy every artifact to a majority of the remaining servers, because the server being removed
+    /// may have the last copy.
     fn prepare_removal(self: &Arc<Self>, id: NodeId) -> Result<(), ArtifactError> {
         for (sha256, (size, _)) in self.common.state.with_state(in_use) {
             match self.replicate(&sha256, size, Some(id)) {

@@ -1,4 +1,4 @@
-//! Answers the transfers that workers and other servers open.
+//! Serves the artifact transfers that workers and other servers open.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -23,14 +23,15 @@ const PER_WORKER_MAX: usize = 4;
 /// Maximum open transfers of another server, enough for a few concurrent uploads. Workers can't use these up.
 const PER_SERVER_MAX: usize = 8;
 
-/// Who opened a transfer, by the certificate and the port.
+/// The peer that opened a transfer, as identified by its certificate and the port that it connected
+/// to.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Caller {
     Worker(NodeId),
     Server(NodeId),
 }
 
-/// One of the open transfers.
+/// Counts a transfer as open until dropped.
 struct Slot(Arc<Artifacts>, NodeId);
 
 impl Drop for Slot {
@@ -162,7 +163,7 @@ impl Artifacts {
         Err(ArtifactError::new(Reason::TooLarge, message))
     }
 
-    /// Receive what this server lacks of an artifact.
+    /// Receive the part of an artifact that this server is missing.
     fn take(&self, link: &mut Link, sha256: &str, size: u64) -> Result<(), ArtifactError> {
         if self.retain(sha256) == Some(size) {
             return link.send(&Answer::Ok(size));
@@ -176,8 +177,8 @@ impl Artifacts {
     }
 }
 
-/// Whether a replica on this node runs a version with this file, is about to be replaced by one, or needs this output or
-/// checkpoint.
+/// Whether a replica on this node needs the file: for its version or its successor's, as an output
+/// of another job, or as a checkpoint.
 fn is_assigned(state: &State, node: NodeId, sha256: &str) -> bool {
     state.assignments(node).into_iter().flat_map(|assigned| assigned.items()).any(|item| {
         let Some(service) = state.service_by_id(item.service) else { return false };

@@ -19,7 +19,8 @@ impl Artifacts {
         self.on_thread(move |this| this.check_share(&project, size)).await
     }
 
-    /// Refuse a file that would fit, but would leave too little room for the other projects.
+    /// Reject a file that fits on the disk, but would leave too little space for the other
+    /// projects.
     pub(super) fn check_share(&self, project: &str, size: u64) -> Result<(), ArtifactError> {
         let mut folders = self.folder.ancestors();
         let Some(disk) = folders.find_map(|folder| rustix::fs::statvfs(folder).ok()) else {

@@ -49,7 +49,7 @@ pub(super) struct Holders {
     pub(super) others: Vec<(NodeId, Source)>,
     /// The servers whose copies count toward a majority.
     pub(super) voters: BTreeSet<NodeId>,
-    /// In mode `static`, the number of copies that is enough when no majority answers.
+    /// In mode `static`, the number of copies that suffices when a majority is unreachable.
     pub(super) act_with: Option<usize>,
 }
 
@@ -59,7 +59,8 @@ impl Holders {
     }
 }
 
-/// The stored artifacts that kept versions and runs name, by hash: the size, and the services.
+/// The artifacts that retained versions and runs refer to, by hash, each with its size and the
+/// services that use it.
 pub(super) type InUse = BTreeMap<String, (u64, BTreeSet<String>)>;
 
 impl Artifacts {
@@ -77,7 +78,7 @@ impl Artifacts {
         }
     }
 
-    /// Say how to reach the other servers. Only the first call counts.
+    /// Set the transport to the other servers. Only the first call has an effect.
     pub(crate) fn connect(&self, transport: &Arc<PeerTransport>, log: Option<&Arc<Replicated>>) {
         let _ = self
             .others
@@ -107,12 +108,13 @@ impl Artifacts {
         }
     }
 
-    /// Return how to dial another server.
+    /// Return the connection details of another server.
     pub(crate) fn source_of(&self, server: NodeId) -> Option<Source> {
         self.holders().others.into_iter().find(|(id, _)| *id == server).map(|(_, source)| source)
     }
 
-    /// Return the path of an artifact; refuse a text that is not a hash, and so could name another file.
+    /// Return the path of an artifact. Rejects anything but a hash, because other strings could
+    /// name any file.
     pub(super) fn path(&self, sha256: &str) -> Result<PathBuf, ArtifactError> {
         if is_sha256(sha256) {
             return Ok(self.folder.join(sha256));
@@ -125,7 +127,8 @@ impl Artifacts {
         Some(self.path(sha256).ok()?.metadata().ok()?.len())
     }
 
-    /// As [`Self::size`], and postpone the copy's collection: a service is about to name it.
+    /// As [`Self::size`], but also postpone garbage collection of the copy, because a service is
+    /// about to refer to it.
     pub(super) fn retain(&self, sha256: &str) -> Option<u64> {
         File::open(self.path(sha256).ok()?).ok()?.set_modified(SystemTime::now()).ok()?;
         self.size(sha256)
@@ -141,7 +144,7 @@ impl Artifacts {
         Err(ArtifactError::new(Reason::TooLarge, message))
     }
 
-    /// Make sure that this server has a copy: ask each of the others once.
+    /// Download an artifact unless this server has it. Each other server is tried once.
     pub(super) fn fetch(&self, sha256: &str, size: u64) -> Result<(), ArtifactError> {
         let path = &self.path(sha256)?;
         let wanted =
@@ -170,7 +173,8 @@ impl Artifacts {
     }
 }
 
-/// Start a thread for a transfer. If that fails the work is dropped, which its caller notices.
+/// Start a thread for a transfer. If that fails, `work` is dropped, and the caller sees its channel
+/// close.
 pub(super) fn spawn(work: impl FnOnce() + Send + 'static) {
     if let Err(error) = std::thread::Builder::new().name(THREAD_NAME.into()).spawn(work) {
         tracing::warn!(%error, "can't start a thread to transfer an artifact");

@@ -1,4 +1,5 @@
-//! Keeps the folder in step with the control state: fetches what is missing, and deletes what nothing names.
+//! Keeps the folder of artifacts in sync with the control state: fetches missing artifacts, and
+//! deletes unreferenced ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -16,13 +17,13 @@ use super::state::{Artifacts, InUse, in_use};
 /// Interval between checks of the control state. A check is cheap, and a new server gets its copies soon.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Those checks may use at most one part in this many of a core, since each scans all services and jobs.
+/// The checks use at most `1 / SCAN_SHARE` of a core, since each scans all services and jobs.
 const SCAN_SHARE: u32 = 500;
 
 /// Maximum interval between rounds. Garbage collection is not urgent.
 const ROUND_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Time between two rounds while an artifact is missing. A server that has it may be back by then.
+/// Interval between rounds while an artifact is missing. A server that has it may be back by then.
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Time for which outputs outlive their run, so that a download that was just requested can begin.
@@ -102,15 +103,16 @@ impl Artifacts {
         }
     }
 
-    /// Delete the artifacts and unfinished transfers that nothing has named or touched for `keep_unused`; outputs sooner.
+    /// Delete the artifacts and partial transfers that have been unreferenced and unmodified for
+    /// `keep_unused`. Outputs of ended lanes are deleted sooner.
     fn collect(&self, used: &InUse, lanes: &OpenLanes, memory: &mut Memory, keep_unused: Duration) {
         let before = std::mem::take(&mut memory.unused);
-        // Without a leader, this server may not know of the entry that names a file.
+        // Without a leader, this server may be missing the log entry that refers to a file.
         if self.common.log.leadership().borrow().leader.is_none() {
             return;
         }
         let listed = *self.listed.lock().unwrap_or_else(PoisonError::into_inner);
-        // In mode `static`, a fence does not tell what this node has heard of.
+        // In mode `static`, the newest fence does not prove that this node knows all earlier lanes.
         let may_delete_early = self.static_cluster.is_none()
             && listed.is_none_or(|listed_at| listed_at.elapsed() >= keep_unused);
         memory.is_deleting = false;

@@ -1,4 +1,5 @@
-//! The identity that makes a call: what it may do, and how long its connection lasts.
+//! The worker, client or replica that makes a call: checks its grants, and ties the call to its
+//! connection.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -25,8 +26,8 @@ use crate::server::session::state::Sessions;
 /// Maximum wait for a leader before a read fails. It covers several elections, as for writes.
 const FRESH_LIMIT: Duration = Duration::from_secs(5);
 
-/// The prefix of locks that represent the life of one process, followed by the id of its worker or client. The caller
-/// needs no grant for them.
+/// The prefix of session locks, which are held for the lifetime of one process. The id of its
+/// worker or client follows the prefix. The caller needs no grant for these locks.
 const SESSION_PREFIX: &str = "session";
 
 /// Maximum number of fences that a connection remembers. A limit is needed because expired locks are never removed from
@@ -48,10 +49,10 @@ impl Drop for Caller {
 }
 
 impl Caller {
-    /// Take the caller out of a request.
+    /// Extract the caller from a request.
     ///
     /// # Errors
-    /// The refusal of its connection, if that refuses requests.
+    /// The caller's connection is refusing all requests.
     pub(super) fn of<T>(
         sessions: &Arc<Sessions>,
         request: &mut Request<T>,
@@ -91,7 +92,7 @@ impl Caller {
         !self.connection.is_client.load(Ordering::Relaxed)
     }
 
-    /// Return the grant that the caller needs for a lock; none for the lock of its own session.
+    /// Return the grant that the caller needs for a lock; `None` for one of its own session locks.
     pub(super) fn grant_for_lock(&self, name: &str) -> Option<Grant> {
         (!name.starts_with(&self.session_prefix())).then(|| Grant::of_lock(name))
     }
@@ -114,7 +115,7 @@ impl Caller {
         }
     }
 
-    /// Forget a fence; return whether the caller got it on this connection.
+    /// Forget a fence, and return whether the caller acquired it on this connection.
     pub(super) fn take_acquired(&self, fence: u64) -> bool {
         let acquired = &self.connection.extras().acquired;
         acquired.lock().unwrap_or_else(PoisonError::into_inner).remove(&fence)
@@ -140,11 +141,11 @@ impl Caller {
         if is_assigned() { Ok(()) } else { Err(SessionRefusal::Removed.status()) }
     }
 
-    /// Check that the caller may do what needs this grant. Before a refusal this server catches up with the cluster: the
-    /// caller may have been enrolled a moment ago.
+    /// Check that the caller has a grant. Before refusing, this server catches up with the cluster,
+    /// because the caller may have enrolled a moment ago.
     ///
     /// # Errors
-    /// The refusal, which names the grant.
+    /// The caller lacks the grant, which the status names.
     pub(super) async fn check(&self, needed: Grant) -> Result<(), Status> {
         if self.check_now(needed.clone()).is_err() {
             self.fresh().await?;
@@ -159,7 +160,7 @@ impl Caller {
     /// Check a grant against the state that this server has applied so far.
     ///
     /// # Errors
-    /// The refusal, which names the grant; or that there is no such identity.
+    /// The caller lacks the grant, which the status names, or has been removed.
     pub(super) fn check_now(&self, needed: Grant) -> Result<(), Status> {
         self.sessions.common.state.with_state(|state| {
             if let Some(fence) = self.replica() {
@@ -179,10 +180,10 @@ impl Caller {
         })
     }
 
-    /// Wait until this server has applied all that was acknowledged before the call.
+    /// Wait until this server has applied every write that was acknowledged before the call.
     ///
     /// # Errors
-    /// No server leads.
+    /// There is no leader.
     pub(super) async fn fresh(&self) -> Result<(), Status> {
         let confirmed = timeout(FRESH_LIMIT, self.sessions.freshness.confirm()).await;
         confirmed.map_err(|_| call_refusal::of_error(&ProposeError::NoLeader.into()))
@@ -195,15 +196,15 @@ impl Caller {
         self.connection.extras().batched.acquire_many(transactions as u32).await.ok()
     }
 
-    /// Return why the connection ends, if it does.
+    /// Return the status with which the connection is closing, if it is.
     pub(super) fn ending(&self) -> Option<Status> {
         self.connection.ending().map(SessionRefusal::status)
     }
 
-    /// Wait for `work`, but no longer than the connection lasts and the caller waits.
+    /// Wait for `work`, unless the connection closes or the call's deadline passes first.
     ///
     /// # Errors
-    /// Why the connection or the call ends.
+    /// The status of the closing connection, or `DEADLINE_EXCEEDED`.
     pub(super) async fn until_end<T>(&self, work: impl Future<Output = T>) -> Result<T, Status> {
         let mut work = pin!(work);
         let mut deadline = self.deadline.map(Deadline::sleep);

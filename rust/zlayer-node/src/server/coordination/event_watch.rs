@@ -1,4 +1,4 @@
-//! A watch of events: a position in the event log.
+//! Streams events to a worker or client, from a position in the event log.
 
 use std::mem;
 
@@ -29,13 +29,14 @@ pub(super) struct EventCursor {
     is_caught_up: bool,
 }
 
-/// Return the mark of a revision: the time of its event, which differs in another history. 0 if the event is not kept.
+/// Return the mark of a revision: its event's timestamp, which tells two logs with the same
+/// revision apart. 0 if the event is no longer retained.
 fn mark_of(state: &State, revision: u64) -> u64 {
     let page = state.events_after(revision.saturating_sub(1), 1);
     page.events.first().filter(|event| event.revision == revision).map_or(0, |event| event.at_ms.0)
 }
 
-/// Check whether a caller may see all events, or only those of nodes.
+/// Return true if a caller may see all events, and false if it may see only those of nodes.
 ///
 /// # Errors
 /// The caller may see no events.
@@ -51,7 +52,8 @@ impl EventCursor {
         Self { after, classes, asked_mark, is_new: true, is_caught_up: false }
     }
 
-    /// Return the response that a watch begins with, if any: a gap for a caller that has read another log, else its mark.
+    /// Return the first response of a watch, if one is needed. It reports a gap if the caller's
+    /// position is from another log, and otherwise carries the mark.
     fn begin(&mut self, state: &State) -> Option<v1::WatchEventsResponse> {
         let (local_mark, caller_mark) = (mark_of(state, self.after), self.asked_mark.unwrap_or(0));
         let is_other_log = self.after > state.revision()

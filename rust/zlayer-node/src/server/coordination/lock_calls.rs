@@ -14,7 +14,7 @@ use crate::server::common::Common;
 use crate::server::control_request::ControlRequest;
 use crate::server::relay::forward::Forwarder;
 
-/// Asks the leader, through this server.
+/// Sends lock requests to the leader, through this server's forwarder.
 pub(crate) struct ServerLocks(Arc<Forwarder>);
 
 impl ServerLocks {

@@ -1,4 +1,5 @@
-//! Decides which private material a worker gets: that of its own replicas, and only what their versions name.
+//! Authorizes and serves workers' requests for private material. A worker gets only what the
+//! versions of its own replicas refer to.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +27,7 @@ const PATHS_PER_PAGE: usize = 64;
 /// Answer a worker's request.
 ///
 /// # Errors
-/// The caller is not entitled to it, or it can't be produced now.
+/// The caller is not entitled to the material, or the material can't be produced now.
 pub(super) async fn answer(
     caller: &Caller,
     services: &Services,
@@ -90,8 +91,9 @@ fn needs(state: &State, node_id: NodeId, fence: u64, skipped: u32) -> Option<Vec
     serde_json::to_vec(&page).ok()
 }
 
-/// Return the checkpoint of a lane's task, or null. A state in which the lane has that task also has the end of its last attempt,
-/// so a server that lags never answers with an older checkpoint, or with none.
+/// Return the checkpoint of a lane's task, or null. Any state in which the lane has that task also
+/// includes the end of its previous attempt, so a lagging server never returns an outdated
+/// checkpoint.
 fn checkpoint(state: &State, node_id: NodeId, fence: u64, seq: u64) -> Option<Vec<u8>> {
     let item = state.assignments(node_id)?.items().find(|item| item.fence == fence)?;
     let lane = item.lane.as_ref()?;
@@ -105,7 +107,8 @@ fn checkpoint(state: &State, node_id: NodeId, fence: u64, seq: u64) -> Option<Ve
     .ok()
 }
 
-/// Return a page of the folders in which the replicas of any project may have made links, and those of the replica's own project.
+/// Return a page of the host paths in which any project's replicas may have created links, and the
+/// paths that the replica's own project allows.
 fn allowed_paths(state: &State, node_id: NodeId, fence: u64, after: &str) -> Option<Vec<u8>> {
     let (_, version) = state.assigned_version(node_id, fence)?;
     let own_paths =

@@ -1,8 +1,8 @@
-//! The size of a response.
+//! Limits the size of a response that lists records.
 
 use zlayer_core::state::STREAM_PART_BYTES;
 
-/// Bytes around a record in its response: its tag and length.
+/// Encoding overhead of each record in a response, in bytes: its tag and length.
 const TAG_BYTES: usize = 6;
 
 /// Maximum number of records in one page, and the default if the caller sets no limit.
@@ -13,7 +13,7 @@ const PAGE_MAX: usize = 500;
 pub(super) struct MessageBudget(usize);
 
 impl MessageBudget {
-    /// Return whether a record still fits, and count it; the first one always does.
+    /// Count a record if it still fits, and return whether it does. The first record always fits.
     pub(super) fn takes(&mut self, record: &impl zlayer_wire::Message) -> bool {
         let bytes = self.0 + record.encoded_len() + TAG_BYTES;
         let fits = self.0 == 0 || bytes <= STREAM_PART_BYTES;

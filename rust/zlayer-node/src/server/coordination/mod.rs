@@ -1,9 +1,9 @@
 //! Locks, values and watches for workers and clients, over the connections of the worker port.
 //!
 //! ```text
-//! call ── caller: the identity's grants ──┬── read here, once this server is as new as the cluster
+//! call ── caller: the identity's grants ──┬── read here, once this server has caught up
 //!                                         ├── forwarder: the leader commits
-//!                                         └── watch: a position in what this server keeps of the latest changes
+//!                                         └── watch: a cursor in this server's retained changes
 //! ```
 
 mod caller;

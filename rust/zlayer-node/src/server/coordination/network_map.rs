@@ -25,12 +25,14 @@ const WAIT_LIMIT: Duration = Duration::from_secs(5);
 /// Maximum bytes of a map in one response, below the message size limit.
 const PAGE_BYTES: usize = 128 << 10;
 
-/// Computing one node's map may use one part in `SHARE` of a core. `REST` is the shortest and longest pause between two
-/// computations. The longest is well below the 2 s for which a stopping replica still serves.
+/// Computing one node's map uses at most `1 / CPU_SHARE` of a core. `PAUSE_RANGE` is the shortest
+/// and longest pause between two computations. The longest is well below the 2 s for which a
+/// stopping replica still serves.
 const SHARE: u32 = 100;
 const REST: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(500));
 
-/// Return a page of the caller's map, in the form that `NetworkMapRequest` describes; nothing if it has not changed in time.
+/// Return a page of the caller's map, in the format that `NetworkMapRequest` describes. The page is
+/// empty if the map does not change within [`WAIT_LIMIT`].
 ///
 /// # Errors
 /// This server has no leader, or has not got the endpoints from it in time.
@@ -76,7 +78,8 @@ async fn changed_page(
     }
 }
 
-/// Return a node's map; none while this server does not know the endpoints. `feed` is subscribed to once they are needed.
+/// Compute a node's map; `None` while this server does not know the endpoints. Subscribes `feed`
+/// when the endpoints are first needed.
 fn look(
     services: &Services,
     node: NodeId,

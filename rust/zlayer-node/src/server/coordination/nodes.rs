@@ -1,4 +1,4 @@
-//! Nodes, as calls read them.
+//! Converts node records to the messages that workers and clients read.
 
 use zlayer_core::record::NodeRecord;
 use zlayer_core::state::State;
@@ -6,7 +6,7 @@ use zlayer_wire::v1;
 
 use crate::server::admin::views::{node_state, replicas_on};
 
-/// Return the name that a record's enum has in JSON.
+/// Return the name of an enum variant as it appears in JSON.
 pub(super) fn name(variant: &impl serde::Serialize) -> String {
     let value = serde_json::to_value(variant).unwrap_or_default();
     value.as_str().unwrap_or_default().to_owned()

@@ -41,7 +41,7 @@ const SESSION_LOCKS_MAX: usize = 256;
 /// Longest wait of one `AwaitLocks`.
 const AWAIT_MAX: Duration = Duration::from_secs(60);
 
-/// The methods, shared by all connections.
+/// The implementation of `CoordinationService`, shared by all connections.
 pub(crate) struct Coordination {
     sessions: Arc<Sessions>,
     services: Arc<Services>,
@@ -62,7 +62,7 @@ pub(crate) fn coordination(
         .max_encoding_message_size(limit)
 }
 
-/// Return the bytes of the largest message of a call.
+/// Return the maximum size of a request, in bytes.
 pub(crate) fn request_bytes_max(limits: &ServerLimits) -> usize {
     limits.message_bytes_max.max(TRANSACTION_BYTES_MAX)
 }
@@ -91,7 +91,7 @@ fn revision(outcome: Outcome) -> Result<u64, Status> {
 }
 
 impl Coordination {
-    /// Take the caller out of a request, and the request out of its envelope.
+    /// Split a request into its caller and its message.
     fn begin<T>(&self, mut request: Request<T>) -> Result<(Caller, T), Status> {
         let caller = Caller::of(&self.sessions, &mut request)?;
         Ok((caller, request.into_inner()))
@@ -143,7 +143,8 @@ impl Coordination {
         outcome(self.forwarder.submit(ControlRequest::Command(command)).await)
     }
 
-    /// Check a transaction against the caller's grants. Returns its command; none if it names no key, and so changes nothing.
+    /// Check a transaction against the caller's grants, and return its command; `None` if the
+    /// transaction is empty.
     async fn admit(
         caller: &Caller,
         request: v1::TransactRequest,
@@ -192,7 +193,8 @@ impl Coordination {
         decided.into_iter().map_while(|decided| decided.or_else(|| written.next())).collect()
     }
 
-    /// Read the state; unless `stale`, after everything that was acknowledged before the call.
+    /// Read the state. Unless `stale` is set, first wait for every write that was acknowledged
+    /// before the call.
     async fn read<T>(
         &self,
         caller: &Caller,

@@ -1,4 +1,4 @@
-//! A watch of services: a position in the table that this server keeps of them.
+//! Streams changes of services to a worker or client, from this server's feed.
 
 use std::sync::Arc;
 

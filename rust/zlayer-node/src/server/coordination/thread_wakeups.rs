@@ -1,7 +1,8 @@
 //! Passes a change on to the watches of one I/O thread.
 //!
-//! Waking a task of another thread takes a lock and a system call. The thread that applies the log would make one for each watch,
-//! and send no heartbeat meanwhile. So it wakes one task on each I/O thread, and that task wakes the thread's watches.
+//! Waking a task on another thread takes a lock and a system call. The thread that applies the log
+//! would pay that for each watch, and send no heartbeats meanwhile. So it wakes one task on each
+//! I/O thread, and that task wakes the thread's watches.
 
 use std::cell::RefCell;
 use std::sync::{Arc, Weak};
@@ -19,9 +20,10 @@ thread_local! {
     static COPIES: RefCell<Vec<Weak<Copied>>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Return a receiver that changes after each change of `source`, and is closed when that is.
+/// Return a thread-local receiver that mirrors `source`, and closes when `source` closes.
 ///
-/// Must be called on a single-threaded runtime: a copy ends with its last receiver, and no new one may be made in between.
+/// Must be called on a single-threaded runtime. A mirror ends when its last receiver is dropped,
+/// and no other thread may subscribe to it at that moment.
 pub(super) fn on_this_thread(source: Receiver<u64>) -> Receiver<u64> {
     COPIES.with_borrow_mut(|copies| {
         copies.retain(|copy| copy.strong_count() > 0);

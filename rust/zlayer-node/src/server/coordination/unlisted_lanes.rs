@@ -14,7 +14,7 @@ const LANES_MAX: usize = 1_000;
 /// Answer a worker's request.
 ///
 /// # Errors
-/// The caller is no worker, it names too many lanes, or no server leads.
+/// The caller is not a worker, the request has too many lanes, or there is no leader.
 pub(super) async fn answer(
     caller: &Caller,
     lanes: &[EndedLane],
@@ -28,7 +28,8 @@ pub(super) async fn answer(
     if response.unlisted.is_empty() {
         return Ok(response);
     }
-    // The worker deletes files on this answer, and this server may not have the job yet.
+    // The worker deletes files based on this response, so catch up first: this server may not know
+    // the job yet.
     caller.fresh().await?;
     Ok(lookup())
 }

@@ -1,4 +1,4 @@
-//! A watch of values: a position in the latest changes.
+//! Streams changes of values to a worker or client.
 
 use std::mem;
 
@@ -24,7 +24,8 @@ pub(super) struct ValueWatch {
     wants_mark: bool,
     /// The cursor has read all changes that the state had at the last poll.
     has_followed: bool,
-    /// Count of the state's other changes at the last check of the caller's grant.
+    /// The state's count of changes other than value writes, when the caller's grant was last
+    /// checked.
     checked: Option<u64>,
 }
 
@@ -36,7 +37,8 @@ impl ValueWatch {
         Self { cursor, told: after_revision, wants_mark, has_followed: false, checked: None }
     }
 
-    /// Check that the caller may see all that the cursor has read. Writes of values change nobody's grants.
+    /// Check that the caller may still read the watched keys. Writes of values can't change grants,
+    /// so they cause no new check.
     fn check(&mut self, caller: &Caller) -> Result<(), Status> {
         let other_changes = Some(caller.sessions.common.state.other_changes());
         if self.checked != other_changes {

@@ -1,4 +1,4 @@
-//! Values and transactions, as calls read and write them.
+//! Converts values, locks and transactions between the core's types and protobuf messages.
 
 use zlayer_core::access::grant::Grant;
 use zlayer_core::command::{Command, Condition, HeldLock, Refusal, Write};
@@ -22,12 +22,12 @@ pub(super) fn message(record: &ValueRecord) -> v1::Value {
     }
 }
 
-/// Convert a lock of a call.
+/// Convert a lock from its protobuf message.
 pub(super) fn lock_of(v1::HeldLock { name, fence }: v1::HeldLock) -> HeldLock {
     HeldLock { name, fence }
 }
 
-/// Convert a lock of the core.
+/// Convert a lock to its protobuf message.
 pub(super) fn lock_message(HeldLock { name, fence }: HeldLock) -> v1::HeldLock {
     v1::HeldLock { name, fence }
 }
@@ -35,7 +35,7 @@ pub(super) fn lock_message(HeldLock { name, fence }: HeldLock) -> v1::HeldLock {
 /// Return the grants that a transaction needs, and its command.
 ///
 /// # Errors
-/// [`Refusal::Invalid`] of a binding.
+/// [`Refusal::Invalid`] if a binding is not allowed.
 pub(super) fn transaction(
     caller: &Caller,
     request: v1::TransactRequest,
@@ -62,7 +62,8 @@ pub(super) fn transaction(
     Ok((needed, Command::Transact { conditions, writes: writes.collect::<Result<_, _>>()? }))
 }
 
-/// Convert a binding of the worker `node`, or of a client.
+/// Convert a binding from its protobuf message. `node` is the calling worker, or `None` for a
+/// client.
 fn binding_of(binding: v1::Binding, node: Option<NodeId>) -> Result<record::Binding, Refusal> {
     let reason = match (binding.to, node) {
         (Some(To::Lock(v1::HeldLock { name, fence })), _) => {

@@ -1,4 +1,4 @@
-//! What watches of values and of events have in common.
+//! The response stream that all watches share, and its rate limit.
 
 use std::pin::Pin;
 use std::sync::atomic::Ordering;
@@ -27,7 +27,7 @@ pub(super) type Responses<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Se
 pub(super) trait Cursor: Send + 'static {
     type Response: Send + 'static;
 
-    /// Return the next response, if there is news.
+    /// Return the next response, if anything has changed.
     ///
     /// # Errors
     /// The caller is no longer allowed to watch.
@@ -80,7 +80,7 @@ pub(super) fn watch<C: Cursor>(
 /// Limits how often a watch polls for changes, on average.
 #[derive(Default)]
 struct Pace {
-    /// When the polls so far would have ended if each had taken a full gap.
+    /// When the polls so far would have ended, if each had taken a full interval.
     busy_until: Option<Instant>,
 }
 
@@ -93,7 +93,7 @@ impl Pace {
     }
 }
 
-/// A caller that is counted as a watch.
+/// Counts a caller among the server's open watches until dropped.
 struct Watcher(Caller);
 
 impl Watcher {
@@ -102,7 +102,8 @@ impl Watcher {
         Self(caller)
     }
 
-    /// Return the shortest average time between two responses: the more watches there are, the longer.
+    /// Return the minimum average interval between two responses. It grows with the number of
+    /// watches.
     fn gap(&self) -> Duration {
         let watches = self.0.sessions.watches.load(Ordering::Relaxed);
         Duration::from_secs(1) * watches / RESPONSES_PER_SECOND
@@ -136,7 +137,7 @@ mod tests {
                 assert_eq!(pace.next_turn(now, GAP), Some(now + GAP));
                 now += GAP;
             }
-            // A long rest saves up no more than a short one.
+            // A long pause earns no larger burst than a short pause.
             now += GAP * 1_000;
         }
     }

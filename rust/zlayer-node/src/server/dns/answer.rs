@@ -1,4 +1,4 @@
-//! The answer to one DNS message.
+//! Builds the answer to one DNS query.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -47,7 +47,7 @@ impl Window {
 /// Return the answer to a message with its response code; `None` if the message is not a query.
 ///
 /// # Arguments
-/// * `zone` - none while this server does not know the services.
+/// * `zone` - `None` while this server does not know the services.
 /// * `turn` - a number that grows with each query.
 pub(super) fn answer(
     zone: Option<&Zone>,
@@ -218,8 +218,8 @@ fn soa() -> Option<Record> {
     Some(Record::from_rdata(zone, TTL_SECS, RData::SOA(data)))
 }
 
-/// Encode a response in at most `limit` bytes. The addresses of SRV targets are dropped first, since a client can ask for
-/// them; then as many answers as have no room.
+/// Encode a response in at most `limit` bytes. The addresses of SRV targets are dropped first,
+/// since a client can query them separately. Then the answers that still do not fit are dropped.
 fn encode(mut response: Message, limit: u16, transport: Transport) -> Option<Vec<u8>> {
     let mut bytes = encode_within(&response, limit)?;
     if Header::from_bytes(&bytes).ok()?.truncation {

@@ -19,17 +19,18 @@ const PAGE_MAX: usize = 1_000;
 /// The pause after a scan of the services' names, as a multiple of the scan's duration, and its maximum.
 const REST: (u32, Duration) = (100, Duration::from_millis(500));
 
-/// The zone. It is kept while there is no leader.
+/// The zone, as it is updated. It keeps its contents while there is no leader.
 #[derive(Default)]
 pub(super) struct LiveZone {
     zone: RwLock<Zone>,
     new_query: Notify,
-    /// Changes whenever the zone may have.
+    /// Signalled whenever the zone may have changed.
     pub(super) changes: watch::Sender<()>,
 }
 
 impl LiveZone {
-    /// Use the zone, once the feed has filled it. A service that is looked up is watched from then on.
+    /// Call `reader` with the zone, or with `None` until the feed has filled it. A service that is
+    /// looked up is watched from then on.
     pub(super) fn read<T>(&self, reader: impl FnOnce(Option<&Zone>) -> T) -> T {
         let zone = self.zone.read().unwrap_or_else(PoisonError::into_inner);
         let result = reader(zone.is_listed.then_some(&*zone));

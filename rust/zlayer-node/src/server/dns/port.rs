@@ -50,13 +50,13 @@ const ENDPOINTS_WAIT: Duration = Duration::from_millis(1_500);
 /// Maximum number of UDP queries that wait for endpoints; further ones fail immediately.
 const WAITING_MAX: usize = 1_024;
 
-/// The sockets, bound and not yet served.
+/// The UDP and TCP sockets, after binding and before serving starts.
 pub(crate) struct DnsPort {
     udp: (ForkEntry, std::net::UdpSocket),
     tcp: BoundListener,
 }
 
-/// The thread that serves them. Dropping it closes the port.
+/// The thread that serves DNS. Dropping it closes the port.
 pub(crate) struct DnsThread {
     stop: CancellationToken,
     thread: Option<JoinHandle<()>>,
@@ -125,7 +125,7 @@ impl Drop for DnsThread {
     }
 }
 
-/// What the thread's tasks share.
+/// The state that the DNS thread's tasks share.
 struct Responder {
     services: Arc<Services>,
     zone: LiveZone,
@@ -134,7 +134,7 @@ struct Responder {
 }
 
 impl Responder {
-    /// Whether a source may have another query answered.
+    /// Count a query, and return whether it is within the rate limits.
     fn admit(&self, source: IpAddr) -> bool {
         let is_admitted = self.rates.admit(self.services.common.clock.now(), source);
         if !is_admitted {
@@ -187,7 +187,7 @@ impl Responder {
                 received = udp::receive(socket, &mut query) => received,
                 Some(()) = waiting.next() => continue,
             };
-            // An error concerns one datagram, and its client asks again.
+            // An error affects only one datagram, whose client will retry.
             let Some((length, path)) =
                 received.ok().filter(|(_, path)| self.admit(path.source.ip()))
             else {
@@ -227,7 +227,7 @@ impl Responder {
         while let Ok(Some(())) = timeout(IDLE_LIMIT, self.exchange(&mut stream, source)).await {}
     }
 
-    /// Read one query and write its answer; none if the connection is to be closed.
+    /// Read one query and write its answer; `None` if the connection must be closed.
     async fn exchange(&self, stream: &mut TcpStream, source: IpAddr) -> Option<()> {
         let mut buffer = [0; QUERY_BYTES_MAX];
         let query = buffer.get_mut(..usize::from(stream.read_u16().await.ok()?))?;

@@ -1,5 +1,6 @@
-//! A UDP socket whose answers leave from the address that was asked. On a wildcard address the kernel would choose by the
-//! route instead, and clients discard an answer from another address.
+//! A UDP socket that sends each answer from the address that the query was sent to. On a wildcard
+//! address, the kernel would otherwise choose the source by the route, and clients discard answers
+//! from another address.
 
 // No safe wrapper among the dependencies has `IP_PKTINFO`. Each block states why it is sound.
 #![allow(unsafe_code)]
@@ -16,18 +17,19 @@ use tokio::net::UdpSocket;
 /// Bytes of the header of a control message. On Linux the data follows it without padding.
 const HEADER_BYTES: usize = size_of::<libc::cmsghdr>();
 
-/// Room for the one control message that is asked for; that of IPv6 is the larger.
+/// Buffer size for the packet-info control message. The IPv6 message is the larger of the two.
 const CONTROL_BYTES: usize = HEADER_BYTES + size_of::<libc::in6_pktinfo>().next_multiple_of(8);
 
 /// Where a datagram came from, and which address it was sent to.
 pub(super) struct ReturnPath {
     pub(super) source: SocketAddr,
-    /// The kernel's control message with that address. Sent back, it sets the answer's source.
+    /// The kernel's control message with the destination address. Passing it to `sendmsg` sets the
+    /// answer's source.
     control: [u8; CONTROL_BYTES],
     control_bytes: usize,
 }
 
-/// Bind a non-blocking socket that is told the destination of each datagram.
+/// Bind a non-blocking socket that reports the destination address of each datagram.
 pub(super) fn bind(address: SocketAddr) -> io::Result<std::net::UdpSocket> {
     let socket = std::net::UdpSocket::bind(address)?;
     socket.set_nonblocking(true)?;
@@ -64,7 +66,8 @@ pub(super) async fn receive(
         let length = SockRef::from(socket).recvmsg(&mut message, 0)?;
         let control_bytes = message.control_len();
         let source = source.as_socket().ok_or(io::ErrorKind::InvalidData)?;
-        // Without an interface the answer follows the routes, which need not lead back the way that the query came.
+        // Clear the interface index, so that the answer follows the routing table. The return route
+        // may use another interface.
         let interface = HEADER_BYTES
             + match source {
                 SocketAddr::V4(_) => offset_of!(libc::in_pktinfo, ipi_ifindex),

@@ -10,11 +10,12 @@ use zlayer_core::project::{QualifiedName, qualify};
 use crate::requests::ServiceSelection;
 use crate::server::services::table::{Item, NOTICE, TablePage};
 
-/// Services plus replicas that are watched before any query names them, the smallest services first. They can be
-/// answered for even if the first query comes while there is no leader. They take a few megabytes.
+/// Number of services plus replicas that are watched before any query names them, smallest services
+/// first. Queries for them can be answered even if the first arrives while there is no leader. They
+/// take a few megabytes.
 const PRELOADED_MAX: usize = 5_000;
 
-/// All services, as this server last heard of them.
+/// This server's latest view of all services.
 #[derive(Debug, Default)]
 pub(super) struct Zone {
     /// By name in lower case, then by name as it is written.

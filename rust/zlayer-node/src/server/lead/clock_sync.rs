@@ -1,5 +1,5 @@
-//! Asks the other servers for their wall clocks, over the round trip of a request, on every server. The answers have their
-//! disks and versions too, and the calls show which servers reach each other.
+//! Samples the other servers' wall clocks. This runs on every server. The responses also carry disk
+//! usage and versions, and show which servers can reach each other.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,8 @@ use crate::server::control_request::ControlRequest;
 /// Sampling interval while the clocks agree. A wrong clock is reported within seconds, at almost no cost.
 const SETTLED_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Time between two samples while they do not, or while a server may be out of another's reach.
+/// Sampling interval while the clocks disagree, or while some servers may be unable to reach each
+/// other.
 const UNSETTLED_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Timeout for a response. A slower one would say little about the clock.
@@ -58,7 +59,8 @@ impl ClockSync {
         }
     }
 
-    /// Ask one server. An older one does not know the request, and its clock is not used.
+    /// Sample one server. A server of an older release does not support the request, so its clock
+    /// is ignored.
     async fn sample(&self, id: NodeId, addr: String) {
         let Ok(request) = serde_json::to_vec(&ControlRequest::Admin(AdminRequest::Clock {})) else {
             return;

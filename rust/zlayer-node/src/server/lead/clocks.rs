@@ -1,4 +1,4 @@
-//! Checks of the servers' clocks, and of the log's stamps against them.
+//! Checks that the servers' clocks agree, and that the log's timestamps are not ahead of them.
 
 use zlayer_core::state::State;
 use zlayer_core::time::UnixMs;
@@ -11,7 +11,7 @@ use crate::server::mode::Mode;
 /// twice the tolerance between clocks that agree.
 const STAMP_AHEAD_MS: u64 = 2 * TOLERANCE_MS;
 
-/// Compare the servers' clocks, and log what operators should know of.
+/// Compare the servers' clocks, and log jumps and wrong clocks.
 pub(super) fn evaluate(common: &Common, mode: &dyn Mode) {
     for change in common.cluster_clock.evaluate(&mode.clock_voters(common)) {
         match change {
@@ -28,8 +28,8 @@ pub(super) fn evaluate(common: &Common, mode: &dyn Mode) {
     }
 }
 
-/// Return by how many milliseconds the newest stamp of the log is ahead of the cluster's time, and that time; `None`
-/// where it is not, or the time is not known yet.
+/// If the log's newest timestamp is too far ahead of the cluster time, return the difference in
+/// milliseconds and the cluster time. Returns `None` while the cluster time is not known.
 pub(super) fn stamp_ahead(common: &Common) -> Option<(u64, UnixMs)> {
     let (stamp, now) = (common.state.with_state(State::stamp), common.cluster_clock.now());
     let ahead = stamp.0.saturating_sub(now.0);

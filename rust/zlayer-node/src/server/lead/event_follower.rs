@@ -27,7 +27,8 @@ pub(crate) struct EventFollower {
     assignments: watch::Receiver<u64>,
     /// Revision of the newest event that was read.
     seen: u64,
-    /// Index of the entry up to which workers were told that their assignments have changed, or wait in `batches`.
+    /// Log index up to which changed assignments have been announced to workers, or queued in
+    /// `batches`.
     assigned: u64,
     batches: WakeBatches,
 }
@@ -51,7 +52,7 @@ impl EventFollower {
         }
     }
 
-    /// Wait for new events. Meanwhile, tell workers of assignments that change without one.
+    /// Wait for new events. Meanwhile, notify workers of assignments that change without an event.
     ///
     /// # Errors
     /// The control log has ended.
@@ -121,7 +122,8 @@ impl EventFollower {
         }
     }
 
-    /// End the connections, and with them the watches, of replicas that are not assigned: those of one node, or of all.
+    /// Close the connections, and so the watches, of replicas that are no longer assigned. `node`
+    /// limits this to one node.
     fn end_unassigned(&self, node: Option<NodeId>) {
         let connections = &self.sessions.registry.replicas;
         for (node, fence) in connections.connected(node) {
@@ -140,7 +142,7 @@ impl EventFollower {
             EventKind::Removed | EventKind::ClientRemoved => self.remove_node(node),
             EventKind::DrainStarted => self.set_draining(node, true),
             EventKind::DrainStopped => self.set_draining(node, false),
-            // The worker connects again at once, and its hello is judged by the new record.
+            // The worker reconnects immediately, and its hello is checked against the new record.
             EventKind::MachineChosen => self.have_reconnect(node),
             // The leader has forgotten the state of the node's replicas. Only a new session makes a worker that hung
             // repeat its report.

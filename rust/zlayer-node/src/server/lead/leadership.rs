@@ -1,4 +1,4 @@
-//! Whether this server leads, and how its engine is filled when it begins to.
+//! Tracks whether this server leads, and loads the liveness engine when it becomes the leader.
 
 use std::pin::Pin;
 
@@ -24,7 +24,7 @@ pub(crate) enum LeadershipState {
 }
 
 impl LeadershipState {
-    /// Id of the confirmed leadership: every decision is proposed under it.
+    /// Id of the confirmed leadership, under which every decision is proposed.
     pub(crate) fn leader_id(&self) -> Option<LeaderId> {
         match self {
             Self::Leader(id) => Some(*id),
@@ -32,7 +32,7 @@ impl LeadershipState {
         }
     }
 
-    /// Wait for the confirmation; for ever where none was asked for.
+    /// Wait for the confirmation. Never returns if no confirmation is pending.
     pub(crate) async fn confirmed(&mut self) -> Result<(), ProposeError> {
         match self {
             Self::Confirming(_, confirming) => confirming.await,
@@ -41,7 +41,7 @@ impl LeadershipState {
     }
 }
 
-/// Every node of the control state, as the events that fill a new engine.
+/// Return the events that load every node of the control state into a new engine.
 pub(crate) fn load_events(sessions: &Sessions) -> Vec<Event> {
     sessions.common.state.with_state(|state| {
         state
@@ -66,7 +66,8 @@ pub(crate) fn server_nodes(sessions: &Sessions) -> Vec<NodeId> {
         .with_state(|state| state.nodes().map(|node| node.id).filter(is_server).collect())
 }
 
-/// Take over a session on this server's own connections that another leader answered until now.
+/// Take over a session on one of this server's connections, whose reports the previous leader
+/// acknowledged.
 pub(crate) fn adopt_session(sessions: &Sessions, info: SessionInfo) {
     let SessionInfo { session, node, incarnation, flags, granted } = info;
     let result = if flags.acked && flags.awaited == 0 {

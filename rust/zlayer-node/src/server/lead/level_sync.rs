@@ -79,7 +79,8 @@ impl LevelSync {
         }
     }
 
-    /// The command that records this server's supported levels, if it is a member whose record differs.
+    /// Return the command that records this server's supported levels, if it is a member and its
+    /// record is out of date.
     fn announcement(&self) -> Option<Command> {
         let members = self.replicated.as_ref()?.members();
         let id = self.common.node_id;

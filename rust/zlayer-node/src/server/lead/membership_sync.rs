@@ -1,6 +1,7 @@
-//! Brings the Raft membership in line with the servers of the control state: a server that enrolled is added as a
-//! learner and promoted to a voter once it has caught up, a removed one is removed, with its node if it has one.
-//! Runs on the leader, which also finishes what an earlier leader left half done.
+//! Keeps the Raft membership in sync with the servers in the control state. An enrolled server is
+//! added as a learner, and promoted to a voter once it has caught up. A removed server is removed
+//! from Raft, along with its node if it has one. This runs on the leader, which also finishes the
+//! changes that an earlier leader started.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -29,9 +30,9 @@ const RETRY_MAX: Duration = Duration::from_secs(15);
 enum MembershipStep {
     /// Record a member that the control state does not know, or knows with other addresses.
     Note { raft_addr: String, api_addr: String },
-    /// Add a server that enrolled and is no member.
+    /// Add an enrolled server as a learner.
     Add { raft_addr: String, api_addr: String },
-    /// Make a learner that enrolled a voter.
+    /// Promote an enrolled learner to a voter.
     Promote,
     /// Remove a member that was removed from the control state.
     Remove,
@@ -42,7 +43,7 @@ enum MembershipStep {
 }
 
 impl MembershipStep {
-    /// What an operator reads when the step is done.
+    /// The log message for the completed step.
     fn done(&self) -> &'static str {
         match self {
             Self::Note { .. } => "recorded the server's addresses",
@@ -299,7 +300,7 @@ mod tests {
             [(2, MembershipStep::Remove)]
         );
         assert_eq!(steps(&members(&[1], &[1]), &records(&gone), |_| false), []);
-        // A learner that nobody enrolled stays one.
+        // A learner that was added manually is not promoted.
         let learner = [record(1, false, false), record(3, false, false)];
         assert_eq!(steps(&members(&[1, 3], &[1]), &records(&learner), |_| false), []);
     }

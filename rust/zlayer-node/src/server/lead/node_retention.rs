@@ -18,7 +18,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// The task that removes workers that have been gone for too long.
 pub(crate) struct NodeRetention {
     pub(crate) sessions: Arc<Sessions>,
-    /// How long a worker that is gone is kept; not zero.
+    /// How long a departed worker is retained, in milliseconds. Never zero.
     pub(crate) keep_ms: u64,
 }
 

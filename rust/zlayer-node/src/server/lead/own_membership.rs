@@ -1,6 +1,6 @@
-//! Maintains a server's own membership. The server announces its address while it hears no leader, has the cluster
-//! record its worker address and the nodes that have followed a CA rotation, and stops when it learns that it was
-//! removed.
+//! Maintains a server's own membership. The server announces its address while it knows no leader,
+//! records its worker address, confirms the nodes that have followed a CA rotation, and stops when
+//! it learns that it was removed.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -71,7 +71,8 @@ impl OwnMembership {
         }
     }
 
-    /// Have the cluster record where workers reach this server, unless it has; a failure is tried again.
+    /// Record this server's address for workers in the log, if it has changed. The next check
+    /// retries a failure.
     async fn note_worker_address(&self) {
         let (id, address) = (self.own.id, self.sessions.server_list.own());
         let is_due = self.sessions.common.state.with_state(|state| {
@@ -92,7 +93,8 @@ impl OwnMembership {
         }
     }
 
-    /// Have the cluster record this server's name, unless it has or can't yet; a failure is tried again.
+    /// Record this server's name in the log, if it has changed and the feature level allows that.
+    /// The next check retries a failure.
     async fn note_name(&self) {
         let command = Command::NameServer { id: self.own.id, name: self.name.clone() };
         let is_due = self.sessions.common.state.with_state(|state| {
@@ -138,7 +140,7 @@ impl OwnMembership {
         })
     }
 
-    /// Tell all other members at which address this server is.
+    /// Announce this server's address to all other members.
     async fn announce(&self) {
         if self.own.raft_addr.is_empty() {
             return;

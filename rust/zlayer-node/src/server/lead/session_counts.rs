@@ -1,4 +1,4 @@
-//! How many workers each server has, and which of them should move.
+//! Counts the workers on each server, and plans moves that balance them.
 
 use std::collections::BTreeMap;
 
@@ -8,11 +8,13 @@ use zlayer_raft::VOTER_LAG_MAX;
 
 use crate::server::session::state::Sessions;
 
-/// Silence after which no workers are moved to a server, in milliseconds: a few heartbeats.
+/// No workers are moved to a server that has not responded for this many milliseconds: a few
+/// heartbeats.
 const HEARD_MS: u64 = 1_000;
 
-/// Tell the engine how many servers share the workers. A server that is down counts too: a worker keeps the reconnect
-/// spread of its last answer for a whole TTL, and all get an answer just after a leader is lost.
+/// Tell the engine how many servers share the workers. A server that is down counts too: a worker
+/// uses the reconnect spread of its last ack for a whole TTL, and every worker gets an ack just
+/// after a leader is lost.
 pub(super) fn note_servers(sessions: &Sessions) {
     let count = sessions.common.state.with_state(|state| {
         state.servers().filter(|server| !server.removed && !server.worker_addr.is_empty()).count()

@@ -27,7 +27,7 @@ use crate::server::port::state::Port;
 use crate::server::session::connection::Connection;
 use crate::server::session::state::Sessions;
 
-/// Time between ticks. The default of the engine, whose time bounds are derived from it.
+/// Interval between ticks. This is the engine's default, from which its time bounds are derived.
 const TICK: Duration = Duration::from_millis(100);
 
 /// Maximum number of extra ticks within one tick while the engine has work left. That is enough for about twice the
@@ -37,10 +37,11 @@ const CATCH_UP_MAX: usize = 20;
 /// Maximum number of transitions in one command, which is then about 100 KiB of log.
 const BATCH_MAX: usize = 1_000;
 
-/// Ticks between two updates of what changes slowly: the join name, the rate of beats. One second.
+/// Ticks per second. Slowly changing state, such as the heartbeat rate, is updated once a second.
 const TICKS_PER_SECOND: u64 = 10;
 
-/// Seconds of a leadership before workers are moved to other servers. All servers have reported their sessions by then.
+/// Seconds that a new leader waits before it moves workers between servers. All servers have
+/// reported their sessions by then.
 const SETTLED_SECONDS: u64 = 5;
 
 /// The commit of a batch of transitions, in flight.
@@ -215,7 +216,7 @@ impl Ticker {
         });
     }
 
-    /// Set the log's time back where a clock that was ahead has stamped entries.
+    /// Set the log's timestamp back if a clock that was ahead has stamped entries.
     fn correct_stamp(&self) {
         let Some(leader) = self.state.leader_id() else { return };
         let Some((ahead_ms, to_ms)) = clocks::stamp_ahead(&self.sessions.common) else { return };
@@ -237,7 +238,8 @@ impl Ticker {
         });
     }
 
-    /// Answer the reports that came while no quorum had confirmed the leader, once one has.
+    /// Once a quorum has confirmed the leader, acknowledge the reports that arrived while it was
+    /// unconfirmed.
     fn answer_deferred(&self) {
         let is_leader = matches!(self.state, LeadershipState::Leader(_));
         if is_leader
@@ -272,7 +274,7 @@ impl Ticker {
         }
     }
 
-    /// Stop deciding, and drop what is not proposed yet.
+    /// Give up the leadership, and drop the transitions that have not been proposed yet.
     fn step_down(&mut self) {
         if matches!(self.state, LeadershipState::Leader(_)) {
             tracing::info!("this server is no longer the leader");
@@ -292,7 +294,7 @@ impl Ticker {
         match confirmed {
             Ok(()) if self.leadership.borrow().own == Some(id) => self.begin(id),
             Ok(()) => {}
-            // The next tick asks again, if the log still calls this server the leader.
+            // The next tick retries, if the log still considers this server the leader.
             Err(error) => tracing::debug!(%error, "not leading yet"),
         }
     }
@@ -374,7 +376,8 @@ impl Ticker {
         self.sessions.leases.engine.handle(event);
     }
 
-    /// Propose the queued transitions, one batch at a time: the next one gathers while a batch is being written.
+    /// Propose the queued transitions, one batch at a time. The next batch accumulates while one is
+    /// in flight.
     fn propose(&mut self) {
         let Some(leader) = self.state.leader_id() else { return };
         if self.in_flight.is_some() || self.queued.is_empty() {
@@ -412,7 +415,7 @@ impl Ticker {
     }
 }
 
-/// Wait for the batch in flight; for ever when there is none.
+/// Wait for the batch in flight. Never returns if there is none.
 async fn committed(
     in_flight: &mut Option<Commit>,
 ) -> (Vec<Transition>, Result<Outcome, ProposeError>) {

@@ -12,7 +12,8 @@ use zlayer_core::record::NodeId;
 /// Number of nodes at which a change counts as large. Fewer are woken within a few tens of milliseconds.
 const LARGE: usize = 200;
 
-/// Time that the next large batch waits for each node of the last one: about twice what its message and its report cost.
+/// Delay before the next large batch, per node of the previous batch: about twice the cost of that
+/// node's message and report.
 ///
 /// With a fixed interval, the messages take so much CPU time that too few entries arrive within it to give any node two replicas.
 const WAIT_PER_NODE: Duration = Duration::from_micros(250);
@@ -20,11 +21,11 @@ const WAIT_PER_NODE: Duration = Duration::from_micros(250);
 /// Longest time between two large batches.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// Nodes that have yet to be woken. A small change never waits, nor does the first large one.
+/// Nodes that have yet to be woken. Small changes and the first large change are never delayed.
 #[derive(Debug, Default)]
 pub(super) struct WakeBatches {
     held: BTreeSet<NodeId>,
-    /// When the next large batch may go.
+    /// The earliest time for the next large batch.
     next: Option<Instant>,
 }
 
@@ -41,7 +42,7 @@ impl WakeBatches {
         nodes
     }
 
-    /// When [`Self::take`] has to be called though nothing changes.
+    /// When [`Self::take`] must be called to release the delayed nodes, if there are any.
     pub(super) fn due(&self) -> Option<Instant> {
         self.next.filter(|_| !self.held.is_empty())
     }

@@ -1,4 +1,5 @@
-//! The liveness engine behind a lock: gives it the time and sends its effects to the ticker.
+//! Shares the liveness engine between threads, supplies it with the time, and sends its effects to
+//! the ticker.
 //!
 //! The lock is taken when a session opens or ends, at each tick and by the API. A heartbeat bypasses the lock, through
 //! [`BeatPath`]. Only the leader's engine decides. Each leadership begins with a new engine, counted by its generation;
@@ -24,7 +25,7 @@ use crate::clock::Clock;
 /// Number of an engine. It increases each time that this server gains or loses the leadership.
 pub(crate) type Generation = u64;
 
-/// The present engine's generation, and the path of its beats.
+/// The current engine's generation, and its fast path for heartbeats.
 struct Current {
     generation: Generation,
     beats: Arc<BeatPath>,
@@ -98,7 +99,7 @@ impl SharedLiveness {
         self.beats().set_servers(servers);
     }
 
-    /// The shortest lease that a leader gives.
+    /// The shortest lease that a leader grants.
     pub(crate) fn shortest_lease(&self) -> Ack {
         let ttl_ms = u64::from(self.ttl.min_ttl_secs) * 1000;
         let grace_ms = self.ttl.grace_ms();
@@ -157,7 +158,8 @@ impl SharedLiveness {
         self.generations.subscribe()
     }
 
-    /// Stop deciding, and forget every node and lease: another server may decide otherwise.
+    /// Give up the leadership, and forget every node and lease, because the next leader may decide
+    /// differently.
     pub(crate) fn end_leadership(&self) {
         let mut liveness = self.liveness();
         self.is_leader.store(false, Ordering::Release);
@@ -223,7 +225,7 @@ impl SharedLiveness {
     /// Open a session, or renew the lease of an open one that had expired.
     ///
     /// # Errors
-    /// Why the session is not opened.
+    /// This server is not a confirmed leader, or the engine refuses the session.
     pub(crate) fn open(
         &self,
         node: NodeId,
@@ -243,7 +245,7 @@ impl SharedLiveness {
     /// Take over a session that an earlier leader opened.
     ///
     /// # Errors
-    /// Why the session must end.
+    /// This server is not the leader, or the engine refuses the session.
     pub(crate) fn announce(
         &self,
         node: NodeId,
@@ -256,7 +258,7 @@ impl SharedLiveness {
         })
     }
 
-    /// Move the deadlines of these sessions' leases.
+    /// Extend the leases of these sessions by `by_ms`.
     pub(crate) fn extend(
         &self,
         sessions: impl IntoIterator<Item = (NodeId, SessionId)>,
@@ -286,10 +288,11 @@ impl SharedLiveness {
         decided.map_err(EngineError::Refused)
     }
 
-    /// Renew a session's lease. Takes no lock of this type.
+    /// Renew a session's lease, without taking the engine's lock.
     ///
     /// # Errors
-    /// [`LeaseError::Stale`]: call [`SharedLiveness::open`] again, which also answers for a leader that is not confirmed.
+    /// [`LeaseError::Stale`] if the lease is void or the leader is not confirmed. Call
+    /// [`SharedLiveness::open`] again then.
     pub(crate) fn beat(&self, lease: &EngineLease) -> Result<Ack, LeaseError> {
         let current = self.current.load();
         if current.generation != lease.generation {
@@ -319,7 +322,7 @@ impl SharedLiveness {
         }
     }
 
-    /// Whether an effect is of the present leadership.
+    /// Whether an effect from this generation belongs to the current leadership.
     pub(crate) fn is_current(&self, generation: Generation) -> bool {
         self.is_leader() && self.current.load().generation == generation
     }

@@ -1,9 +1,10 @@
 //! The lease deadlines of locks' holders and waiters, kept only in the leader's memory. The log records who holds each
 //! lock, and who waits for it.
 //!
-//! A holder counts its TTL from the moment that it sent its renewal, this table from the moment of arrival: so the table
-//! expires a lease later than its holder does. A renewal is answered once a quorum has confirmed the leader *after* it
-//! arrived, and a new leader gives every lock its whole TTL again: so no two holders believe that they hold one lock.
+//! A holder counts its TTL from when it sent its renewal, and this table counts from when the
+//! renewal arrived. So a lease expires later here than for its holder. A renewal is acknowledged
+//! only once a quorum has confirmed the leader *after* its arrival, and a new leader gives every
+//! lock its full TTL again. So two holders never believe that they hold the same lock.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -16,7 +17,8 @@ use zlayer_core::time::MonoMs;
 /// renewals with it. All deadlines are then extended by the gap.
 const LATE_MS: u64 = 300;
 
-/// Time after which a release that was proposed and is not applied is proposed again, in milliseconds.
+/// Milliseconds after which the release of an expired lock is proposed again, if it has not been
+/// applied.
 const RETRY_MS: u64 = 2_000;
 
 /// Maximum number of leases that expire in one entry. With the longest names, the entry stays below the log's record
@@ -31,7 +33,7 @@ pub(crate) struct LockLeases(Mutex<Option<Table>>);
 struct Table {
     /// Deadline of each holder and waiter.
     leases: HashMap<HeldLock, MonoMs>,
-    /// Locks' revision of the state that the table was last compared with.
+    /// The state's `locks_revision` when the table was last synchronized.
     revision: Option<u64>,
     /// When deadlines were last checked.
     checked: MonoMs,
@@ -52,8 +54,9 @@ impl LockLeases {
         *self.table() = None;
     }
 
-    /// Renew these leases, and return the locks that are no longer held or waited for under their fences; `None` where this server does
-    /// not lead. The answer is valid only if the leader is confirmed by a quorum after the renewals arrived.
+    /// Renew these leases, and return the locks that are no longer held or awaited under their
+    /// fences; `None` if this server is not the leader. The result is valid only if a quorum
+    /// confirms the leader after the renewals arrived.
     pub(crate) fn renew(
         &self,
         items: &[HeldLock],
@@ -194,7 +197,7 @@ mod tests {
         leases.begin(MonoMs(0));
         let lock = held.acquire("a", 1_000);
         assert_eq!(look(&leases, &held, 0, 500), []);
-        // A minute goes by between two looks.
+        // A minute passes between two checks.
         assert_eq!(look(&leases, &held, 60_500, 60_900), []);
         assert_eq!(look(&leases, &held, 61_000, 61_000), [lock]);
     }

@@ -1,22 +1,22 @@
-//! Errors of opening a session: the engine's, and the ones that the session's connection acts on.
+//! Errors that can occur when a session is opened.
 
 use zlayer_core::liveness::LivenessError;
 
 use crate::refusal::SessionRefusal;
 
-/// Why the engine opens no session.
+/// Why the engine can't open a session.
 #[derive(Debug)]
 pub(crate) enum EngineError {
-    /// Another server leads, or none.
+    /// This server is not the leader.
     NotLeading,
     /// The node may have no session, or this session must not continue.
     Refused(LivenessError),
 }
 
-/// Why a session is not opened on this server.
+/// Why a session can't be opened on this server.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum SessionOpenError {
-    /// Another server leads, or none.
+    /// This server is not the leader.
     NotLeading,
     /// The session is refused with this status.
     Refused(SessionRefusal),

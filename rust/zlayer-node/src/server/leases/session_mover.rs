@@ -1,4 +1,5 @@
-//! The sessions that the leader moves to servers that have fewer: planned each second, handed out with the answers to heartbeats.
+//! Moves sessions to less loaded servers. The leader plans the moves each second, and sends them
+//! with its heartbeat acks.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -31,8 +32,8 @@ impl SessionMover {
         }
     }
 
-    /// Take one of the moves for a node whose heartbeat is answered at the server `at`: return the server to move to. A server
-    /// that is a node itself stays where it is.
+    /// Take a planned move for a node that is connected to `server`, and return the destination. A
+    /// server that is also a node is never moved.
     pub(crate) fn take(&self, server: NodeId, node: NodeId) -> Option<NodeId> {
         let planned = self.0.load();
         let planned = planned.as_ref().filter(|planned| planned.from.contains(&server))?;

@@ -1,4 +1,4 @@
-//! Whether another server has fallen silent, for servers that are nodes themselves.
+//! Detects that another server has stopped responding, for servers that are also nodes.
 //!
 //! Silence is counted in checks, not in time, so that a pause of this process makes no other server look silent.
 
@@ -55,8 +55,9 @@ impl AwaitedServers {
         self.0.is_empty()
     }
 
-    /// Check all awaited servers; to be called every [`LOOK`]. Returns an event for each server that does not respond.
-    /// Those servers, and the ones that have a session by now, are no longer awaited.
+    /// Check all awaited servers; to be called every [`CHECK_INTERVAL`]. Returns an event for each
+    /// server that does not respond. Those servers, and the servers that have a session by now, are
+    /// no longer awaited.
     pub(crate) fn look(
         &mut self,
         peers: &[PeerHealth],

@@ -1,4 +1,4 @@
-//! The leases of a server, and how sessions get and lose theirs.
+//! A server's leases, and the operations that open and end sessions.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -34,7 +34,8 @@ pub(crate) struct Leases {
     pub(crate) max_heartbeats_per_second: u32,
     /// Beats of the last full second.
     pub(crate) beats_per_second: AtomicU64,
-    /// Sessions whose workers are expected to connect again, by the time from which each counts as lost.
+    /// Disconnect events of sessions whose workers are expected to reconnect, by the deadline for
+    /// doing so.
     handovers: Mutex<BTreeMap<MonoMs, Vec<Event>>>,
 }
 
@@ -52,8 +53,9 @@ impl Leases {
         }
     }
 
-    /// Check in the control state that a node may have a session; return whether it drains. A follower accepts unknown
-    /// nodes: it may not have applied their enrolment yet, and the leader decides.
+    /// Check in the control state that a node may have a session, and return whether it is
+    /// draining. A follower accepts unknown nodes: it may not have applied their enrolment yet, and
+    /// the leader decides.
     ///
     /// # Errors
     /// [`SessionRefusal::Removed`] or [`SessionRefusal::Unknown`].
@@ -69,7 +71,7 @@ impl Leases {
     /// Open a session, or grant it a new lease after an expiry.
     ///
     /// # Errors
-    /// Why the session is not opened.
+    /// This server is not a confirmed leader, or the session is refused.
     pub(crate) fn open_session(
         &self,
         node_id: NodeId,
@@ -82,7 +84,7 @@ impl Leases {
     /// Take over a session that an earlier leader opened.
     ///
     /// # Errors
-    /// Why the session must end.
+    /// This server is not the leader, or the session is refused.
     pub(crate) fn announce_session(
         &self,
         node_id: NodeId,
@@ -127,7 +129,8 @@ impl Leases {
         }
     }
 
-    /// Tell the engine that a session has ended: at once, or after the time that a handover takes.
+    /// Tell the engine that a session has ended. During a handover, the worker first gets time to
+    /// reconnect.
     pub(crate) fn session_ended(
         &self,
         node: NodeId,

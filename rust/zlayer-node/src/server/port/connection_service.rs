@@ -41,7 +41,8 @@ impl ConnectionService {
         Self { services, caller }
     }
 
-    /// Make a call of `CoordinationService`. A caller that sends too fast gets its answer late, unless it renews locks.
+    /// Dispatch a call to `CoordinationService`. If the caller exceeds its byte rate, the response
+    /// is delayed, except for lock renewals.
     fn coordinate(&self, request: Request<Body>) -> BoxFuture<ServiceResult> {
         let socket = &self.caller.connection.socket;
         let is_prompt =
@@ -51,7 +52,8 @@ impl ConnectionService {
             return answer;
         }
         let socket = Arc::clone(socket);
-        // The request is read first: unread, it would fill the connection's window, and heartbeats would wait behind it.
+        // Read the request before the delay. Otherwise it would fill the connection's window, and
+        // block heartbeats.
         Box::pin(async move {
             let answer = answer.await;
             sleep(socket.call_delay()).await;
@@ -60,7 +62,7 @@ impl ConnectionService {
     }
 }
 
-/// What hyper gets for a request.
+/// The result that hyper expects from a service.
 type ServiceResult = Result<Response<Body>, Infallible>;
 pub(crate) type Answer = Map<BoxFuture<ServiceResult>, fn(ServiceResult) -> ServiceResult>;
 type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;

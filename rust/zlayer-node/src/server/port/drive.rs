@@ -23,14 +23,14 @@ const CALLER_IDLE_MAX: Duration = Duration::from_secs(60);
 /// Maximum rounds in one poll before the task yields. A heartbeat takes two.
 const ROUNDS_MAX: usize = 16;
 
-/// What the timer is for.
+/// The purpose of the connection's timer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum TimerPhase {
     /// No stream keeps the connection open: it is closed when the timer fires.
     Idle,
-    /// In use until its maximum age or the end of its certificate.
+    /// The connection is in use, until its maximum age or the expiry of its certificate.
     InUse,
-    /// Ending: closed when the timer fires.
+    /// The connection is shutting down, and is closed when the timer fires.
     Ending,
 }
 

@@ -9,11 +9,12 @@ use crate::descriptors;
 use crate::limits::{ConnectionLimit, RateLimits};
 use crate::options::ServerLimits;
 
-/// A class of join connections has at most this part of the process's descriptors; each takes two or three.
+/// Each class of join connections may use `1 / DESCRIPTORS_SHARE` of the process's descriptors. A
+/// connection takes two or three.
 const DESCRIPTORS_SHARE: u64 = 16;
 
-/// The limits of connections to the join name. Sources from which a worker is connected have limits of their own: their
-/// renewals do not compete with strangers.
+/// The limits on connections to the join name. Addresses with a connected worker have separate
+/// limits, so that certificate renewals do not compete with unknown sources.
 #[derive(Debug)]
 pub(crate) struct Joins {
     clock: Clock,
@@ -54,7 +55,7 @@ impl Joins {
     }
 }
 
-/// The reason in the metrics of the port for a join connection that was closed because of this limit.
+/// Return the metric label for a join connection that was closed because of this limit.
 pub(crate) fn reason(limit: &str) -> &'static str {
     if limit == SOURCE_LIMIT { "join_source_limit" } else { "join_port_limit" }
 }

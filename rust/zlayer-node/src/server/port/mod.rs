@@ -1,4 +1,5 @@
-//! The worker port: from an accepted socket to the connection that is served on it, or to the Enrollment service.
+//! The worker port: routes each accepted socket, and serves it as a worker's connection or passes
+//! it to the Enrollment service.
 
 mod compact;
 pub(super) mod connection_service;

@@ -41,7 +41,8 @@ pub(crate) async fn serve(
     handshake: Handshake,
     load: Load,
 ) {
-    // Boxed: the states of a handshake and of a join are large, and neither needs the other's.
+    // Boxed, because the futures of a handshake and of a join are both large, and never needed
+    // together.
     match Box::pin(route_and_handshake(&port, socket, address, handshake)).await {
         Some(Routed::Worker(socket, identity)) => {
             admit(&port, services, socket, identity, address, load);
@@ -174,7 +175,8 @@ fn admit(
         port.common.limits.connections_per_node_max
     };
     let usage = port.sessions.registry.insert(&connection, connections_max);
-    // Looked up after registering: an earlier change is seen here, a later one reaches the connection by the registry.
+    // Check after registering, so that no change is missed: an earlier change is seen here, and a
+    // later change reaches the connection through the registry.
     if let Err(refusal) = port.sessions.prepare(&connection) {
         connection.refuse_all(refusal);
     }

@@ -17,7 +17,7 @@ use crate::server::common::Common;
 use crate::server::session::state::Sessions;
 use crate::server::streams::Streams;
 
-/// What the worker port needs to admit a connection.
+/// The state that the worker port needs to admit a connection.
 pub(crate) struct Port {
     pub(crate) common: Common,
     pub(crate) sessions: Arc<Sessions>,

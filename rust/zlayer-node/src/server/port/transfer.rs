@@ -1,5 +1,5 @@
-//! The handshake of a worker that fetches an artifact or delivers a stream. Its connection then leaves the port's
-//! threads.
+//! The TLS handshake of a worker that fetches an artifact or delivers a stream. Afterwards the
+//! connection moves off the port's I/O threads.
 
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
@@ -16,7 +16,7 @@ pub(super) async fn accept(
 ) -> Result<(), &'static str> {
     let accepting = TlsAcceptor::from(port.tls.load_full()).accept_with(socket, |session| {
         let mut rest = first.as_slice();
-        // The session keeps an error, and the handshake fails with it.
+        // The session stores any error, and the handshake then fails with it.
         while !rest.is_empty()
             && session.read_tls(&mut rest).is_ok_and(|count| count > 0)
             && session.process_new_packets().is_ok()

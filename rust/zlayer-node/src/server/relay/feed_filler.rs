@@ -20,7 +20,8 @@ use crate::server::services::state::Services;
 /// Delay before a failed request is retried. The next leader is usually known by then.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The leader spends at most one part in this many of a core on its feed, unless single refreshes are long.
+/// The leader spends at most `1 / CPU_SHARE` of a core on its feed, unless single refreshes are
+/// long.
 const CPU_SHARE: u32 = 5;
 
 /// Interval between the leader's refreshes while nothing changes. A service can also change by a timeout, if its workers do not

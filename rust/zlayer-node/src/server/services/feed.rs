@@ -40,9 +40,9 @@ pub(crate) struct ServiceFeed {
 #[derive(Debug, Default)]
 struct Inner {
     table: ServiceTable,
-    /// The leadership of this server in which the table is up to date.
+    /// The leadership of this server during which the table was brought up to date, if any.
     leads: Option<LeaderId>,
-    /// The leadership of this server that has taken over the table.
+    /// The leadership of this server that has started to fill the table, if any.
     filled_by: Option<LeaderId>,
     /// The table is complete, and lags the leader by only a moment.
     is_current: bool,

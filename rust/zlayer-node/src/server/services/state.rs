@@ -25,7 +25,8 @@ pub(crate) struct Services {
     pub(crate) changes: ChangeQueue,
     /// The changes in flight to the leader, on any other server.
     pub(crate) forwarded: ForwardedChanges,
-    /// Counts the decisions that were committed or abandoned, to wake those who wait for one.
+    /// Counts the decisions that were committed or abandoned, to wake the tasks that wait for a
+    /// decision.
     pub(crate) decisions: watch::Sender<u64>,
     /// The current state of the services that are watched.
     pub(crate) feed: ServiceFeed,

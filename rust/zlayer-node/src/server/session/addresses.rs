@@ -12,7 +12,7 @@ use zlayer_core::state::State;
 
 use super::connection::Connection;
 
-/// What this server knows for the choice of addresses.
+/// The state that this server needs to choose workers' addresses.
 #[derive(Debug, Default)]
 pub(crate) struct Addresses {
     /// Address of another machine of the cluster.
@@ -45,14 +45,14 @@ impl Addresses {
         chosen.get(&connection.node_id).copied().unwrap_or(connection.address.ip().to_canonical())
     }
 
-    /// Note the address of a node or server.
+    /// Record the address of a node or server, to detect that the cluster has another machine.
     pub(crate) fn note_member(&self, ip: IpAddr) {
         if !self.has_other_machine() && outward(ip).is_some() {
             self.elsewhere.get_or_init(|| ip);
         }
     }
 
-    /// Complete the inventory of a new session.
+    /// Fill in the address in the inventory of a new session, unless the worker advertises its own.
     pub(crate) fn assign(
         &self,
         state: &State,
@@ -100,7 +100,7 @@ impl Addresses {
         changed
     }
 
-    /// Put the address into an inventory; return whether it holds for the rest of the session.
+    /// Set the address in an inventory, and return whether it is final for the rest of the session.
     ///
     /// The address is stored while the state is locked, so replicas that are assigned later start with it.
     fn choose(
@@ -133,7 +133,8 @@ fn address_in_use(state: &State, node: NodeId) -> Option<IpAddr> {
     state.node(node)?.address()?.parse().ok()
 }
 
-/// Return this machine's address on its route to another one; none if it has no route there, or is that machine itself.
+/// Return this machine's source address on the route to `to`; `None` if there is no route, or if
+/// `to` is this machine.
 fn outward(to: IpAddr) -> Option<IpAddr> {
     if to.is_loopback() {
         return None;

@@ -115,7 +115,8 @@ fn parts(
     parts.collect()
 }
 
-/// Whether a worker needs the version of a replica to stop it: a new process of the worker does not have it yet.
+/// Whether a worker needs a replica's version in order to stop it. A restarted worker does not have
+/// that version yet.
 fn is_stop_delayed(state: &State, item: &Assignment) -> bool {
     let spec =
         state.service_by_id(item.service).and_then(|service| service.spec(item.version).ok());

@@ -1,8 +1,9 @@
 //! Rate limit on the bytes that a connection's peer may send.
 //!
-//! Data that the server requested is exempt: log responses, and reports of the replicas that it assigned. Everything
-//! else counts against a rate with a burst. Once half of the burst is used, calls are answered later, which slows their
-//! caller down and holds up no heartbeat. Only a peer that does not wait for answers uses up the other half.
+//! Data that the server requested is exempt: log responses, and reports of the replicas that it
+//! assigned. Everything else counts against a rate with a burst. Once half of the burst is used,
+//! responses to calls are delayed, which slows the caller down without delaying heartbeats. Only a
+//! peer that does not wait for responses uses up the other half.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -31,7 +32,7 @@ pub(crate) struct ByteBudget {
     rate: AtomicU32,
     /// Whether the rate is that of an identity with grants.
     has_grants: AtomicBool,
-    /// Time at which all counted bytes would have come at the allowed rate, nanoseconds.
+    /// Time at which all counted bytes would have arrived at the allowed rate, in nanoseconds.
     due_ns: AtomicU64,
     /// Exempt bytes allowed for each report.
     report_bytes: AtomicU64,
@@ -47,7 +48,7 @@ fn nanos(now: MonoMs) -> u64 {
     now.0.saturating_mul(1_000_000)
 }
 
-/// Take up to `bytes` out of `room`; return how many did not fit.
+/// Subtract up to `bytes` from `allowance`, and return the number of bytes that it did not cover.
 fn take(allowance: &AtomicU64, bytes: u64) -> u64 {
     let before = allowance
         .fetch_update(Relaxed, Relaxed, |left| (left > 0).then(|| left.saturating_sub(bytes)));
@@ -74,7 +75,8 @@ impl ByteBudget {
         }
     }
 
-    /// Let each report describe this many replicas for free. The number never falls: a replica is reported until it has ended.
+    /// Exempt this many replicas in each report. The number never decreases, because a replica is
+    /// reported until it has ended.
     pub(crate) fn expect_replicas(&self, replicas: usize, message_bytes_max: usize) {
         let bytes = framed(replicas.saturating_mul(REPLICA_BYTES).min(message_bytes_max));
         if self.report_bytes.fetch_max(bytes, Relaxed) < bytes {
@@ -102,7 +104,7 @@ impl ByteBudget {
     /// Count bytes that were read.
     ///
     /// # Errors
-    /// The limit that they exceed.
+    /// The limit that the peer has exceeded.
     pub(crate) fn spend(&self, bytes: usize, now: MonoMs) -> Result<(), ConnectionEnd> {
         let counted = take(&self.report_room, take(&self.answer_room, bytes as u64));
         let rate = u64::from(self.rate.load(Relaxed));

@@ -58,7 +58,7 @@ const SERVICES: [(&str, CalledService, &[&str]); 2] = [
 /// Content type of gRPC; `+proto` and parameters may follow.
 const GRPC: &[u8] = b"application/grpc";
 
-/// Header with the time after which the caller wants no answer any more.
+/// The header that carries the caller's timeout.
 const TIMEOUT_KEY: &str = "grpc-timeout";
 
 /// Maximum length, in characters, of a caller's string that an error quotes.
@@ -69,13 +69,13 @@ pub(crate) const QUOTED_MAX: usize = 100;
 pub(crate) struct Deadline(Instant);
 
 impl Deadline {
-    /// Return a timer that fires then.
+    /// Return a timer that fires at the deadline.
     pub(crate) fn sleep(self) -> Pin<Box<Sleep>> {
         Box::pin(sleep_until(self.0))
     }
 }
 
-/// Whether the deadline of a call has passed; if not, the task is woken then.
+/// Whether the deadline of a call has passed. If not, the task is woken at the deadline.
 pub(crate) fn is_over(deadline: &mut Option<Pin<Box<Sleep>>>, cx: &mut Context<'_>) -> bool {
     deadline.as_mut().is_some_and(|deadline| deadline.as_mut().poll(cx).is_ready())
 }
@@ -123,10 +123,10 @@ impl CallError {
     }
 }
 
-/// Take the caller out of a request.
+/// Extract the caller from a request.
 ///
 /// # Errors
-/// The refusal of its connection, if that refuses requests.
+/// The caller's connection is refusing all requests.
 pub(crate) fn caller<T>(
     sessions: &Sessions,
     request: &mut tonic::Request<T>,
@@ -136,7 +136,7 @@ pub(crate) fn caller<T>(
     Ok(caller)
 }
 
-/// Take the caller out of a request, without a check.
+/// Extract the caller from a request, without checking its connection.
 ///
 /// # Errors
 /// The request did not come through the port.
@@ -148,7 +148,7 @@ pub(crate) fn source<T>(request: &mut tonic::Request<T>) -> Result<CallSource, S
 /// Check that a connection's requests are served.
 ///
 /// # Errors
-/// The refusal of the connection.
+/// The connection is refusing all requests.
 pub(crate) fn check_served(sessions: &Sessions, connection: &Connection) -> Result<(), Status> {
     connection.refused().map_or(Ok(()), |refusal| Err(refuse(sessions, refusal.into())))
 }
@@ -162,7 +162,7 @@ pub(crate) fn refuse(sessions: &Sessions, refused: Refused) -> Status {
 /// Check a call; return the service that it is for, and its deadline if it has one.
 ///
 /// # Errors
-/// [`CallError`], of every kind.
+/// [`CallError`] if the content type, the method or the timeout is invalid.
 pub(crate) fn check<B>(
     request: &Request<B>,
 ) -> Result<(CalledService, Option<Deadline>), CallError> {

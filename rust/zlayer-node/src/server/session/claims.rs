@@ -20,7 +20,7 @@ use crate::refusal::Refused;
 /// long.
 pub(crate) const BEAT_LIMIT: Duration = Duration::from_secs(1);
 
-/// Time between two checks for that heartbeat.
+/// Interval between checks for the requested heartbeat.
 const BEAT_CHECK: Duration = Duration::from_millis(10);
 
 /// A machine's claim to be a certain node.
@@ -33,7 +33,7 @@ pub(crate) struct Claim {
 }
 
 impl Claim {
-    /// Read the claim of a hello; none if it names no machine.
+    /// Read the claim from a hello; `None` if the hello does not identify a machine.
     pub(crate) fn of(hello: &Hello, connection: &Connection) -> Option<Self> {
         let named = hello.machine.as_ref()?;
         if named.boot_id.is_empty() && named.data_folder.is_empty() {
@@ -60,7 +60,7 @@ pub(crate) struct Claims {
 }
 
 impl Claims {
-    /// Have a claim judged.
+    /// Queue a claim, and return the receiver of its ruling.
     pub(crate) fn submit(&self, claim: Claim) -> oneshot::Receiver<Ruling> {
         let (reply, ruling) = oneshot::channel();
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner).push((claim, reply));
@@ -75,7 +75,8 @@ impl Claims {
     }
 }
 
-/// Whether a node has a session here whose worker answers. TCP can't tell: a proxy answers for a host that is gone.
+/// Whether a node has a session here whose worker responds. TCP can't show that, because a proxy
+/// keeps responding for a dead host.
 pub(crate) async fn session_answers(registry: &Registry, node_id: NodeId) -> bool {
     let Some(connection) =
         registry.in_session(node_id).filter(|connection| connection.was_answered())

@@ -45,7 +45,7 @@ pub(crate) struct Connection {
     pub(crate) is_client: AtomicBool,
     /// Whether the node drains; sent to the worker in each ack.
     pub(crate) draining: AtomicBool,
-    /// Whether its worker is the node's recorded machine.
+    /// Whether the worker runs on the machine that is recorded for the node.
     pub(crate) is_holder: AtomicBool,
     /// The state shared with the connection's socket.
     pub(crate) socket: Arc<SocketState>,
@@ -55,27 +55,27 @@ pub(crate) struct Connection {
     refused: AtomicU8,
     /// Id of the open session; 0 for none.
     session: AtomicU64,
-    /// When its worker's next beat is due, by this server's clock; 0 before the first answer.
+    /// When the worker's next heartbeat is due, by this server's clock; 0 before the first ack.
     next_beat: AtomicU64,
-    /// TTL + grace of the last answer to its worker, seconds; 0 if it is not known.
+    /// TTL + grace of the last ack, in seconds; 0 if it is not known.
     window_secs: AtomicU16,
-    /// When the longest lease that its worker was granted ends, in seconds of this server's clock.
+    /// The latest end of any lease granted to the worker, in seconds of this server's clock.
     lease_end_secs: AtomicU32,
-    /// Id of the server that the worker is to be asked to move to; 0 for none.
+    /// Id of the server that the next ack asks the worker to move to; 0 for none.
     move_to: AtomicU16,
-    /// Whether the node's leaving is durable.
+    /// Whether the node's departure has been committed.
     left: AtomicBool,
     /// Whether the node's assignments may have changed since its watch last read them.
     assignments_changed: AtomicBool,
-    /// Whether its host is watched for silence.
+    /// Whether `HostWatch` monitors the worker's host.
     host_watched: AtomicBool,
-    /// Whether its watch is to send a message, to find out if the host is there.
+    /// Whether the watch must send a message, to probe the worker's host.
     probe: AtomicBool,
     /// Number of streams that keep the connection open.
     held_open: AtomicU32,
     /// Whether calls on locks and values were made.
     makes_calls: AtomicBool,
-    /// Whether such a call was made since the timer was set.
+    /// Whether a call on locks or values was made since the idle timer was set.
     called: AtomicBool,
     /// Allocated on first use.
     extras: OnceLock<Box<Extras>>,
@@ -86,13 +86,13 @@ pub(crate) struct Connection {
 /// The state of a connection that heartbeats and assignments do not need.
 #[derive(Debug)]
 pub(crate) struct Extras {
-    /// Requests for output or streams that its watch has not sent yet.
+    /// Requests for logs or streams that the worker's watch has not sent yet.
     requests: Mutex<VecDeque<Kind>>,
     /// Number of reports since this struct was allocated.
     reports: AtomicU32,
     /// Permits for the connection's batched transactions that are running.
     pub(crate) batched: Semaphore,
-    /// Fences of the locks that were acquired on it, and not released.
+    /// Fences of the locks that were acquired on this connection, and not released.
     pub(crate) acquired: Mutex<BTreeSet<u64>>,
 }
 
@@ -155,7 +155,8 @@ impl Connection {
         })
     }
 
-    /// End every stream with this refusal, and close the connection soon after. The first call decides.
+    /// End every stream with this refusal, and close the connection soon after. Only the first call
+    /// has an effect.
     pub(crate) fn end(&self, refusal: SessionRefusal) {
         let first =
             self.ending.compare_exchange(0, refusal as u8, Ordering::AcqRel, Ordering::Relaxed);
@@ -164,8 +165,8 @@ impl Connection {
         }
     }
 
-    /// Refuse every request with this, but keep the connection, so that the peer gets the status. Without a stream that
-    /// keeps it open, the connection is closed as idle.
+    /// Refuse every request, but keep the connection open so that the peer gets the status. Without
+    /// a stream that keeps it open, the connection is closed as idle.
     pub(crate) fn refuse_all(&self, refusal: SessionRefusal) {
         let _ =
             self.refused.compare_exchange(0, refusal as u8, Ordering::AcqRel, Ordering::Relaxed);
@@ -176,7 +177,7 @@ impl Connection {
         SessionRefusal::from_u8(self.refused.load(Ordering::Acquire)).or_else(|| self.ending())
     }
 
-    /// Whether its node is not a node of the cluster, or no longer.
+    /// Whether the node is unknown to the cluster, or has been removed.
     pub(crate) fn is_not_member(&self) -> bool {
         matches!(self.refused(), Some(SessionRefusal::Removed | SessionRefusal::Unknown))
     }
@@ -196,12 +197,12 @@ impl Connection {
         }
     }
 
-    /// Wake the connection's task, because an answer has come.
+    /// Wake the connection's task, because there is something to send.
     pub(crate) fn wake(&self) {
         self.nudge.wake();
     }
 
-    /// Occupy the connection with a session; false if it has one.
+    /// Attach a session to the connection. Returns false if the connection already has a session.
     pub(crate) fn take_session(&self, session: SessionId) -> bool {
         self.session.compare_exchange(0, session.0, Ordering::AcqRel, Ordering::Relaxed).is_ok()
     }
@@ -211,12 +212,12 @@ impl Connection {
         self.session.store(0, Ordering::Release);
     }
 
-    /// Id of its session, if it has one.
+    /// Id of the connection's session, if there is one.
     pub(crate) fn session(&self) -> Option<SessionId> {
         Some(SessionId(self.session.load(Ordering::Acquire))).filter(|session| session.0 != 0)
     }
 
-    /// Note the answer that the worker gets now.
+    /// Record the ack that is being sent to the worker.
     pub(crate) fn note_ack(&self, now: MonoMs, ack: &Ack) {
         let window_ms = ack.ttl_ms.saturating_add(ack.grace_ms);
         self.next_beat.store(now.plus(ack.next_beat_in_ms).0, Ordering::Relaxed);
@@ -243,7 +244,7 @@ impl Connection {
         self.extras().reports.load(Ordering::Relaxed)
     }
 
-    /// What the worker was granted, for a new leader; nothing before the first answer.
+    /// The lease that the worker was granted, for a new leader. It is empty before the first ack.
     pub(crate) fn granted(&self, now: MonoMs) -> Granted {
         let next_beat =
             Some(MonoMs(self.next_beat.load(Ordering::Relaxed))).filter(|due| due.0 != 0);
@@ -254,13 +255,13 @@ impl Connection {
         Granted { next_beat, lease_ms: (window_ms > 0).then(|| window_ms.max(left_ms)) }
     }
 
-    /// Have the worker asked, with the next answer, to move to this server.
+    /// Ask the worker, in its next ack, to move to `server`.
     pub(crate) fn ask_to_move(&self, server: NodeId) {
         // The ids of servers are below 1,000.
         self.move_to.store(server.try_into().unwrap_or(0), Ordering::Relaxed);
     }
 
-    /// Take the server that the worker is to be asked to move to.
+    /// Take the id of the server that the worker should move to, if any.
     pub(crate) fn take_move(&self) -> Option<NodeId> {
         if self.move_to.load(Ordering::Relaxed) == 0 {
             return None;
@@ -273,18 +274,18 @@ impl Connection {
         self.left.store(false, Ordering::Release);
     }
 
-    /// Note that the node's leaving is durable.
+    /// Record that the node's departure has been committed.
     pub(crate) fn note_left(&self) {
         self.left.store(true, Ordering::Release);
         self.nudge.wake();
     }
 
-    /// Whether the node's leaving is durable.
+    /// Whether the node's departure has been committed.
     pub(crate) fn has_left(&self) -> bool {
         self.left.load(Ordering::Acquire)
     }
 
-    /// Note that the node's assignments have changed.
+    /// Flag the node's assignments as changed, and wake the watch.
     pub(crate) fn note_assignments(&self) {
         self.assignments_changed.store(true, Ordering::Release);
         self.nudge.wake();
@@ -296,12 +297,12 @@ impl Connection {
             && self.assignments_changed.swap(false, Ordering::AcqRel)
     }
 
-    /// Note that its host is watched for silence; false if it already was.
+    /// Mark the host as monitored. Returns false if it already was.
     pub(crate) fn begin_host_watch(&self) -> bool {
         !self.host_watched.swap(true, Ordering::Relaxed)
     }
 
-    /// Have its watch send a message that changes nothing, which the host has to acknowledge.
+    /// Make the watch send a no-op message, which the host's TCP stack has to acknowledge.
     pub(crate) fn ask_for_probe(&self) {
         self.probe.store(true, Ordering::Release);
         self.nudge.wake();
@@ -321,7 +322,8 @@ impl Connection {
         self.socket.budget.expect_replicas(replicas, limits.message_bytes_max);
     }
 
-    /// Have the node's watch ask for output of a replica, or for a stream. Beyond [`REQUESTS_MAX`] the caller gets no answer.
+    /// Queue a request for the worker's watch to send, such as for logs or a stream. It is dropped
+    /// if [`REQUESTS_MAX`] are queued.
     pub(crate) fn ask(&self, request: Kind) {
         let mut requests = self.extras().requests.lock().unwrap_or_else(PoisonError::into_inner);
         if requests.len() < REQUESTS_MAX {
@@ -335,7 +337,7 @@ impl Connection {
         self.extras.get()?.requests.lock().unwrap_or_else(PoisonError::into_inner).pop_front()
     }
 
-    /// Note a call on locks or values.
+    /// Record a call on locks or values.
     pub(crate) fn note_call(&self) {
         self.makes_calls.store(true, Ordering::Relaxed);
         self.called.store(true, Ordering::Release);
@@ -346,7 +348,7 @@ impl Connection {
         self.makes_calls.load(Ordering::Relaxed)
     }
 
-    /// Whether such a call was made since the last call of this method.
+    /// Whether a call on locks or values was made since this method was last called.
     pub(crate) fn take_called(&self) -> bool {
         self.called.load(Ordering::Relaxed) && self.called.swap(false, Ordering::AcqRel)
     }

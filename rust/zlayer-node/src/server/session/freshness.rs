@@ -12,7 +12,7 @@ use zlayer_raft::ControlLog;
 /// Retry interval while there is no leader. An election takes longer than this.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Confirmations that were asked for, and the newest one that was given.
+/// Counts the requested confirmations, and publishes the newest that was completed.
 #[derive(Debug)]
 pub(crate) struct Freshness {
     asked: AtomicU64,
@@ -27,7 +27,7 @@ impl Default for Freshness {
 }
 
 impl Freshness {
-    /// Wait until the control state holds all that was acknowledged before the call.
+    /// Wait until the control state includes every write that was acknowledged before the call.
     pub(crate) fn confirm(&self) -> impl Future<Output = ()> + Send + use<> {
         let ticket = self.asked.fetch_add(1, Ordering::AcqRel) + 1;
         let mut confirmed = self.confirmed.subscribe();
@@ -38,7 +38,7 @@ impl Freshness {
         }
     }
 
-    /// Give the confirmations that are asked for, until the server stops.
+    /// Serve the requested confirmations until the server stops.
     pub(crate) async fn run(&self, log: &dyn ControlLog, stopping: &CancellationToken) {
         loop {
             // Requests that arrive after this load are served by the next round.

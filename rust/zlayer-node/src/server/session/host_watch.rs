@@ -15,7 +15,7 @@ use zlayer_core::time::MonoMs;
 use super::connection::Connection;
 use super::meter::SocketState;
 
-/// The connections that have carried a session.
+/// Monitors the hosts of all connections that have carried a session.
 ///
 /// A large fleet needs about 1,400 checks a second, each on uncached memory. So the hosts of one tick are stored
 /// contiguously, and checking a responsive host touches only its socket.

@@ -28,12 +28,12 @@ const CLOSED_KEPT_MS: u64 = 4_000;
 struct LocalSession {
     incarnation: u64,
     connection: Arc<Connection>,
-    /// The present leader has been told of the session.
+    /// Whether the session has been announced to the current leader.
     announced: bool,
     flags: SessionFlags,
-    /// The leader's answers, until the session's stream takes them.
+    /// The leader's acks, until the session's stream takes them.
     acks: VecDeque<Ack>,
-    /// What the worker reported last.
+    /// The resources that the worker reported last.
     resources: Option<Resources>,
 }
 
@@ -48,7 +48,7 @@ pub(crate) struct SessionFlags {
     pub(crate) leaving: bool,
 }
 
-/// What a new leader has to know of a session.
+/// The details of a session that a new leader needs.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SessionInfo {
     pub(crate) session: SessionId,
@@ -73,7 +73,8 @@ pub(crate) struct LocalSessions {
 struct Inner {
     /// Boxed: up to half of a table's slots are empty.
     sessions: HashMap<SessionId, Box<LocalSession>>,
-    /// A leader receives updates. Otherwise none are gathered: the next leader gets every session.
+    /// Whether a leader is receiving updates. If not, none are queued, because the next leader gets
+    /// every session.
     is_relaying: bool,
     updates: RelaySessionsRequest,
     /// Sessions that their workers closed lately, oldest first.
@@ -96,7 +97,7 @@ impl Inner {
         self.closed.iter().map(|(_, closed)| *closed).collect()
     }
 
-    /// Note a report for the leader; the first one announces its session.
+    /// Queue a heartbeat for the leader. A session's first heartbeat also announces the session.
     fn add_beat(&mut self, session: SessionId) {
         if !self.is_relaying {
             return;
@@ -105,7 +106,7 @@ impl Inner {
         if !std::mem::replace(&mut entry.announced, true) {
             self.updates.opened.push(opened(session, entry));
             if !entry.flags.acked {
-                // The answer to the opening is the answer to the hello.
+                // The leader's ack of the opening also acknowledges the hello.
                 return;
             }
         }
@@ -153,7 +154,8 @@ impl LocalSessions {
         self.inner().sessions.insert(session, Box::new(entry));
     }
 
-    /// Note that this server, as the leader, has answered a session's newest report, and all that waited before it.
+    /// Record that this server, as the leader, has acknowledged a session's newest report and all
+    /// earlier reports.
     pub(crate) fn note_acked(&self, session: SessionId) {
         if let Some(entry) = self.inner().sessions.get_mut(&session) {
             entry.flags.acked = true;
@@ -192,7 +194,7 @@ impl LocalSessions {
         self.inner().sessions.get(&session).is_some_and(|entry| entry.flags.leaving)
     }
 
-    /// Note the resources that a session's worker reported, for the present leader and for the next one.
+    /// Record the resources that a session's worker reported, for the current leader and the next.
     pub(crate) fn note_resources(&self, session: SessionId, resources: &Resources) {
         let mut inner = self.inner();
         let Some(entry) = inner.sessions.get_mut(&session) else { return };
@@ -204,7 +206,7 @@ impl LocalSessions {
         }
     }
 
-    /// Remove a session. `returns`: its worker was asked to connect again.
+    /// Remove a session. `returns` is true if its worker was asked to reconnect.
     pub(crate) fn close(&self, session: SessionId, end: ConnectionEnd, returns: bool) {
         let mut inner = self.inner();
         let Some(entry) = inner.sessions.remove(&session) else { return };
@@ -215,7 +217,8 @@ impl LocalSessions {
         }
     }
 
-    /// Note that a worker has closed its connection: it may have died during an election.
+    /// Record that a worker has closed its connection. If it died during an election, the next
+    /// leader needs to know.
     pub(crate) fn note_closed(&self, connection: &Connection, now: MonoMs) {
         let Some(lease_ms) = connection.granted(now).lease_ms else { return };
         let mut inner = self.inner();
@@ -228,7 +231,7 @@ impl LocalSessions {
         self.inner().closed_lately(now)
     }
 
-    /// Give the leader's answer to the session's stream; dropped if no report waits for it.
+    /// Pass the leader's ack to the session's stream. The ack is dropped if no report waits for it.
     pub(crate) fn deliver_ack(&self, session: SessionId, ack: Ack) {
         let mut inner = self.inner();
         let Some(entry) = inner.sessions.get_mut(&session) else { return };
@@ -240,7 +243,8 @@ impl LocalSessions {
         }
     }
 
-    /// Take the leader's next answer to a session's reports, if one has come. They come in the order of the reports.
+    /// Take the leader's next ack for a session, if one has arrived. Acks arrive in the order of
+    /// the reports.
     pub(crate) fn take_ack(&self, session: SessionId) -> Option<Ack> {
         self.inner().sessions.get_mut(&session)?.acks.pop_front()
     }
@@ -271,7 +275,8 @@ impl LocalSessions {
         all
     }
 
-    /// Begin to gather updates for a leader; return what it has to know first, at `now`.
+    /// Start queueing updates for a new leader, and return the initial messages that describe all
+    /// sessions.
     pub(crate) fn begin_relay(&self, now: MonoMs) -> Vec<RelaySessionsRequest> {
         let mut inner = self.inner();
         inner.is_relaying = true;
@@ -311,7 +316,7 @@ impl LocalSessions {
         batches
     }
 
-    /// Stop gathering updates: no leader receives them.
+    /// Stop queueing updates, because no leader receives them.
     pub(crate) fn end_relay(&self) {
         let mut inner = self.inner();
         inner.is_relaying = false;
@@ -329,7 +334,7 @@ impl LocalSessions {
         self.notify.notified().await;
     }
 
-    /// Have the updates sent without waiting for more.
+    /// Send the queued updates without waiting for the batch to fill.
     pub(crate) fn hurry(&self) {
         self.hurried.notify_one();
     }
@@ -371,7 +376,7 @@ mod tests {
         sessions.open(SESSION, 42, &Arc::new(connection));
     }
 
-    /// The sessions that the updates announce, and whether each goes on from an earlier leader.
+    /// The sessions that the updates announce, and whether each continues from an earlier leader.
     fn announced(updates: &[RelaySessionsRequest]) -> Vec<(u64, bool)> {
         let opened = updates.iter().flat_map(|updates| &updates.opened);
         opened.map(|opened| (opened.session, opened.goes_on)).collect()
@@ -489,7 +494,7 @@ mod tests {
         sessions.deliver_ack(SESSION, ACK);
         sessions.request_ack(SESSION);
         assert_eq!(sessions.take_ack(SESSION), None, "it answered no report of now");
-        // This server began to lead, and has answered by itself.
+        // This server has become the leader, and has acknowledged the report itself.
         sessions.deliver_ack(SESSION, ACK);
         sessions.note_acked(SESSION);
         sessions.request_ack(SESSION);

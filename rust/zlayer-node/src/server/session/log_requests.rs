@@ -34,7 +34,8 @@ impl LogRequests {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Ask a worker for output; none if it has no session with this server.
+    /// Request a replica's output from its worker; `None` if the worker has no session with this
+    /// server.
     pub(crate) async fn ask(
         &self,
         registry: &Registry,
@@ -80,7 +81,7 @@ impl LogRequests {
     }
 }
 
-/// Make the document of a read that failed: the reader stays where it was.
+/// Build the response for a failed read. The reader's cursor does not advance.
 fn failed(query: &LogsQuery, reason: &str) -> LogsPart {
     LogsPart {
         fence: query.fence,
@@ -93,8 +94,9 @@ fn failed(query: &LogsQuery, reason: &str) -> LogsPart {
     }
 }
 
-/// Make the document of a record. The bytes of a character that is cut at its start or end are listed as `head` and `tail`, so
-/// that the reader can join them; in `text` each byte of the head, and the tail as a whole, is a replacement character.
+/// Convert a log record. If a UTF-8 character is split across records, its bytes are listed in
+/// `head` or `tail`, so that the reader can join them. In `text`, each byte of the head, and the
+/// whole tail, becomes a replacement character.
 fn record(record: &LogRecord) -> LogLine {
     let data = &record.data[..];
     let head = data.iter().take(3).take_while(|byte| **byte & 0xc0 == 0x80).count();

@@ -37,7 +37,7 @@ struct Queue {
 
 struct Waiting {
     node_id: NodeId,
-    /// None once the embedding program has taken it.
+    /// `None` once the embedding program has taken the request.
     request: Option<MaterialRequest>,
     answer: oneshot::Sender<Produced>,
 }
@@ -47,7 +47,8 @@ impl MaterialRequests {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Ask the embedding program; none if it is too busy.
+    /// Request material from the embedding program; `None` if too many requests are pending, or on
+    /// a timeout.
     pub(crate) async fn ask(
         &self,
         node_id: NodeId,

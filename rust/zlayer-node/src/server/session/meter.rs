@@ -21,7 +21,7 @@ use crate::clock::Clock;
 #[derive(Debug, Default)]
 pub(crate) struct SocketState {
     clock: Clock,
-    /// What the peer may send.
+    /// The limit on the bytes that the peer may send.
     pub(crate) budget: ByteBudget,
     /// The socket itself.
     pub(crate) tcp: TcpHandle,
@@ -35,12 +35,12 @@ impl SocketState {
         self.budget.delay(self.clock.now())
     }
 
-    /// Note how the socket ended. The first call decides.
+    /// Record how the socket ended. Only the first call has an effect.
     pub(crate) fn note(&self, end: ConnectionEnd) {
         let _ = self.end.compare_exchange(0, end.number(), Ordering::Relaxed, Ordering::Relaxed);
     }
 
-    /// Note an error of the socket.
+    /// Record an I/O error as the socket's end, and return the error.
     fn failed(&self, error: io::Error) -> io::Error {
         self.note(match error.kind() {
             ErrorKind::TimedOut => ConnectionEnd::TimedOut,

@@ -21,10 +21,11 @@ pub(crate) struct Nudge {
 }
 
 impl Nudge {
-    /// Begin a round: from now on a wake-up is only noted.
+    /// Start a polling round. Until it ends, a wake-up only sets a flag.
     pub(crate) fn begin(&self, task: &Waker) {
         self.task.register(task);
-        // Swapped, not stored: acquires what was written before a wake-up that is cleared here.
+        // Use a swap and not a store, to acquire the writes that preceded any wake-up that is
+        // cleared here.
         self.state.swap(POLLING, Ordering::AcqRel);
     }
 

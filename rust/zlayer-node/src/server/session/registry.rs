@@ -1,4 +1,5 @@
-//! The open connections by node. Locked when one opens or closes and by the API, never by a beat.
+//! The registry of open connections, by node. It is locked when a connection opens or closes and by
+//! the API, but never by a heartbeat.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -21,7 +22,7 @@ pub(crate) struct Registry {
     pub(crate) replicas: ReplicaConnections,
 }
 
-/// A node's connections, and what outlives them.
+/// A node's connections, and the state that outlives them.
 #[derive(Debug, Default)]
 struct Entry {
     usage: Arc<NodeUsage>,
@@ -32,9 +33,9 @@ struct Entry {
 /// What this server observes of a node, for the API.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct ObservedNode {
-    /// Address of its connection, while it has a session here.
+    /// The node's source address, while it has a session here.
     pub(crate) address: Option<SocketAddr>,
-    /// The resources that it reported last since this process started.
+    /// The resources that the node last reported to this process.
     pub(crate) resources: Option<Resources>,
 }
 
@@ -53,12 +54,13 @@ impl Registry {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A new id for a connection or session: one growing sequence for both.
+    /// Allocate an id for a connection or session. Both use one increasing sequence.
     pub(crate) fn next_id(&self) -> u64 {
         self.last_id.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// Add a connection. Beyond `per_node_max` the node's oldest ones are ended.
+    /// Add a connection. If the node then has more than `per_node_max`, its oldest connections are
+    /// closed.
     pub(crate) fn insert(
         &self,
         connection: &Arc<Connection>,
@@ -73,7 +75,7 @@ impl Registry {
         entry.connections.reserve_exact(1);
         entry.connections.push(Arc::clone(connection));
         let surplus = entry.connections.len().saturating_sub(per_node_max);
-        // Clones that start together must not push the original out.
+        // Cloned machines that start together must not evict the original's connection.
         let holder = entry.in_session().filter(|held| held.is_holder.load(Ordering::Relaxed));
         let spared = holder.filter(|_| per_node_max > 1).map(|held| held.id);
         for old in entry.connections.iter().filter(|old| Some(old.id) != spared).take(surplus) {
@@ -82,8 +84,8 @@ impl Registry {
         Arc::clone(&entry.usage)
     }
 
-    /// Remove a connection. Its node's usage stays until [`Registry::forget_node`], unless the node is not of the cluster:
-    /// the number of such ids is not bounded.
+    /// Remove a connection. A member's usage is retained until [`Registry::forget_node`]. A
+    /// non-member's is dropped, because the number of such ids is unbounded.
     pub(crate) fn remove(&self, connection: &Connection) {
         if let Some(fence) = connection.replica {
             self.replicas.remove(connection, fence);

@@ -12,7 +12,7 @@ use zlayer_wire::raft::{EndedSession, RelaySessionsResponse};
 
 use crate::refusal::SessionRefusal;
 
-/// Sends answers to a follower.
+/// The channel for responses to a follower.
 pub(crate) type Answers = UnboundedSender<Result<RelaySessionsResponse, Status>>;
 
 /// A session that a follower serves.

@@ -20,7 +20,8 @@ impl ReplicaConnections {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Add a connection. Beyond `most`, the replica's oldest ones are ended.
+    /// Add a connection. If the replica then has more than `limit`, its oldest connections are
+    /// closed.
     pub(super) fn insert(&self, connection: &Arc<Connection>, fence: u64, limit: usize) {
         let mut all = self.all();
         let connections = all.entry((connection.node_id, fence)).or_default();

@@ -55,7 +55,7 @@ pub(crate) struct ReportStream<I = Streaming<ReportStatusRequest>> {
     pub(crate) inbound: I,
     phase: SessionPhase,
     deadline: Option<Pin<Box<Sleep>>>,
-    /// Ends the stream of a worker whose leaving does not become durable.
+    /// Timer that ends the stream if the worker's departure is not committed in time.
     leaving_limit: Option<Pin<Box<Sleep>>>,
     /// Delays acks to throttle a worker whose replicas change faster than it may report.
     hold: Option<Pin<Box<Sleep>>>,
@@ -65,7 +65,7 @@ pub(crate) struct ReportStream<I = Streaming<ReportStatusRequest>> {
     awaited: VecDeque<u64>,
     /// This server's own ack, as the leader, for all reports in `awaited`.
     granted: Option<Ack>,
-    /// The newest answer.
+    /// The last ack that was sent.
     last: Option<Ack>,
     /// Set for a worker of the first release.
     first_release: Option<FirstRelease>,
@@ -74,13 +74,13 @@ pub(crate) struct ReportStream<I = Streaming<ReportStatusRequest>> {
 enum SessionPhase {
     /// The first report has not come yet.
     Fresh,
-    /// The first report waits until it is known whether its machine is the node.
+    /// The first report waits for a ruling on whether its machine may use the node's identity.
     Claiming(Box<(ReportStatusRequest, oneshot::Receiver<Ruling>)>),
     /// The worker's machine is confirmed to be the node.
     Admitted,
     /// Reports renew the lease, here or at the leader. The incarnation is for a new lease after an expiry.
     Open { lease: Option<EngineLease>, incarnation: u64 },
-    /// The worker is leaving; the report that said so is answered once that is durable.
+    /// The worker is leaving. Its last report is acknowledged once the departure is committed.
     Leaving,
     /// The stream has ended.
     Done,
@@ -215,8 +215,8 @@ impl<I> ReportStream<I> {
         holder.is_none_or(|holder| !holder.is_same(claim.machine)).then_some(claim)
     }
 
-    /// Take the answer to the oldest report that waits, if it has come. The last one of a worker that leaves stays until
-    /// the leaving is durable.
+    /// Take the ack for the oldest waiting report, if it has arrived. A departing worker's last ack
+    /// is held back until the departure is committed.
     fn next_ack(&mut self) -> Option<ReportStatusResponse> {
         let is_leaving = matches!(self.phase, SessionPhase::Leaving);
         if is_leaving && self.awaited.len() == 1 && !self.caller.connection.has_left() {
@@ -297,7 +297,7 @@ impl<I> ReportStream<I> {
         };
     }
 
-    /// Have the worker's inventory recorded if it is not the recorded one.
+    /// Queue the worker's inventory for the log, if it differs from the recorded inventory.
     fn note_inventory(&self, hello: &Hello) {
         // The watch of the first release carries no replicas, so its workers get no inventory.
         let inventory = hello.inventory.as_ref().filter(|_| self.first_release.is_none());
@@ -326,8 +326,8 @@ impl<I> ReportStream<I> {
         }
     }
 
-    /// Get the session its first lease, or a new one after an expiry. `None` where the leader is another server: its
-    /// answer has been requested.
+    /// Grant the session its first lease, or a new lease after an expiry. If another server leads,
+    /// request its ack and return `None`.
     fn reopen(&mut self, incarnation: u64) -> Result<Option<Ack>, SessionRefusal> {
         let node_id = self.caller.connection.node_id;
         match self.sessions.leases.open_session(node_id, self.session, incarnation) {
@@ -350,7 +350,7 @@ impl<I> ReportStream<I> {
         }
     }
 
-    /// Begin to leave.
+    /// Start the worker's departure.
     fn leave(&mut self) {
         self.phase = SessionPhase::Leaving;
         self.leaving_limit = Some(Box::pin(sleep(LEAVING_LIMIT)));
@@ -430,7 +430,7 @@ impl<I> ReportStream<I> {
         refused.status()
     }
 
-    /// End the session. `hand_over`: the worker was asked to connect again.
+    /// End the session. `hand_over` is true if the worker was asked to reconnect.
     fn finish(&mut self, hand_over: bool) {
         self.finish_as(self.caller.connection.how_ended(), hand_over);
     }
@@ -474,7 +474,8 @@ where
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
         loop {
-            // The end of the connection and a durable leaving wake the task that polls this stream.
+            // The connection's task, which polls this stream, is woken when the connection ends or
+            // a departure is committed.
             if let SessionPhase::Done = this.phase {
                 return Poll::Ready(None);
             }

@@ -13,7 +13,8 @@ use zlayer_core::state::State;
 #[derive(Debug)]
 pub(crate) struct ServerList {
     node_id: NodeId,
-    /// Address of this server, empty where it has none: known here before the cluster has recorded it.
+    /// This server's address for workers; empty if it has none. It is known here before the log has
+    /// recorded it.
     own: String,
     told: ArcSwap<Vec<String>>,
     /// The stage of a CA rotation that every server has reached, as [`ServerList::renewals`] numbers it.
@@ -41,7 +42,8 @@ impl ServerList {
         *self.told.load() != *sent
     }
 
-    /// Return a number that changes when members have to renew their certificates; 0: none has to.
+    /// Return a number that changes whenever members have to renew their certificates; 0 if no
+    /// renewal is due.
     pub(crate) fn renewals(&self) -> u64 {
         self.renewals.load(Ordering::Relaxed)
     }

@@ -1,4 +1,4 @@
-//! How the streams of workers begin, on either transport, and their gRPC service.
+//! Opens workers' sessions and watches on either transport, and implements their gRPC service.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,7 +20,7 @@ use super::watch::AssignmentStream;
 use crate::compat::FirstRelease;
 use crate::refusal::SessionRefusal;
 
-/// The methods of workers, shared by all connections.
+/// The implementation of `ControlPlaneService`, shared by all connections.
 pub(crate) struct WorkerService {
     sessions: Arc<Sessions>,
 }
@@ -46,7 +46,7 @@ fn check_worker(sessions: &Sessions, caller: &CallSource) -> Result<(), Status> 
 /// Begin a session whose reports come from `inbound`.
 ///
 /// # Errors
-/// The refusal: the caller is no worker, is not served, or has a session on this connection.
+/// The caller is not a worker, or its connection is refusing requests or already has a session.
 pub(crate) fn open_session<I>(
     sessions: &Arc<Sessions>,
     caller: CallSource,
@@ -66,7 +66,7 @@ pub(crate) fn open_session<I>(
 /// Begin a watch of the caller's assignments.
 ///
 /// # Errors
-/// The refusal: the caller is no worker, or is not served.
+/// The caller is not a worker, or its connection is refusing requests.
 pub(crate) fn open_watch(
     sessions: &Arc<Sessions>,
     caller: &CallSource,

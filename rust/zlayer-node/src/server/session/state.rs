@@ -40,11 +40,11 @@ pub(crate) struct Sessions {
     pub(crate) registry: Registry,
     /// Chooses the addresses of workers.
     pub(crate) addresses: Addresses,
-    /// Hellos that wait until it is known which machine is their node.
+    /// Hellos that wait for a ruling on which machine may use their node's identity.
     pub(crate) claims: Claims,
-    /// Notices hosts that are gone.
+    /// Detects dead hosts.
     pub(crate) hosts: HostWatch,
-    /// The servers that workers are told of.
+    /// The server addresses that are sent to workers.
     pub(crate) server_list: ServerList,
     /// Sessions on this server's connections.
     pub(crate) local: LocalSessions,
@@ -58,7 +58,7 @@ pub(crate) struct Sessions {
     pub(crate) material_requests: MaterialRequests,
     /// Number of open watches of values and events.
     pub(crate) watches: AtomicU32,
-    /// What the workers of this server report, until the leader has it.
+    /// The reports of this server's workers, queued for the leader.
     pub(crate) worker_reports: WorkerReports,
     /// Whether there has been no leader for a long time, so that no worker is served here.
     outage: AtomicBool,

@@ -16,7 +16,8 @@ use zlayer_core::liveness::host_probe::Heard;
 pub(crate) struct TcpHandle(Mutex<Option<RawFd>>);
 
 impl TcpHandle {
-    /// Attach a socket. Only [`super::meter::Metered`] does: it owns the socket, and detaches it before it is closed.
+    /// Attach a socket. Only [`super::meter::Metered`] calls this: it owns the socket, and detaches
+    /// it before closing it.
     pub(super) fn attach(&self, socket: Option<RawFd>) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = socket;
     }

@@ -1,5 +1,5 @@
-//! The response stream of `WatchAssignments`: what the worker is assigned from its last revision on, and the list of
-//! servers whenever it changes.
+//! The response stream of `WatchAssignments`: the changes of a worker's assignments since its last
+//! revision, and the list of servers whenever it changes.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -23,13 +23,14 @@ use crate::compat::{self, FirstRelease};
 /// Interval for checking whether this server has applied the revision that the worker has seen.
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Number of checks, ten seconds in all, after which the worker's revision counts as one that the cluster never had.
+/// Number of checks, ten seconds in all, after which the worker's revision is assumed never to have
+/// existed in this cluster.
 const CATCH_UP_LOOKS: u32 = 500;
 
 /// Reports per replica that are exempt from the rate limit: one for its task's outcome, and one for its end.
 const REPORTS_PER_REPLICA: usize = 2;
 
-/// What a watch waits for before its first response.
+/// The conditions that a watch waits for before its first response.
 struct Opening {
     /// Revision that the worker has seen.
     last_revision: u64,
@@ -39,7 +40,7 @@ struct Opening {
     catch_up: Option<(Pin<Box<Sleep>>, u32)>,
 }
 
-/// How far a watch has come.
+/// The progress of a watch.
 enum Progress {
     /// Boxed, because this state lasts a moment and the watch lasts for hours.
     Opening(Box<Opening>),
@@ -57,7 +58,7 @@ pub(crate) struct AssignmentStream {
     parts: VecDeque<WatchAssignmentsResponse>,
     /// Whether there may be requests for output or streams.
     has_requests: bool,
-    /// The servers that the worker was told of on this stream.
+    /// The list of servers that was last sent on this stream.
     servers_sent: Arc<Vec<String>>,
     /// The last value of `ServerList::renewals` that this stream has handled.
     renewals_seen: u64,
@@ -143,7 +144,7 @@ impl AssignmentStream {
         Some(self.beside(Kind::Renewal(RenewalRequest { within_ms })))
     }
 
-    /// A response that leaves the assignments as they are.
+    /// Build a response that carries no change of assignments.
     fn beside(&self, kind: Kind) -> WatchAssignmentsResponse {
         let revision = self.sent().unwrap_or(0);
         WatchAssignmentsResponse {
@@ -206,7 +207,8 @@ impl AssignmentStream {
         if let Some(last) = parts.last_mut() {
             last.source_address = self.sessions.addresses.of(&self.connection).to_string();
         }
-        // Not in the first response: a worker could ask for the same history again and again.
+        // The first response earns no refund, because a worker could request the same history
+        // repeatedly.
         if !is_first
             && let Some(Kind::Delta(delta)) = parts.first().and_then(|part| part.kind.as_ref())
         {
@@ -230,8 +232,8 @@ impl AssignmentStream {
 impl Stream for AssignmentStream {
     type Item = Result<WatchAssignmentsResponse, Status>;
 
-    /// Registers a waker for the timers alone: the end of the connection, other assignments and another list of servers wake
-    /// the task that polls this stream.
+    /// Registers a waker only for the timers. The connection's task, which polls this stream, is
+    /// already woken when the connection ends, or the assignments or the list of servers change.
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         if self.done {
             return Poll::Ready(None);

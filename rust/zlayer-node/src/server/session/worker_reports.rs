@@ -38,11 +38,12 @@ struct Inner {
     newest: BTreeMap<NodeId, (SessionId, NodeReport)>,
     /// Nodes whose report the leader does not have.
     unsent: BTreeSet<NodeId>,
-    /// Node that the next request begins with, so that workers that keep reporting hold up no others.
+    /// The node that the next request starts with, so that workers that report often do not starve
+    /// the others.
     next: NodeId,
     /// Inventories that differ from the recorded ones.
     inventories: BTreeMap<NodeId, Option<Inventory>>,
-    /// Inventories that were not recorded, until their next try.
+    /// Inventories that the log rejected, until they are retried.
     refused: BTreeMap<NodeId, Option<Inventory>>,
     /// Inventories that the log can record in full only at a higher feature level.
     deferred: BTreeMap<NodeId, (SessionId, Inventory)>,
@@ -68,7 +69,8 @@ impl WorkerReports {
         self.notify.notify_one();
     }
 
-    /// Keep the full inventory of a new session until the feature level has risen; none if the log can record it now.
+    /// Hold a new session's full inventory until the feature level has risen. `full` is `None` if
+    /// the log can record it now.
     pub(crate) fn defer_inventory(
         &self,
         node: NodeId,
@@ -85,7 +87,7 @@ impl WorkerReports {
         !self.inner().deferred.is_empty()
     }
 
-    /// Have the deferred inventories recorded: the feature level has risen.
+    /// Queue the deferred inventories for the log, after the feature level has risen.
     pub(crate) fn release_deferred(&self) {
         let mut inner = self.inner();
         let deferred = std::mem::take(&mut inner.deferred).into_iter();
@@ -103,12 +105,12 @@ impl WorkerReports {
         }
     }
 
-    /// Wait until something may be there to send.
+    /// Wait until there may be something to send.
     pub(crate) async fn changed(&self) {
         self.notify.notified().await;
     }
 
-    /// Send everything again: the leader may lack it.
+    /// Queue all reports again, because the leader may not have them.
     pub(crate) fn reset(&self) {
         let mut inner = self.inner();
         inner.unsent = inner.newest.keys().copied().collect();
@@ -155,7 +157,7 @@ impl WorkerReports {
         taken.into_iter().collect()
     }
 
-    /// Keep an inventory that was not recorded for another try, until a newer one is taken.
+    /// Hold a rejected inventory for a retry, until a newer inventory is taken.
     pub(crate) fn note_refused(&self, node: NodeId, inventory: Option<Inventory>) {
         self.inner().refused.insert(node, inventory);
     }
@@ -242,7 +244,7 @@ mod tests {
         assert_eq!(reports.take(), [(1_000, report(2))]);
         reports.reset();
         assert_eq!(reports.take().len(), 2);
-        // A session that was taken over by another one takes nothing with it.
+        // Ending a session that has been replaced does not remove the new session's report.
         reports.forget(1_000, SessionId(9));
         reports.forget(1_001, SessionId(2));
         reports.reset();

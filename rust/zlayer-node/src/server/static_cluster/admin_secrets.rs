@@ -5,12 +5,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use zlayer_core::record::NodeId;
 
-/// The hash that each node has announced last, since this one started.
+/// The hash that each node last announced to this process.
 #[derive(Debug, Default)]
 pub(crate) struct AdminSecrets(Mutex<BTreeMap<NodeId, String>>);
 
 impl AdminSecrets {
-    /// Note the hash of a node's secret; an empty one for none.
+    /// Record the hash of a node's secret. An empty hash means that the node has no secret.
     pub(crate) fn note(&self, id: NodeId, hash: &str) {
         if hash.is_empty() {
             self.hashes().remove(&id);
@@ -19,7 +19,7 @@ impl AdminSecrets {
         }
     }
 
-    /// Return the hash of a node's secret; an empty one for none.
+    /// Return the hash of a node's secret; empty if it has none.
     pub(crate) fn hash_of(&self, id: NodeId) -> String {
         self.hashes().get(&id).cloned().unwrap_or_default()
     }

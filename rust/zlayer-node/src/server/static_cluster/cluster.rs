@@ -1,4 +1,4 @@
-//! A node's view of the other nodes and of the leader, in a cluster without a vote.
+//! A node's view of the other nodes and of the leader, in mode `static`.
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
@@ -25,11 +25,11 @@ use crate::peers::PeerTransport;
 /// Interval for checking whether this node has caught up.
 const READY_LOOK: Duration = Duration::from_millis(50);
 
-/// What a node of a cluster without a vote knows of the others.
+/// A node's view of the other nodes, in mode `static`.
 pub(crate) struct StaticCluster {
     pub(crate) node_id: NodeId,
     pub(crate) options: StaticOptions,
-    /// Number of this process, so that the others notice a restart.
+    /// Random id of this process, by which the other nodes detect a restart.
     pub(super) incarnation: u64,
     pub(super) observations: Observations,
     pub(crate) departures: Departures,
@@ -40,13 +40,13 @@ pub(crate) struct StaticCluster {
     pub(super) transport: OnceLock<Arc<PeerTransport>>,
     /// Who leads, and whether this node acts as the leader.
     leadership: watch::Sender<Leadership>,
-    /// Changes when a request has found no leader that acts.
+    /// Signalled when a request has found no acting leader, to trigger early probes.
     pub(super) hurried: watch::Sender<()>,
 }
 
 impl StaticCluster {
     pub(crate) fn new(node_id: NodeId, options: StaticOptions) -> Self {
-        // The standard library's keys are random; 0 means no process.
+        // The standard library's hash keys are random. The id is never 0, which means "no process".
         let incarnation = RandomState::new().hash_one(node_id) | 1;
         let ids = options.peers.iter().map(|peer| peer.id);
         let lists = PeerLists::new(node_id, ids.clone().collect(), options.peers_hash.clone());
@@ -101,7 +101,7 @@ impl StaticCluster {
         self.leader(state) == self.node_id
     }
 
-    /// Probe the others ahead of time, to finish a change of the leader that a request waits for.
+    /// Probe the other nodes early, to complete a change of leader that a request is waiting for.
     pub(crate) fn hurry(&self) {
         self.hurried.send_replace(());
     }
@@ -177,7 +177,7 @@ impl StaticCluster {
         is_new
     }
 
-    /// Whether this node has caught up with the others, and their lists admit it.
+    /// Whether this node has caught up with the other nodes, and their peer lists admit it.
     pub(crate) fn is_ready(&self, now: MonoMs) -> bool {
         self.lists.is_admitted() && self.observations.view().is_ready(now)
     }

@@ -1,4 +1,4 @@
-//! Copies desired state between the nodes of a cluster without a vote.
+//! Replicates desired state between the nodes in mode `static`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ const COPY_LIMIT: Duration = Duration::from_secs(2);
 /// Timeout for the response to a departure notice. A slower node notices the departure by its probes.
 const LEAVE_LIMIT: Duration = Duration::from_secs(1);
 
-/// Answer of another node, or of this one.
+/// The response to a request between nodes.
 pub(crate) type Answer = Result<AdminResponse, AdminError>;
 
 /// Called after desired state was taken over from another node.
@@ -43,8 +43,9 @@ impl StaticCluster {
         Command::ByLeader { leader: self.node_id, is_backed, command: Box::new(command) }
     }
 
-    /// Copy all that a command has changed to the others, and return those that lack its main item. The main item is
-    /// copied last: a replica needs the record of its shared volume.
+    /// Copy every item that a command has changed to the other nodes, and return the ids of the
+    /// nodes that did not get the main item. The main item is copied last, because a replica needs
+    /// the record of its shared volume.
     pub(crate) async fn copy_changes(&self, common: &Common, command: &Command) -> Vec<NodeId> {
         for key in further_keys_of(command) {
             self.copy_to_others(common, &key).await;
@@ -74,7 +75,7 @@ impl StaticCluster {
     /// what it lacks.
     ///
     /// # Errors
-    /// Why that failed, for operators.
+    /// A message for operators that says what failed.
     pub(super) async fn reconcile(
         &self,
         common: &Common,
@@ -120,8 +121,8 @@ impl StaticCluster {
         Ok(())
     }
 
-    /// Tell all others that this process stops, so that the next node leads at once; from now on this one does not
-    /// count as ready. Return whether any node has confirmed it.
+    /// Notify the other nodes that this process is stopping, so that the next node leads
+    /// immediately. From now on this node is not ready. Returns whether any node has confirmed.
     pub(crate) async fn leave(&self) -> bool {
         self.departures.note_own();
         let request = ControlRequest::Leave(self.incarnation);

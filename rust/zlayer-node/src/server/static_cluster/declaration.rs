@@ -1,4 +1,5 @@
-//! Makes the nodes of the control state those that the configuration lists, and says who leads.
+//! Keeps the nodes in the control state in sync with the configured peer list, and tracks the
+//! leader.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +15,8 @@ use zlayer_core::state::State;
 use super::cluster::StaticCluster;
 use crate::server::common::Common;
 
-/// Time between two tries: the feature level of a new cluster rises right after its start.
+/// Delay before the declaration is retried. The feature level of a new cluster rises right after
+/// its start.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Maximum interval between checks of the leader: a node may become the leader again without an event.
@@ -52,7 +54,8 @@ async fn declare(cluster: &StaticCluster, common: &Common) {
 fn wanted_nodes(cluster: &StaticCluster, state: &State) -> Vec<DeclaredNode> {
     let mut nodes = BTreeMap::new();
     if state.lowest_alive(cluster.node_id) == cluster.node_id {
-        // Placed by a leader with a longer list.
+        // Include unknown nodes with replicas, which a leader with a longer peer list has placed
+        // there.
         let has_replicas = |id: &NodeId| {
             state.assignments(*id).is_some_and(|assigned| assigned.items().next().is_some())
         };
@@ -82,7 +85,8 @@ async fn drop_unlisted(cluster: &StaticCluster, common: &Common) {
     }
 }
 
-/// Give a lineage to what this node had as a single node, or from a backup: nothing is copied to the others without one.
+/// Give a lineage to state from a single node or a backup, because only state with a lineage is
+/// copied to the other nodes.
 async fn share_earlier_state(cluster: &StaticCluster, common: &Common) {
     let earlier: Vec<DesiredItem> = common.state.with_state(|state| {
         let names = state.services_after("").map(|service| service.name.as_str());

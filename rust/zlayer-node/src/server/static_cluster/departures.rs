@@ -9,21 +9,21 @@ use zlayer_core::record::NodeId;
 /// The nodes whose process has announced that it is stopping.
 #[derive(Debug, Default)]
 pub(crate) struct Departures {
-    /// Whether this node has announced it.
+    /// Whether this node has announced that it is stopping.
     own: AtomicBool,
-    /// The incarnation of each other node that has announced it.
+    /// The incarnation of each other node that has announced that it is stopping.
     others: watch::Sender<BTreeMap<NodeId, u64>>,
 }
 
 impl Departures {
-    /// Note that a process of another node stops.
+    /// Record that a process of another node is stopping.
     pub(crate) fn note(&self, node: NodeId, incarnation: u64) {
         self.others.send_modify(|all| {
             all.insert(node, incarnation);
         });
     }
 
-    /// Note that this process stops.
+    /// Record that this process is stopping.
     pub(super) fn note_own(&self) {
         self.own.store(true, Ordering::Release);
     }
@@ -33,7 +33,7 @@ impl Departures {
         self.own.load(Ordering::Acquire)
     }
 
-    /// Watch which processes stop.
+    /// Subscribe to the departures of other nodes.
     pub(super) fn watch(&self) -> watch::Receiver<BTreeMap<NodeId, u64>> {
         self.others.subscribe()
     }

@@ -1,4 +1,4 @@
-//! Messages in which the nodes of a cluster without a vote compare their desired state.
+//! The messages by which nodes in mode `static` compare their desired state.
 
 use serde::{Deserialize, Serialize};
 use zlayer_core::desired::{DesiredState, ItemKey, Lineage};
@@ -10,14 +10,15 @@ use crate::requests::{AdminError, AdminResponse};
 /// that lacks more asks again.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
-/// Desired state that a node lacks, as far as it fits into an answer, and all lineages of the node that answers.
+/// As much of the requester's missing desired state as fits into a response, and all of the
+/// responder's lineages.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct DesiredAnswer {
     pub(crate) items: Vec<DesiredState>,
     pub(crate) lineages: Vec<(ItemKey, Lineage)>,
 }
 
-/// Answer a node that knows these lineages.
+/// Build the response for a node that has the lineages `known`.
 pub(crate) fn answer(state: &State, known: Vec<(ItemKey, Lineage)>) -> DesiredAnswer {
     let known = known.into_iter().collect();
     let mut bytes = 0;
@@ -32,10 +33,10 @@ pub(crate) fn answer(state: &State, known: Vec<(ItemKey, Lineage)>) -> DesiredAn
     DesiredAnswer { items, lineages }
 }
 
-/// Read the answer of another node.
+/// Parse the response of another node.
 ///
 /// # Errors
-/// Why there is none, for operators.
+/// A message for operators that says why there is no valid response.
 pub(crate) fn read(answer: Result<AdminResponse, AdminError>) -> Result<DesiredAnswer, String> {
     let failed = |reason: String| format!("its desired state can't be read: {reason}");
     match answer {

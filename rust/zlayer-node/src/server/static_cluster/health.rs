@@ -1,4 +1,4 @@
-//! The health document: what a node answers to the probes of the others.
+//! The health document, which a node returns to the probes of the other nodes.
 
 use serde::{Deserialize, Serialize};
 use zlayer_core::feature_level::{FeatureLevel, MAX, MIN};
@@ -15,21 +15,23 @@ use crate::server::common::Common;
 /// Version of the health document. A node counts as healthy only if it uses the same version.
 const PROTOCOL: u32 = 1;
 
-/// The answer to a probe. Fields that a reader does not know are ignored: nodes of two versions probe each other.
+/// The response to a probe. Unknown fields are ignored, because nodes of different releases probe
+/// each other.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HealthDocument {
     /// Version of the document.
     pub(super) protocol: u32,
     /// Id of the node that answers.
     pub(super) node_id: NodeId,
-    /// Its cluster.
+    /// Id of the node's cluster.
     pub(super) cluster_id: String,
-    /// Hash of what its configuration says of all nodes.
+    /// Hash of the node's configured peer list.
     pub(super) peers_hash: String,
-    /// Ids of the nodes that its configuration lists; none from a release that requires the same hash.
+    /// Ids in the node's peer list; `None` from earlier releases, which require equal hashes.
     #[serde(default)]
     pub(super) peer_ids: Option<IdRuns>,
-    /// Number of its process, as text: it has 64 bits, and JSON readers keep 53.
+    /// Random id of the node's process. It is a string because it has 64 bits, and JSON numbers
+    /// keep only 53.
     pub(super) incarnation: String,
     /// The node's name, for display.
     pub(super) name: String,
@@ -64,7 +66,7 @@ pub(crate) struct HealthDocument {
     /// Ids of the nodes that did not answer its last probe, for display; none before level 4.
     #[serde(default)]
     pub(super) misses: Option<IdRuns>,
-    /// The disk of its data folder; none before level 5.
+    /// The disk usage of the node's data folder; `None` before level 5.
     #[serde(default)]
     pub(super) disk: Option<Disk>,
     /// Which containers it can run.
@@ -73,7 +75,7 @@ pub(crate) struct HealthDocument {
 }
 
 impl HealthDocument {
-    /// The health document of this node, for the node that asks.
+    /// Build this node's health document for the node `asker`.
     pub(crate) fn of(cluster: &StaticCluster, common: &Common, asker: NodeId) -> Self {
         let inventory =
             |state: &State| state.node(cluster.node_id).and_then(|node| node.inventory.clone());
@@ -109,7 +111,8 @@ impl HealthDocument {
         }
     }
 
-    /// Read the answer of the node with this id; return it with its incarnation.
+    /// Parse and check the health document of the node `from`, and return it with the node's
+    /// incarnation.
     ///
     /// # Errors
     /// Why the node does not count as healthy, for operators.

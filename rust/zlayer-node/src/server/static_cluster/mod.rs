@@ -1,8 +1,9 @@
-//! A cluster without a vote: its nodes probe each other, and the lowest one that is alive leads.
+//! Mode `static`: a cluster without consensus. Its nodes probe each other, and the live node with
+//! the lowest id leads.
 //!
 //! ```text
-//! probe (a task for each other node) ── GET /health ──> relay::static_rpc ── health: the answer
-//!   └─ a good answer is a beat of that node ──> engine: leases, TTL ──> control state of this node ──> leader
+//! probe (a task for each other node) ── GET /health ──> relay::static_rpc ── health: the response
+//!   └─ a healthy response counts as a heartbeat ──> engine: leases, TTL ──> control state of this node ──> leader
 //! ```
 //!
 //! Each node has its own control state, and decides independently which nodes are alive. Nodes with the same view have
@@ -30,7 +31,7 @@ use crate::server::supervision;
 use cluster::StaticCluster;
 use copying::OnAdopted;
 
-/// Start the tasks of a node of such a cluster. `rpc` answers the other nodes.
+/// Start the tasks of a node in mode `static`. `rpc` handles the other nodes' requests.
 pub(super) fn begin(
     cluster: &Arc<StaticCluster>,
     net: &PeerNet,

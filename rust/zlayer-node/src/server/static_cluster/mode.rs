@@ -1,4 +1,4 @@
-//! The implementation of `Mode` for a cluster without a vote.
+//! The implementation of `Mode` for mode `static`.
 
 use std::collections::BTreeSet;
 

@@ -11,7 +11,7 @@ use zlayer_core::time::MonoMs;
 
 use super::peer_lists::IdRuns;
 
-/// What the last probe of each other node found.
+/// The result of the last probe of each other node.
 #[derive(Debug)]
 pub(super) struct Observations {
     view: Mutex<PeerView>,
@@ -32,7 +32,7 @@ impl Observations {
         }
     }
 
-    /// Note the feature level that a node announces.
+    /// Record the feature level that a node announces.
     pub(super) fn note_level(&self, id: NodeId, level: Option<FeatureLevel>) {
         let mut levels = self.levels.lock().unwrap_or_else(PoisonError::into_inner);
         levels.insert(id, level.unwrap_or(UNANNOUNCED_WORKER));
@@ -48,12 +48,13 @@ impl Observations {
         self.levels.lock().unwrap_or_else(PoisonError::into_inner).get(&id).copied()
     }
 
-    /// Note which nodes a node says it does not reach.
+    /// Record the nodes that another node reports as unreachable.
     pub(super) fn note_misses(&self, id: NodeId, runs: Option<IdRuns>) {
         self.misses.lock().unwrap_or_else(PoisonError::into_inner).insert(id, runs);
     }
 
-    /// Return the nodes that another node last said it does not reach, if it has said so.
+    /// Return the nodes that another node last reported as unreachable, if it has reported any
+    /// list.
     pub(super) fn misses(&self, id: NodeId) -> Option<IdRuns> {
         self.misses.lock().unwrap_or_else(PoisonError::into_inner).get(&id).cloned().flatten()
     }
@@ -63,7 +64,8 @@ impl Observations {
         self.view.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Wait until a node names another leader than before, or none, or this node has caught up with one.
+    /// Wait until a node reports a different leader or fails a probe, or until this node has caught
+    /// up with a peer.
     pub(super) async fn changed(&self) {
         self.notify.notified().await;
     }

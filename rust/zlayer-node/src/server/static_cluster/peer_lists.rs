@@ -1,6 +1,6 @@
 //! Compares this node's list of peers with those of the others, so that the list can change on one node at a time.
 //!
-//! Nodes count each other whatever their lists say. Two rules prevent a second leader:
+//! Nodes count each other as alive even if their lists differ. Two rules prevent a second leader:
 //!
 //! * Where lists differ by one node, that node is *excluded* for as long as a list lacks it: it is not ready, does not lead,
 //!   and runs no replicas. So all nodes that take part list each other, and the majorities of both lists overlap.
@@ -18,7 +18,7 @@ use crate::answers::members::PeerListsView;
 /// Ids as ranges of first and last id. They are compact, since every probe carries them.
 pub(super) type IdRuns = Vec<(NodeId, NodeId)>;
 
-/// Write ids as runs.
+/// Compress a set of ids into ranges.
 pub(super) fn runs_of(ids: &BTreeSet<NodeId>) -> IdRuns {
     let mut runs = IdRuns::new();
     for id in ids {
@@ -39,11 +39,11 @@ pub(super) struct Difference {
     is_far: bool,
     /// The other list does not include this node.
     pub(super) lacks_own: bool,
-    /// Hash of the list, if the node is of a release that counts only nodes with the same hash.
+    /// Hash of the list, if the node's release accepts only peers with the same hash.
     required_hash: Option<String>,
 }
 
-/// What the probes have found out about the lists of the other nodes.
+/// This node's peer list, and how the probed nodes' lists differ from it.
 #[derive(Debug)]
 pub(crate) struct PeerLists {
     own: NodeId,
@@ -67,8 +67,8 @@ impl PeerLists {
         runs_of(&self.ids)
     }
 
-    /// The hash to answer a node's probe with. A node that requires its own hash gets that one, or it would consider
-    /// this node dead.
+    /// The hash to send in response to a node's probe. A node that requires its own hash gets that
+    /// hash, or it would consider this node dead.
     pub(super) fn hash_for(&self, asker: NodeId) -> String {
         let required = self.seen().get(&asker).and_then(|seen| seen.required_hash.clone());
         required.unwrap_or_else(|| self.hash.clone())
@@ -92,7 +92,8 @@ impl PeerLists {
         }
     }
 
-    /// Note what a probe found; `None` if the node did not answer. Return whether that is a change.
+    /// Record the result of a probe, which is `None` if the node did not respond. Returns whether
+    /// it has changed.
     ///
     /// A list that lacks this node is remembered: a removed node must not take over when it loses sight of the others.
     pub(super) fn note(&self, id: NodeId, difference: Option<Difference>) -> bool {

@@ -1,4 +1,5 @@
-//! Probes one other node, and tells the engine of its answers as if they were the node's own beats.
+//! Probes one other node, and passes its responses to the liveness engine as that node's
+//! heartbeats.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -40,12 +41,12 @@ pub(crate) struct PeerProbe {
     on_adopted: OnAdopted,
     transport: Arc<PeerTransport>,
     target: Target,
-    /// Place in the list of nodes: probes of different nodes are sent at different times.
+    /// The node's position in the peer list, used to stagger the probes of different nodes.
     place: usize,
     session: Option<PeerSession>,
 }
 
-/// A session of the other node in the engine of this one: it lasts while the probes are answered.
+/// The other node's session in this node's engine. It lasts as long as the probes succeed.
 struct PeerSession {
     id: SessionId,
     incarnation: u64,
@@ -107,7 +108,7 @@ impl PeerProbe {
                 () = sleep_until(next) => {
                     self.probe_once(false).await;
                     last = Instant::now();
-                    // A probe that was late is not made up for.
+                    // Missed probes are skipped.
                     next = (next + interval).max(Instant::now());
                 }
                 // An error means that the server has stopped.
@@ -182,7 +183,7 @@ impl PeerProbe {
         }
     }
 
-    /// End the session of a process that has said that it stops.
+    /// End the session of a process that has announced that it is stopping.
     fn note_departure(&mut self, incarnation: Option<u64>) {
         let id = self.target.id;
         if let Some(left) = self.session.take_if(|known| Some(known.incarnation) == incarnation) {
@@ -231,7 +232,7 @@ impl PeerProbe {
         let id = self.target.id;
         let known = self.session.take_if(|session| session.incarnation != incarnation);
         if let Some(ended) = known {
-            // Another process answers: the one before has ended.
+            // The node has restarted, so its previous process has ended.
             self.sessions.leases.session_ended(id, ended.id, ConnectionEnd::NoAnswer, None);
         }
         if let Some(session) = &self.session

@@ -16,7 +16,7 @@ use crate::server::tests::Bench;
 
 const TTL: Duration = Duration::from_secs(60);
 
-/// A client of a server that leads, with a clock that a test moves.
+/// A lock client on the leader, with a clock that the test can advance.
 struct Locks {
     client: Arc<LockClient>,
     completions: Arc<Completions>,
@@ -26,11 +26,11 @@ struct Locks {
 }
 
 impl Locks {
-    /// `jumps`: what the clock jumps by at its first readings, milliseconds.
+    /// The clock advances by `jumps[n]` milliseconds at its nth reading.
     fn new(jumps: &'static [u64]) -> Self {
         let (bench, effects) = Bench::new();
         let shared = Arc::clone(&bench.shared);
-        // Begins the leases of locks; nothing here needs its ticks.
+        // Creating the ticker starts the table of lock leases. These tests need no ticks.
         drop(Ticker::new(Arc::clone(&shared.port), effects));
         let clock_ms = Arc::new(AtomicU64::new(0));
         let (read, reads) = (Arc::clone(&clock_ms), AtomicU64::new(0));
@@ -52,7 +52,8 @@ impl Locks {
         Self { client, completions, shared, clock_ms, _bench: bench }
     }
 
-    /// Begin to acquire and hold a lock: answered under `ticket`, and under `ticket + 1` at the end.
+    /// Start to acquire and hold a lock. The grant is reported under `ticket`, and the end under
+    /// `ticket + 1`.
     fn hold(&self, ticket: u64, name: &str) {
         self.hold_for(ticket, name, None);
     }
@@ -103,7 +104,7 @@ async fn a_holder_on_a_machine_that_was_suspended_learns_it_when_it_wakes() {
     let locks = Locks::new(&[]);
     locks.hold(1, "a");
     locks.granted().await;
-    // Timers stood still for two minutes.
+    // Simulate a suspend of two minutes, during which timers do not run.
     locks.clock_ms.fetch_add(120_000, Ordering::Relaxed);
     let Completion { ticket, result } = locks.next().await;
     assert_eq!(ticket, 2);

@@ -1,4 +1,5 @@
-//! The calls of a connection, in frames. They reach the same services as those over HTTP/2.
+//! Unary and streaming calls over the compact transport. They reach the same services as calls over
+//! HTTP/2.
 
 use std::io;
 use std::pin::Pin;
@@ -85,7 +86,7 @@ impl FramedCalls {
         Ok(())
     }
 
-    /// Tell the caller that it may send more.
+    /// Count received bytes, and send the caller credit to send more.
     fn confirm(&mut self, bytes: usize, limits: &ServerLimits, out: &mut FrameWriter) {
         if !std::mem::replace(&mut self.has_sent_limit, true) {
             out.numbered(FrameKind::CallLimit, limits.streams_max, &[]);
@@ -116,7 +117,8 @@ impl FramedCalls {
 }
 
 impl Stage {
-    /// Queue parts of the response until `out` has `full` bytes; ready with its trailers.
+    /// Queue parts of the response until `out` has `full` bytes. Returns the trailers once the
+    /// response has ended.
     fn poll(
         &mut self,
         cx: &mut Context<'_>,

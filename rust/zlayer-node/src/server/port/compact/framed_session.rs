@@ -1,4 +1,4 @@
-//! The session of a connection, with its reports and acks in frames.
+//! A worker's session over the compact transport: reads report frames, and writes ack frames.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -14,13 +14,14 @@ use crate::server::session::report::ReportStream;
 use crate::server::session::service::open_session;
 use crate::server::session::state::Sessions;
 
-/// Reports that the session has not read yet. They wait apart from the socket, and so hold up no other frame.
+/// Reports that the session has not read yet. They are buffered separately, so that they do not
+/// block other frames.
 ///
 /// It stores no waker: the session is polled after each read of the socket.
 #[derive(Default)]
 struct Inbox {
     reports: FrameReader,
-    /// The error of a report that was too large; it follows those that wait.
+    /// The error for an oversized report. It is returned after the buffered reports.
     failed: Option<Status>,
 }
 
@@ -41,8 +42,8 @@ impl Stream for Inbox {
 pub(super) struct FramedSession(Option<ReportStream<Inbox>>);
 
 impl FramedSession {
-    /// Begin the session, or queue its refusal. It gets its id now: a hello that arrives late must not displace the session of a
-    /// newer connection.
+    /// Open the session, or queue its refusal. The session gets its id now, so that a late hello
+    /// can't displace the session of a newer connection.
     pub(super) fn open(
         sessions: &Arc<Sessions>,
         caller: CallSource,
@@ -68,7 +69,7 @@ impl FramedSession {
         }
     }
 
-    /// Return the bytes of the reports that wait.
+    /// Return the number of bytes of buffered reports.
     pub(super) fn unread(&self) -> usize {
         self.0.as_ref().map_or(0, |stream| stream.inbound.reports.len())
     }

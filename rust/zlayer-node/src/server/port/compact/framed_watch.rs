@@ -1,4 +1,5 @@
-//! The watch of a connection, with its responses in frames: in pieces, and no faster than the worker reads them.
+//! A worker's watch of assignments over the compact transport. Responses are sent in chunks, with
+//! flow control.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -20,10 +21,10 @@ use crate::server::session::service::open_watch;
 use crate::server::session::state::Sessions;
 use crate::server::session::watch::AssignmentStream;
 
-/// At most one watch at a time.
+/// The watch of one connection. A connection has at most one watch at a time.
 #[derive(Default)]
 pub(super) struct FramedWatch {
-    /// Boxed: a client, or a worker that runs no services, has none.
+    /// Boxed, because clients and workers that run no services have no watch.
     stream: Option<Box<AssignmentStream>>,
     /// What is left of the response that is being sent.
     rest: Option<Bytes>,
@@ -32,7 +33,7 @@ pub(super) struct FramedWatch {
 }
 
 impl FramedWatch {
-    /// Begin the watch that a frame asks for, in place of the one before.
+    /// Open the watch that a frame requests, replacing any previous watch.
     pub(super) fn open(
         &mut self,
         sessions: &Arc<Sessions>,
@@ -52,12 +53,12 @@ impl FramedWatch {
         }
     }
 
-    /// Note that the worker has read more.
+    /// Handle a credit frame, by which the worker confirms that it has read more.
     pub(super) fn credit(&mut self) {
         self.unconfirmed = self.unconfirmed.saturating_sub(CREDIT_BYTES);
     }
 
-    /// Queue pieces of responses while there is room, or the watch's end.
+    /// Queue chunks of responses while flow control allows, or queue the end of the watch.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>, out: &mut FrameWriter) {
         while out.takes_bulk() && self.unconfirmed < WINDOW_BYTES {
             let Some(mut rest) = self.rest.take().or_else(|| self.next_response(cx, out)) else {

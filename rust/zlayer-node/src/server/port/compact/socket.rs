@@ -1,4 +1,4 @@
-//! Reads the frames of a connection, hands each to its stream, and writes what the streams have.
+//! Reads the frames of a connection, dispatches each to its stream, and writes the streams' output.
 
 use std::io;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ pub(crate) struct Compact {
     watch: FramedWatch,
     /// Made at the first call: most workers make none.
     calls: Option<Box<FramedCalls>>,
-    /// gRPC inside frames, while a worker of a44bb0f0 has it open.
+    /// gRPC tunnelled inside frames, which workers of release a44bb0f0 use for calls.
     tunnel: Option<Box<(Pipe, Grpc<Pipe>)>>,
     openings: TokenBucket,
     is_shut_down: bool,

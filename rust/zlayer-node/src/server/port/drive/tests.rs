@@ -43,7 +43,8 @@ impl Wake for WakeCount {
     }
 }
 
-/// Each worker pays for these. State that few connections need, or only at their start, belongs in a box.
+/// These sizes are paid for every worker. State that few connections need, or need only at their
+/// start, belongs in a box.
 #[test]
 fn the_state_of_a_quiet_connection_stays_small() {
     // tokio rounds a task up to a multiple of 128 bytes: this is the most that fits in 1,920.
@@ -78,7 +79,7 @@ async fn an_answer_during_a_poll_does_not_take_the_wake_up_of_the_next_one() {
     let counted = Arc::clone(&rounds);
     driver.transport.new_streams.execute(poll_fn(move |_| {
         if counted.fetch_add(1, Ordering::Relaxed) == 0 {
-            // As another thread does that brings an answer of the leader.
+            // Simulate another thread that delivers an ack from the leader.
             Connection::wake(&answered);
         }
         Poll::<()>::Pending

@@ -1,4 +1,5 @@
-//! A real rustls client at the other end: whole, in pieces, too much, too little, and wrong.
+//! Tests of the TLS socket against a real rustls client, with complete, fragmented, excessive and
+//! invalid input.
 #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
 use std::sync::Arc;
@@ -223,7 +224,7 @@ async fn an_end_is_an_end_only_when_it_is_said() {
     let (mut ours, mut theirs) = connected().await;
     theirs.shutdown().await.unwrap();
     assert_eq!(ours.read(&mut [0; 8]).await.unwrap(), 0);
-    // What we still have to say is said.
+    // Writing still works after the peer's `close_notify`.
     ours.write_all(b"bye").await.unwrap();
     ours.shutdown().await.unwrap();
 
@@ -233,7 +234,7 @@ async fn an_end_is_an_end_only_when_it_is_said() {
     assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof);
 }
 
-/// Has no certificate to show.
+/// A certificate resolver for a client without a certificate.
 #[derive(Debug)]
 struct Nothing;
 

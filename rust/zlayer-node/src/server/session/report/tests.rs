@@ -1,4 +1,4 @@
-//! Tests of a goodbye whose record comes late, or not at all.
+//! Tests of a worker's departure that is committed late, or never.
 
 #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
@@ -33,10 +33,10 @@ fn goodbye(bench: &Bench) -> ReportStream {
 #[tokio::test(start_paused = true)]
 async fn a_goodbye_that_is_never_recorded_is_refused_after_a_time() {
     let (bench, _effects) = Bench::new();
-    // Nothing carries out what the engine proposes.
+    // No ticker runs, so the engine's proposals are never committed.
     let (mut stream, start) = (goodbye(&bench), Instant::now());
     let refused = stream.next().await.unwrap().unwrap_err();
-    // The clock stands still but for timers.
+    // Time is paused, and advances only to the next timer.
     assert_eq!(start.elapsed().as_secs(), LEAVING_LIMIT.as_secs());
     assert_eq!(SessionRefusal::of(&refused), Some(SessionRefusal::NoLeader), "{refused:?}");
     assert!(SessionRefusal::NoLeader.retry_after_ms().is_some());
@@ -51,7 +51,7 @@ async fn a_goodbye_reaches_a_leader_that_began_while_it_was_read() {
     shared.sessions.leases.engine.end_leadership();
     assert!(stream.next().now_or_never().is_none(), "there is no leader");
 
-    // The sessions were listed just before the goodbye was noted.
+    // Simulate that the sessions were listed just before the departure was recorded.
     let mut info = shared.sessions.local.all(shared.sessions.common.clock.now()).remove(0);
     info.flags.leaving = false;
     let (liveness, epoch) = (Liveness::Ready, 1);
