@@ -62,7 +62,7 @@ impl Common {
         wake: Arc<WakeFd>,
     ) -> Self {
         let servers_software = Arc::<SoftwareTable>::default();
-        servers_software.note(options.node_id, env!("CARGO_PKG_VERSION"), &options.commit);
+        servers_software.record(options.node_id, env!("CARGO_PKG_VERSION"), &options.commit);
         let incarnation = RandomState::new().hash_one(options.node_id);
         let reach = ServerReach::new(options.node_id, incarnation, cluster_clock.monotonic().now());
         Self {

@@ -30,7 +30,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Interval between checks for connections that are still open at shutdown.
-const DRAIN_CHECK: Duration = Duration::from_millis(10);
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The resources that the control thread owns.
 pub(super) struct ControlThread {
@@ -52,20 +52,20 @@ impl ControlThread {
             let accepting = accept(&shared, &forwarder, &shards, listener);
             tokio::select! {
                 Err(error) = accepting => shared.common.fail(format!("the worker port: {error}")),
-                never = log_turned_away(&shared) => match never {},
-                ticker_result = &mut ticker => note_ticker_end(&shared, ticker_result),
+                never = log_rejections(&shared) => match never {},
+                ticker_result = &mut ticker => fail_if_ticker_panicked(&shared, ticker_result),
                 () = shared.common.stopping.cancelled() => {}
             }
             shared.common.stopping.cancel();
             if !ticker.is_finished() {
-                note_ticker_end(&shared, ticker.await);
+                fail_if_ticker_panicked(&shared, ticker.await);
             }
             // Proposals have stopped by now, so no worker is recorded as lost because its server
             // stopped.
             shared.sessions.registry.end_all(SessionRefusal::Stopping);
             let until = Instant::now() + DRAIN_TIMEOUT;
             while shared.port.connections.used() > 0 && Instant::now() < until {
-                sleep(DRAIN_CHECK).await;
+                sleep(DRAIN_POLL_INTERVAL).await;
             }
         });
         drop(shards);
@@ -79,14 +79,14 @@ impl ControlThread {
 
 /// Stop the server if the ticker has panicked, because the liveness engine's decisions can't be
 /// trusted then.
-fn note_ticker_end(shared: &Shared, result: Result<(), tokio::task::JoinError>) {
+fn fail_if_ticker_panicked(shared: &Shared, result: Result<(), tokio::task::JoinError>) {
     if let Err(error) = result {
         shared.common.fail(format!("the liveness engine: {error}"));
     }
 }
 
 /// Log each port's new rejections once a minute.
-async fn log_turned_away(shared: &Shared) -> Infallible {
+async fn log_rejections(shared: &Shared) -> Infallible {
     let metrics = &shared.sessions.metrics;
     let mut ports =
         [("worker", &metrics.port), ("raft", &*metrics.raft_port), ("DNS", &metrics.dns_port)]

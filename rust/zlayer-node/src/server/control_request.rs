@@ -126,7 +126,7 @@ impl ControlRequest {
 /// # Errors
 /// The reason why the outcome is unknown. That includes the other server stopping: if its error were passed on, the caller would
 /// conclude that this server has stopped.
-pub(super) fn decode_answer(bytes: &[u8]) -> Result<Result<AdminResponse, AdminError>, String> {
+pub(super) fn decode_response(bytes: &[u8]) -> Result<Result<AdminResponse, AdminError>, String> {
     match serde_json::from_slice(bytes) {
         Ok(Err(
             error @ (AdminError::Log(ProposeError::Stopped { .. })
@@ -150,7 +150,7 @@ mod tests {
     #[test]
     fn the_stop_of_another_server_leaves_the_outcome_unknown() {
         let decoded = |error: ProposeError| {
-            decode_answer(
+            decode_response(
                 &serde_json::to_vec(&Err::<AdminResponse, _>(AdminError::Log(error))).unwrap(),
             )
         };

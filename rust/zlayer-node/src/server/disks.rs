@@ -10,15 +10,15 @@ use zlayer_scheduler::verdict::Disk;
 /// This server's disk usage, and the usage that each other server last reported.
 #[derive(Debug)]
 pub(crate) struct Disks {
-    own: NodeId,
+    own_id: NodeId,
     folder: PathBuf,
     others: Mutex<BTreeMap<NodeId, Disk>>,
 }
 
 impl Disks {
     /// `own_id` is this server's id, and `folder` is a directory on the disk to measure.
-    pub(crate) fn new(own: NodeId, folder: PathBuf) -> Self {
-        Self { own, folder, others: Mutex::default() }
+    pub(crate) fn new(own_id: NodeId, folder: PathBuf) -> Self {
+        Self { own_id, folder, others: Mutex::default() }
     }
 
     fn others(&self) -> MutexGuard<'_, BTreeMap<NodeId, Disk>> {
@@ -26,7 +26,7 @@ impl Disks {
     }
 
     /// Record the disk usage that another server has reported.
-    pub(crate) fn note(&self, id: NodeId, disk: Option<Disk>) {
+    pub(crate) fn record(&self, id: NodeId, disk: Option<Disk>) {
         match disk {
             Some(disk) => self.others().insert(id, disk),
             None => self.others().remove(&id),
@@ -34,8 +34,8 @@ impl Disks {
     }
 
     /// Return a server's disk usage; `None` if it is not known.
-    pub(crate) fn of(&self, id: NodeId) -> Option<Disk> {
-        if id != self.own {
+    pub(crate) fn get(&self, id: NodeId) -> Option<Disk> {
+        if id != self.own_id {
             return self.others().get(&id).copied();
         }
         let space = rustix::fs::statvfs(&self.folder).ok()?;

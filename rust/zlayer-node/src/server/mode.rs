@@ -12,7 +12,7 @@ use zlayer_core::state::State;
 use zlayer_raft::{Leadership, PeerHealth, Role};
 
 use super::common::Common;
-use crate::answers::members::{MemberSight, PeerListsView};
+use crate::is_healthy::members::{MemberSight, PeerListsView};
 
 /// How a cluster finds its leader and replicates its decisions. The default methods implement
 /// [`CommonLog`].
@@ -54,12 +54,12 @@ pub(crate) trait Mode: Send + Sync {
     }
 
     /// Convert a decision of the planner to the command that is written to the log.
-    fn entry_of(&self, _: &Common, command: Command) -> Command {
+    fn to_log_command(&self, _: &Common, command: Command) -> Command {
         command
     }
 
     /// Replicate a committed decision to the other nodes; return the ids of those that did not get it.
-    fn spread<'a>(&'a self, _: &'a Common, _: &'a Command) -> BoxFuture<'a, Vec<NodeId>> {
+    fn replicate<'a>(&'a self, _: &'a Common, _: &'a Command) -> BoxFuture<'a, Vec<NodeId>> {
         Box::pin(async { Vec::new() })
     }
 
@@ -102,6 +102,6 @@ pub(crate) struct ProbedNode {
     pub(crate) id: NodeId,
     pub(crate) api_addr: String,
     /// Whether the node passed its last probe.
-    pub(crate) answers: bool,
+    pub(crate) is_healthy: bool,
     pub(crate) sight: Option<MemberSight>,
 }

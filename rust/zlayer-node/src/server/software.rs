@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use zlayer_core::record::NodeId;
 
 /// Maximum length of a version and commit in a worker's hello, in bytes.
-const TEXT_MAX: usize = 64;
+const VERSION_BYTES_MAX: usize = 64;
 
 /// A build of zlayer-native.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -19,9 +19,9 @@ pub(crate) struct Software {
 
 impl Software {
     /// Parse the version in a worker's hello: `VERSION` or `VERSION+COMMIT`.
-    pub(crate) fn of_hello(text: &str) -> Option<Self> {
+    pub(crate) fn from_hello(text: &str) -> Option<Self> {
         let (version, commit) = text.split_once('+').unwrap_or((text, ""));
-        (1..=TEXT_MAX)
+        (1..=VERSION_BYTES_MAX)
             .contains(&text.len())
             .then(|| Self { version: version.to_owned(), commit: commit.to_owned() })
     }
@@ -38,12 +38,12 @@ impl SoftwareTable {
     }
 
     /// Return the software of a node. Its fields are empty if it is not known.
-    pub(crate) fn of(&self, id: NodeId) -> Software {
+    pub(crate) fn get(&self, id: NodeId) -> Software {
         self.lock().get(&id).cloned().unwrap_or_default()
     }
 
     /// Record the software that a node runs.
-    pub(crate) fn note(&self, id: NodeId, version: &str, commit: &str) {
+    pub(crate) fn record(&self, id: NodeId, version: &str, commit: &str) {
         self.lock().insert(id, Software { version: version.to_owned(), commit: commit.to_owned() });
     }
 }

@@ -133,7 +133,8 @@ pub(super) fn start(
     let dns = options.dns.as_deref().map(DnsPort::bind).transpose()?;
     let options = with_worker_port(options, local_addr.port());
     let cluster_clock = Arc::new(ClusterClock::new(options.node_id, clock));
-    let environment = Environment { levels: options.levels(), ..stamped_by(&cluster_clock) };
+    let environment =
+        Environment { levels: options.levels(), ..environment_with_clock(&cluster_clock) };
     let others = options
         .raft
         .as_ref()
@@ -196,10 +197,10 @@ pub(super) fn start(
         others.begin(&shared, &forwarder, raft, &options);
     }
     if let (Some(cluster), Some(net)) = (&shared.static_cluster, &net) {
-        begin_static(cluster, net, &shared);
+        start_static_tasks(cluster, net, &shared);
     }
-    begin_transfers(&shared, &forwarder, net.as_deref(), &control);
-    begin_tasks(&shared, &forwarder, &control, &options);
+    start_transfers(&shared, &forwarder, net.as_deref(), &control);
+    start_tasks(&shared, &forwarder, &control, &options);
     let (lock_client, renewal_task) =
         LockClient::new(Arc::new(ServerLocks::new(&forwarder)), hold_clock);
     supervision::supervise(&control, &shared.common, "the renewal of locks", renewal_task);
@@ -218,7 +219,7 @@ pub(super) fn start(
 }
 
 /// Start the tasks of a node in mode `static`.
-fn begin_static(cluster: &Arc<StaticCluster>, net: &PeerNet, shared: &Shared) {
+fn start_static_tasks(cluster: &Arc<StaticCluster>, net: &PeerNet, shared: &Shared) {
     let rpc = StaticRpc { cluster: Arc::clone(cluster), admin: Arc::downgrade(&shared.admin) };
     let services = Arc::clone(&shared.services);
     let on_adopted: OnAdopted = Arc::new(move || services.planner.reload());
@@ -226,7 +227,7 @@ fn begin_static(cluster: &Arc<StaticCluster>, net: &PeerNet, shared: &Shared) {
 }
 
 /// Start exchanging artifacts and streams with the other servers, and collecting unused artifacts.
-fn begin_transfers(
+fn start_transfers(
     shared: &Shared,
     forwarder: &Forwarder,
     net: Option<&PeerNet>,
@@ -243,11 +244,11 @@ fn begin_transfers(
         }));
     }
     let common = &forwarder.admin.common;
-    supervision::supervise(control, common, "the upkeep of artifacts", artifacts.keep_up());
+    supervision::supervise(control, common, "the upkeep of artifacts", artifacts.run_upkeep());
 }
 
 /// Start the tasks that every server has.
-fn begin_tasks(
+fn start_tasks(
     shared: &Shared,
     forwarder: &Arc<Forwarder>,
     control: &Handle,
@@ -257,7 +258,7 @@ fn begin_tasks(
         common: shared.common.clone(),
         forwarder: Arc::clone(forwarder),
         replicated: forwarder.others.as_ref().map(|(replicated, _)| Arc::clone(replicated)),
-        own: options.levels(),
+        own_levels: options.levels(),
     };
     if options.node_retention_ms > 0 {
         let sessions = Arc::clone(&shared.sessions);
@@ -332,7 +333,7 @@ impl OtherServers {
             transport: self.net.transport(),
             forwarder: Arc::clone(forwarder),
             name: options.name.clone(),
-            own: MemberOptions {
+            own_member: MemberOptions {
                 id: node_id,
                 raft_addr: raft.advertise.clone(),
                 api_addr: raft.api_addr.clone(),
@@ -387,7 +388,7 @@ fn liveness_limits(options: &ServerOptions) -> LivenessLimits {
 }
 
 /// The environment of a log whose entries are stamped with the cluster's time.
-fn stamped_by(cluster_clock: &Arc<ClusterClock>) -> Environment {
+fn environment_with_clock(cluster_clock: &Arc<ClusterClock>) -> Environment {
     let cluster_clock = Arc::clone(cluster_clock);
     Environment { clock: Arc::new(move || cluster_clock.now()), ..Environment::default() }
 }
@@ -419,7 +420,7 @@ fn timers(heartbeat_ms: u64) -> Timers {
 }
 
 /// The address at which the other servers reach this server.
-fn advertised(raft: &RaftOptions, net: &PeerNet) -> String {
+fn advertised_address(raft: &RaftOptions, net: &PeerNet) -> String {
     match raft.advertise.as_str() {
         "" => net.local_addr().to_string(),
         address => address.to_owned(),
@@ -433,7 +434,7 @@ fn open_replicated(
     environment: Environment,
 ) -> Result<OtherServers, NodeError> {
     let net = Arc::new(PeerNet::start(options, &raft.listen)?);
-    let raft_addr = advertised(raft, &net);
+    let raft_addr = advertised_address(raft, &net);
     let log = ReplicatedOptions {
         dir: options.control_dir.clone(),
         cluster_id: options.cluster_id.clone(),

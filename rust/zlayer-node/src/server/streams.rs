@@ -17,7 +17,7 @@ use crate::streams::{Carrier, OPEN_LIMIT, Ticket, allow_stalls, carry, pair};
 use crate::tls::STREAM_ALPN;
 
 /// A caller whose worker has not opened the stream yet.
-struct Waiting {
+struct WaitingCaller {
     node: NodeId,
     since: Instant,
     socket: UnixStream,
@@ -25,19 +25,19 @@ struct Waiting {
 
 /// The streams of one server.
 pub(crate) struct Streams {
-    own: NodeId,
+    own_id: NodeId,
     /// Used to connect to the other servers.
     artifacts: Arc<Artifacts>,
-    waiting: Mutex<HashMap<u64, Waiting>>,
+    waiting: Mutex<HashMap<u64, WaitingCaller>>,
     carrier: Carrier,
 }
 
 impl Streams {
-    pub(crate) fn new(own: NodeId, artifacts: Arc<Artifacts>) -> Self {
-        Self { own, artifacts, waiting: Mutex::default(), carrier: Carrier::default() }
+    pub(crate) fn new(own_id: NodeId, artifacts: Arc<Artifacts>) -> Self {
+        Self { own_id, artifacts, waiting: Mutex::default(), carrier: Carrier::default() }
     }
 
-    fn waiting(&self) -> MutexGuard<'_, HashMap<u64, Waiting>> {
+    fn waiting(&self) -> MutexGuard<'_, HashMap<u64, WaitingCaller>> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -46,7 +46,7 @@ impl Streams {
         let (socket, caller_end) = pair()?;
         let mut waiting = self.waiting();
         waiting.retain(|_, caller| caller.since.elapsed() < OPEN_LIMIT);
-        waiting.insert(id, Waiting { node, since: Instant::now(), socket });
+        waiting.insert(id, WaitingCaller { node, since: Instant::now(), socket });
         Ok(caller_end)
     }
 
@@ -91,7 +91,7 @@ impl Streams {
         let mut waiting = self.waiting();
         waiting
             .get(&ticket.id)
-            .filter(|caller| (self.own, caller.node) == (ticket.server, ticket.node))?;
+            .filter(|caller| (self.own_id, caller.node) == (ticket.server, ticket.node))?;
         waiting.remove(&ticket.id).map(|caller| caller.socket)
     }
 }

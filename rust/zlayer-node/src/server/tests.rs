@@ -38,12 +38,12 @@ use crate::wake_fd::WakeFd;
 const CLUSTER: &str = "zl-test";
 
 /// A server without a port, and without a ticker that follows its log.
-pub(super) struct Bench {
+pub(super) struct Fixture {
     pub(super) shared: Arc<Shared>,
     _dir: TempDir,
 }
 
-impl Bench {
+impl Fixture {
     /// Create the server, and the receiver of its engine's effects.
     pub(super) fn new() -> (Self, UnboundedReceiver<EngineEffect>) {
         let dir = TempDir::new().unwrap();
@@ -154,34 +154,39 @@ async fn until(description: &str, condition: impl Fn() -> bool) {
 
 #[tokio::test]
 async fn a_node_that_enrolled_a_moment_ago_is_served() {
-    let (bench, _effects) = Bench::new();
-    let (node, removed) = (bench.enrol(1).await, bench.enrol(2).await);
-    bench.propose(Command::RemoveNode { node_id: removed, force: false }).await;
+    let (fixture, _effects) = Fixture::new();
+    let (node, removed) = (fixture.enrol(1).await, fixture.enrol(2).await);
+    fixture.propose(Command::RemoveNode { node_id: removed, force: false }).await;
     // The engine has not loaded either node yet.
     let open = |node| {
-        bench.shared.sessions.leases.open_session(node, SessionId(1), 7).map(|(_, ack)| ack.ttl_ms)
+        fixture
+            .shared
+            .sessions
+            .leases
+            .open_session(node, SessionId(1), 7)
+            .map(|(_, ack)| ack.ttl_ms)
     };
     assert_eq!(open(node), Ok(600_000));
     assert_eq!(open(removed), Err(SessionOpenError::Refused(SessionRefusal::Removed)));
     assert_eq!(open(removed + 1), Err(SessionOpenError::Refused(SessionRefusal::Unknown)));
-    assert_eq!(bench.shared.sessions.leases.engine.counts().nodes, 1);
+    assert_eq!(fixture.shared.sessions.leases.engine.counts().nodes, 1);
 }
 
 #[tokio::test]
 async fn events_that_were_dropped_before_they_were_followed_are_made_up_for() {
-    let (bench, effects) = Bench::new();
-    let (removed, kept) = (bench.enrol(1).await, bench.enrol(2).await);
-    let shared = Arc::clone(&bench.shared);
-    bench.propose(Command::RaiseFeatureLevel { to: 3 }).await;
-    let client = bench.enrol_as(TokenRole::Client, 4).await;
-    let (removed_connection, kept_connection) = (bench.connect(removed), bench.connect(kept));
-    let client_connection = bench.connect(client);
+    let (fixture, effects) = Fixture::new();
+    let (removed, kept) = (fixture.enrol(1).await, fixture.enrol(2).await);
+    let shared = Arc::clone(&fixture.shared);
+    fixture.propose(Command::RaiseFeatureLevel { to: 3 }).await;
+    let client = fixture.enrol_as(TokenRole::Client, 4).await;
+    let (removed_connection, kept_connection) = (fixture.connect(removed), fixture.connect(kept));
+    let client_connection = fixture.connect(client);
     for (node, connection) in [(removed, &removed_connection), (kept, &kept_connection)] {
         shared.sessions.leases.open_session(node, SessionId(connection.id), 7).unwrap();
     }
     let ticker = Ticker::new(Arc::clone(&shared.port), effects);
-    bench.propose(Command::RemoveNode { node_id: removed, force: false }).await;
-    bench
+    fixture.propose(Command::RemoveNode { node_id: removed, force: false }).await;
+    fixture
         .propose(Command::SetDraining {
             node_id: kept,
             draining: true,
@@ -190,10 +195,10 @@ async fn events_that_were_dropped_before_they_were_followed_are_made_up_for() {
             reason: String::new(),
         })
         .await;
-    let added = bench.enrol(3).await;
+    let added = fixture.enrol(3).await;
     let peer = Command::JoinPeer { id: 2, name: "peer".into(), labels: Labels::new() };
-    assert_eq!(bench.propose(peer).await, Outcome::Done);
-    bench.overflow_the_events(kept).await;
+    assert_eq!(fixture.propose(peer).await, Outcome::Done);
+    fixture.overflow_the_events(kept).await;
     let ticking = tokio::spawn(ticker.run());
     until("the connection of the removed node ends", || {
         removed_connection.ending() == Some(SessionRefusal::Removed)
@@ -211,10 +216,10 @@ async fn events_that_were_dropped_before_they_were_followed_are_made_up_for() {
 
 #[tokio::test]
 async fn a_goodbye_is_answered_though_the_answer_to_its_proposal_was_lost() {
-    let (bench, effects) = Bench::new();
-    let shared = Arc::clone(&bench.shared);
-    let node = bench.enrol(1).await;
-    let (connection, epoch) = (bench.connect(node), 0);
+    let (fixture, effects) = Fixture::new();
+    let shared = Arc::clone(&fixture.shared);
+    let node = fixture.enrol(1).await;
+    let (connection, epoch) = (fixture.connect(node), 0);
     let session = SessionId(connection.id);
     shared.sessions.leases.load_node(node);
     shared.sessions.leases.open_session(node, session, 7).unwrap();
@@ -230,7 +235,7 @@ async fn a_goodbye_is_answered_though_the_answer_to_its_proposal_was_lost() {
         folded: 0,
         closed_by_peer: false,
     };
-    let committed = bench.propose(Command::Transition { items: vec![left] }).await;
+    let committed = fixture.propose(Command::Transition { items: vec![left] }).await;
     assert_eq!(committed, Outcome::Transitioned { epochs: vec![Some(epoch + 1)] });
     let ticking = tokio::spawn(Ticker::new(Arc::clone(&shared.port), effects).run());
     shared.sessions.leases.engine.handle(Event::Committed { node, epoch: None });
@@ -242,8 +247,8 @@ async fn a_goodbye_is_answered_though_the_answer_to_its_proposal_was_lost() {
 /// Uses a lease of ten minutes, in paused time.
 #[tokio::test(start_paused = true)]
 async fn a_lease_expires_after_its_ttl_and_grace_and_not_before() {
-    let (bench, effects) = Bench::new();
-    let (shared, node) = (Arc::clone(&bench.shared), 1_000);
+    let (fixture, effects) = Fixture::new();
+    let (shared, node) = (Arc::clone(&fixture.shared), 1_000);
     let mut ticker = Ticker::new(Arc::clone(&shared.port), effects);
     let leases = &shared.sessions.leases;
     leases.engine.handle(Event::Enrolled { node, liveness: Liveness::Suspect, epoch: 0 });
@@ -261,8 +266,8 @@ async fn a_lease_expires_after_its_ttl_and_grace_and_not_before() {
 #[tokio::test(start_paused = true)]
 async fn a_tick_goes_on_until_all_that_is_due_is_decided() {
     const NODES: u64 = 3_000;
-    let (bench, effects) = Bench::new();
-    let shared = Arc::clone(&bench.shared);
+    let (fixture, effects) = Fixture::new();
+    let shared = Arc::clone(&fixture.shared);
     let mut ticker = Ticker::new(Arc::clone(&shared.port), effects);
     for node in 1_000..1_000 + NODES {
         let (liveness, epoch) = (Liveness::Suspect, 0);
@@ -284,8 +289,8 @@ async fn a_tick_goes_on_until_all_that_is_due_is_decided() {
 
 #[tokio::test]
 async fn an_engine_that_panicked_stops_the_server_by_name() {
-    let (bench, effects) = Bench::new();
-    let shared = Arc::clone(&bench.shared);
+    let (fixture, effects) = Fixture::new();
+    let shared = Arc::clone(&fixture.shared);
     let ticking = tokio::spawn(Ticker::new(Arc::clone(&shared.port), effects).run());
     assert_eq!(shared.common.failure(), None);
     shared.sessions.leases.engine.poison();
@@ -296,8 +301,8 @@ async fn an_engine_that_panicked_stops_the_server_by_name() {
 
 #[tokio::test]
 async fn a_background_task_that_panics_stops_the_server_by_name() {
-    let (bench, _effects) = Bench::new();
-    let shared = Arc::clone(&bench.shared);
+    let (fixture, _effects) = Fixture::new();
+    let shared = Arc::clone(&fixture.shared);
     let runtime = tokio::runtime::Handle::current();
     supervise(&runtime, &shared.common, "the first", async {});
     supervise(&runtime, &shared.common, "the second", async { panic!("a wrong number: {}", 7) });

@@ -30,7 +30,7 @@ impl Within<'_> {
         if let Some(pending) = parts.completions.begin(ticket) {
             let forwarder = Arc::clone(&parts.forwarder);
             parts.control.spawn(async move {
-                pending.complete(answer(&forwarder, &scope, request).await);
+                pending.complete(handle_in_scope(&forwarder, &scope, request).await);
             });
         }
     }
@@ -89,7 +89,7 @@ impl Within<'_> {
     }
 }
 
-async fn answer(
+async fn handle_in_scope(
     forwarder: &Forwarder,
     scope: &Scope,
     mut request: AdminRequest,

@@ -14,7 +14,7 @@ use crate::answers::secrets::{ApiTokenView, ApiTokensPage};
 const SERVER_SECRET: &str = "admin";
 
 impl<'a> ApiTokenView<'a> {
-    fn of_token(token: &'a ApiTokenRecord, expires_ms: Option<UnixMs>) -> Self {
+    fn from_token(token: &'a ApiTokenRecord, expires_ms: Option<UnixMs>) -> Self {
         Self {
             name: &token.name,
             server_id: None,
@@ -29,11 +29,11 @@ impl<'a> ApiTokenView<'a> {
     }
 
     /// The admin token of a node in mode `static`.
-    fn of_static_node(state: &State, id: NodeId) -> Option<Self> {
-        state.node(id).map(|node| Self::of_server(id, node.enrolled_ms))
+    fn for_static_node(state: &State, id: NodeId) -> Option<Self> {
+        state.node(id).map(|node| Self::for_server(id, node.enrolled_ms))
     }
 
-    fn of_server(id: NodeId, created_ms: UnixMs) -> Self {
+    fn for_server(id: NodeId, created_ms: UnixMs) -> Self {
         Self {
             name: SERVER_SECRET,
             server_id: Some(id),
@@ -51,14 +51,15 @@ impl<'a> ApiTokenView<'a> {
 /// All API tokens by name, followed by the servers' own admin tokens by server id.
 pub(crate) fn api_tokens(admin: &Admin) -> Vec<u8> {
     admin.common.state.with_state(|state| {
-        let tokens =
-            state.api_tokens().map(|token| ApiTokenView::of_token(token, token.secret.expires_ms));
+        let tokens = state
+            .api_tokens()
+            .map(|token| ApiTokenView::from_token(token, token.secret.expires_ms));
         let servers = state
             .servers()
             .filter(|server| !server.removed && !server.secret_hash.is_empty())
-            .map(|server| ApiTokenView::of_server(server.id, server.enrolled_ms));
+            .map(|server| ApiTokenView::for_server(server.id, server.enrolled_ms));
         let nodes = admin.sessions.mode.secret_holders(None).into_iter();
-        let nodes = nodes.filter_map(|id| ApiTokenView::of_static_node(state, id));
+        let nodes = nodes.filter_map(|id| ApiTokenView::for_static_node(state, id));
         let items = tokens.chain(servers).chain(nodes).collect();
         bytes(&ApiTokensPage(Page {
             items,
@@ -73,14 +74,14 @@ pub(crate) fn secret_holder(admin: &Admin, hash: &str) -> Option<Vec<u8>> {
     admin.common.state.with_state(|state| {
         let view = match state.secret_holder(hash) {
             Some(SecretHolder::Token(token, expires_ms)) => {
-                ApiTokenView::of_token(token, expires_ms)
+                ApiTokenView::from_token(token, expires_ms)
             }
             Some(SecretHolder::Server(server)) => {
-                ApiTokenView::of_server(server.id, server.enrolled_ms)
+                ApiTokenView::for_server(server.id, server.enrolled_ms)
             }
             None => {
                 let id = admin.sessions.mode.secret_holders(Some(hash)).pop()?;
-                ApiTokenView::of_static_node(state, id)?
+                ApiTokenView::for_static_node(state, id)?
             }
         };
         Some(bytes(&view))

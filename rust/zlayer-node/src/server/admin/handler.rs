@@ -42,7 +42,7 @@ use crate::server::services::{
     application_queries, applications, job_queries, news, node_replicas, queue_queries, scheduler,
     service_queries, volume_queries,
 };
-use crate::server::session::claims::session_answers;
+use crate::server::session::claims::is_session_responsive;
 use crate::server::session::state::Sessions;
 use crate::server::software::Software;
 
@@ -150,9 +150,9 @@ impl Handlers for Handler {
 
     async fn clock(&self) -> Handled<WallClock> {
         let common = &self.admin.common;
-        let Software { version, commit } = common.servers_software.of(common.node_id);
+        let Software { version, commit } = common.servers_software.get(common.node_id);
         let reach = common.reach().report(common.clock.now());
-        let disk = common.disks.of(common.node_id);
+        let disk = common.disks.get(common.node_id);
         Ok(Reply::new(&WallClock { wall_ms: Clock::unix(), disk, version, commit, reach }))
     }
 
@@ -170,7 +170,7 @@ impl Handlers for Handler {
     }
 
     async fn health(&self, project: Option<String>) -> Handled<ClusterHealth> {
-        health::judge(&self.admin, self.replicated.as_deref(), project).await
+        health::compute(&self.admin, self.replicated.as_deref(), project).await
     }
 
     async fn observed(&self, ids: Vec<u64>) -> Handled<BTreeMap<String, ObservedView>> {
@@ -195,7 +195,7 @@ impl Handlers for Handler {
     }
 
     async fn probe_session(&self, node_id: u64) -> Handled<bool> {
-        Ok(Reply::new(&session_answers(&self.admin.sessions.registry, node_id).await))
+        Ok(Reply::new(&is_session_responsive(&self.admin.sessions.registry, node_id).await))
     }
 
     async fn volumes(&self, query: VolumesQuery) -> Handled<DisksView<'static>> {

@@ -33,7 +33,7 @@ const CACHE_MS_MAX: u64 = 2_000;
 const UNCACHED_MAX: usize = 100;
 
 /// Return the leader's verdict, which `request` fetches, or else this server's own assessment.
-pub(crate) async fn ask(
+pub(crate) async fn fetch_or_assess(
     admin: &Admin,
     request: impl Future<Output = Result<AdminResponse, AdminError>>,
 ) -> Result<AdminResponse, AdminError> {
@@ -61,12 +61,12 @@ fn has_leader(admin: &Admin) -> bool {
     let other = leadership.leader.filter(|id| *id != admin.common.node_id);
     let nodes =
         admin.sessions.mode.probed(&admin.common).map(|probed| probed.nodes).unwrap_or_default();
-    let is_idle = |id| nodes.iter().any(|node| node.id == id && node.answers);
+    let is_idle = |id| nodes.iter().any(|node| node.id == id && node.is_healthy);
     leadership.own.is_some() || other.is_some_and(|id| !is_idle(id))
 }
 
 /// Compute the cluster's health, on the leader.
-pub(super) async fn judge(
+pub(super) async fn compute(
     admin: &Admin,
     replicated: Option<&Replicated>,
     project: Option<String>,

@@ -116,7 +116,7 @@ pub(crate) fn local_document(admin: &Admin) -> MembersView {
         let peer_health = if id == admin.common.node_id { None } else { others.next() };
         let (silent_ms, refused) =
             peer_health.map_or((Some(0), None), |peer| (peer.silent_ms, peer.refused));
-        let Software { version, commit } = admin.common.servers_software.of(id);
+        let Software { version, commit } = admin.common.servers_software.get(id);
         Member {
             id,
             version,
@@ -184,7 +184,7 @@ pub(super) fn local_facts(admin: &Admin, id: u64) -> ServerFacts {
         lag: 0,
         is_clock_wrong: admin.common.cluster_clock.is_wrong(id),
         is_log_full: id == admin.common.node_id && admin.common.log.health().is_full,
-        disk: admin.common.disks.of(id),
+        disk: admin.common.disks.get(id),
         unreached_by: admin.common.reach().unreached_by(id),
     }
 }
@@ -228,7 +228,7 @@ pub(crate) fn document(admin: &Admin, replicated: &Replicated) -> MembersView {
             let unreached_by = admin.common.reach().unreached_by(*id);
             let votes = members.voters.contains(id);
             let (name, worker_addr) = recorded.get(id).cloned().unwrap_or_default();
-            let Software { version, commit } = admin.common.servers_software.of(*id);
+            let Software { version, commit } = admin.common.servers_software.get(*id);
             Member {
                 id: *id,
                 version,

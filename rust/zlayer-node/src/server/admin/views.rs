@@ -69,7 +69,7 @@ pub(super) fn observe(admin: &Admin, id: NodeId) -> verdict::NodeFacts {
         .map(|usage| Disk { used_bytes: usage.disk_bytes, free_bytes: usage.disk_free_bytes });
     verdict::NodeFacts {
         connected: engine.is_leader().then(|| engine.view(id).is_some_and(|node| node.connected)),
-        disk: disk.or_else(|| admin.common.disks.of(id)),
+        disk: disk.or_else(|| admin.common.disks.get(id)),
         stall: admin.services.planner.stall(id),
         replicas: 0,
     }
@@ -110,7 +110,7 @@ fn node_view(
     let mut profile = record.profile.clone();
     if record.id < FIRST_WORKER_ID {
         Software { version: profile.version, commit: profile.commit } =
-            admin.common.servers_software.of(record.id);
+            admin.common.servers_software.get(record.id);
     }
     NodeView {
         ip: record.address().map(str::to_owned).or_else(source),

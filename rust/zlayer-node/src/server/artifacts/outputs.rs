@@ -11,7 +11,7 @@ use std::path::Path;
 use zlayer_core::state::State;
 
 /// Size of the trailer that follows the archive and contains the fence.
-const MARK_BYTES: usize = 512;
+const TRAILER_BYTES: usize = 512;
 
 /// The lanes that may still report an outcome.
 #[derive(Default)]
@@ -22,7 +22,7 @@ pub(super) struct OpenLanes {
 }
 
 impl OpenLanes {
-    pub(super) fn of(state: &State) -> Self {
+    pub(super) fn from_state(state: &State) -> Self {
         let mut present = BTreeSet::new();
         for job in state.services_after("").filter(|service| service.job.is_some()) {
             present.extend(job.lanes().map(|(_, replica, _)| replica.fence));
@@ -32,14 +32,14 @@ impl OpenLanes {
 
     /// Whether a file contains the outputs of a lane that has ended; `None` if it is not an archive
     /// of outputs.
-    pub(super) fn have_left(&self, path: &Path) -> Option<bool> {
-        fence_of(path).map(|fence| fence <= self.last_fence && !self.present.contains(&fence))
+    pub(super) fn has_lane_ended(&self, path: &Path) -> Option<bool> {
+        read_fence(path).map(|fence| fence <= self.last_fence && !self.present.contains(&fence))
     }
 }
 
-fn fence_of(path: &Path) -> Option<u64> {
-    let (file, mut trailer) = (File::open(path).ok()?, [0; MARK_BYTES]);
-    let offset = file.metadata().ok()?.len().checked_sub(MARK_BYTES as u64)?;
+fn read_fence(path: &Path) -> Option<u64> {
+    let (file, mut trailer) = (File::open(path).ok()?, [0; TRAILER_BYTES]);
+    let offset = file.metadata().ok()?.len().checked_sub(TRAILER_BYTES as u64)?;
     file.read_exact_at(&mut trailer, offset).ok()?;
     let text = std::str::from_utf8(&trailer).ok()?.trim_end_matches('\0');
     text.strip_prefix("zlayer outputs of lane ")?.parse().ok()

@@ -24,7 +24,7 @@ const ARTIFACTS_FROM: FeatureLevel = 4;
 
 /// Return the artifacts that a release or a rollback needs, by hash, each with its size and a
 /// service or job that uses it.
-fn files_of(state: &State, request: &ApplicationRequest) -> BTreeMap<String, (u64, String)> {
+fn needed_files(state: &State, request: &ApplicationRequest) -> BTreeMap<String, (u64, String)> {
     let specs: Vec<(&String, &Spec)> = match &request.verb {
         ApplicationVerb::Release { declarations, .. } => {
             declarations.iter().map(|declaration| (&declaration.name, &*declaration.spec)).collect()
@@ -52,8 +52,8 @@ impl Artifacts {
         self: &Arc<Self>,
         request: ArtifactRequest,
     ) -> Result<ArtifactFile, ArtifactError> {
-        let file = self.on_thread(move |this| this.carry_out(&request)).await;
-        file.map_err(|error| self.with_level(error))
+        let file = self.on_thread(move |this| this.handle_blocking(&request)).await;
+        file.map_err(|error| self.with_level_hint(error))
     }
 
     /// List the artifacts that are in use.
@@ -77,12 +77,12 @@ impl Artifacts {
             for (sha256, size) in files {
                 self.on_thread(move |this| this.replicate(&sha256, size, None))
                     .await
-                    .map_err(|error| self.with_level(error))?;
+                    .map_err(|error| self.with_level_hint(error))?;
             }
         } else if let AdminRequest::ChangeApplication(request) = request
             && !request.dry_run
         {
-            let files = self.common.state.with_state(|state| files_of(state, request));
+            let files = self.common.state.with_state(|state| needed_files(state, request));
             for (sha256, (size, member)) in files {
                 let copied = self.on_thread(move |this| this.replicate(&sha256, size, None));
                 copied.await.map_err(|error| {
@@ -98,7 +98,7 @@ impl Artifacts {
 
     /// Add the likely cause to the error of a failed transfer, if some servers are too old to
     /// support artifacts.
-    fn with_level(&self, mut error: ArtifactError) -> ArtifactError {
+    fn with_level_hint(&self, mut error: ArtifactError) -> ArtifactError {
         let level = self.common.state.with_state(State::feature_level);
         if error.reason == Reason::Unavailable && level < ARTIFACTS_FROM {
             error.message = format!(
@@ -108,7 +108,7 @@ impl Artifacts {
         error
     }
 
-    fn carry_out(
+    fn handle_blocking(
         self: &Arc<Self>,
         request: &ArtifactRequest,
     ) -> Result<ArtifactFile, ArtifactError> {

@@ -32,9 +32,9 @@ pub(crate) enum Caller {
 }
 
 /// Counts a transfer as open until dropped.
-struct Slot(Arc<Artifacts>, NodeId);
+struct TransferPermit(Arc<Artifacts>, NodeId);
 
-impl Drop for Slot {
+impl Drop for TransferPermit {
     fn drop(&mut self) {
         let mut open = self.0.transfers.lock().unwrap_or_else(PoisonError::into_inner);
         open.entry(self.1).and_modify(|count| *count -= 1);
@@ -50,14 +50,14 @@ impl Artifacts {
             // One short message always fits into the buffer of a new socket.
             Err(refusal) => drop(link.send(&Answer::Err(refusal))),
             Ok(slot) => spawn(move || {
-                if let Err(error) = slot.0.converse(&mut link, caller) {
+                if let Err(error) = slot.0.serve_request(&mut link, caller) {
                     tracing::debug!(?caller, %error, "a transfer of an artifact failed");
                 }
             }),
         }
     }
 
-    fn admit(self: &Arc<Self>, caller: Caller) -> Result<Slot, ArtifactError> {
+    fn admit(self: &Arc<Self>, caller: Caller) -> Result<TransferPermit, ArtifactError> {
         let (id, caller_max, total_max) = match caller {
             Caller::Worker(id) => {
                 let has_work = |state: &State| {
@@ -83,16 +83,20 @@ impl Artifacts {
             return Err(ArtifactError::new(Reason::Busy, "it is busy with other transfers"));
         }
         *open.entry(id).or_default() += 1;
-        Ok(Slot(Arc::clone(self), id))
+        Ok(TransferPermit(Arc::clone(self), id))
     }
 
-    fn converse(self: &Arc<Self>, link: &mut Link, caller: Caller) -> Result<(), ArtifactError> {
+    fn serve_request(
+        self: &Arc<Self>,
+        link: &mut Link,
+        caller: Caller,
+    ) -> Result<(), ArtifactError> {
         link.send(&Answer::Ok(0))?;
         let Request { sha256, verb } = link.receive()?;
         if let (Caller::Worker(id), Verb::Keep { size, fence }) = (caller, verb) {
             let stored = self
                 .admit_output(id, fence, size)
-                .and_then(|()| self.take(link, &sha256, size))
+                .and_then(|()| self.receive_file(link, &sha256, size))
                 .and_then(|()| self.replicate(&sha256, size, None));
             return link.send(&stored.map(|()| size));
         }
@@ -109,7 +113,7 @@ impl Artifacts {
                 link.send(&self.size(&sha256).ok_or_else(missing))
             }
             Verb::Put { size } | Verb::Keep { size, .. } => {
-                let stored = self.take(link, &sha256, size);
+                let stored = self.receive_file(link, &sha256, size);
                 link.send(&stored.map(|()| size))
             }
             Verb::Get { offset } => {
@@ -164,7 +168,7 @@ impl Artifacts {
     }
 
     /// Receive the part of an artifact that this server is missing.
-    fn take(&self, link: &mut Link, sha256: &str, size: u64) -> Result<(), ArtifactError> {
+    fn receive_file(&self, link: &mut Link, sha256: &str, size: u64) -> Result<(), ArtifactError> {
         if self.retain(sha256) == Some(size) {
             return link.send(&Answer::Ok(size));
         }

@@ -34,7 +34,7 @@ impl Artifacts {
         if size > free || fits(used) || is_alone() {
             return Ok(());
         }
-        let held = self.bytes_of(project);
+        let held = self.project_bytes(project);
         if fits(held) {
             return Ok(());
         }
@@ -45,7 +45,7 @@ impl Artifacts {
         Err(ArtifactError::new(Reason::Disk, message))
     }
 
-    fn bytes_of(&self, project: &str) -> u64 {
+    fn project_bytes(&self, project: &str) -> u64 {
         let files: BTreeMap<String, Option<u64>> = self.common.state.with_state(|state| {
             state.artifacts_of(project).map(|(sha256, size)| (sha256.to_owned(), size)).collect()
         });

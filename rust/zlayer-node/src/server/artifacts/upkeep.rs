@@ -15,7 +15,7 @@ use super::outputs::OpenLanes;
 use super::state::{Artifacts, InUse, in_use};
 
 /// Interval between checks of the control state. A check is cheap, and a new server gets its copies soon.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The checks use at most `1 / SCAN_SHARE` of a core, since each scans all services and jobs.
 const SCAN_SHARE: u32 = 500;
@@ -31,7 +31,7 @@ const OUTPUTS_GRACE: Duration = Duration::from_secs(5);
 
 /// The state that is carried from one round to the next.
 #[derive(Default)]
-struct Memory {
+struct RoundState {
     /// Since when each file has been unused. A restart resets these times, since the state may lag then.
     unused: BTreeMap<String, Instant>,
     /// Artifacts that could not be fetched, and have been logged.
@@ -42,17 +42,18 @@ struct Memory {
 
 impl Artifacts {
     /// Run until the server stops.
-    pub(crate) async fn keep_up(self: Arc<Self>) {
+    pub(crate) async fn run_upkeep(self: Arc<Self>) {
         self.common.stopping.run_until_cancelled(self.run_rounds()).await;
     }
 
     async fn run_rounds(self: &Arc<Self>) {
         let keep_unused = Duration::from_millis(self.options.keep_unused_ms);
-        let (mut memory, mut used, mut index) = (Memory::default(), Arc::new(InUse::new()), 0);
+        let (mut round_state, mut used, mut index) =
+            (RoundState::default(), Arc::new(InUse::new()), 0);
         let mut due = Instant::now() + ROUND_INTERVAL.min(keep_unused);
         let (mut next_scan, mut lanes) = (Instant::now(), Arc::new(OpenLanes::default()));
         loop {
-            let next_check = self.common.checks.next(LOOK_INTERVAL);
+            let next_check = self.common.checks.next(CHECK_INTERVAL);
             let mut is_due = timeout_at(next_check, self.missed.notified()).await.is_ok();
             let applied = self.common.state.with_state(State::applied_index);
             let start = Instant::now();
@@ -62,8 +63,10 @@ impl Artifacts {
             }
             is_due |= start >= due;
             if (is_due || start >= next_scan) && std::mem::replace(&mut index, applied) != applied {
-                let (newest, open) =
-                    self.common.state.with_state(|state| (in_use(state), OpenLanes::of(state)));
+                let (newest, open) = self
+                    .common
+                    .state
+                    .with_state(|state| (in_use(state), OpenLanes::from_state(state)));
                 next_scan = start + start.elapsed() * SCAN_SHARE;
                 is_due |= newest != *used;
                 (used, lanes) = (Arc::new(newest), Arc::new(open));
@@ -73,19 +76,19 @@ impl Artifacts {
             }
             let (used, lanes) = (Arc::clone(&used), Arc::clone(&lanes));
             let round = self.on_thread(move |this| {
-                this.collect(&used, &lanes, &mut memory, keep_unused);
-                this.fetch_missing(&used, &mut memory);
-                Ok(memory)
+                this.collect(&used, &lanes, &mut round_state, keep_unused);
+                this.fetch_missing(&used, &mut round_state);
+                Ok(round_state)
             });
-            memory = round.await.unwrap_or_default();
-            let is_settled = memory.missing.is_empty() && !memory.is_deleting;
+            round_state = round.await.unwrap_or_default();
+            let is_settled = round_state.missing.is_empty() && !round_state.is_deleting;
             let interval = if is_settled { ROUND_INTERVAL } else { RETRY_INTERVAL };
             due = Instant::now() + interval.min(keep_unused);
         }
     }
 
-    fn fetch_missing(&self, used: &InUse, memory: &mut Memory) {
-        let logged = std::mem::take(&mut memory.missing);
+    fn fetch_missing(&self, used: &InUse, round_state: &mut RoundState) {
+        let logged = std::mem::take(&mut round_state.missing);
         for (sha256, (size, services)) in used {
             if let Err(error) = self.fetch(sha256, *size) {
                 if self.common.stopping.is_cancelled() {
@@ -98,15 +101,21 @@ impl Artifacts {
                         "this server is missing an artifact; retrying the download"
                     );
                 }
-                memory.missing.insert(sha256.clone());
+                round_state.missing.insert(sha256.clone());
             }
         }
     }
 
     /// Delete the artifacts and partial transfers that have been unreferenced and unmodified for
     /// `keep_unused`. Outputs of ended lanes are deleted sooner.
-    fn collect(&self, used: &InUse, lanes: &OpenLanes, memory: &mut Memory, keep_unused: Duration) {
-        let before = std::mem::take(&mut memory.unused);
+    fn collect(
+        &self,
+        used: &InUse,
+        lanes: &OpenLanes,
+        round_state: &mut RoundState,
+        keep_unused: Duration,
+    ) {
+        let before = std::mem::take(&mut round_state.unused);
         // Without a leader, this server may be missing the log entry that refers to a file.
         if self.common.log.leadership().borrow().leader.is_none() {
             return;
@@ -115,14 +124,14 @@ impl Artifacts {
         // In mode `static`, the newest fence does not prove that this node knows all earlier lanes.
         let may_delete_early = self.static_cluster.is_none()
             && listed.is_none_or(|listed_at| listed_at.elapsed() >= keep_unused);
-        memory.is_deleting = false;
+        round_state.is_deleting = false;
         for entry in fs::read_dir(&self.folder).into_iter().flatten().flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
             if used.contains_key(&name) || !name.split('.').next().is_some_and(is_sha256) {
                 continue;
             }
             let has_lane_ended = if may_delete_early && is_sha256(&name) {
-                lanes.have_left(&entry.path())
+                lanes.has_lane_ended(&entry.path())
             } else {
                 None
             };
@@ -137,8 +146,8 @@ impl Artifacts {
             let is_touched =
                 modified.is_ok_and(|modified_at| modified_at.elapsed().is_ok_and(|age| age < keep));
             if since.elapsed() < keep || is_touched {
-                memory.is_deleting |= has_lane_ended.is_some();
-                memory.unused.insert(name, since);
+                round_state.is_deleting |= has_lane_ended.is_some();
+                round_state.unused.insert(name, since);
             } else if fs::remove_file(entry.path()).is_ok() {
                 tracing::info!(file = name, "deleted an artifact that no kept version uses");
             }

@@ -24,7 +24,7 @@ use crate::server::session::connection::Connection;
 use crate::server::session::state::Sessions;
 
 /// Maximum wait for a leader before a read fails. It covers several elections, as for writes.
-const FRESH_LIMIT: Duration = Duration::from_secs(5);
+const CATCH_UP_LIMIT: Duration = Duration::from_secs(5);
 
 /// The prefix of session locks, which are held for the lifetime of one process. The id of its
 /// worker or client follows the prefix. The caller needs no grant for these locks.
@@ -53,12 +53,12 @@ impl Caller {
     ///
     /// # Errors
     /// The caller's connection is refusing all requests.
-    pub(super) fn of<T>(
+    pub(super) fn from_request<T>(
         sessions: &Arc<Sessions>,
         request: &mut Request<T>,
     ) -> Result<Self, Status> {
         let connection = call::caller(sessions, request)?.connection;
-        connection.note_call();
+        connection.record_call();
         connection.hold_open();
         let deadline = request.extensions_mut().remove::<Deadline>();
         Ok(Self { sessions: Arc::clone(sessions), connection, deadline })
@@ -106,7 +106,7 @@ impl Caller {
     }
 
     /// Remember that the caller holds or awaits the lock with this fence.
-    pub(super) fn note_acquired(&self, fence: u64) {
+    pub(super) fn record_acquired(&self, fence: u64) {
         let acquired = &self.connection.extras().acquired;
         let mut fences = acquired.lock().unwrap_or_else(PoisonError::into_inner);
         fences.insert(fence);
@@ -136,7 +136,7 @@ impl Caller {
         let is_assigned =
             || state.with_state(|state| state.replica_grants(self.node_id(), fence).is_some());
         if !is_assigned() {
-            self.fresh().await?;
+            self.catch_up().await?;
         }
         if is_assigned() { Ok(()) } else { Err(SessionRefusal::Removed.status()) }
     }
@@ -148,7 +148,7 @@ impl Caller {
     /// The caller lacks the grant, which the status names.
     pub(super) async fn check(&self, needed: Grant) -> Result<(), Status> {
         if self.check_now(needed.clone()).is_err() {
-            self.fresh().await?;
+            self.catch_up().await?;
             self.check_now(needed)?;
         }
         // The grant may be newer than the connection.
@@ -184,14 +184,17 @@ impl Caller {
     ///
     /// # Errors
     /// There is no leader.
-    pub(super) async fn fresh(&self) -> Result<(), Status> {
-        let confirmed = timeout(FRESH_LIMIT, self.sessions.freshness.confirm()).await;
+    pub(super) async fn catch_up(&self) -> Result<(), Status> {
+        let confirmed = timeout(CATCH_UP_LIMIT, self.sessions.freshness.confirm()).await;
         confirmed.map_err(|_| call_refusal::of_error(&ProposeError::NoLeader.into()))
     }
 
     /// Wait until the connection has capacity for this many transactions of a batch. The permit reserves it until
     /// dropped.
-    pub(super) async fn make_room(&self, transactions: usize) -> Option<SemaphorePermit<'_>> {
+    pub(super) async fn reserve_transactions(
+        &self,
+        transactions: usize,
+    ) -> Option<SemaphorePermit<'_>> {
         // The semaphore is never closed.
         self.connection.extras().batched.acquire_many(transactions as u32).await.ok()
     }

@@ -22,7 +22,7 @@ pub(super) struct EventCursor {
     after: u64,
     classes: Vec<EventClass>,
     /// The caller's mark for `after`, if the caller supports marks.
-    asked_mark: Option<u64>,
+    caller_mark: Option<u64>,
     /// The caller's position has yet to be compared with this log.
     is_new: bool,
     /// The last read has reached the newest event.
@@ -31,7 +31,7 @@ pub(super) struct EventCursor {
 
 /// Return the mark of a revision: its event's timestamp, which tells two logs with the same
 /// revision apart. 0 if the event is no longer retained.
-fn mark_of(state: &State, revision: u64) -> u64 {
+fn revision_mark(state: &State, revision: u64) -> u64 {
     let page = state.events_after(revision.saturating_sub(1), 1);
     page.events.first().filter(|event| event.revision == revision).map_or(0, |event| event.at_ms.0)
 }
@@ -40,7 +40,7 @@ fn mark_of(state: &State, revision: u64) -> u64 {
 ///
 /// # Errors
 /// The caller may see no events.
-pub(super) fn sees_all(caller: &Caller) -> Result<bool, Status> {
+pub(super) fn may_see_all_events(caller: &Caller) -> Result<bool, Status> {
     if caller.check_now(Grant::ReadEvents).is_ok() {
         return Ok(true);
     }
@@ -48,20 +48,21 @@ pub(super) fn sees_all(caller: &Caller) -> Result<bool, Status> {
 }
 
 impl EventCursor {
-    pub(super) fn new(after: u64, asked_mark: Option<u64>, classes: Vec<EventClass>) -> Self {
-        Self { after, classes, asked_mark, is_new: true, is_caught_up: false }
+    pub(super) fn new(after: u64, caller_mark: Option<u64>, classes: Vec<EventClass>) -> Self {
+        Self { after, classes, caller_mark, is_new: true, is_caught_up: false }
     }
 
     /// Return the first response of a watch, if one is needed. It reports a gap if the caller's
     /// position is from another log, and otherwise carries the mark.
     fn begin(&mut self, state: &State) -> Option<v1::WatchEventsResponse> {
-        let (local_mark, caller_mark) = (mark_of(state, self.after), self.asked_mark.unwrap_or(0));
+        let (local_mark, caller_mark) =
+            (revision_mark(state, self.after), self.caller_mark.unwrap_or(0));
         let is_other_log = self.after > state.revision()
             || (local_mark != 0 && caller_mark != 0 && local_mark != caller_mark);
         if is_other_log {
             self.after = state.revision();
         }
-        (is_other_log || self.asked_mark.is_some())
+        (is_other_log || self.caller_mark.is_some())
             .then(|| self.response(state, Vec::new(), is_other_log.into()))
     }
 
@@ -71,7 +72,7 @@ impl EventCursor {
         events: Vec<v1::Event>,
         lost: u64,
     ) -> v1::WatchEventsResponse {
-        let mark = mark_of(state, self.after);
+        let mark = revision_mark(state, self.after);
         v1::WatchEventsResponse { events, revision: self.after, lost, mark }
     }
 
@@ -95,7 +96,7 @@ impl EventCursor {
             if caller_project != DEFAULT {
                 event.service = local_name(&event.service).into();
             }
-            if !budget.takes(&event) {
+            if !budget.try_add(&event) {
                 // The next response begins with this event.
                 self.after = event.revision - 1;
                 break;
@@ -113,7 +114,7 @@ impl Cursor for EventCursor {
     type Response = v1::WatchEventsResponse;
 
     fn next(&mut self, caller: &Caller) -> Result<Option<Self::Response>, Status> {
-        let (include_all, project) = (sees_all(caller)?, caller.project()?);
+        let (include_all, project) = (may_see_all_events(caller)?, caller.project()?);
         if mem::take(&mut self.is_new)
             && let Some(first) = caller.sessions.common.state.with_state(|state| self.begin(state))
         {

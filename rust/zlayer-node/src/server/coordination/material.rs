@@ -71,7 +71,7 @@ async fn read<T>(
         return Ok(value);
     }
     // The worker may have its assignment from a server that is ahead of this one.
-    caller.fresh().await?;
+    caller.catch_up().await?;
     caller.sessions.common.state.with_state(&lookup).map_err(|refusal| of_refusal(&refusal))
 }
 

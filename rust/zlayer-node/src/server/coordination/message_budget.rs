@@ -14,7 +14,7 @@ pub(super) struct MessageBudget(usize);
 
 impl MessageBudget {
     /// Count a record if it still fits, and return whether it does. The first record always fits.
-    pub(super) fn takes(&mut self, record: &impl zlayer_wire::Message) -> bool {
+    pub(super) fn try_add(&mut self, record: &impl zlayer_wire::Message) -> bool {
         let bytes = self.0 + record.encoded_len() + TAG_BYTES;
         let fits = self.0 == 0 || bytes <= STREAM_PART_BYTES;
         if fits {
@@ -31,5 +31,5 @@ pub(super) fn page<T: zlayer_wire::Message>(
 ) -> Vec<T> {
     let records_max = if limit == 0 { PAGE_MAX } else { PAGE_MAX.min(limit as usize) };
     let mut budget = MessageBudget::default();
-    records.take(records_max).take_while(|record| budget.takes(record)).collect()
+    records.take(records_max).take_while(|record| budget.try_add(record)).collect()
 }

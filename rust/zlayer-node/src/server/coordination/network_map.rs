@@ -28,8 +28,8 @@ const PAGE_BYTES: usize = 128 << 10;
 /// Computing one node's map uses at most `1 / CPU_SHARE` of a core. `PAUSE_RANGE` is the shortest
 /// and longest pause between two computations. The longest is well below the 2 s for which a
 /// stopping replica still serves.
-const SHARE: u32 = 100;
-const REST: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(500));
+const CPU_SHARE: u32 = 100;
+const PAUSE_RANGE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(500));
 
 /// Return a page of the caller's map, in the format that `NetworkMapRequest` describes. The page is
 /// empty if the map does not change within [`WAIT_LIMIT`].
@@ -42,7 +42,7 @@ pub(super) async fn answer(
     request: NetworkMapRequest,
 ) -> Result<Vec<u8>, Status> {
     // A server that lags would take the worker back to an older map.
-    caller.fresh().await?;
+    caller.catch_up().await?;
     let mut is_known = false;
     let page = changed_page(services, caller.node_id(), request, &mut is_known);
     match caller.until_end(timeout(WAIT_LIMIT, page)).await? {
@@ -64,12 +64,12 @@ async fn changed_page(
     loop {
         events.borrow_and_update();
         let start = Instant::now();
-        let map = look(services, node, &mut feed);
+        let map = compute_map(services, node, &mut feed);
         *is_known = map.is_some();
         if let Some(page) = map.and_then(|map| page(&map, request)) {
             return page;
         }
-        sleep((start.elapsed() * SHARE).clamp(REST.0, REST.1)).await;
+        sleep((start.elapsed() * CPU_SHARE).clamp(PAUSE_RANGE.0, PAUSE_RANGE.1)).await;
         tokio::select! {
             Ok(()) = events.changed() => {}
             Some(()) = async { feed.as_mut()?.changed().await.ok() } => {}
@@ -80,7 +80,7 @@ async fn changed_page(
 
 /// Compute a node's map; `None` while this server does not know the endpoints. Subscribes `feed`
 /// when the endpoints are first needed.
-fn look(
+fn compute_map(
     services: &Services,
     node: NodeId,
     feed: &mut Option<watch::Receiver<u64>>,

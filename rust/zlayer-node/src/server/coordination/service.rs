@@ -17,12 +17,12 @@ use zlayer_wire::v1::coordination_service_server::{
 };
 
 use super::caller::Caller;
-use super::event_watch::{EventCursor, sees_all};
+use super::event_watch::{EventCursor, may_see_all_events};
 use super::lock_calls::{self, Claim};
 use super::message_budget::page;
 use super::service_watch::{NAMES_MAX, ServiceCursor};
 use super::value_watch::ValueWatch;
-use super::values::{lock_message, lock_of, transaction};
+use super::values::{lock_from_message, lock_message, transaction};
 use super::watching::{Responses, watch};
 use super::{material, nodes, unlisted_lanes, values};
 use crate::locks::LOCKS_PER_CALL;
@@ -93,7 +93,7 @@ fn revision(outcome: Outcome) -> Result<u64, Status> {
 impl Coordination {
     /// Split a request into its caller and its message.
     fn begin<T>(&self, mut request: Request<T>) -> Result<(Caller, T), Status> {
-        let caller = Caller::of(&self.sessions, &mut request)?;
+        let caller = Caller::from_request(&self.sessions, &mut request)?;
         Ok((caller, request.into_inner()))
     }
 
@@ -152,7 +152,7 @@ impl Coordination {
         let (needed, command) =
             transaction(caller, request).map_err(|refusal| call_refusal::of_refusal(&refusal))?;
         if needed.is_empty() {
-            caller.fresh().await?;
+            caller.catch_up().await?;
             return Ok(None);
         }
         for needed in needed {
@@ -202,7 +202,7 @@ impl Coordination {
         lookup: impl FnOnce(&State) -> T,
     ) -> Result<Response<T>, Status> {
         if !stale {
-            caller.fresh().await?;
+            caller.catch_up().await?;
         }
         Ok(Response::new(self.sessions.common.state.with_state(lookup)))
     }
@@ -228,7 +228,7 @@ impl CoordinationService for Coordination {
             }
             other => return Err(Status::internal(format!("{other:?}"))),
         };
-        caller.note_acquired(response.fence);
+        caller.record_acquired(response.fence);
         Ok(Response::new(response))
     }
 
@@ -238,7 +238,7 @@ impl CoordinationService for Coordination {
     ) -> Result<Response<v1::RenewLocksResponse>, Status> {
         let (caller, request) = self.begin(request)?;
         let (locks, refused) = self.split(&caller, request.locks).await?;
-        let locks = locks.into_iter().map(lock_of).collect();
+        let locks = locks.into_iter().map(lock_from_message).collect();
         let gone = lock_calls::renew(&self.forwarder, locks).await.map_err(|reason| {
             let error = zlayer_raft::ProposeError::NoLeader;
             tracing::debug!(why = reason, "leases of locks were not renewed");
@@ -262,7 +262,8 @@ impl CoordinationService for Coordination {
                 let mut response =
                     v1::AwaitLocksResponse { gone: gone.clone(), ..Default::default() };
                 for lock in &locks {
-                    match lock_calls::claim(&self.sessions.common, &lock_of(lock.clone())) {
+                    match lock_calls::claim(&self.sessions.common, &lock_from_message(lock.clone()))
+                    {
                         Claim::Held => response.held.push(lock.clone()),
                         Claim::Gone => response.gone.push(lock.clone()),
                         Claim::Waiting => {}
@@ -289,7 +290,7 @@ impl CoordinationService for Coordination {
         {
             caller.check_lock(&lock.name).await?;
         }
-        let items = request.lock.into_iter().map(lock_of).collect();
+        let items = request.lock.into_iter().map(lock_from_message).collect();
         self.propose(Command::ReleaseLocks { items }).await?;
         Ok(Response::new(v1::ReleaseLockResponse {}))
     }
@@ -355,7 +356,7 @@ impl CoordinationService for Coordination {
             let reason = format!("at most {}, got {}", batcher::ITEMS_MAX, transactions.len());
             return Err(invalid("transactions", &reason));
         }
-        let _permit = caller.make_room(transactions.len()).await;
+        let _permit = caller.reserve_transactions(transactions.len()).await;
         let written = self.write_all(&caller, transactions).await;
         let results = written.into_iter().map(call_refusal::to_result).collect();
         Ok(Response::new(v1::TransactBatchResponse { results }))
@@ -369,7 +370,7 @@ impl CoordinationService for Coordination {
     ) -> Result<Response<Self::WatchValuesStream>, Status> {
         let (caller, request) = self.begin(request)?;
         caller.check(Grant::ReadValues(request.prefix.clone())).await?;
-        caller.fresh().await?;
+        caller.catch_up().await?;
         let cursor = self.sessions.common.state.with_state(|state| ValueWatch::new(state, request));
         Ok(Response::new(watch(caller, cursor, self.sessions.common.state.watch_values())))
     }
@@ -432,7 +433,7 @@ impl CoordinationService for Coordination {
     ) -> Result<Response<Self::WatchEventsStream>, Status> {
         let (caller, request) = self.begin(request)?;
         let v1::WatchEventsRequest { after_revision, classes, after_mark } = request;
-        if sees_all(&caller).is_err() {
+        if may_see_all_events(&caller).is_err() {
             caller.check(Grant::ReadNodes).await?;
         }
         let class = |name: &String| {
@@ -443,7 +444,7 @@ impl CoordinationService for Coordination {
             })
         };
         let classes = classes.iter().map(class).collect::<Result<_, _>>()?;
-        caller.fresh().await?;
+        caller.catch_up().await?;
         let cursor = EventCursor::new(after_revision, after_mark, classes);
         Ok(Response::new(watch(caller, cursor, self.sessions.common.log.watch())))
     }
@@ -459,7 +460,7 @@ impl CoordinationService for Coordination {
         if names.len() > NAMES_MAX {
             return Err(invalid("names", &format!("at most {NAMES_MAX}, got {}", names.len())));
         }
-        caller.fresh().await?;
+        caller.catch_up().await?;
         let cursor = ServiceCursor::new(Arc::clone(&self.services), caller.project()?, &names);
         Ok(Response::new(watch(caller, cursor, self.services.feed.subscribe())))
     }

@@ -10,14 +10,14 @@ use std::sync::{Arc, Weak};
 use tokio::sync::watch::{Receiver, Sender};
 
 /// A channel, and its copy for this thread.
-struct Copied {
+struct Mirror {
     source: Receiver<u64>,
     local: Sender<u64>,
 }
 
 thread_local! {
     /// The channels that are watched on this thread. Each is owned by its task.
-    static COPIES: RefCell<Vec<Weak<Copied>>> = const { RefCell::new(Vec::new()) };
+    static MIRRORS: RefCell<Vec<Weak<Mirror>>> = const { RefCell::new(Vec::new()) };
 }
 
 /// Return a thread-local receiver that mirrors `source`, and closes when `source` closes.
@@ -25,30 +25,30 @@ thread_local! {
 /// Must be called on a single-threaded runtime. A mirror ends when its last receiver is dropped,
 /// and no other thread may subscribe to it at that moment.
 pub(super) fn on_this_thread(source: Receiver<u64>) -> Receiver<u64> {
-    COPIES.with_borrow_mut(|copies| {
-        copies.retain(|copy| copy.strong_count() > 0);
-        let mut known = copies.iter().filter_map(Weak::upgrade);
-        if let Some(copy) = known.find(|copy| copy.source.same_channel(&source)) {
-            return copy.local.subscribe();
+    MIRRORS.with_borrow_mut(|mirrors| {
+        mirrors.retain(|mirror| mirror.strong_count() > 0);
+        let mut known = mirrors.iter().filter_map(Weak::upgrade);
+        if let Some(mirror) = known.find(|mirror| mirror.source.same_channel(&source)) {
+            return mirror.local.subscribe();
         }
         let local = Sender::new(*source.borrow());
-        let (receiver, copy) = (local.subscribe(), Arc::new(Copied { source, local }));
-        copies.push(Arc::downgrade(&copy));
-        tokio::spawn(pass_on(copy));
+        let (receiver, mirror) = (local.subscribe(), Arc::new(Mirror { source, local }));
+        mirrors.push(Arc::downgrade(&mirror));
+        tokio::spawn(forward_changes(mirror));
         receiver
     })
 }
 
 /// Copy each change until either channel is closed.
-async fn pass_on(copy: Arc<Copied>) {
-    let mut source = copy.source.clone();
+async fn forward_changes(mirror: Arc<Mirror>) {
+    let mut source = mirror.source.clone();
     loop {
         tokio::select! {
             changed = source.changed() => if changed.is_err() { return },
-            () = copy.local.closed() => return,
+            () = mirror.local.closed() => return,
         }
         let newest = *source.borrow_and_update();
-        copy.local.send_replace(newest);
+        mirror.local.send_replace(newest);
     }
 }
 

@@ -30,7 +30,7 @@ pub(super) async fn answer(
     }
     // The worker deletes files based on this response, so catch up first: this server may not know
     // the job yet.
-    caller.fresh().await?;
+    caller.catch_up().await?;
     Ok(lookup())
 }
 

@@ -19,7 +19,7 @@ const PROGRESS_REVISIONS: u64 = 2_000;
 pub(super) struct ValueWatch {
     cursor: ValueCursor,
     /// The last revision that was sent to the caller.
-    told: u64,
+    sent_revision: u64,
     /// The caller waits for the mark of the revision that it named.
     wants_mark: bool,
     /// The cursor has read all changes that the state had at the last poll.
@@ -34,7 +34,13 @@ impl ValueWatch {
         let v1::WatchValuesRequest { prefix, after_revision, after_mark } = request;
         let cursor = ValueCursor::new(state, prefix, after_revision, after_mark.unwrap_or(0));
         let wants_mark = after_mark.is_some();
-        Self { cursor, told: after_revision, wants_mark, has_followed: false, checked: None }
+        Self {
+            cursor,
+            sent_revision: after_revision,
+            wants_mark,
+            has_followed: false,
+            checked: None,
+        }
     }
 
     /// Check that the caller may still read the watched keys. Writes of values can't change grants,
@@ -60,12 +66,13 @@ impl Cursor for ValueWatch {
             caller.sessions.common.state.with_state(|state| self.cursor.follow(state));
         }
         self.check(caller)?;
-        let is_early = self.cursor.revision() < self.told.saturating_add(PROGRESS_REVISIONS);
+        let is_early =
+            self.cursor.revision() < self.sent_revision.saturating_add(PROGRESS_REVISIONS);
         if !wants_mark && !self.cursor.has_news() && is_early {
             return Ok(None);
         }
         let ValuesNews { changes, revision, mark, reset, more } = self.cursor.take_part();
-        self.told = revision;
+        self.sent_revision = revision;
         let changes = changes.iter().map(change_message).collect();
         Ok(Some(v1::WatchValuesResponse { changes, revision, reset, more, mark }))
     }

@@ -23,7 +23,7 @@ pub(super) fn message(record: &ValueRecord) -> v1::Value {
 }
 
 /// Convert a lock from its protobuf message.
-pub(super) fn lock_of(v1::HeldLock { name, fence }: v1::HeldLock) -> HeldLock {
+pub(super) fn lock_from_message(v1::HeldLock { name, fence }: v1::HeldLock) -> HeldLock {
     HeldLock { name, fence }
 }
 
@@ -56,7 +56,7 @@ pub(super) fn transaction(
         .map(|v1::Condition { key, revision }| Condition { key, revision })
         .collect();
     let writes = writes.into_iter().map(|v1::Write { key, value, binding }| {
-        let binding = binding.map(|binding| binding_of(binding, node)).transpose()?;
+        let binding = binding.map(|binding| binding_from_message(binding, node)).transpose()?;
         Ok(Write { key, value: value.map(Value), binding })
     });
     Ok((needed, Command::Transact { conditions, writes: writes.collect::<Result<_, _>>()? }))
@@ -64,7 +64,10 @@ pub(super) fn transaction(
 
 /// Convert a binding from its protobuf message. `node` is the calling worker, or `None` for a
 /// client.
-fn binding_of(binding: v1::Binding, node: Option<NodeId>) -> Result<record::Binding, Refusal> {
+fn binding_from_message(
+    binding: v1::Binding,
+    node: Option<NodeId>,
+) -> Result<record::Binding, Refusal> {
     let reason = match (binding.to, node) {
         (Some(To::Lock(v1::HeldLock { name, fence })), _) => {
             return Ok(record::Binding::Lock { name, fence });
@@ -85,7 +88,7 @@ mod tests {
 
     #[test]
     fn a_value_is_bound_to_the_lease_of_its_own_worker_or_to_nothing_at_all() {
-        let bind = |to, node| binding_of(v1::Binding { to }, node);
+        let bind = |to, node| binding_from_message(v1::Binding { to }, node);
         assert_eq!(bind(Some(To::NodeId(0)), Some(7)), Ok(record::Binding::Node(7)));
         assert_eq!(bind(Some(To::NodeId(7)), Some(7)), Ok(record::Binding::Node(7)));
         for (to, node) in

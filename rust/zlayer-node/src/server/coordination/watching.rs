@@ -18,7 +18,7 @@ use super::thread_wakeups::on_this_thread;
 const RESPONSES_PER_SECOND: u32 = 10_000;
 
 /// Polls that an idle watch may save up, so that a short burst of changes is not delayed.
-const LOOKS_SAVED: u32 = 3;
+const BURST_POLLS: u32 = 3;
 
 /// The responses of a watch.
 pub(super) type Responses<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -45,9 +45,10 @@ pub(super) fn watch<C: Cursor>(
     cursor: C,
     changes: watch::Receiver<u64>,
 ) -> Responses<C::Response> {
-    let start = Some((Watcher::new(caller), cursor, on_this_thread(changes), Pace::default()));
+    let start =
+        Some((Watcher::new(caller), cursor, on_this_thread(changes), PollLimiter::default()));
     Box::pin(stream::unfold(start, |state| async {
-        let (watcher, mut cursor, mut changes, mut pace) = state?;
+        let (watcher, mut cursor, mut changes, mut limiter) = state?;
         let mut is_idle = cursor.is_caught_up();
         loop {
             let waiting = async {
@@ -56,7 +57,7 @@ pub(super) fn watch<C: Cursor>(
                     changes.changed().await.ok()?;
                 }
                 // A poll that finds nothing counts too: it costs as much as a response.
-                if let Some(turn) = pace.next_turn(Instant::now(), watcher.gap()) {
+                if let Some(turn) = limiter.next_turn(Instant::now(), watcher.min_interval()) {
                     sleep_until(turn).await;
                 }
                 changes.borrow_and_update();
@@ -68,7 +69,7 @@ pub(super) fn watch<C: Cursor>(
             }
             match cursor.next(&watcher.0) {
                 Ok(Some(response)) => {
-                    return Some((Ok(response), Some((watcher, cursor, changes, pace))));
+                    return Some((Ok(response), Some((watcher, cursor, changes, limiter))));
                 }
                 Ok(None) => is_idle = true,
                 Err(status) => return Some((Err(status), None)),
@@ -79,17 +80,17 @@ pub(super) fn watch<C: Cursor>(
 
 /// Limits how often a watch polls for changes, on average.
 #[derive(Default)]
-struct Pace {
+struct PollLimiter {
     /// When the polls so far would have ended, if each had taken a full interval.
     busy_until: Option<Instant>,
 }
 
-impl Pace {
+impl PollLimiter {
     /// Count a poll. Returns the time to wait for, if the poll is not allowed now.
     fn next_turn(&mut self, now: Instant, interval: Duration) -> Option<Instant> {
         let start = self.busy_until.map_or(now, |until| until.max(now));
         self.busy_until = Some(start + interval);
-        start.checked_sub(interval * LOOKS_SAVED).filter(|turn| *turn > now)
+        start.checked_sub(interval * BURST_POLLS).filter(|turn| *turn > now)
     }
 }
 
@@ -104,7 +105,7 @@ impl Watcher {
 
     /// Return the minimum average interval between two responses. It grows with the number of
     /// watches.
-    fn gap(&self) -> Duration {
+    fn min_interval(&self) -> Duration {
         let watches = self.0.sessions.watches.load(Ordering::Relaxed);
         Duration::from_secs(1) * watches / RESPONSES_PER_SECOND
     }
@@ -120,25 +121,27 @@ impl Drop for Watcher {
 mod tests {
     use super::*;
 
-    const GAP: Duration = Duration::from_millis(60);
+    const INTERVAL: Duration = Duration::from_millis(60);
 
     #[test]
     fn changes_below_the_rate_never_wait() {
-        let (mut pace, start) = (Pace::default(), Instant::now());
-        assert!((0..100).all(|change| pace.next_turn(start + GAP * change, GAP).is_none()));
+        let (mut limiter, start) = (PollLimiter::default(), Instant::now());
+        assert!(
+            (0..100).all(|change| limiter.next_turn(start + INTERVAL * change, INTERVAL).is_none())
+        );
     }
 
     #[test]
     fn after_a_short_burst_looks_are_a_gap_apart() {
-        let (mut pace, mut now) = (Pace::default(), Instant::now());
+        let (mut limiter, mut now) = (PollLimiter::default(), Instant::now());
         for _ in 0..2 {
-            assert!((0..=LOOKS_SAVED).all(|_| pace.next_turn(now, GAP).is_none()));
+            assert!((0..=BURST_POLLS).all(|_| limiter.next_turn(now, INTERVAL).is_none()));
             for _ in 0..10 {
-                assert_eq!(pace.next_turn(now, GAP), Some(now + GAP));
-                now += GAP;
+                assert_eq!(limiter.next_turn(now, INTERVAL), Some(now + INTERVAL));
+                now += INTERVAL;
             }
             // A long pause earns no larger burst than a short pause.
-            now += GAP * 1_000;
+            now += INTERVAL * 1_000;
         }
     }
 }

@@ -34,13 +34,13 @@ struct Window {
     /// A rotation that advances with each query, so that clients that use the first record spread over all endpoints.
     turn: usize,
     /// An upper bound on the number of records that fit into the answer.
-    most: usize,
+    records_max: usize,
 }
 
 impl Window {
-    fn of<T: Copy>(self, all: &[T]) -> impl Iterator<Item = T> {
+    fn select<T: Copy>(self, all: &[T]) -> impl Iterator<Item = T> {
         let (before, after) = all.split_at(self.turn.checked_rem(all.len()).unwrap_or(0));
-        after.iter().chain(before).copied().take(self.most)
+        after.iter().chain(before).copied().take(self.records_max)
     }
 }
 
@@ -67,7 +67,7 @@ pub(super) fn answer(
         Transport::Udp => request.as_ref().map_or(512, Message::max_payload).min(UDP_BYTES_MAX),
         Transport::Tcp => u16::MAX,
     };
-    let window = Window { turn, most: usize::from(limit) / RECORD_BYTES_MIN };
+    let window = Window { turn, records_max: usize::from(limit) / RECORD_BYTES_MIN };
     let code = match &request {
         _ if header.op_code != OpCode::Query => ResponseCode::NotImp,
         Some(request) => respond(zone, request, window, &mut response),
@@ -148,7 +148,7 @@ fn look_up(
                 return Some(service.ports.is_empty());
             };
             if query.query_type == RecordType::SRV {
-                add_srv_records(&query.name, window.of(endpoints), response);
+                add_srv_records(&query.name, window.select(endpoints), response);
             }
             return Some(true);
         }
@@ -156,7 +156,7 @@ fn look_up(
             Some(service) => service.known()?.addresses.as_slice(),
             None => return Some(zone.has_below(project, &name.join("."))),
         },
-        [label, "addr"] => &[match address_in(label) {
+        [label, "addr"] => &[match parse_address_label(label) {
             Some(address) => address,
             None => return Some(false),
         }],
@@ -170,7 +170,7 @@ fn look_up(
         RecordType::ANY => addresses,
         _ => &[],
     };
-    response.answers.extend(window.of(wanted).map(|ip| address_record(query.name.clone(), ip)));
+    response.answers.extend(window.select(wanted).map(|ip| address_record(query.name.clone(), ip)));
     Some(true)
 }
 
@@ -181,7 +181,7 @@ fn add_srv_records(
 ) {
     let mut named = BTreeSet::new();
     for endpoint in endpoints {
-        let Some(target) = name_of(endpoint.ip()) else { continue };
+        let Some(target) = address_name(endpoint.ip()) else { continue };
         if named.insert(endpoint.ip()) {
             response.additionals.push(address_record(target.clone(), endpoint.ip()));
         }
@@ -199,7 +199,7 @@ fn address_record(name: Name, address: IpAddr) -> Record {
 }
 
 /// Return the name of an address, such as `10-0-0-5.addr.zlayer.internal`: node names need not be unique.
-fn name_of(address: IpAddr) -> Option<Name> {
+fn address_name(address: IpAddr) -> Option<Name> {
     let label = match address {
         IpAddr::V4(address) => address.to_string().replace('.', "-"),
         IpAddr::V6(address) => address.segments().map(|part| format!("{part:x}")).join("-"),
@@ -207,7 +207,7 @@ fn name_of(address: IpAddr) -> Option<Name> {
     Name::from_labels([label.as_str(), "addr", "zlayer", "internal"].map(str::as_bytes)).ok()
 }
 
-fn address_in(label: &str) -> Option<IpAddr> {
+fn parse_address_label(label: &str) -> Option<IpAddr> {
     [".", ":"].into_iter().find_map(|separator| label.replace('-', separator).parse().ok())
 }
 

@@ -17,7 +17,7 @@ use crate::server::services::state::Services;
 const PAGE_MAX: usize = 1_000;
 
 /// The pause after a scan of the services' names, as a multiple of the scan's duration, and its maximum.
-const REST: (u32, Duration) = (100, Duration::from_millis(500));
+const SCAN_PAUSE: (u32, Duration) = (100, Duration::from_millis(500));
 
 /// The zone, as it is updated. It keeps its contents while there is no leader.
 #[derive(Default)]
@@ -76,7 +76,7 @@ impl LiveZone {
                 feed.select(&selection);
                 reader.select(selection);
                 (must_scan, next_scan) =
-                    (false, Instant::now() + (start.elapsed() * REST.0).min(REST.1));
+                    (false, Instant::now() + (start.elapsed() * SCAN_PAUSE.0).min(SCAN_PAUSE.1));
             }
             self.changes.send_replace(());
             tokio::select! {

@@ -144,7 +144,7 @@ impl Responder {
     }
 
     /// Answer once the endpoints are known, or [`ENDPOINTS_WAIT`] is over.
-    async fn respond_patiently(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
+    async fn respond_when_known(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
         let (mut changes, end) = (self.zone.changes.subscribe(), Instant::now() + ENDPOINTS_WAIT);
         loop {
             if let Poll::Ready(response) = self.respond(query, transport, Instant::now() < end)? {
@@ -197,7 +197,7 @@ impl Responder {
                 Some(Poll::Ready(response)) => _ = udp::send(socket, &response, &path).await,
                 Some(Poll::Pending) => waiting.push(async move {
                     if let Some(response) =
-                        self.respond_patiently(&query[..length], Transport::Udp).await
+                        self.respond_when_known(&query[..length], Transport::Udp).await
                     {
                         let _ = udp::send(socket, &response, &path).await;
                     }
@@ -235,7 +235,7 @@ impl Responder {
         if !self.admit(source) {
             return None;
         }
-        let response = self.respond_patiently(query, Transport::Tcp).await?;
+        let response = self.respond_when_known(query, Transport::Tcp).await?;
         let length = u16::try_from(response.len()).ok()?.to_be_bytes();
         stream.write_all(&[length.as_slice(), &response].concat()).await.ok()
     }

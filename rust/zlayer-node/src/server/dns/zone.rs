@@ -81,7 +81,7 @@ impl Zone {
             }
         }
         for name in changed {
-            self.entry(&name).arrange();
+            self.entry(&name).rebuild_endpoints();
         }
         self.is_listed = true;
     }
@@ -119,7 +119,7 @@ impl ServiceEntry {
         self.items.contains_key(&0).then_some(self)
     }
 
-    fn arrange(&mut self) {
+    fn rebuild_endpoints(&mut self) {
         let mut addresses = BTreeSet::new();
         self.ports.clear();
         for item in self.items.values() {

@@ -24,7 +24,7 @@ const SETTLED_INTERVAL: Duration = Duration::from_secs(5);
 const UNSETTLED_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Timeout for a response. A slower one would say little about the clock.
-const ANSWER_LIMIT: Duration = Duration::from_secs(1);
+const RESPONSE_LIMIT: Duration = Duration::from_secs(1);
 
 /// The task that samples the other servers' clocks.
 pub(crate) struct ClockSync {
@@ -67,11 +67,11 @@ impl ClockSync {
         };
         let target = Target { id, addr };
         let sent = self.common.clock.now();
-        let answer = timeout(ANSWER_LIMIT, self.transport.forward(&target, Bytes::from(request)));
+        let answer = timeout(RESPONSE_LIMIT, self.transport.forward(&target, Bytes::from(request)));
         let answer = match answer.await {
             Ok(Ok(answer)) => answer,
-            Ok(Err(error)) => return self.note_failure(&target, sent, &error.to_string()),
-            Err(_) => return self.note_failure(&target, sent, "no answer in time"),
+            Ok(Err(error)) => return self.record_failure(&target, sent, &error.to_string()),
+            Err(_) => return self.record_failure(&target, sent, "no answer in time"),
         };
         let received = self.common.clock.now();
         let answer: Result<Result<AdminResponse, AdminError>, _> = serde_json::from_slice(&answer);
@@ -79,9 +79,9 @@ impl ClockSync {
             && let Some(wall_ms) = document["wall_ms"].as_u64()
         {
             self.common.cluster_clock.note(id, UnixMs(wall_ms), sent, received);
-            self.common.disks.note(id, serde_json::from_value(document["disk"].clone()).ok());
+            self.common.disks.record(id, serde_json::from_value(document["disk"].clone()).ok());
             let text = |key: &str| document[key].as_str().unwrap_or_default();
-            self.common.servers_software.note(id, text("version"), text("commit"));
+            self.common.servers_software.record(id, text("version"), text("commit"));
             let report = serde_json::from_value(document["reach"].clone()).ok();
             if self.common.reach().note_answer(id, received, report) {
                 tracing::info!(server = id, "another server can be reached again");
@@ -89,7 +89,7 @@ impl ClockSync {
         }
     }
 
-    fn note_failure(&self, target: &Target, sent: MonoMs, reason: &str) {
+    fn record_failure(&self, target: &Target, sent: MonoMs, reason: &str) {
         if self.common.reach().note_failure(target.id, sent, self.common.clock.now()) {
             let (server, raft_addr) = (target.id, target.addr.as_str());
             tracing::warn!(server, raft_addr, why = reason, "can't reach another server");

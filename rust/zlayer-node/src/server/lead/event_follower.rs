@@ -62,9 +62,9 @@ impl EventFollower {
             tokio::select! {
                 biased;
                 changed = self.revisions.changed() => return changed,
-                Ok(()) = self.assignments.changed() => self.tell_workers(),
+                Ok(()) = self.assignments.changed() => self.notify_workers(),
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {
-                    self.tell_workers();
+                    self.notify_workers();
                 }
             }
         }
@@ -95,13 +95,13 @@ impl EventFollower {
                 break;
             }
         }
-        self.tell_workers();
+        self.notify_workers();
         self.port.refresh_join_open();
         self.sessions.common.wake.wake();
     }
 
     /// Wake the watches of the workers whose assignments have changed.
-    fn tell_workers(&mut self) {
+    fn notify_workers(&mut self) {
         let (changed, applied) = self
             .sessions
             .common
@@ -113,11 +113,13 @@ impl EventFollower {
                 self.end_unassigned(Some(*node));
             }
             for node in self.batches.take(nodes, Instant::now()) {
-                self.sessions.registry.each_of(node, Connection::note_assignments);
+                self.sessions
+                    .registry
+                    .for_each_of_node(node, Connection::notify_assignments_changed);
             }
         } else {
             self.batches = WakeBatches::default();
-            self.sessions.registry.each(Connection::note_assignments);
+            self.sessions.registry.each(Connection::notify_assignments_changed);
             self.end_unassigned(None);
         }
     }
@@ -143,13 +145,13 @@ impl EventFollower {
             EventKind::DrainStarted => self.set_draining(node, true),
             EventKind::DrainStopped => self.set_draining(node, false),
             // The worker reconnects immediately, and its hello is checked against the new record.
-            EventKind::MachineChosen => self.have_reconnect(node),
+            EventKind::MachineChosen => self.force_reconnect(node),
             // The leader has forgotten the state of the node's replicas. Only a new session makes a worker that hung
             // repeat its report.
-            EventKind::Unreachable if self.has_replicas(node) => self.have_reconnect(node),
+            EventKind::Unreachable if self.has_replicas(node) => self.force_reconnect(node),
             // The leader has recorded the departure that was reported here.
             EventKind::Left if !self.sessions.leases.engine.is_leader() => {
-                self.sessions.registry.each_of(node, Connection::note_left);
+                self.sessions.registry.for_each_of_node(node, Connection::mark_left);
             }
             // The engine proposed these itself, or they concern no node.
             EventKind::Joined
@@ -208,8 +210,10 @@ impl EventFollower {
         })
     }
 
-    fn have_reconnect(&self, node: NodeId) {
-        self.sessions.registry.each_of(node, |connection| connection.end(SessionRefusal::Aged));
+    fn force_reconnect(&self, node: NodeId) {
+        self.sessions
+            .registry
+            .for_each_of_node(node, |connection| connection.end(SessionRefusal::Aged));
     }
 
     fn remove_node(&self, node: NodeId) {
@@ -218,9 +222,9 @@ impl EventFollower {
     }
 
     fn set_draining(&self, node: NodeId, draining: bool) {
-        self.sessions
-            .registry
-            .each_of(node, |connection| connection.draining.store(draining, Ordering::Relaxed));
+        self.sessions.registry.for_each_of_node(node, |connection| {
+            connection.draining.store(draining, Ordering::Relaxed)
+        });
     }
 
     /// Bring every node up to date, because some of the events since the last call are no longer retained.

@@ -25,7 +25,7 @@ pub(crate) struct LevelSync {
     /// The other servers; `None` on a single server.
     pub(crate) replicated: Option<Arc<Replicated>>,
     /// Levels that this server supports.
-    pub(crate) own: LevelRange,
+    pub(crate) own_levels: LevelRange,
 }
 
 impl LevelSync {
@@ -87,11 +87,11 @@ impl LevelSync {
         let member = members.peers.get(&id)?;
         let known =
             self.common.state.with_state(|state| state.server(id).map(|server| server.levels));
-        (known != Some(self.own)).then(|| Command::NoteServer {
+        (known != Some(self.own_levels)).then(|| Command::NoteServer {
             id,
             raft_addr: member.raft_addr.clone(),
             api_addr: member.api_addr.clone(),
-            levels: Some(self.own),
+            levels: Some(self.own_levels),
         })
     }
 
@@ -101,7 +101,11 @@ impl LevelSync {
         let members = self.replicated.as_ref().map(|replicated| replicated.members().peers);
         self.common.state.with_state(|state| {
             let members = members.iter().flat_map(|peers| peers.keys().copied());
-            if state.is_feature_level_held() { None } else { next_level(state, self.own, members) }
+            if state.is_feature_level_held() {
+                None
+            } else {
+                next_level(state, self.own_levels, members)
+            }
         })
     }
 }

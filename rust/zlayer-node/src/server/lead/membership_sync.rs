@@ -44,7 +44,7 @@ enum MembershipStep {
 
 impl MembershipStep {
     /// The log message for the completed step.
-    fn done(&self) -> &'static str {
+    fn log_message(&self) -> &'static str {
         match self {
             Self::Note { .. } => "recorded the server's addresses",
             Self::Add { .. } => "the server was added as a learner",
@@ -60,7 +60,7 @@ impl MembershipStep {
 struct RetryState {
     until: Instant,
     next: Duration,
-    why: String,
+    last_error: String,
 }
 
 /// The task that keeps the membership in line with the control state.
@@ -103,7 +103,7 @@ impl MembershipSync {
                 };
                 match applied {
                     Ok(()) => {
-                        tracing::info!(server = id, "{}", step.done());
+                        tracing::info!(server = id, "{}", step.log_message());
                         retries.remove(&id);
                         let voters = self.replicated.members().voters.len();
                         if step == MembershipStep::Promote && voters.is_multiple_of(2) {
@@ -165,16 +165,16 @@ fn defer(
     let retry = retries.entry(id).or_insert_with(|| RetryState {
         until: Instant::now(),
         next: RETRY_FIRST,
-        why: String::new(),
+        last_error: String::new(),
     });
-    if retry.why != reason {
+    if retry.last_error != reason {
         tracing::warn!(
             server = id,
             ?step,
             why = reason,
             "a membership change is not finished yet; retrying"
         );
-        retry.why = reason;
+        retry.last_error = reason;
     }
     retry.until = Instant::now() + retry.next;
     retry.next = (retry.next * 2).min(RETRY_MAX);

@@ -32,7 +32,7 @@ pub(crate) struct OwnMembership {
     pub(crate) forwarder: Arc<Forwarder>,
     /// This server, with the addresses at which the others should dial it; nothing is announced if `raft_addr` is
     /// empty.
-    pub(crate) own: MemberOptions,
+    pub(crate) own_member: MemberOptions,
     /// Name of this server; empty keeps the recorded one.
     pub(crate) name: String,
 }
@@ -64,7 +64,7 @@ impl OwnMembership {
                 tokio::select! {
                     () = stopping.cancelled() => return,
                     ((), (), ()) = async {
-                        tokio::join!(self.note_worker_address(), self.note_name(), self.confirm_certificates())
+                        tokio::join!(self.record_worker_address(), self.record_name(), self.confirm_certificates())
                     } => {}
                 }
             }
@@ -73,8 +73,8 @@ impl OwnMembership {
 
     /// Record this server's address for workers in the log, if it has changed. The next check
     /// retries a failure.
-    async fn note_worker_address(&self) {
-        let (id, address) = (self.own.id, self.sessions.server_list.own());
+    async fn record_worker_address(&self) {
+        let (id, address) = (self.own_member.id, self.sessions.server_list.own());
         let is_due = self.sessions.common.state.with_state(|state| {
             state.server(id).is_some_and(|server| !server.removed && server.worker_addr != address)
         });
@@ -95,11 +95,11 @@ impl OwnMembership {
 
     /// Record this server's name in the log, if it has changed and the feature level allows that.
     /// The next check retries a failure.
-    async fn note_name(&self) {
-        let command = Command::NameServer { id: self.own.id, name: self.name.clone() };
+    async fn record_name(&self) {
+        let command = Command::NameServer { id: self.own_member.id, name: self.name.clone() };
         let is_due = self.sessions.common.state.with_state(|state| {
             state
-                .server(self.own.id)
+                .server(self.own_member.id)
                 .is_some_and(|server| !server.removed && server.name != self.name)
                 && state.check_level(&command).is_ok()
         });
@@ -142,12 +142,15 @@ impl OwnMembership {
 
     /// Announce this server's address to all other members.
     async fn announce(&self) {
-        if self.own.raft_addr.is_empty() {
+        if self.own_member.raft_addr.is_empty() {
             return;
         }
         let members = self.replicated.members().peers;
-        let others = members.into_iter().filter(|(id, _)| *id != self.own.id);
-        join_all(others.map(|(id, peer)| announce(&self.transport, id, peer.raft_addr, &self.own)))
-            .await;
+        let others = members.into_iter().filter(|(id, _)| *id != self.own_member.id);
+        join_all(
+            others
+                .map(|(id, peer)| announce(&self.transport, id, peer.raft_addr, &self.own_member)),
+        )
+        .await;
     }
 }

@@ -10,12 +10,12 @@ use crate::server::session::state::Sessions;
 
 /// No workers are moved to a server that has not responded for this many milliseconds: a few
 /// heartbeats.
-const HEARD_MS: u64 = 1_000;
+const SILENT_MS_MAX: u64 = 1_000;
 
 /// Tell the engine how many servers share the workers. A server that is down counts too: a worker
 /// uses the reconnect spread of its last ack for a whole TTL, and every worker gets an ack just
 /// after a leader is lost.
-pub(super) fn note_servers(sessions: &Sessions) {
+pub(super) fn update_server_count(sessions: &Sessions) {
     let count = sessions.common.state.with_state(|state| {
         state.servers().filter(|server| !server.removed && !server.worker_addr.is_empty()).count()
     });
@@ -25,7 +25,7 @@ pub(super) fn note_servers(sessions: &Sessions) {
 /// Return the moves for the next second. They are between this server, which leads, and the servers that respond, are
 /// caught up, and can be reached by workers.
 pub(super) fn next_moves(sessions: &Sessions) -> Option<SessionMoves> {
-    let heard = |silent_ms: Option<u64>| silent_ms.is_some_and(|silent| silent < HEARD_MS);
+    let heard = |silent_ms: Option<u64>| silent_ms.is_some_and(|silent| silent < SILENT_MS_MAX);
     let peers = sessions.common.log.health().peers.into_iter();
     let mut eligible: Vec<_> = peers
         .filter(|peer| heard(peer.silent_ms) && peer.lag <= VOTER_LAG_MAX)

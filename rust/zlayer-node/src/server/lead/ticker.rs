@@ -19,7 +19,7 @@ use zlayer_raft::{ControlLog, LeaderId, Leadership, ProposeError};
 use super::clocks;
 use super::event_follower::EventFollower;
 use super::leadership::{LeadershipState, adopt_session, load_events, server_nodes};
-use super::session_counts::{next_moves, note_servers};
+use super::session_counts::{next_moves, update_server_count};
 use crate::refusal::SessionRefusal;
 use crate::server::leases::engine::EngineEffect;
 use crate::server::leases::silence::{self, AwaitedServers};
@@ -104,7 +104,9 @@ impl Ticker {
     /// Run until the server stops.
     pub(crate) async fn run(mut self) {
         let stopping = self.sessions.common.stopping.clone();
-        const { assert!(TICK.as_millis() == silence::LOOK.as_millis(), "each tick is a look") };
+        const {
+            assert!(TICK.as_millis() == silence::CHECK_INTERVAL.as_millis(), "each tick is a check")
+        };
         const { assert!(TICK.as_millis() == QUICK_PROBE_MS as u128, "each tick sends a probe") };
         let mut ticks = interval(TICK);
         // The engine measures lateness itself; a burst of ticks would add nothing.
@@ -139,7 +141,7 @@ impl Ticker {
             let has_session =
                 |id| self.sessions.leases.engine.view(id).is_none_or(|view| view.connected);
             let peers = self.sessions.common.log.health().peers;
-            events.extend(self.awaited_servers.look(&peers, has_session));
+            events.extend(self.awaited_servers.check(&peers, has_session));
         }
         events.push(Event::Tick);
         self.sessions.leases.engine.handle_all(events);
@@ -170,7 +172,7 @@ impl Ticker {
             self.correct_stamp();
             let leads = matches!(self.state, LeadershipState::Leader(_));
             let is_settled = leads && self.ticks >= self.settled_at;
-            note_servers(&self.sessions);
+            update_server_count(&self.sessions);
             let moves = if is_settled { next_moves(&self.sessions) } else { None };
             self.sessions.leases.session_mover.plan(moves);
             if let Some(error) = self.sessions.common.log.health().stopped {
@@ -300,7 +302,7 @@ impl Ticker {
     }
 
     fn begin(&mut self, id: LeaderId) {
-        note_servers(&self.sessions);
+        update_server_count(&self.sessions);
         self.sessions.leases.engine.begin_leadership(load_events(&self.sessions));
         self.sessions.leases.locks.begin(self.sessions.common.clock.now());
         self.state = LeadershipState::Leader(id);
@@ -314,7 +316,7 @@ impl Ticker {
             adopt_session(&self.sessions, info);
         }
         let closed = self.sessions.local.closed_lately(self.sessions.common.clock.now());
-        self.sessions.leases.note_closed(&closed);
+        self.sessions.leases.record_closed(&closed);
     }
 
     fn apply_effect(&mut self, (generation, effect): EngineEffect) {
@@ -371,7 +373,7 @@ impl Ticker {
         });
         if matches!(event, Event::Refreshed { liveness: Liveness::Left, .. }) {
             // The proposal was committed, but its response was lost. Nothing else would notify the worker.
-            self.sessions.registry.each_of(node, Connection::note_left);
+            self.sessions.registry.for_each_of_node(node, Connection::mark_left);
         }
         self.sessions.leases.engine.handle(event);
     }
@@ -406,7 +408,7 @@ impl Ticker {
         let committed = items.iter().zip(&epochs);
         for (item, epoch) in committed.clone() {
             if item.to == Liveness::Left && epoch.is_some() {
-                self.sessions.registry.each_of(item.node_id, Connection::note_left);
+                self.sessions.registry.for_each_of_node(item.node_id, Connection::mark_left);
             }
         }
         self.sessions.leases.engine.handle_all(

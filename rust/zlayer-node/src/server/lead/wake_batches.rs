@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use zlayer_core::record::NodeId;
 
 /// Number of nodes at which a change counts as large. Fewer are woken within a few tens of milliseconds.
-const LARGE: usize = 200;
+const LARGE_CHANGE_NODES: usize = 200;
 
 /// Delay before the next large batch, per node of the previous batch: about twice the cost of that
 /// node's message and report.
@@ -32,7 +32,7 @@ pub(super) struct WakeBatches {
 impl WakeBatches {
     /// Add the nodes of a change; return the nodes to wake now.
     pub(super) fn take(&mut self, mut nodes: BTreeSet<NodeId>, now: Instant) -> BTreeSet<NodeId> {
-        if nodes.len() >= LARGE {
+        if nodes.len() >= LARGE_CHANGE_NODES {
             self.held.append(&mut nodes);
         }
         if !self.held.is_empty() && self.next.is_none_or(|next| next <= now) {

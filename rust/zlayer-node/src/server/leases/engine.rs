@@ -122,7 +122,7 @@ impl SharedLiveness {
 
     /// Whether a report can be answered now. If only this leader's confirmation is missing, the deferral is recorded.
     pub(crate) fn may_answer(&self) -> bool {
-        self.is_leader() && self.may_hand_out()
+        self.is_leader() && self.check_confirmed()
     }
 
     /// Return and clear the flag that reports were deferred for lack of a confirmation.
@@ -131,7 +131,7 @@ impl SharedLiveness {
     }
 
     /// Check that decisions made before this call may be sent to workers; record a deferral if not.
-    fn may_hand_out(&self) -> bool {
+    fn check_confirmed(&self) -> bool {
         let is_confirmed = (self.is_confirmed)();
         if !is_confirmed {
             self.deferred.store(true, Ordering::Release);
@@ -238,7 +238,7 @@ impl SharedLiveness {
                 .map(|(lease, ack)| (EngineLease { generation, lease }, ack))
         })
         .and_then(|granted| {
-            if self.may_hand_out() { Ok(granted) } else { Err(EngineError::NotLeading) }
+            if self.check_confirmed() { Ok(granted) } else { Err(EngineError::NotLeading) }
         })
     }
 
@@ -300,7 +300,7 @@ impl SharedLiveness {
         }
         let ack = current.beats.beat(&lease.lease, self.clock.now())?;
         // Check after reading the time, so that a leader that was paused in between does not send a stale grant.
-        if self.may_hand_out() { Ok(ack) } else { Err(LeaseError::Stale(lease.lease.handle())) }
+        if self.check_confirmed() { Ok(ack) } else { Err(LeaseError::Stale(lease.lease.handle())) }
     }
 
     /// Panic on another thread that holds the engine's lock.

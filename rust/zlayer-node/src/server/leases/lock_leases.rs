@@ -124,12 +124,12 @@ mod tests {
     use zlayer_core::command::{Command, Entry, Outcome};
     use zlayer_core::time::UnixMs;
 
-    struct Held {
+    struct LockState {
         state: State,
         index: u64,
     }
 
-    impl Held {
+    impl LockState {
         fn new() -> Self {
             Self { state: State::new("zl".into()), index: 0 }
         }
@@ -152,24 +152,29 @@ mod tests {
     }
 
     /// Check every 100 ms up to `until`.
-    fn look(leases: &LockLeases, held: &Held, from: u64, until: u64) -> Vec<HeldLock> {
+    fn check_between(
+        leases: &LockLeases,
+        held: &LockState,
+        from: u64,
+        until: u64,
+    ) -> Vec<HeldLock> {
         let times = (from..=until).step_by(100);
         times.flat_map(|now_ms| leases.due(&held.state, MonoMs(now_ms))).collect()
     }
 
     #[test]
     fn a_lock_ends_when_it_is_not_renewed_and_not_before() {
-        let (leases, mut held) = (LockLeases::default(), Held::new());
+        let (leases, mut held) = (LockLeases::default(), LockState::new());
         leases.begin(MonoMs(0));
         let lock = held.acquire("a", 1_000);
-        assert_eq!(look(&leases, &held, 0, 900), []);
+        assert_eq!(check_between(&leases, &held, 0, 900), []);
         let renewed = leases.renew(std::slice::from_ref(&lock), &held.state, MonoMs(950));
         assert_eq!(renewed, Some(Vec::new()));
-        assert_eq!(look(&leases, &held, 1_000, 1_900), []);
-        let due = look(&leases, &held, 2_000, 3_900);
+        assert_eq!(check_between(&leases, &held, 1_000, 1_900), []);
+        let due = check_between(&leases, &held, 2_000, 3_900);
         assert_eq!(due, std::slice::from_ref(&lock), "not again within RETRY_MS");
         held.apply(Command::ReleaseLocks { items: vec![lock.clone()] });
-        assert_eq!(look(&leases, &held, 4_000, 9_000), []);
+        assert_eq!(check_between(&leases, &held, 4_000, 9_000), []);
         assert_eq!(
             leases.renew(std::slice::from_ref(&lock), &held.state, MonoMs(9_000)),
             Some(vec![lock])
@@ -178,54 +183,54 @@ mod tests {
 
     #[test]
     fn a_new_leader_gives_the_whole_time_again_and_another_server_none() {
-        let (leases, mut held) = (LockLeases::default(), Held::new());
+        let (leases, mut held) = (LockLeases::default(), LockState::new());
         let lock = held.acquire("a", 1_000);
         assert_eq!(leases.renew(std::slice::from_ref(&lock), &held.state, MonoMs(0)), None);
-        assert_eq!(look(&leases, &held, 0, 5_000), []);
+        assert_eq!(check_between(&leases, &held, 0, 5_000), []);
         leases.begin(MonoMs(5_000));
-        assert_eq!(look(&leases, &held, 5_000, 5_900), []);
+        assert_eq!(check_between(&leases, &held, 5_000, 5_900), []);
         leases.end();
-        assert_eq!(look(&leases, &held, 6_000, 9_000), []);
+        assert_eq!(check_between(&leases, &held, 6_000, 9_000), []);
         leases.begin(MonoMs(9_000));
-        assert_eq!(look(&leases, &held, 9_000, 9_900), []);
-        assert_eq!(look(&leases, &held, 10_000, 10_000), [lock]);
+        assert_eq!(check_between(&leases, &held, 9_000, 9_900), []);
+        assert_eq!(check_between(&leases, &held, 10_000, 10_000), [lock]);
     }
 
     #[test]
     fn a_leader_that_slept_blames_nobody_for_it() {
-        let (leases, mut held) = (LockLeases::default(), Held::new());
+        let (leases, mut held) = (LockLeases::default(), LockState::new());
         leases.begin(MonoMs(0));
         let lock = held.acquire("a", 1_000);
-        assert_eq!(look(&leases, &held, 0, 500), []);
+        assert_eq!(check_between(&leases, &held, 0, 500), []);
         // A minute passes between two checks.
-        assert_eq!(look(&leases, &held, 60_500, 60_900), []);
-        assert_eq!(look(&leases, &held, 61_000, 61_000), [lock]);
+        assert_eq!(check_between(&leases, &held, 60_500, 60_900), []);
+        assert_eq!(check_between(&leases, &held, 61_000, 61_000), [lock]);
     }
 
     #[test]
     fn more_leases_than_fit_into_one_entry_end_in_several() {
-        let (leases, mut held) = (LockLeases::default(), Held::new());
+        let (leases, mut held) = (LockLeases::default(), LockState::new());
         leases.begin(MonoMs(0));
         for number in 0..=DUE_MAX {
             held.acquire(&number.to_string(), 1_000);
         }
-        assert_eq!(look(&leases, &held, 0, 900), []);
+        assert_eq!(check_between(&leases, &held, 0, 900), []);
         let counts = [1_000, 1_100].map(|now| leases.due(&held.state, MonoMs(now)).len());
         assert_eq!(counts, [DUE_MAX, 1]);
     }
 
     #[test]
     fn a_lock_that_changed_hands_has_the_next_holders_time() {
-        let (leases, mut held) = (LockLeases::default(), Held::new());
+        let (leases, mut held) = (LockLeases::default(), LockState::new());
         leases.begin(MonoMs(0));
         let first = held.acquire("a", 1_000);
-        assert_eq!(look(&leases, &held, 0, 900), []);
+        assert_eq!(check_between(&leases, &held, 0, 900), []);
         held.apply(Command::ReleaseLocks { items: vec![first.clone()] });
         let second = held.acquire("a", 5_000);
-        assert_eq!(look(&leases, &held, 1_000, 5_900), []);
+        assert_eq!(check_between(&leases, &held, 1_000, 5_900), []);
         let both = [first.clone(), second.clone()];
         assert_eq!(leases.renew(&both, &held.state, MonoMs(5_900)), Some(vec![first]));
-        assert_eq!(look(&leases, &held, 6_000, 10_800), []);
-        assert_eq!(look(&leases, &held, 10_900, 10_900), [second]);
+        assert_eq!(check_between(&leases, &held, 6_000, 10_800), []);
+        assert_eq!(check_between(&leases, &held, 10_900, 10_900), [second]);
     }
 }

@@ -10,14 +10,14 @@ use zlayer_core::record::NodeId;
 use zlayer_raft::PeerHealth;
 
 /// Interval between two checks: the same as between two heartbeats.
-pub(crate) const LOOK: Duration = Duration::from_millis(100);
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Consecutive missed checks after which a connected server counts as gone. It is then Suspect within a second.
-const LOOKS: u32 = 6;
+const MISSED_CHECKS_MAX: u32 = 6;
 
 /// The limit for a server that has no session yet, right after an election. Including the election, its death is
 /// noticed within a second.
-const LOOKS_AWAITED: u32 = 3;
+const AWAITED_MISSED_CHECKS_MAX: u32 = 3;
 
 /// A check is missed if the last response is at least this many milliseconds old. This tolerates one lost heartbeat.
 const FRESH_MS: u64 = 250;
@@ -28,11 +28,11 @@ pub(crate) struct Silence(u32);
 
 impl Silence {
     /// Check a server's health; return whether it has missed too many checks.
-    pub(crate) fn lasts(&mut self, peers: &[PeerHealth], id: NodeId) -> bool {
-        self.look(peers, id) >= LOOKS
+    pub(crate) fn check_silent(&mut self, peers: &[PeerHealth], id: NodeId) -> bool {
+        self.count_missed(peers, id) >= MISSED_CHECKS_MAX
     }
 
-    fn look(&mut self, peers: &[PeerHealth], id: NodeId) -> u32 {
+    fn count_missed(&mut self, peers: &[PeerHealth], id: NodeId) -> u32 {
         let is_heard = |peer: &PeerHealth| peer.silent_ms.is_some_and(|silent| silent < FRESH_MS);
         let heard = peers.iter().find(|peer| peer.id == id).is_some_and(is_heard);
         self.0 = if heard { 0 } else { self.0.saturating_add(1) };
@@ -58,7 +58,7 @@ impl AwaitedServers {
     /// Check all awaited servers; to be called every [`CHECK_INTERVAL`]. Returns an event for each
     /// server that does not respond. Those servers, and the servers that have a session by now, are
     /// no longer awaited.
-    pub(crate) fn look(
+    pub(crate) fn check(
         &mut self,
         peers: &[PeerHealth],
         has_session: impl Fn(NodeId) -> bool,
@@ -68,7 +68,7 @@ impl AwaitedServers {
             if has_session(node) {
                 return false;
             }
-            let is_gone = silence.look(peers, node) >= LOOKS_AWAITED;
+            let is_gone = silence.count_missed(peers, node) >= AWAITED_MISSED_CHECKS_MAX;
             if is_gone {
                 unheard.push(Event::Unheard { node });
             }
@@ -93,15 +93,15 @@ mod tests {
         let (fresh, old) = ([peer(2, Some(20))], [peer(2, Some(60_000))]);
         let mut silence = Silence::default();
         for _ in 0..3 {
-            for _ in 1..LOOKS {
-                assert!(!silence.lasts(&old, 2));
+            for _ in 1..MISSED_CHECKS_MAX {
+                assert!(!silence.check_silent(&old, 2));
             }
-            assert!(!silence.lasts(&fresh, 2));
+            assert!(!silence.check_silent(&fresh, 2));
         }
-        for _ in 1..LOOKS {
-            assert!(!silence.lasts(&old, 2));
+        for _ in 1..MISSED_CHECKS_MAX {
+            assert!(!silence.check_silent(&old, 2));
         }
-        assert!(silence.lasts(&old, 2));
+        assert!(silence.check_silent(&old, 2));
     }
 
     #[test]
@@ -112,7 +112,7 @@ mod tests {
         let mut events = Vec::new();
         for round in 0..20 {
             // The third one gets its session in time.
-            events.extend(awaited.look(&peers, |node| node == 3 && round == 1));
+            events.extend(awaited.check(&peers, |node| node == 3 && round == 1));
         }
         assert_eq!(events, [Event::Unheard { node: 1 }]);
         assert!(!awaited.is_empty(), "the second one answers, and has no session yet");

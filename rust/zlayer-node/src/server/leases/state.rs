@@ -97,7 +97,7 @@ impl Leases {
     }
 
     /// Tell the engine of sessions that their workers closed around the election.
-    pub(crate) fn note_closed(&self, closed: &[ClosedSession]) {
+    pub(crate) fn record_closed(&self, closed: &[ClosedSession]) {
         for &ClosedSession { node_id: node, lease_ms } in closed {
             self.engine.handle(Event::ClosedLately { node, lease_ms });
         }

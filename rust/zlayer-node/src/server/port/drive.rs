@@ -44,7 +44,7 @@ pub(crate) struct ConnectionDriver<T> {
     timer: Pin<Box<Sleep>>,
     phase: TimerPhase,
     ends_at: Instant,
-    ends_why: SessionRefusal,
+    end_reason: SessionRefusal,
     _permit: Permit,
 }
 
@@ -56,7 +56,7 @@ impl<T: Transport> ConnectionDriver<T> {
         permit: Permit,
     ) -> Self {
         let waker = Waker::from(Arc::clone(&connection));
-        let (ends_at, ends_why) = end_of_life(&sessions, &connection);
+        let (ends_at, end_reason) = end_of_life(&sessions, &connection);
         let timer =
             Box::pin(sleep_until(Instant::now() + sessions.common.limits.first_request_timeout()));
         Self {
@@ -67,7 +67,7 @@ impl<T: Transport> ConnectionDriver<T> {
             timer,
             phase: TimerPhase::Idle,
             ends_at,
-            ends_why,
+            end_reason,
             _permit: permit,
         }
     }
@@ -98,7 +98,7 @@ impl<T: Transport> ConnectionDriver<T> {
             return Poll::Pending;
         }
         if self.phase == TimerPhase::InUse {
-            self.connection.end(self.ends_why);
+            self.connection.end(self.end_reason);
             return Poll::Pending;
         }
         Poll::Ready(())
@@ -128,7 +128,7 @@ impl<T: Transport> Future for ConnectionDriver<T> {
             if this.round().is_ready() {
                 return Poll::Ready(());
             }
-            if this.connection.nudge.rest() {
+            if this.connection.nudge.try_sleep() {
                 return Poll::Pending;
             }
         }

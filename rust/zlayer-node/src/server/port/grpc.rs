@@ -63,7 +63,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + 'static> Transport for Grpc<S> {
                 tracing::debug!(node_id = connection.node_id, %error, "connection");
                 let cause = error.source().and_then(|cause| cause.downcast_ref::<h2::Error>());
                 if cause.and_then(h2::Error::reason) == Some(h2::Reason::ENHANCE_YOUR_CALM) {
-                    connection.socket.note(ConnectionEnd::FrameFlood);
+                    connection.socket.record_end(ConnectionEnd::FrameFlood);
                 }
             }
             return Poll::Ready(());

@@ -18,7 +18,7 @@ const DESCRIPTORS_SHARE: u64 = 16;
 #[derive(Debug)]
 pub(crate) struct Joins {
     clock: Clock,
-    strangers: Class,
+    unknown: Class,
     known: Class,
 }
 
@@ -40,18 +40,18 @@ impl Joins {
                 limits.splices_per_second_per_source,
             ),
         };
-        Self { clock, strangers: class(), known: class() }
+        Self { clock, unknown: class(), known: class() }
     }
 
     /// Admit a connection, evicting an older one if necessary; `None` above the rate limit.
     pub(crate) fn admit(&self, address: IpAddr, workers: &ConnectionLimit) -> Option<Place> {
-        let class = if workers.used_by(address) > 0 { &self.known } else { &self.strangers };
+        let class = if workers.used_by(address) > 0 { &self.known } else { &self.unknown };
         class.rates.admit(self.clock.now(), address).then(|| class.places.admit(address))
     }
 
     /// Return the number of admitted connections.
     pub(crate) fn used(&self) -> usize {
-        self.strangers.places.used() + self.known.places.used()
+        self.unknown.places.used() + self.known.places.used()
     }
 }
 

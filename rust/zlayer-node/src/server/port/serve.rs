@@ -60,7 +60,7 @@ async fn route_and_handshake(
     mut handshake: Handshake,
 ) -> Option<Routed> {
     let user_timeout = Duration::from_millis(port.common.limits.tcp_user_timeout_ms);
-    let refused = |error| note_refused(port, address, error);
+    let refused = |error| record_rejection(port, address, error);
     let Ok(mut socket) = accept::set_up(&socket, user_timeout)
         .and_then(|()| tokio::net::TcpStream::from_std(socket))
     else {
@@ -110,7 +110,7 @@ async fn route_and_handshake(
     }
 }
 
-fn note_refused(port: &Port, address: SocketAddr, error: HandshakeError) {
+fn record_rejection(port: &Port, address: SocketAddr, error: HandshakeError) {
     port.sessions.metrics.port.note(error);
     tracing::debug!(%address, why = error.name(), "connection refused");
 }

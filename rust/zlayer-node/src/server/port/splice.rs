@@ -112,7 +112,7 @@ async fn pump(
         if count == 0 {
             return to.shutdown().await;
         }
-        activity.note();
+        activity.record();
         budget = budget.checked_sub(count as u64).ok_or(io::ErrorKind::QuotaExceeded)?;
         to.write_all(&chunk[..count]).await?;
     }
@@ -129,7 +129,7 @@ impl Activity {
         Self { origin: Instant::now(), last_ms: AtomicU64::new(0) }
     }
 
-    fn note(&self) {
+    fn record(&self) {
         self.last_ms.store(self.origin.elapsed().as_millis() as u64, Ordering::Relaxed);
     }
 

@@ -31,13 +31,13 @@ impl AddressWatch {
             if !sessions.addresses.has_other_machine() {
                 for name in common.state.with_state(|state| self.record_members(state, &mut seen)) {
                     for address in lookup_host(name).await.into_iter().flatten() {
-                        sessions.addresses.note_member(address.ip());
+                        sessions.addresses.record_member(address.ip());
                     }
                 }
             }
             common.state.with_state(|state| {
                 for (node, inventory) in sessions.addresses.reassign(state) {
-                    sessions.worker_reports.note_inventory(node, Some(inventory));
+                    sessions.worker_reports.queue_inventory(node, Some(inventory));
                 }
             });
             if revisions.changed().await.is_err() {
@@ -52,7 +52,7 @@ impl AddressWatch {
     fn record_members(&self, state: &State, seen: &mut Option<u64>) -> Vec<String> {
         let record = |node: &NodeRecord| {
             if let Some(ip) = node.address().and_then(|address| address.parse().ok()) {
-                self.services.sessions.addresses.note_member(ip);
+                self.services.sessions.addresses.record_member(ip);
             }
         };
         let new_events = seen.replace(state.revision()).and_then(|after| {

@@ -156,7 +156,7 @@ impl ClaimRelay {
                     self.propose(Command::RefuseMachine { node_id, machine, address }).await;
                 }
                 ClaimStep::Ask => {
-                    let probed = timeout(BEAT_LIMIT, self.ask_holder(node_id)).await;
+                    let probed = timeout(BEAT_LIMIT, self.probe_holder(node_id)).await;
                     *session = probed.unwrap_or(HolderSession::Silent);
                 }
             }
@@ -164,7 +164,7 @@ impl ClaimRelay {
     }
 
     /// Have every server ask the node's current worker for a heartbeat. A server that is down does not delay the others.
-    async fn ask_holder(&self, node_id: NodeId) -> HolderSession {
+    async fn probe_holder(&self, node_id: NodeId) -> HolderSession {
         let servers: Vec<NodeId> = match &self.forwarder.others {
             Some((replicated, _)) => replicated.members().peers.into_keys().collect(),
             None => vec![self.forwarder.admin.common.node_id],

@@ -12,7 +12,7 @@ use super::forward::Forwarder;
 use crate::requests::{AdminRequest, AdminResponse, SelectedNewsQuery, TablePosition};
 use crate::server::common::Common;
 use crate::server::control_request::ControlRequest;
-use crate::server::services::feed::Copied;
+use crate::server::services::feed::CopyProgress;
 use crate::server::services::news::leader_selects;
 use crate::server::services::scheduler::{leader, plan};
 use crate::server::services::state::Services;
@@ -45,19 +45,19 @@ impl FeedFiller {
         let feed = &self.services.feed;
         let mut changes = feed.subscribe();
         let mut leadership = self.services.leadership.clone();
-        let mut copied = Copied::default();
+        let mut copied = CopyProgress::default();
         loop {
             changes.borrow_and_update();
             leadership.borrow_and_update();
             if !feed.is_wanted() {
                 feed.pause();
-                copied = Copied::default();
+                copied = CopyProgress::default();
                 // The sender lives as long as the server.
                 let _ = changes.changed().await;
                 continue;
             }
             if let Some(leader) = leader(&self.services) {
-                copied = Copied::default();
+                copied = CopyProgress::default();
                 self.lead(leader).await;
                 continue;
             }
@@ -126,7 +126,7 @@ impl FeedFiller {
     }
 
     /// Fetch the next changes from the leader, and apply them.
-    async fn follow(&self, copied: &mut Copied) {
+    async fn follow(&self, copied: &mut CopyProgress) {
         self.services.feed.tick(Instant::now());
         // Readers use the control state to know which services exist, so a server that has just started catches up first.
         let barrier = ControlRequest::Admin(AdminRequest::Barrier {});

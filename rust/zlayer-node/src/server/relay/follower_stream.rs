@@ -81,7 +81,7 @@ pub(crate) fn serve_follower(
     let _ = answers.send(Ok(RelaySessionsResponse::default()));
     let mut follower =
         FollowerStream { sessions, from, answers, served: HashMap::new(), stall: None };
-    let mut checks = interval(silence::LOOK);
+    let mut checks = interval(silence::CHECK_INTERVAL);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut silence = Silence::default();
     tokio::spawn(async move {
@@ -92,7 +92,7 @@ pub(crate) fn serve_follower(
                 () = stopping.cancelled() => break,
                 // A host that loses power does not close its connection.
                 _ = checks.tick(), if !follower.served.is_empty() => {
-                    let is_silent = silence.lasts(&follower.sessions.common.log.health().peers, from);
+                    let is_silent = silence.check_silent(&follower.sessions.common.log.health().peers, from);
                     if is_silent && follower.serves_itself() {
                         break;
                     }
@@ -162,7 +162,7 @@ impl FollowerStream {
         for opened in updates.opened {
             self.open(&opened, &mut response)?;
         }
-        self.sessions.leases.note_closed(&updates.closed);
+        self.sessions.leases.record_closed(&updates.closed);
         for remote_id in updates.beats {
             self.beat(remote_id, &mut response)?;
         }
@@ -191,7 +191,7 @@ impl FollowerStream {
                     disk_bytes: reported.disk_bytes,
                     disk_free_bytes: reported.disk_free_bytes,
                 };
-                self.sessions.registry.note_resources(*node, &resources);
+                self.sessions.registry.record_resources(*node, &resources);
             }
         }
         if response != RelaySessionsResponse::default() {
@@ -331,13 +331,13 @@ mod tests {
     use zlayer_core::servers::session_balance::SessionMoves;
 
     use super::*;
-    use crate::server::tests::Bench;
+    use crate::server::tests::Fixture;
 
     /// The stream of server 2, with its own session and that of worker 1000.
-    fn follower(bench: &Bench) -> FollowerStream {
+    fn follower(fixture: &Fixture) -> FollowerStream {
         let (answers, _responses) = unbounded_channel();
         let mut follower = FollowerStream {
-            sessions: Arc::clone(&bench.shared.sessions),
+            sessions: Arc::clone(&fixture.shared.sessions),
             from: 2,
             answers,
             served: HashMap::new(),
@@ -345,7 +345,7 @@ mod tests {
         };
         for node in [2, 1_000] {
             let (liveness, epoch) = (Liveness::Suspect, 0);
-            bench.shared.sessions.leases.engine.handle(Event::Enrolled { node, liveness, epoch });
+            fixture.shared.sessions.leases.engine.handle(Event::Enrolled { node, liveness, epoch });
             let opened = OpenSession {
                 session: node,
                 node_id: node,
@@ -359,21 +359,21 @@ mod tests {
 
     #[tokio::test]
     async fn a_heartbeat_after_the_leadership_ends_leaks_no_session() {
-        let (bench, _effects) = Bench::new();
-        let mut follower = follower(&bench);
-        bench.shared.sessions.leases.engine.end_leadership();
+        let (fixture, _effects) = Fixture::new();
+        let mut follower = follower(&fixture);
+        fixture.shared.sessions.leases.engine.end_leadership();
         assert!(follower.beat(1_000, &mut RelaySessionsResponse::default()).is_err());
         drop(follower);
-        assert_eq!(bench.shared.sessions.remote.len(), 0);
+        assert_eq!(fixture.shared.sessions.remote.len(), 0);
     }
 
     #[tokio::test]
     async fn a_worker_is_asked_to_move_at_its_first_beat_under_a_leader() {
-        let (bench, _effects) = Bench::new();
-        let mut follower = follower(&bench);
+        let (fixture, _effects) = Fixture::new();
+        let mut follower = follower(&fixture);
         follower.served.get_mut(&1_000).unwrap().lease = None;
         let moves = SessionMoves { from: vec![2], to: 3, count: 1 };
-        bench.shared.sessions.leases.session_mover.plan(Some(moves));
+        fixture.shared.sessions.leases.session_mover.plan(Some(moves));
         let mut response = RelaySessionsResponse::default();
         follower.beat(1_000, &mut response).unwrap();
         assert_eq!(response.acks[0].move_to, 3);
@@ -382,9 +382,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_reconnect_window_after_losing_a_follower_fits_the_fleet() {
         for (is_silent, seconds) in [(false, 9), (true, 24)] {
-            let (bench, _effects) = Bench::new();
-            let leases = &bench.shared.sessions.leases;
-            let mut follower = follower(&bench);
+            let (fixture, _effects) = Fixture::new();
+            let leases = &fixture.shared.sessions.leases;
+            let mut follower = follower(&fixture);
             for node in 2_000..4_000 {
                 leases.engine.handle(Event::Enrolled {
                     node,
@@ -404,10 +404,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_lost_follower_is_disconnected_but_its_workers_get_time_to_reconnect() {
-        let (bench, _effects) = Bench::new();
-        let follower = follower(&bench);
+        let (fixture, _effects) = Fixture::new();
+        let follower = follower(&fixture);
         assert!(follower.serves_itself());
-        let is_connected = |node| bench.shared.sessions.leases.engine.view(node).unwrap().connected;
+        let is_connected =
+            |node| fixture.shared.sessions.leases.engine.view(node).unwrap().connected;
         assert!(is_connected(2) && is_connected(1_000));
         drop(follower);
         assert!(!is_connected(2), "nobody else can serve it");

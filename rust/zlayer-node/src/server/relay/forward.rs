@@ -28,7 +28,7 @@ use crate::peers::PeerTransport;
 use crate::requests::{AdminError, AdminRequest, AdminResponse, Effect, Route};
 use crate::server::admin::health;
 use crate::server::admin::state::Admin;
-use crate::server::control_request::{ANNOUNCE_LIMIT, ControlRequest, decode_answer};
+use crate::server::control_request::{ANNOUNCE_LIMIT, ControlRequest, decode_response};
 use crate::server::services::{news, node_replicas};
 use crate::server::static_cluster::cluster::StaticCluster;
 
@@ -98,7 +98,7 @@ impl Forwarder {
             change.suit_leader(self.admin.common.state.with_state(State::feature_level));
         }
         if let ControlRequest::Admin(AdminRequest::ChangeService(change)) = &mut request
-            && let Some(refusal) = self.suit_leader(change).await?
+            && let Some(refusal) = self.adapt_to_leader(change).await?
         {
             return Ok(Outcome::Refused { refusal }.into());
         }
@@ -106,7 +106,7 @@ impl Forwarder {
             self.admin.artifacts.prepare(request).await?;
         }
         if matches!(request, ControlRequest::Admin(AdminRequest::Health { .. })) {
-            return health::ask(&self.admin, Box::pin(self.route(request))).await;
+            return health::fetch_or_assess(&self.admin, Box::pin(self.route(request))).await;
         }
         if let ControlRequest::Admin(AdminRequest::NodeReplicas(query)) = &request
             && !news::leader_selects(&self.admin.services)
@@ -130,7 +130,7 @@ impl Forwarder {
     ///
     /// A new cluster leaves its first level within a second, so this catches up first. Otherwise a version would be adapted to
     /// the first level, be stored at the next, and lack those keys permanently.
-    async fn suit_leader(
+    async fn adapt_to_leader(
         &self,
         change: &mut ServiceRequest,
     ) -> Result<Option<Refusal>, AdminError> {
@@ -258,7 +258,7 @@ impl Forwarder {
                     Forwarded::Answered(result) => result,
                     Forwarded::Lost(reason) => Err(ProposeError::Unknown { why: reason }.into()),
                     Forwarded::Undelivered(reason) => {
-                        if let Some(refusal) = self.too_new(request, &reason) {
+                        if let Some(refusal) = self.refuse_if_too_new(request, &reason) {
                             return Ok(Outcome::Refused { refusal }.into());
                         }
                         tracing::debug!(leader, why = reason, "a request did not reach the leader");
@@ -277,7 +277,7 @@ impl Forwarder {
                 return match lost {
                     _ if !is_not_leader(&result) => result,
                     Some(lost) => lost,
-                    None if policy.effect.is_write() => self.explain(result).await,
+                    None if policy.effect.is_write() => self.explain_no_leader(result).await,
                     None => result,
                 };
             }
@@ -290,7 +290,7 @@ impl Forwarder {
     }
 
     /// Return the refusal for a request that the leader could not read, because it runs an earlier release.
-    fn too_new(&self, request: &ControlRequest, reason: &str) -> Option<Refusal> {
+    fn refuse_if_too_new(&self, request: &ControlRequest, reason: &str) -> Option<Refusal> {
         if !zlayer_core::events::released_texts::is_unreadable_request(reason) {
             return None;
         }
@@ -327,7 +327,7 @@ impl Forwarder {
     }
 
     /// If there is no leader because the quorum is lost, replace the error with one that names the unreachable servers.
-    async fn explain(
+    async fn explain_no_leader(
         &self,
         result: Result<AdminResponse, AdminError>,
     ) -> Result<AdminResponse, AdminError> {
@@ -386,7 +386,7 @@ impl Forwarder {
             Ok(Err(error)) => return Forwarded::Lost(error.to_string()),
             Err(_) => return Forwarded::Lost(format!("server {leader} did not answer in time")),
         };
-        match decode_answer(&response) {
+        match decode_response(&response) {
             Ok(result) => Forwarded::Answered(result),
             Err(reason) => Forwarded::Lost(format!("server {leader}: {reason}")),
         }

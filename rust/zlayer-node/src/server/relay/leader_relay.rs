@@ -172,13 +172,13 @@ async fn watch_outage(sessions: &Sessions) {
     loop {
         let since = Instant::now();
         while !is_served() {
-            if since.elapsed() > OUTAGE_MAX && sessions.note_outage(true) {
+            if since.elapsed() > OUTAGE_MAX && sessions.set_outage(true) {
                 tracing::warn!("no leader for a long time; asking workers to try other servers");
                 sessions.registry.end_all(SessionRefusal::NoLeader);
             }
             sleep(OUTAGE_CHECK).await;
         }
-        sessions.note_outage(false);
+        sessions.set_outage(false);
         sleep_until(sessions.common.checks.next(SERVED_CHECK)).await;
     }
 }

@@ -150,7 +150,7 @@ impl ReportRelay {
             Err(error) => error.to_string(),
         };
         tracing::debug!(node_id, error, "the inventory of a worker is not recorded yet");
-        self.services.sessions.worker_reports.note_refused(node_id, inventory.cloned());
+        self.services.sessions.worker_reports.hold_refused(node_id, inventory.cloned());
         let services = Arc::clone(&self.services);
         tokio::spawn(async move {
             sleep(REFUSED_INTERVAL).await;

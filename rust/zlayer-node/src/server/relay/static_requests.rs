@@ -72,7 +72,7 @@ pub(crate) async fn submit(
     }
     if let ControlRequest::Command(command) = &request {
         if let Command::NoteServerSecret { hash, .. } = command {
-            cluster.secrets.note(cluster.node_id, hash);
+            cluster.secrets.record(cluster.node_id, hash);
             return Ok(Outcome::Done.into());
         }
         if let Some(refusal) = refuse_first_token_or_secret(cluster, admin, command) {
@@ -103,7 +103,7 @@ pub(crate) async fn submit(
                 answer = submit_to(former, cluster, admin, request).await;
             }
         } else if let Err(AdminError::Log(ProposeError::NotLeader { leader })) = &answer
-            && cluster.answers(*leader)
+            && cluster.is_healthy(*leader)
         {
             // Probe soon, so that this node's replica reports find the new leader.
             cluster.hurry();
@@ -161,7 +161,7 @@ pub(super) async fn answer(
         }
         ControlRequest::Adopt(_) => Err(ProposeError::NotLeader { leader }.into()),
         ControlRequest::Leave(incarnation) => {
-            cluster.departures.note(from, incarnation);
+            cluster.departures.record(from, incarnation);
             Ok(Outcome::Done.into())
         }
         ControlRequest::ReadDesired(known) => {

@@ -71,7 +71,7 @@ impl RequestHandler for StaticRpc {
     }
 
     fn health(&self, from: u64) -> Option<Bytes> {
-        let health = HealthDocument::of(&self.cluster, &self.admin.upgrade()?.common, from);
+        let health = HealthDocument::new(&self.cluster, &self.admin.upgrade()?.common, from);
         serde_json::to_vec(&health).ok().map(Bytes::from)
     }
 }

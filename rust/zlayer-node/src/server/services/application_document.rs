@@ -176,7 +176,7 @@ pub(super) fn set_revision(document: &mut ApplicationChanged, revision: u64) {
 }
 
 /// Return a note on the consequences of changing an application's member directly, without a release.
-pub(super) fn on_member(
+pub(super) fn direct_change_note(
     state: &State,
     after: &ServiceRecord,
     verb: &ServiceVerb,

@@ -96,7 +96,7 @@ fn view(
             records.iter().map(Arc::as_ref).find(|record| local_name(&record.name) == name);
         let judged = record.map(|record| {
             let job_verdict =
-                JobDocument::of(planner, record, now).and_then(|job| job.verdict(None));
+                JobDocument::new(planner, record, now).and_then(|job| job.verdict(None));
             (record, job_verdict.unwrap_or_else(|| judge.service(record).0))
         });
         let member_facts = MemberFacts::of(app, name, judged);

@@ -30,7 +30,7 @@ pub(super) fn change(
     let Decision { service, change, is_new, .. } = decision;
     let version = service.version_after(verb);
     let spec = service.spec(version).ok();
-    let placement = wanted_room(service, &change.pending, &fleet.view.avoid);
+    let placement = placement_request(service, &change.pending, &fleet.view.avoid);
     let lacking = placement.filter(|_| !change.pending.is_empty());
     let reasons = lacking.map(|placement| reasons::counts(fleet, &placement)).unwrap_or_default();
     let updates = !matches!(verb, ServiceVerb::Stop | ServiceVerb::Start | ServiceVerb::Remove);
@@ -81,16 +81,16 @@ fn notes(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Vec<String> {
             notes.push(format!("order: stop_first, because {reason}"));
         }
         (Order::StopFirst, None) => {}
-        (Order::StartFirst, _) => notes.extend(lack_of_room(fleet, decision, spec)),
+        (Order::StartFirst, _) => notes.extend(stop_first_note(fleet, decision, spec)),
     }
     if stays_when_lost(spec) && spec.disconnect.replace {
-        notes.push(format!("it stays on a node that is lost: {STAYS}"));
+        notes.push(format!("it stays on a node that is lost: {SINGLETON_NOTE}"));
     }
     notes
 }
 
 /// Return a note that old replicas stop first, if a node has no capacity for a successor beside its old replica.
-fn lack_of_room(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Option<String> {
+fn stop_first_note(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Option<String> {
     let Decision { service, change, .. } = decision;
     let started: BTreeSet<u32> = change.starts().map(|replica| replica.slot).collect();
     let is_next = |(slot, replica): &(u32, &ReplicaRecord)| {
@@ -198,7 +198,7 @@ pub(super) fn message(
 ) -> Option<Explanation> {
     let avoid = memory.failures.avoided(now);
     let placement =
-        wanted_room(service, &memory.pending_slots, &avoid).filter(|_| memory.pending > 0);
+        placement_request(service, &memory.pending_slots, &avoid).filter(|_| memory.pending > 0);
     let shortage = placement.and_then(|placement| fleet.shortage(&placement));
     // Omit a wait that the shortage or the failure explains better.
     let awaited = memory.waits.first().filter(|wait| match wait.what {
@@ -227,7 +227,7 @@ pub(super) fn message(
     });
     let stays = stays.map(|(slot, replica)| {
         let (name, node) = (local_name(&service.name), fleet.names.of(replica.grant.node));
-        format!("{name}.{slot} may still run on node {node}, which is lost: {STAYS}")
+        format!("{name}.{slot} may still run on node {node}, which is lost: {SINGLETON_NOTE}")
     });
     let others = [failure, hold_note(service), stays].map(|text| text.map(Explanation::from));
     let volumes = fleet.volume_trouble(service);
@@ -250,7 +250,7 @@ pub(super) fn hold_note(service: &ServiceRecord) -> Option<String> {
 }
 
 /// Why a singleton does not move.
-const STAYS: &str = "a singleton moves only with disconnect.stop_on_worker_after";
+const SINGLETON_NOTE: &str = "a singleton moves only with disconnect.stop_on_worker_after";
 
 fn stays_when_lost(spec: &Spec) -> bool {
     spec.singleton && spec.disconnect.stop_on_worker_after_ms.is_none()
@@ -278,7 +278,7 @@ pub(super) fn service(
 ) -> Option<ServiceView> {
     let spec = service.spec(service.rollout.target()).ok()?;
     let avoid = memory.failures.avoided(now);
-    let placement = wanted_room(service, &memory.pending_slots, &avoid)?;
+    let placement = placement_request(service, &memory.pending_slots, &avoid)?;
     let name_of = |id: NodeId| names.get(&id).map_or("", String::as_str);
     let proven = service.proven_versions();
     let versions = service.versions.iter().map(|(version, record)| VersionView {
@@ -351,7 +351,7 @@ pub(super) fn replica(
         version: record.version,
         node_id: record.grant.node,
         node_name: node_name.to_owned(),
-        state: state_of(fleet, record).name().to_owned(),
+        state: reported_state(fleet, record).name().to_owned(),
         restarts: status.map_or(0, |status| status.restarts),
         detail: detail(fleet, record),
         ports: ports(service, record),
@@ -364,7 +364,8 @@ pub(super) fn replica(
 /// The worker's detail on a replica. For a healthy replica with ports, also a warning if its address may be unreachable.
 fn detail(fleet: &FleetState, replica: &ReplicaRecord) -> String {
     let reported = fleet.statuses.get(&replica.fence).map(|status| status.detail.clone());
-    let serves = !replica.grant.ports.is_empty() && state_of(fleet, replica) == ShownState::Healthy;
+    let serves =
+        !replica.grant.ports.is_empty() && reported_state(fleet, replica) == ShownState::Healthy;
     let warning = serves.then(|| fleet.reachability.warning(replica.grant.node)).flatten();
     reported
         .into_iter()
@@ -380,9 +381,9 @@ fn ports(service: &ServiceRecord, replica: &ReplicaRecord) -> BTreeMap<String, u
     spec.map(|spec| spec.ports_by_name(&replica.grant.ports)).unwrap_or_default()
 }
 
-/// Return [`state_of`], but `healthy` only for a replica that serves now. Watches get the reported state, which time does not change.
+/// Return [`reported_state`], but `healthy` only for a replica that serves now. Watches get the reported state, which time does not change.
 fn current_state(fleet: &FleetState, replica: &ReplicaRecord, now: MonoMs) -> ShownState {
-    match (state_of(fleet, replica), fleet.serving(replica, now)) {
+    match (reported_state(fleet, replica), fleet.serving(replica, now)) {
         (ShownState::Healthy, Serving::Unknown) => ShownState::Unknown,
         (ShownState::Healthy, Serving::No) => ShownState::Unhealthy,
         (reported, _) => reported,
@@ -390,7 +391,7 @@ fn current_state(fleet: &FleetState, replica: &ReplicaRecord, now: MonoMs) -> Sh
 }
 
 /// The state of a replica as users see it: `unknown` on a node without a lease.
-pub(super) fn state_of(fleet: &FleetState, replica: &ReplicaRecord) -> ShownState {
+pub(super) fn reported_state(fleet: &FleetState, replica: &ReplicaRecord) -> ShownState {
     if fleet.view.not_ready.contains(&replica.grant.node) {
         return ShownState::Unknown;
     }
@@ -416,7 +417,7 @@ pub(super) fn state_of(fleet: &FleetState, replica: &ReplicaRecord) -> ShownStat
 }
 
 /// The placement request for these slots of a service.
-pub(super) fn wanted_room<'a>(
+pub(super) fn placement_request<'a>(
     service: &'a ServiceRecord,
     slots: &'a [u32],
     avoid: &'a BTreeMap<NodeId, Avoid>,

@@ -66,7 +66,7 @@ struct Inner {
 
 /// How far a follower has copied the leader's table.
 #[derive(Debug, Default)]
-pub(crate) struct Copied {
+pub(crate) struct CopyProgress {
     pub(crate) position: TablePosition,
     /// The keys copied since the last reset; `None` once the copy is complete.
     since_reset: Option<BTreeSet<ItemKey>>,
@@ -274,7 +274,7 @@ impl ServiceFeed {
 
     /// Apply a page of the leader's table. After a reset, items that the leader no longer has are removed only with the last
     /// page, so that no reader mistakes a late item for a removed one.
-    pub(crate) fn follow(&self, copied: &mut Copied, page: TablePage) {
+    pub(crate) fn follow(&self, copied: &mut CopyProgress, page: TablePage) {
         let mut inner = self.inner();
         (inner.leads, inner.filled_by) = (None, None);
         if page.reset {

@@ -15,7 +15,7 @@ use zlayer_scheduler::scheduling::{
 };
 use zlayer_scheduler::verdict::{JobFacts, RunFacts, Verdict};
 
-use super::document::state_of;
+use super::document::reported_state;
 use super::reasons;
 use super::{resuming, run_ends, run_results};
 use crate::answers::jobs::{
@@ -49,7 +49,7 @@ pub(super) struct JobDocument<'a> {
 
 impl<'a> JobDocument<'a> {
     /// Returns `None` if the service is not a job.
-    pub(super) fn of(
+    pub(super) fn new(
         planner: &'a Planner,
         service: &'a ServiceRecord,
         now: MonoMs,
@@ -101,11 +101,11 @@ impl<'a> JobDocument<'a> {
         // A healthy job's verdict has no reason of its own, so show what the requested run is waiting for.
         let waiting = shown.filter(|run| verdict.reason.is_empty() && run.ended_ms.is_none());
         let verdict = verdict.with_detail(detail.or_else(|| waiting?.message.clone()));
-        Some(self.advised(verdict, cause_run))
+        Some(self.with_advice(verdict, cause_run))
     }
 
     /// If the run is blocked, add the commands that its message suggests.
-    fn advised(&self, mut verdict: Verdict, run: Option<u64>) -> Verdict {
+    fn with_advice(&self, mut verdict: Verdict, run: Option<u64>) -> Verdict {
         let hold_up = run.and_then(|run| run_results::hold_up(self.planner, self.service, run));
         verdict.advice.extend(hold_up.into_iter().flat_map(|explanation| explanation.advice));
         verdict
@@ -222,7 +222,7 @@ impl<'a> JobDocument<'a> {
         if let Some(run) = run.filter(|_| response.pending > 0) {
             response.reasons = self.explain(number, reasons::counts);
             let is_idle = response.start == 0 && self.service.lanes_of(number).next().is_none();
-            response.notes.extend(is_idle.then(|| self.lack_of_room(number, run)));
+            response.notes.extend(is_idle.then(|| self.explain_shortage(number, run)));
         }
     }
 
@@ -276,7 +276,8 @@ impl<'a> JobDocument<'a> {
             left: run_results::left(run, names),
             kept_until_ms: self.service.kept_until(run),
             left_ms: run.mean_micros().filter(|_| is_estimated).map(rounds),
-            verdict: self.advised(verdict.with_detail(detail(run, message.clone())), Some(number)),
+            verdict: self
+                .with_advice(verdict.with_detail(detail(run, message.clone())), Some(number)),
             notes: notes
                 .map(|(_, node, text)| format!("on node {}: {text}", names.of(*node)))
                 .chain(self.planner.fleet().needs_of_others(self.service, run))
@@ -301,7 +302,7 @@ impl<'a> JobDocument<'a> {
         let run = self.job.runs.get(&number)?;
         let busy = self.service.lanes_of(number).filter(|(.., lane)| !lane.tasks.is_empty());
         self.message(number, run, busy.count() as u32)
-            .or_else(|| (self.missing(number) > 0).then(|| self.lack_of_room(number, run)))
+            .or_else(|| (self.missing(number) > 0).then(|| self.explain_shortage(number, run)))
     }
 
     /// Number of lanes of a run that could not be placed.
@@ -319,7 +320,7 @@ impl<'a> JobDocument<'a> {
         // A run without pending tasks needs no capacity: it may only be storing their outputs.
         let has_more = || run.pending.all().next().is_some();
         if is_waiting && has_more() && self.service.spec(run.version).is_ok_and(never_fits) {
-            return Some(self.lack_of_room(number, run));
+            return Some(self.explain_shortage(number, run));
         }
         if run.waits_for_needs() || run.failed_need().is_some() {
             return run.needs.as_ref()?.reason().map(str::to_owned);
@@ -353,12 +354,12 @@ impl<'a> JobDocument<'a> {
         };
         match running {
             0 if run.pending.ready(time) == 0 => run.pending.next_ready(time).map(back_off),
-            0 if self.missing(number) > 0 => Some(self.lack_of_room(number, run)),
+            0 if self.missing(number) > 0 => Some(self.explain_shortage(number, run)),
             _ => None,
         }
     }
 
-    fn lack_of_room(&self, number: u64, run: &RunRecord) -> String {
+    fn explain_shortage(&self, number: u64, run: &RunRecord) -> String {
         let spec = self.service.spec(run.version).ok();
         let summary = if spec.and_then(|spec| spec.job.as_ref()).is_some_and(|job| job.gang) {
             format!("waiting for room for all {} tasks of the gang", run.count)
@@ -447,7 +448,7 @@ impl<'a> JobDocument<'a> {
             let status = fleet.statuses.get(&replica.fence);
             let stop_cause = replica.stop_cause.filter(|cause| *cause != StopCause::Idle);
             let view = LaneView {
-                state: Some(state_of(fleet, replica)),
+                state: Some(reported_state(fleet, replica)),
                 detail: status.map(|status| status.detail.clone()).unwrap_or_default(),
                 task: lane.tasks.first().map(|range| range.first),
                 attempt: lane.tasks.first().map(|range| range.attempt),

@@ -44,7 +44,7 @@ pub(super) fn items<'a>(
         if bytes >= PAGE_BYTES {
             return (items, true);
         }
-        let summary = JobDocument::of(planner, service, now).and_then(|job| job.summary(None));
+        let summary = JobDocument::new(planner, service, now).and_then(|job| job.summary(None));
         let (Some(mut item), Some(job)) = (summary, &service.job) else { continue };
         if query.tasks {
             let run = job.runs.get(&job.last_run);
@@ -54,7 +54,7 @@ pub(super) fn items<'a>(
             let rows = item.tasks.insert(rows.unwrap_or_default());
             bytes += rows.len() * ROW_BYTES;
             item.declared = service.spec(version).ok().map(|spec| declared(spec, query));
-            bytes += item.declared.as_ref().map_or(0, bytes_of);
+            bytes += item.declared.as_ref().map_or(0, estimated_bytes);
         }
         items.push(item);
     }
@@ -74,7 +74,7 @@ fn declared(spec: &Spec, query: &JobsQuery) -> DeclaredKeys {
     }
 }
 
-fn bytes_of(keys: &DeclaredKeys) -> usize {
+fn estimated_bytes(keys: &DeclaredKeys) -> usize {
     let texts = keys.env.keys().chain(keys.env.values()).chain(&keys.workdir);
     ROW_BYTES + keys.select.len() + texts.map(String::len).sum::<usize>()
 }

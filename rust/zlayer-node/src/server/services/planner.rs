@@ -19,7 +19,7 @@ use zlayer_scheduler::scheduling::{
 };
 use zlayer_scheduler::verdict::{ClusterFacts, ClusterHealth, JobFacts, Survey, Tallies};
 
-use super::application_document::on_member;
+use super::application_document::direct_change_note;
 use super::document;
 use super::feed::ChangedServices;
 use super::job_document::JobDocument;
@@ -66,11 +66,11 @@ struct Leading {
 
 /// The outcome of proposing a decision.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Fate {
+pub(crate) enum CommitOutcome {
     /// The decision is in the control state.
     Committed,
     /// The decision was not committed, and never will be.
-    Undone,
+    NotCommitted,
     /// The decision may have been committed. If not, it never will be.
     Unknown,
 }
@@ -254,7 +254,7 @@ impl SharedPlanner {
                 document.up_to_date =
                     current.is_some_and(|existing| existing.is_up_to_date(&decision.service));
             }
-            if let Some(job) = JobDocument::of(planner, &decision.service, now) {
+            if let Some(job) = JobDocument::new(planner, &decision.service, now) {
                 state.with_state(|state| {
                     job.describe_change(state, request, &decision, &mut document);
                 });
@@ -262,7 +262,8 @@ impl SharedPlanner {
             let notes =
                 state.with_state(|state| remarks::on_change(state, &decision, &request.verb));
             document.notes.extend(notes);
-            let member_note = |state: &State| on_member(state, &decision.service, &request.verb);
+            let member_note =
+                |state: &State| direct_change_note(state, &decision.service, &request.verb);
             document.notes.extend(state.with_state(member_note));
             Ok::<_, Undecided>((decision, document))
         });
@@ -275,7 +276,7 @@ impl SharedPlanner {
         // If the check of a real apply finds a part up to date, no other request for that part follows.
         let is_final = !request.dry_run || document.up_to_date && arrival.submission.is_some();
         if let Err(refusal) = self.admit_in_order(state, leader, now, effects, arrival, is_final) {
-            self.settle(state, leader, now, &decision, Fate::Undone);
+            self.settle(state, leader, now, &decision, CommitOutcome::NotCommitted);
             return Err(refusal);
         }
         Ok((decision, document))
@@ -341,7 +342,7 @@ impl SharedPlanner {
         leader: LeaderId,
         now: MonoMs,
         decision: &Decision,
-        fate: Fate,
+        fate: CommitOutcome,
     ) {
         let mut leading = self.lock();
         let Some(Leading { planner, .. }) =
@@ -350,11 +351,11 @@ impl SharedPlanner {
             return;
         };
         match fate {
-            Fate::Committed => {
+            CommitOutcome::Committed => {
                 state.with_state(|state| planner.committed(decision, state, now));
             }
-            Fate::Undone => planner.undone(decision),
-            Fate::Unknown => planner.lost(decision),
+            CommitOutcome::NotCommitted => planner.undone(decision),
+            CommitOutcome::Unknown => planner.lost(decision),
         }
     }
 
@@ -387,7 +388,7 @@ impl SharedPlanner {
             let judge = Judge::new(planner, state, now);
             let items = services.iter().zip(counted).map(|(service, tally)| {
                 let memory = planner.memory(&service.name).unwrap_or(&unknown);
-                let judged = judge.tallied(service, tally);
+                let judged = judge.service_with_tally(service, tally);
                 document::summary(planner.fleet(), service, memory, judged, now)
             });
             ServicesPage { items: items.collect(), revision }
@@ -406,12 +407,12 @@ impl SharedPlanner {
         let service = service.filter(|service| service.job.is_none())?;
         let nodes = service.replicas().map(|(_, replica)| replica.grant.node);
         let nodes = nodes.chain(service.former.iter().map(|former| former.node));
-        let names = names_of(state, nodes);
+        let names = node_names(state, nodes);
         let unknown = ServiceMemory::default();
         self.read(state, leader, now, |Leading { planner, tallies, .. }| {
             let memory = planner.memory(&service.name).unwrap_or(&unknown);
             let (tally, _) = tallies.get(planner, &service, now);
-            let judged = Judge::new(planner, state, now).tallied(&service, tally);
+            let judged = Judge::new(planner, state, now).service_with_tally(&service, tally);
             document::service(planner.fleet(), &service, memory, judged, query.why, &names, now)
         })
     }
@@ -482,9 +483,9 @@ impl SharedPlanner {
         let failed = run.iter().flat_map(|run| &run.failures).map(|group| group.first.node);
         let nodes =
             service.replicas().map(|(_, replica)| replica.grant.node).chain(traced).chain(failed);
-        let names = names_of(state, nodes);
+        let names = node_names(state, nodes);
         self.with(state, leader, now, |planner| {
-            JobDocument::of(planner, service, now)?.view(query, &names)
+            JobDocument::new(planner, service, now)?.view(query, &names)
         })
     }
 
@@ -516,7 +517,7 @@ impl SharedPlanner {
             let service = service.filter(|service| service.job.is_none());
             let items = service.map(|service| {
                 let nodes =
-                    names_of(state, service.replicas().map(|(_, replica)| replica.grant.node));
+                    node_names(state, service.replicas().map(|(_, replica)| replica.grant.node));
                 document::items(planner.fleet(), &service, &nodes)
             });
             let items = items.unwrap_or_default();
@@ -529,7 +530,7 @@ impl SharedPlanner {
 }
 
 /// Return the names of these nodes, skipping those that were removed.
-fn names_of(state: &StateView, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<NodeId, String> {
+fn node_names(state: &StateView, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<NodeId, String> {
     let nodes: BTreeSet<NodeId> = nodes.collect();
     state.with_state(|state| {
         let members = nodes.into_iter().filter_map(|id| state.node(id));

@@ -97,9 +97,9 @@ fn view(planner: &Planner, state: &StateView, now: MonoMs, query: &QueueQuery) -
             _ if entry.position.is_some() && explained > EXPLAINED_MAX => {
                 Some("waiting for room".to_owned())
             }
-            Some(run) => JobDocument::of(planner, &service, now).and_then(|job| job.wait(run)),
+            Some(run) => JobDocument::new(planner, &service, now).and_then(|job| job.wait(run)),
             None => entry.position.and_then(|_| {
-                let reason = judge.lack_of_room(&service, planner.memory(&service.name)?)?;
+                let reason = judge.explain_shortage(&service, planner.memory(&service.name)?)?;
                 Some(format!("waiting for room: {reason}"))
             }),
         };

@@ -14,7 +14,7 @@ use zlayer_core::time::MonoMs;
 use zlayer_raft::{LeaderId, ProposeError};
 use zlayer_scheduler::scheduling::{Arrival, Decision, NodeReport, Planner, Undecided};
 
-use super::planner::Fate;
+use super::planner::CommitOutcome;
 use super::revivals::confirm_revivals;
 use super::state::Services;
 use crate::answers::services::ServiceChanged;
@@ -91,7 +91,7 @@ impl Scheduler {
                             services
                                 .sessions
                                 .mode
-                                .spread(&services.common, &decision.command)
+                                .replicate(&services.common, &decision.command)
                                 .await,
                         ),
                         Err(error) => {
@@ -187,7 +187,7 @@ async fn commit(
     leader: LeaderId,
     decision: &Decision,
 ) -> Result<Outcome, ProposeError> {
-    let decided = |command| services.sessions.mode.entry_of(&services.common, command);
+    let decided = |command| services.sessions.mode.to_log_command(&services.common, command);
     let command = decided(decision.command.clone());
     let mut outcome = services.common.log.propose_if_leader(leader, command.clone()).await;
     let mut unknown = None;
@@ -200,11 +200,11 @@ async fn commit(
     }
     pause_if_full(&outcome).await;
     let fate = match &outcome {
-        Ok(Outcome::Written { .. }) => Fate::Committed,
-        Ok(_) | Err(_) if unknown.is_some() => Fate::Unknown,
-        Ok(_) | Err(_) => Fate::Undone,
+        Ok(Outcome::Written { .. }) => CommitOutcome::Committed,
+        Ok(_) | Err(_) if unknown.is_some() => CommitOutcome::Unknown,
+        Ok(_) | Err(_) => CommitOutcome::NotCommitted,
     };
-    if let (Fate::Unknown, Some(error)) = (fate, unknown) {
+    if let (CommitOutcome::Unknown, Some(error)) = (fate, unknown) {
         outcome = Err(error);
     }
     services.planner.settle(
@@ -284,14 +284,20 @@ async fn decide_and_commit(
         };
         if request.dry_run {
             let now = services.common.clock.now();
-            services.planner.settle(&services.common.state, leader, now, &decision, Fate::Undone);
+            services.planner.settle(
+                &services.common.state,
+                leader,
+                now,
+                &decision,
+                CommitOutcome::NotCommitted,
+            );
             return Ok(Reply::new(&document));
         }
         match commit(services, leader, &decision).await? {
             Outcome::Written { revision } => {
                 document.revision = revision;
                 document.partial =
-                    services.sessions.mode.spread(&services.common, &decision.command).await;
+                    services.sessions.mode.replicate(&services.common, &decision.command).await;
                 confirm_revivals(services, &mut document).await;
                 return Ok(Reply::new(&document));
             }

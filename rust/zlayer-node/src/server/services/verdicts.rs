@@ -15,7 +15,7 @@ use zlayer_scheduler::verdict::{
     ClusterHealth, HealthState, ReplicaRef, ServiceFacts, Tallies, Tally,
 };
 
-use super::document::{Judged, hold_note, message, wanted_room};
+use super::document::{Judged, hold_note, message, placement_request};
 use super::job_document::JobDocument;
 
 /// Maximum number of nodes examined to explain pending replicas, summed over the services of one response. That takes a few
@@ -44,11 +44,11 @@ impl<'a> Judge<'a> {
 
     /// Return the verdict on a service that is not a job.
     pub(super) fn service(&self, service: &ServiceRecord) -> Judged {
-        self.tallied(service, Tally::of(self.planner, service, self.now))
+        self.service_with_tally(service, Tally::of(self.planner, service, self.now))
     }
 
     /// As [`Judge::service`], with the replicas already counted.
-    pub(super) fn tallied(&self, service: &ServiceRecord, mut tally: Tally) -> Judged {
+    pub(super) fn service_with_tally(&self, service: &ServiceRecord, mut tally: Tally) -> Judged {
         let facts = &mut tally.facts;
         excuse_return(self.state, service, facts);
         if self.explained.get() <= EXPLAINED_MAX {
@@ -71,10 +71,10 @@ impl<'a> Judge<'a> {
             let Some(service) = all.iter().find(|service| service.name == finding.name) else {
                 continue;
             };
-            let job_verdict = JobDocument::of(self.planner, service, self.now);
+            let job_verdict = JobDocument::new(self.planner, service, self.now);
             let job_verdict = job_verdict.and_then(|job| job.verdict(None));
             finding.verdict = job_verdict.unwrap_or_else(|| {
-                self.tallied(service, tallies.get(self.planner, service, self.now).0).0
+                self.service_with_tally(service, tallies.get(self.planner, service, self.now).0).0
             });
         }
     }
@@ -87,7 +87,7 @@ impl<'a> Judge<'a> {
                 "{}.{} on {}",
                 local_name(&service.name),
                 replica.slot,
-                self.name_of(replica.node)
+                self.node_name(replica.node)
             )
         };
         if let Some(trouble) = fleet.volume_trouble(service) {
@@ -107,7 +107,7 @@ impl<'a> Judge<'a> {
         if facts.pending > 0 {
             let noun = if facts.pending == 1 { "replica" } else { "replicas" };
             let failure = memory.last_failure.clone().map(Explanation::from);
-            let reason = Explanation::joined([self.lack_of_room(service, memory), failure]);
+            let reason = Explanation::joined([self.explain_shortage(service, memory), failure]);
             let colon = if reason.is_some() { ": " } else { "" };
             let start = format!("no node for {} {noun}{colon}", facts.pending);
             return Some(reason.unwrap_or_default().after(&start));
@@ -125,7 +125,7 @@ impl<'a> Judge<'a> {
     }
 
     /// Explain why replicas have no node; `None` once this response has used up [`EXPLAINED_MAX`].
-    pub(super) fn lack_of_room(
+    pub(super) fn explain_shortage(
         &self,
         service: &ServiceRecord,
         memory: &ServiceMemory,
@@ -135,11 +135,12 @@ impl<'a> Judge<'a> {
             return None;
         }
         let avoid = memory.failures.avoided(self.now);
-        let shortage = fleet.shortage(&wanted_room(service, &memory.pending_slots, &avoid)?)?;
+        let shortage =
+            fleet.shortage(&placement_request(service, &memory.pending_slots, &avoid)?)?;
         Some(shortage.explanation)
     }
 
-    fn name_of(&self, id: NodeId) -> String {
+    fn node_name(&self, id: NodeId) -> String {
         let name = self.state.with_state(|state| state.node(id).map(|node| node.name.clone()));
         name.filter(|name| !name.is_empty()).unwrap_or_else(|| format!("node {id}"))
     }

@@ -16,7 +16,7 @@ use super::connection::Connection;
 #[derive(Debug, Default)]
 pub(crate) struct Addresses {
     /// Address of another machine of the cluster.
-    elsewhere: OnceLock<IpAddr>,
+    other_machine: OnceLock<IpAddr>,
     /// Workers on this machine whose sessions began without an address for other machines.
     local: Mutex<BTreeMap<NodeId, LocalWorker>>,
     /// Chosen addresses that differ from the worker's source address. These are rare, so `Connection` has no field for
@@ -36,19 +36,19 @@ struct LocalWorker {
 impl Addresses {
     /// Whether the cluster is known to have another machine.
     pub(crate) fn has_other_machine(&self) -> bool {
-        self.elsewhere.get().is_some()
+        self.other_machine.get().is_some()
     }
 
     /// Return the IP address of a worker's replicas, unless it advertises one.
-    pub(crate) fn of(&self, connection: &Connection) -> IpAddr {
+    pub(crate) fn get(&self, connection: &Connection) -> IpAddr {
         let chosen = self.chosen.lock().unwrap_or_else(PoisonError::into_inner);
         chosen.get(&connection.node_id).copied().unwrap_or(connection.address.ip().to_canonical())
     }
 
     /// Record the address of a node or server, to detect that the cluster has another machine.
-    pub(crate) fn note_member(&self, ip: IpAddr) {
+    pub(crate) fn record_member(&self, ip: IpAddr) {
         if !self.has_other_machine() && outward(ip).is_some() {
-            self.elsewhere.get_or_init(|| ip);
+            self.other_machine.get_or_init(|| ip);
         }
     }
 
@@ -111,7 +111,7 @@ impl Addresses {
         inventory: &mut Inventory,
     ) -> bool {
         let outward =
-            self.elsewhere.get().filter(|_| origin.is_local()).and_then(|ip| outward(*ip));
+            self.other_machine.get().filter(|_| origin.is_local()).and_then(|ip| outward(*ip));
         let chosen = origin.choose(outward, address_in_use(state, connection.node_id));
         let mut unusual = self.chosen.lock().unwrap_or_else(PoisonError::into_inner);
         if chosen.ip == connection.address.ip().to_canonical() {

@@ -37,11 +37,11 @@ pub(crate) struct ByteBudget {
     /// Exempt bytes allowed for each report.
     report_bytes: AtomicU64,
     /// Exempt bytes that are left for the next report.
-    report_room: AtomicU64,
+    report_allowance: AtomicU64,
     /// Exempt bytes allowed for all unanswered log requests.
-    answer_bytes: AtomicU64,
-    /// The unused part of `answer_bytes`.
-    answer_room: AtomicU64,
+    response_bytes: AtomicU64,
+    /// The unused part of `response_bytes`.
+    response_allowance: AtomicU64,
 }
 
 fn nanos(now: MonoMs) -> u64 {
@@ -80,25 +80,25 @@ impl ByteBudget {
     pub(crate) fn expect_replicas(&self, replicas: usize, message_bytes_max: usize) {
         let bytes = framed(replicas.saturating_mul(REPLICA_BYTES).min(message_bytes_max));
         if self.report_bytes.fetch_max(bytes, Relaxed) < bytes {
-            self.report_room.store(bytes, Relaxed);
+            self.report_allowance.store(bytes, Relaxed);
         }
     }
 
     /// Record a report that is within the report rate limit, and refill the allowance for the next one.
-    pub(crate) fn note_report(&self) {
-        self.report_room.store(self.report_bytes.load(Relaxed), Relaxed);
+    pub(crate) fn record_report(&self) {
+        self.report_allowance.store(self.report_bytes.load(Relaxed), Relaxed);
     }
 
     /// Add an allowance for the response to a log request.
-    pub(crate) fn expect_answer(&self, message_bytes_max: usize) {
-        self.answer_bytes.fetch_add(framed(message_bytes_max), Relaxed);
-        self.answer_room.fetch_add(framed(message_bytes_max), Relaxed);
+    pub(crate) fn expect_response(&self, message_bytes_max: usize) {
+        self.response_bytes.fetch_add(framed(message_bytes_max), Relaxed);
+        self.response_allowance.fetch_add(framed(message_bytes_max), Relaxed);
     }
 
     /// Record a log response, and take back its unused allowance.
-    pub(crate) fn note_answer(&self, message_bytes_max: usize) {
-        take(&self.answer_bytes, framed(message_bytes_max));
-        self.answer_room.fetch_min(self.answer_bytes.load(Relaxed), Relaxed);
+    pub(crate) fn record_response(&self, message_bytes_max: usize) {
+        take(&self.response_bytes, framed(message_bytes_max));
+        self.response_allowance.fetch_min(self.response_bytes.load(Relaxed), Relaxed);
     }
 
     /// Count bytes that were read.
@@ -106,7 +106,7 @@ impl ByteBudget {
     /// # Errors
     /// The limit that the peer has exceeded.
     pub(crate) fn spend(&self, bytes: usize, now: MonoMs) -> Result<(), ConnectionEnd> {
-        let counted = take(&self.report_room, take(&self.answer_room, bytes as u64));
+        let counted = take(&self.report_allowance, take(&self.response_allowance, bytes as u64));
         let rate = u64::from(self.rate.load(Relaxed));
         let Some(cost_ns) = counted.saturating_mul(SECOND_NS).checked_div(rate) else {
             return Ok(());
@@ -165,11 +165,11 @@ mod tests {
     fn answers_are_free_and_unused_room_is_not_saved_up() {
         let budget = ByteBudget::new(RATE);
         for bytes in [MESSAGE, 10] {
-            (0..100).for_each(|_| budget.expect_answer(MESSAGE));
+            (0..100).for_each(|_| budget.expect_response(MESSAGE));
             assert_eq!(budget.spend(100 * bytes, START), Ok(()));
-            (0..100).for_each(|_| budget.note_answer(MESSAGE));
+            (0..100).for_each(|_| budget.record_response(MESSAGE));
         }
-        budget.note_answer(MESSAGE);
+        budget.record_response(MESSAGE);
         assert_eq!(budget.spend(BURST + 1, START), Err(ConnectionEnd::ByteRate));
     }
 
@@ -180,7 +180,7 @@ mod tests {
         budget.expect_replicas(0, MESSAGE);
         for bytes in [10 * REPLICA_BYTES, 10].repeat(100) {
             assert_eq!(budget.spend(bytes, START), Ok(()));
-            budget.note_report();
+            budget.record_report();
         }
         assert_eq!(budget.spend(BURST + 11 * REPLICA_BYTES, START), Err(ConnectionEnd::ByteRate));
     }

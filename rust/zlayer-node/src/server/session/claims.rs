@@ -21,7 +21,7 @@ use crate::refusal::Refused;
 pub(crate) const BEAT_LIMIT: Duration = Duration::from_secs(1);
 
 /// Interval between checks for the requested heartbeat.
-const BEAT_CHECK: Duration = Duration::from_millis(10);
+const BEAT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A machine's claim to be a certain node.
 #[derive(Debug, Clone, Copy)]
@@ -34,7 +34,7 @@ pub(crate) struct Claim {
 
 impl Claim {
     /// Read the claim from a hello; `None` if the hello does not identify a machine.
-    pub(crate) fn of(hello: &Hello, connection: &Connection) -> Option<Self> {
+    pub(crate) fn from_hello(hello: &Hello, connection: &Connection) -> Option<Self> {
         let named = hello.machine.as_ref()?;
         if named.boot_id.is_empty() && named.data_folder.is_empty() {
             return None;
@@ -77,7 +77,7 @@ impl Claims {
 
 /// Whether a node has a session here whose worker responds. TCP can't show that, because a proxy
 /// keeps responding for a dead host.
-pub(crate) async fn session_answers(registry: &Registry, node_id: NodeId) -> bool {
+pub(crate) async fn is_session_responsive(registry: &Registry, node_id: NodeId) -> bool {
     let Some(connection) =
         registry.in_session(node_id).filter(|connection| connection.was_answered())
     else {
@@ -87,7 +87,7 @@ pub(crate) async fn session_answers(registry: &Registry, node_id: NodeId) -> boo
     connection.ask(Kind::Beat(BeatRequest {}));
     while connection.reports() == before && connection.session().is_some() && Instant::now() < limit
     {
-        sleep(BEAT_CHECK).await;
+        sleep(BEAT_POLL_INTERVAL).await;
     }
     connection.reports() != before && connection.session().is_some()
 }

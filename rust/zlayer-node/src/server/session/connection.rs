@@ -218,7 +218,7 @@ impl Connection {
     }
 
     /// Record the ack that is being sent to the worker.
-    pub(crate) fn note_ack(&self, now: MonoMs, ack: &Ack) {
+    pub(crate) fn record_ack(&self, now: MonoMs, ack: &Ack) {
         let window_ms = ack.ttl_ms.saturating_add(ack.grace_ms);
         self.next_beat.store(now.plus(ack.next_beat_in_ms).0, Ordering::Relaxed);
         self.window_secs
@@ -233,7 +233,7 @@ impl Connection {
     }
 
     /// Count a report. Without `extras`, nothing has asked for the count yet.
-    pub(crate) fn note_report(&self) {
+    pub(crate) fn record_report(&self) {
         if let Some(extras) = self.extras.get() {
             extras.reports.fetch_add(1, Ordering::Relaxed);
         }
@@ -275,7 +275,7 @@ impl Connection {
     }
 
     /// Record that the node's departure has been committed.
-    pub(crate) fn note_left(&self) {
+    pub(crate) fn mark_left(&self) {
         self.left.store(true, Ordering::Release);
         self.nudge.wake();
     }
@@ -286,7 +286,7 @@ impl Connection {
     }
 
     /// Flag the node's assignments as changed, and wake the watch.
-    pub(crate) fn note_assignments(&self) {
+    pub(crate) fn notify_assignments_changed(&self) {
         self.assignments_changed.store(true, Ordering::Release);
         self.nudge.wake();
     }
@@ -329,7 +329,7 @@ impl Connection {
         if requests.len() < REQUESTS_MAX {
             requests.push_back(request);
         }
-        self.note_assignments();
+        self.notify_assignments_changed();
     }
 
     /// Take the next request.
@@ -338,7 +338,7 @@ impl Connection {
     }
 
     /// Record a call on locks or values.
-    pub(crate) fn note_call(&self) {
+    pub(crate) fn record_call(&self) {
         self.makes_calls.store(true, Ordering::Relaxed);
         self.called.store(true, Ordering::Release);
     }
@@ -398,7 +398,7 @@ pub(crate) struct LastResources {
 
 impl LastResources {
     /// Store the resources of a report.
-    pub(crate) fn note(&self, resources: &Resources) {
+    pub(crate) fn store(&self, resources: &Resources) {
         self.cpu_millicores.store(resources.cpu_millicores, Ordering::Relaxed);
         self.memory_bytes.store(resources.memory_bytes, Ordering::Relaxed);
         self.disk_bytes.store(resources.disk_bytes, Ordering::Relaxed);

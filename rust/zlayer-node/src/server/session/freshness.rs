@@ -15,21 +15,21 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Counts the requested confirmations, and publishes the newest that was completed.
 #[derive(Debug)]
 pub(crate) struct Freshness {
-    asked: AtomicU64,
+    requested: AtomicU64,
     wake: Notify,
     confirmed: watch::Sender<u64>,
 }
 
 impl Default for Freshness {
     fn default() -> Self {
-        Self { asked: AtomicU64::new(0), wake: Notify::new(), confirmed: watch::channel(0).0 }
+        Self { requested: AtomicU64::new(0), wake: Notify::new(), confirmed: watch::channel(0).0 }
     }
 }
 
 impl Freshness {
     /// Wait until the control state includes every write that was acknowledged before the call.
     pub(crate) fn confirm(&self) -> impl Future<Output = ()> + Send + use<> {
-        let ticket = self.asked.fetch_add(1, Ordering::AcqRel) + 1;
+        let ticket = self.requested.fetch_add(1, Ordering::AcqRel) + 1;
         let mut confirmed = self.confirmed.subscribe();
         self.wake.notify_one();
         async move {
@@ -42,7 +42,7 @@ impl Freshness {
     pub(crate) async fn run(&self, log: &dyn ControlLog, stopping: &CancellationToken) {
         loop {
             // Requests that arrive after this load are served by the next round.
-            let newest = self.asked.load(Ordering::Acquire);
+            let newest = self.requested.load(Ordering::Acquire);
             let is_requested = newest > *self.confirmed.borrow();
             tokio::select! {
                 () = stopping.cancelled() => return,

@@ -62,7 +62,7 @@ impl HostWatch {
         let keepalive_secs = keepalive_secs(nodes);
         for mut host in hosts {
             // After an error the socket is closed, or left to the user timeout.
-            if let Ok(Some(wait_ms)) = host.look(keepalive_secs, patience_ms) {
+            if let Ok(Some(wait_ms)) = host.check(keepalive_secs, patience_ms) {
                 let due_ms = now.plus(wait_ms).0;
                 due.entry(MonoMs(due_ms - due_ms % QUICK_PROBE_MS)).or_default().push(host);
             }
@@ -81,7 +81,7 @@ impl Host {
     }
 
     /// Act on the kernel's TCP statistics. Return the milliseconds until the next check, or `None` if the host is gone.
-    fn look(&mut self, keepalive_secs: u64, patience_ms: u64) -> io::Result<Option<u64>> {
+    fn check(&mut self, keepalive_secs: u64, patience_ms: u64) -> io::Result<Option<u64>> {
         let tcp = &self.socket.tcp;
         if self.keepalive_secs != keepalive_secs {
             tcp.keep_alive_after(keepalive_secs)?;
@@ -98,7 +98,7 @@ impl Host {
                 Ok(Some(0))
             }
             HostVerdict::Gone => {
-                self.socket.note(ConnectionEnd::TimedOut);
+                self.socket.record_end(ConnectionEnd::TimedOut);
                 tcp.shut_down().map(|()| None)
             }
         }

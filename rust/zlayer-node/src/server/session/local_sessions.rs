@@ -156,7 +156,7 @@ impl LocalSessions {
 
     /// Record that this server, as the leader, has acknowledged a session's newest report and all
     /// earlier reports.
-    pub(crate) fn note_acked(&self, session: SessionId) {
+    pub(crate) fn mark_acked(&self, session: SessionId) {
         if let Some(entry) = self.inner().sessions.get_mut(&session) {
             entry.flags.acked = true;
             entry.flags.awaited = 0;
@@ -176,7 +176,7 @@ impl LocalSessions {
 
     /// Record that the session's worker is leaving, for the leader. Return whether all its reports are answered. If so
     /// and this server leads, the caller must notify the engine now; otherwise whoever answers the reports does that.
-    pub(crate) fn note_leaving(&self, session: SessionId) -> bool {
+    pub(crate) fn mark_leaving(&self, session: SessionId) -> bool {
         let mut inner = self.inner();
         let Some(entry) = inner.sessions.get_mut(&session) else { return false };
         entry.flags.leaving = true;
@@ -195,7 +195,7 @@ impl LocalSessions {
     }
 
     /// Record the resources that a session's worker reported, for the current leader and the next.
-    pub(crate) fn note_resources(&self, session: SessionId, resources: &Resources) {
+    pub(crate) fn record_resources(&self, session: SessionId, resources: &Resources) {
         let mut inner = self.inner();
         let Some(entry) = inner.sessions.get_mut(&session) else { return };
         entry.resources = Some(*resources);
@@ -219,7 +219,7 @@ impl LocalSessions {
 
     /// Record that a worker has closed its connection. If it died during an election, the next
     /// leader needs to know.
-    pub(crate) fn note_closed(&self, connection: &Connection, now: MonoMs) {
+    pub(crate) fn record_closed(&self, connection: &Connection, now: MonoMs) {
         let Some(lease_ms) = connection.granted(now).lease_ms else { return };
         let mut inner = self.inner();
         inner.forget_closed(now);
@@ -401,7 +401,7 @@ mod tests {
     #[test]
     fn each_report_that_waits_is_told_once_to_each_leader_and_has_an_answer_of_its_own() {
         let sessions = one_session();
-        sessions.note_acked(SESSION);
+        sessions.mark_acked(SESSION);
         sessions.begin_relay(NOW);
         sessions.request_ack(SESSION);
         sessions.request_ack(SESSION);
@@ -424,12 +424,12 @@ mod tests {
         let announced_beat = || sessions.begin_relay(NOW)[0].opened[0].next_beat_in_ms;
         sessions.request_ack(SESSION);
         assert_eq!(announced_beat(), None, "nobody has answered it");
-        sessions.note_acked(SESSION);
+        sessions.mark_acked(SESSION);
         assert_eq!(announced_beat(), None, "the answer is on its way");
-        connection.note_ack(NOW, &Ack { next_beat_in_ms: 700, ..ACK });
+        connection.record_ack(NOW, &Ack { next_beat_in_ms: 700, ..ACK });
         let next_beat = sessions.all(NOW)[0].granted.next_beat;
         assert_eq!((announced_beat(), next_beat), (Some(700), Some(NOW.plus(700))));
-        connection.note_ack(MonoMs(900), &ACK);
+        connection.record_ack(MonoMs(900), &ACK);
         assert_eq!(announced_beat(), Some(0), "it is overdue");
     }
 
@@ -438,11 +438,11 @@ mod tests {
         let sessions = one_session();
         let connection = sessions.connection(SESSION).unwrap();
         let announced_lease = |now| sessions.begin_relay(now)[0].opened[0].lease_ms;
-        sessions.note_acked(SESSION);
+        sessions.mark_acked(SESSION);
         assert_eq!(announced_lease(NOW), None);
-        connection.note_ack(NOW, &Ack { ttl_ms: 600_000, grace_ms: 10_000, ..ACK });
+        connection.record_ack(NOW, &Ack { ttl_ms: 600_000, grace_ms: 10_000, ..ACK });
         assert_eq!(announced_lease(NOW.plus(100_000)), Some(610_000));
-        connection.note_ack(NOW.plus(100_000), &Ack { ttl_ms: 10_000, grace_ms: 10_000, ..ACK });
+        connection.record_ack(NOW.plus(100_000), &Ack { ttl_ms: 10_000, grace_ms: 10_000, ..ACK });
         assert_eq!(
             announced_lease(NOW.plus(100_000)),
             Some(510_000),
@@ -455,8 +455,8 @@ mod tests {
     fn a_new_leader_is_told_of_a_session_that_was_closed_a_moment_ago() {
         let sessions = one_session();
         let connection = sessions.connection(SESSION).unwrap();
-        connection.note_ack(NOW, &ACK);
-        sessions.note_closed(&connection, NOW);
+        connection.record_ack(NOW, &ACK);
+        sessions.record_closed(&connection, NOW);
         sessions.close(SESSION, ConnectionEnd::Closed, false);
         let updates = sessions.begin_relay(NOW.plus(CLOSED_KEPT_MS));
         assert_eq!(updates[0].closed, [ClosedSession { node_id: 1000, lease_ms: 1_000 }]);
@@ -496,7 +496,7 @@ mod tests {
         assert_eq!(sessions.take_ack(SESSION), None, "it answered no report of now");
         // This server has become the leader, and has acknowledged the report itself.
         sessions.deliver_ack(SESSION, ACK);
-        sessions.note_acked(SESSION);
+        sessions.mark_acked(SESSION);
         sessions.request_ack(SESSION);
         assert_eq!(sessions.take_ack(SESSION), None);
     }
@@ -506,7 +506,7 @@ mod tests {
         let sessions = one_session();
         sessions.request_ack(SESSION);
         sessions.begin_relay(NOW);
-        sessions.note_leaving(SESSION);
+        sessions.mark_leaving(SESSION);
         assert_eq!(sessions.take_updates().unwrap().leaving, [3]);
         sessions.close(SESSION, ConnectionEnd::TimedOut, true);
         let gone = GoneSession { session: 3, returns: true, end: ConnectionEnd::TimedOut.number() };

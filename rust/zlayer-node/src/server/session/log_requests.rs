@@ -20,7 +20,7 @@ use crate::requests::LogsQuery;
 const WAITING_MAX: usize = 1_024;
 
 /// Timeout for a worker's response, for which its guard reads a file.
-const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+const RESPONSE_LIMIT: Duration = Duration::from_secs(5);
 
 /// Requests that have no answer yet.
 #[derive(Debug, Default)]
@@ -53,7 +53,7 @@ impl LogRequests {
             }
             waiting.insert(id, (query.node_id, answer));
         }
-        connection.socket.budget.expect_answer(limits.message_bytes_max);
+        connection.socket.budget.expect_response(limits.message_bytes_max);
         connection.ask(Kind::Logs(LogRequest {
             id,
             service: query.service.clone(),
@@ -63,7 +63,7 @@ impl LogRequests {
             since_ms: query.since_ms,
             task: query.task,
         }));
-        Some(match timeout(ANSWER_LIMIT, answered).await {
+        Some(match timeout(RESPONSE_LIMIT, answered).await {
             Ok(Ok(answer)) => document(&answer),
             Ok(Err(_)) | Err(_) => failed(query, "the worker does not answer"),
         })

@@ -17,7 +17,7 @@ const WAITING_MAX: usize = 1_024;
 const PER_WORKER_MAX: usize = 32;
 
 /// Timeout for the embedding program's response. It is shorter than the worker's own timeout.
-const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+const RESPONSE_LIMIT: Duration = Duration::from_secs(5);
 
 /// The content, or why the embedding program can't produce it.
 pub(crate) type Produced = Result<Vec<u8>, String>;
@@ -70,7 +70,7 @@ impl MaterialRequests {
             queue.waiting.insert(id, Waiting { node_id, request, answer });
         }
         self.arrived.notify_one();
-        timeout(ANSWER_LIMIT, answered).await.ok()?.ok()
+        timeout(RESPONSE_LIMIT, answered).await.ok()?.ok()
     }
 
     /// Wait for the oldest request that was not taken yet.

@@ -36,13 +36,13 @@ impl SocketState {
     }
 
     /// Record how the socket ended. Only the first call has an effect.
-    pub(crate) fn note(&self, end: ConnectionEnd) {
+    pub(crate) fn record_end(&self, end: ConnectionEnd) {
         let _ = self.end.compare_exchange(0, end.number(), Ordering::Relaxed, Ordering::Relaxed);
     }
 
     /// Record an I/O error as the socket's end, and return the error.
-    fn failed(&self, error: io::Error) -> io::Error {
-        self.note(match error.kind() {
+    fn record_error(&self, error: io::Error) -> io::Error {
+        self.record_end(match error.kind() {
             ErrorKind::TimedOut => ConnectionEnd::TimedOut,
             ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable | ErrorKind::NetworkDown => {
                 ConnectionEnd::Unreachable
@@ -90,7 +90,7 @@ impl<T> Metered<T> {
 
     fn spend(&self, bytes: usize) -> io::Result<()> {
         self.state.budget.spend(bytes, self.state.clock.now()).map_err(|limit| {
-            self.state.note(limit);
+            self.state.record_end(limit);
             io::Error::new(ErrorKind::QuotaExceeded, limit.to_string())
         })
     }
@@ -110,10 +110,10 @@ impl<T: AsyncRead + Unpin> AsyncRead for Metered<T> {
     ) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
         ready!(Pin::new(&mut self.inner).poll_read(cx, buf))
-            .map_err(|error| self.state.failed(error))?;
+            .map_err(|error| self.state.record_error(error))?;
         let bytes = buf.filled().len() - before;
         if bytes == 0 {
-            self.state.note(ConnectionEnd::Closed);
+            self.state.record_end(ConnectionEnd::Closed);
         }
         Poll::Ready(self.spend(bytes))
     }
@@ -126,7 +126,7 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for Metered<T> {
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.inner).poll_write(cx, buf);
-        written.map_err(|error| self.state.failed(error))
+        written.map_err(|error| self.state.record_error(error))
     }
 
     fn poll_write_vectored(

@@ -31,13 +31,13 @@ impl Nudge {
 
     /// End a round. Returns true if nothing was woken meanwhile, so that the task may sleep; otherwise another round has
     /// begun.
-    pub(crate) fn rest(&self) -> bool {
-        let rests =
+    pub(crate) fn try_sleep(&self) -> bool {
+        let may_sleep =
             self.state.compare_exchange(POLLING, IDLE, Ordering::AcqRel, Ordering::Acquire).is_ok();
-        if !rests {
+        if !may_sleep {
             self.state.swap(POLLING, Ordering::AcqRel);
         }
-        rests
+        may_sleep
     }
 
     /// Ask for another round, and wake the task if it sleeps.
@@ -77,8 +77,8 @@ mod tests {
         let nudge = Nudge::default();
         nudge.begin(&task);
         nudge.wake();
-        assert!(!nudge.rest(), "woken from inside: one more round");
-        assert!(nudge.rest());
+        assert!(!nudge.try_sleep(), "woken from inside: one more round");
+        assert!(nudge.try_sleep());
         assert_eq!(woken.0.load(Ordering::Relaxed), 0);
         nudge.wake();
         nudge.wake();

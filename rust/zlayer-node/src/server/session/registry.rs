@@ -102,7 +102,7 @@ impl Registry {
 
     /// End every connection of a node, and forget its usage.
     pub(crate) fn forget_node(&self, node_id: NodeId, refusal: SessionRefusal) {
-        self.replicas.end_of(Some(node_id), refusal);
+        self.replicas.end_on_node(Some(node_id), refusal);
         if let Some(entry) = self.nodes().remove(&node_id) {
             entry.connections.iter().for_each(|connection| connection.end(refusal));
         }
@@ -114,7 +114,7 @@ impl Registry {
     }
 
     /// Call `visit` for each open connection of a node.
-    pub(crate) fn each_of(&self, node_id: NodeId, visit: impl Fn(&Connection)) {
+    pub(crate) fn for_each_of_node(&self, node_id: NodeId, visit: impl Fn(&Connection)) {
         if let Some(entry) = self.nodes().get(&node_id) {
             entry.connections.iter().for_each(|connection| visit(connection));
         }
@@ -136,7 +136,7 @@ impl Registry {
 
     /// End the connection that carries this session, if it is open.
     pub(crate) fn end_session(&self, node_id: NodeId, session: SessionId, refusal: SessionRefusal) {
-        self.each_of(node_id, |connection| {
+        self.for_each_of_node(node_id, |connection| {
             if connection.session() == Some(session) {
                 connection.end(refusal);
             }
@@ -146,12 +146,12 @@ impl Registry {
     /// End all connections.
     pub(crate) fn end_all(&self, refusal: SessionRefusal) {
         self.each(|connection| connection.end(refusal));
-        self.replicas.end_of(None, refusal);
+        self.replicas.end_on_node(None, refusal);
     }
 
     /// Store the resources that a node reported through another server.
-    pub(crate) fn note_resources(&self, node_id: NodeId, resources: &Resources) {
-        self.nodes().entry(node_id).or_default().usage.resources.note(resources);
+    pub(crate) fn record_resources(&self, node_id: NodeId, resources: &Resources) {
+        self.nodes().entry(node_id).or_default().usage.resources.store(resources);
     }
 
     /// Refund `count` reports to a node's rate limit, which is `per_second`.

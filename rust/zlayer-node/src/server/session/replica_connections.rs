@@ -56,7 +56,7 @@ impl ReplicaConnections {
     }
 
     /// End the connections of the replicas of one node, or of all nodes.
-    pub(super) fn end_of(&self, node: Option<NodeId>, refusal: SessionRefusal) {
+    pub(super) fn end_on_node(&self, node: Option<NodeId>, refusal: SessionRefusal) {
         self.connected(node).into_iter().for_each(|replica| self.end(replica, refusal));
     }
 }

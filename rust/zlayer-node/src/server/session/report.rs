@@ -132,13 +132,13 @@ impl<I> ReportStream<I> {
         let burst = rate.saturating_mul(BURST_SECONDS);
         let (reports, now) = (&self.caller.usage.reports, self.sessions.common.clock.now());
         if !reports.take(now, rate, burst) {
-            connection.socket.note(ConnectionEnd::ReportRate);
+            connection.socket.record_end(ConnectionEnd::ReportRate);
             let text =
                 format!("more reports than the limit: beats_per_second_per_worker is {rate}");
             return Err(SessionRefusal::TooFast.saying(text));
         }
-        connection.socket.budget.note_report();
-        connection.note_report();
+        connection.socket.budget.record_report();
+        connection.record_report();
         if let Some(claim) = self.new_claim(report) {
             let ruling = self.sessions.claims.submit(claim);
             self.phase = SessionPhase::Claiming(Box::new((report.clone(), ruling)));
@@ -176,12 +176,16 @@ impl<I> ReportStream<I> {
             }
         };
         if let Some(resources) = &report.resources {
-            self.caller.usage.resources.note(resources);
-            self.sessions.local.note_resources(self.session, resources);
+            self.caller.usage.resources.store(resources);
+            self.sessions.local.record_resources(self.session, resources);
         }
         if let Some(replicas) = &report.replicas {
             let node = self.caller.connection.node_id;
-            self.sessions.worker_reports.note(node, self.session, report_of(replicas).packed());
+            self.sessions.worker_reports.queue_report(
+                node,
+                self.session,
+                report_of(replicas).packed(),
+            );
             // The outcomes of the worker's other tasks wait for this answer.
             if ack.is_none() && !replicas.outcomes.is_empty() && self.may_report_at_once(now) {
                 self.sessions.local.hurry();
@@ -209,7 +213,7 @@ impl<I> ReportStream<I> {
     /// Return the claim of a first report whose machine is not the recorded one.
     fn new_claim(&self, report: &ReportStatusRequest) -> Option<Claim> {
         let hello = report.hello.as_ref().filter(|_| matches!(self.phase, SessionPhase::Fresh))?;
-        let claim = Claim::of(hello, &self.caller.connection)?;
+        let claim = Claim::from_hello(hello, &self.caller.connection)?;
         let holder =
             self.sessions.common.state.with_state(|state| state.node(claim.node_id)?.machine);
         holder.is_none_or(|holder| !holder.is_same(claim.machine)).then_some(claim)
@@ -268,8 +272,8 @@ impl<I> ReportStream<I> {
             }
         };
         connection.is_holder.store(hello.machine.is_some(), Ordering::Relaxed);
-        self.note_inventory(hello);
-        self.note_software(hello);
+        self.record_inventory(hello);
+        self.record_software(hello);
         self.sessions.hosts.add(&connection);
         connection.hold_open();
         self.sessions.metrics.sessions_opened.add(1);
@@ -278,7 +282,7 @@ impl<I> ReportStream<I> {
 
     /// Have the worker's software version recorded if it has changed. Servers report their versions to each other
     /// separately.
-    fn note_software(&self, hello: &Hello) {
+    fn record_software(&self, hello: &Hello) {
         let node = self.caller.connection.node_id;
         let has_changed = |software: &Software| {
             self.sessions.common.state.with_state(|state| {
@@ -288,7 +292,7 @@ impl<I> ReportStream<I> {
                 })
             })
         };
-        let changed = Software::of_hello(&hello.version)
+        let changed = Software::from_hello(&hello.version)
             .filter(|software| node >= FIRST_WORKER_ID && has_changed(software));
         let mut due = self.sessions.worker_reports.software.lock();
         match changed {
@@ -298,7 +302,7 @@ impl<I> ReportStream<I> {
     }
 
     /// Queue the worker's inventory for the log, if it differs from the recorded inventory.
-    fn note_inventory(&self, hello: &Hello) {
+    fn record_inventory(&self, hello: &Hello) {
         // The watch of the first release carries no replicas, so its workers get no inventory.
         let inventory = hello.inventory.as_ref().filter(|_| self.first_release.is_none());
         let mut announced = inventory.map(inventory_of);
@@ -319,10 +323,10 @@ impl<I> ReportStream<I> {
         if inventory.is_none() && (is_assigned || !is_known) {
             // The worker ran services before, and will send no replica report now: mark all its assignments as ended.
             let report = NodeReport { revision: u64::MAX, ..NodeReport::default() };
-            self.sessions.worker_reports.note(node, self.session, report);
+            self.sessions.worker_reports.queue_report(node, self.session, report);
         }
         if !is_known {
-            self.sessions.worker_reports.note_inventory(node, inventory);
+            self.sessions.worker_reports.queue_inventory(node, inventory);
         }
     }
 
@@ -333,7 +337,7 @@ impl<I> ReportStream<I> {
         match self.sessions.leases.open_session(node_id, self.session, incarnation) {
             Ok((lease, ack)) => {
                 self.phase = SessionPhase::Open { lease: Some(lease), incarnation };
-                self.sessions.local.note_acked(self.session);
+                self.sessions.local.mark_acked(self.session);
                 Ok(Some(ack))
             }
             Err(SessionOpenError::NotLeading) => {
@@ -355,7 +359,7 @@ impl<I> ReportStream<I> {
         self.phase = SessionPhase::Leaving;
         self.leaving_limit = Some(Box::pin(sleep(LEAVING_LIMIT)));
         self.caller.connection.begin_leaving();
-        if self.sessions.local.note_leaving(self.session) {
+        if self.sessions.local.mark_leaving(self.session) {
             let node = self.caller.connection.node_id;
             self.sessions.leases.engine.handle(Event::Leaving { node, session: self.session });
         }
@@ -367,7 +371,7 @@ impl<I> ReportStream<I> {
         let move_to = if is_first { String::new() } else { self.move_to() };
         // Record the grant for the next leader, whichever server is answering now.
         let now = self.sessions.common.clock.now();
-        self.caller.connection.note_ack(now, &ack);
+        self.caller.connection.record_ack(now, &ack);
         ReportStatusResponse {
             seq,
             ttl_ms: ack.ttl_ms,
@@ -444,7 +448,7 @@ impl<I> ReportStream<I> {
             // Record this before closing, so that a new leader learns of the session either as open or as closed.
             if matches!(end, ConnectionEnd::Closed | ConnectionEnd::Reset) && !hand_over {
                 let now = self.sessions.common.clock.now();
-                self.sessions.local.note_closed(&self.caller.connection, now);
+                self.sessions.local.record_closed(&self.caller.connection, now);
             }
             self.sessions.local.close(self.session, end, hand_over);
         }

@@ -16,7 +16,7 @@ pub(crate) struct ServerList {
     /// This server's address for workers; empty if it has none. It is known here before the log has
     /// recorded it.
     own: String,
-    told: ArcSwap<Vec<String>>,
+    addresses: ArcSwap<Vec<String>>,
     /// The stage of a CA rotation that every server has reached, as [`ServerList::renewals`] numbers it.
     renewals: AtomicU64,
 }
@@ -24,7 +24,7 @@ pub(crate) struct ServerList {
 impl ServerList {
     /// Make the list of a server with this address.
     pub(crate) fn new(node_id: NodeId, own: String) -> Self {
-        Self { node_id, own, told: ArcSwap::default(), renewals: AtomicU64::new(0) }
+        Self { node_id, own, addresses: ArcSwap::default(), renewals: AtomicU64::new(0) }
     }
 
     /// Address of this server; empty where it has none.
@@ -34,12 +34,12 @@ impl ServerList {
 
     /// Return the list; the same allocation until it changes.
     pub(crate) fn load(&self) -> Arc<Vec<String>> {
-        self.told.load_full()
+        self.addresses.load_full()
     }
 
     /// Whether the list differs from `sent`. Each heartbeat calls this, so it writes to no shared memory.
     pub(crate) fn differs_from(&self, sent: &Arc<Vec<String>>) -> bool {
-        *self.told.load() != *sent
+        *self.addresses.load() != *sent
     }
 
     /// Return a number that changes whenever members have to renew their certificates; 0 if no
@@ -56,9 +56,9 @@ impl ServerList {
             if is_own { &self.own } else { &server.worker_addr }
         });
         let known: Vec<_> = addresses.filter(|address| !address.is_empty()).cloned().collect();
-        let is_new = known != **self.told.load();
+        let is_new = known != **self.addresses.load();
         if is_new {
-            self.told.store(Arc::new(known));
+            self.addresses.store(Arc::new(known));
         }
         let rotation = state.ca_rotation().filter(|_| state.is_stage_taken());
         let renewals = rotation.map_or(0, |rotation| {

@@ -113,7 +113,11 @@ impl ControlPlaneService for WorkerService {
     ) -> Result<tonic::Response<SendLogsResponse>, Status> {
         let caller = call::source(&mut request)?;
         check_worker(&self.sessions, &caller)?;
-        caller.connection.socket.budget.note_answer(self.sessions.common.limits.message_bytes_max);
+        caller
+            .connection
+            .socket
+            .budget
+            .record_response(self.sessions.common.limits.message_bytes_max);
         self.sessions.log_requests.answer(caller.connection.node_id, request.into_inner());
         Ok(tonic::Response::new(SendLogsResponse {}))
     }

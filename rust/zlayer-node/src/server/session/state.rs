@@ -95,7 +95,7 @@ impl Sessions {
     }
 
     /// Record whether there has been no leader for a long time; return true when the outage begins.
-    pub(crate) fn note_outage(&self, lasts: bool) -> bool {
+    pub(crate) fn set_outage(&self, lasts: bool) -> bool {
         !self.outage.swap(lasts, Ordering::AcqRel) && lasts
     }
 

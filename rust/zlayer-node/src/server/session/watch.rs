@@ -25,7 +25,7 @@ const CATCH_UP_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Number of checks, ten seconds in all, after which the worker's revision is assumed never to have
 /// existed in this cluster.
-const CATCH_UP_LOOKS: u32 = 500;
+const CATCH_UP_CHECKS: u32 = 500;
 
 /// Reports per replica that are exempt from the rate limit: one for its task's outcome, and one for its end.
 const REPORTS_PER_REPLICA: usize = 2;
@@ -108,8 +108,8 @@ impl AssignmentStream {
             let before = std::mem::replace(&mut self.progress, Progress::Sent(0));
             return matches!(before, Progress::Opening(_)).then(compat::no_assignments);
         }
-        if self.parts.is_empty() && self.must_look(cx) {
-            self.look();
+        if self.parts.is_empty() && self.should_load(cx) {
+            self.load_assignments();
         }
         if let Some(part) = self.parts.pop_front() {
             if self.parts.is_empty() {
@@ -120,7 +120,7 @@ impl AssignmentStream {
         }
         if self.has_requests {
             match self.connection.next_request() {
-                Some(request) => return Some(self.beside(request)),
+                Some(request) => return Some(self.side_message(request)),
                 None => self.has_requests = false,
             }
         }
@@ -129,9 +129,10 @@ impl AssignmentStream {
         if self.connection.take_probe() || list.differs_from(&self.servers_sent) {
             let servers = list.load();
             self.servers_sent = Arc::clone(&servers);
-            let listed = self.beside(Kind::Servers(ServerList { addresses: servers.to_vec() }));
+            let listed =
+                self.side_message(Kind::Servers(ServerList { addresses: servers.to_vec() }));
             // Include the address here: a worker that reconnects from another address may get no assignment update.
-            let source_address = self.sessions.addresses.of(&self.connection).to_string();
+            let source_address = self.sessions.addresses.get(&self.connection).to_string();
             return Some(WatchAssignmentsResponse { source_address, ..listed });
         }
         let renewals = self.sessions.server_list.renewals();
@@ -141,11 +142,11 @@ impl AssignmentStream {
         let (node, not_after) = (self.connection.node_id, self.connection.not_after);
         let within_ms =
             self.sessions.common.state.with_state(|state| state.renewal_due(node, not_after))?;
-        Some(self.beside(Kind::Renewal(RenewalRequest { within_ms })))
+        Some(self.side_message(Kind::Renewal(RenewalRequest { within_ms })))
     }
 
     /// Build a response that carries no change of assignments.
-    fn beside(&self, kind: Kind) -> WatchAssignmentsResponse {
+    fn side_message(&self, kind: Kind) -> WatchAssignmentsResponse {
         let revision = self.sent().unwrap_or(0);
         WatchAssignmentsResponse {
             revision,
@@ -159,7 +160,7 @@ impl AssignmentStream {
     /// A reconnected worker starts whatever it is sent, so it must not get stale assignments. Nothing is sent until
     /// this server has caught up with both the cluster and the worker's revision, and the log has recorded the worker's
     /// return. From then on the leader does not reassign the worker's replicas.
-    fn must_look(&mut self, cx: &mut Context<'_>) -> bool {
+    fn should_load(&mut self, cx: &mut Context<'_>) -> bool {
         let Progress::Opening(opening) = &mut self.progress else {
             return self.connection.take_assignments_changed();
         };
@@ -176,7 +177,7 @@ impl AssignmentStream {
                 }
                 *checks_left
             }
-            None => CATCH_UP_LOOKS,
+            None => CATCH_UP_CHECKS,
         };
         let (applied, is_lost) = self.sessions.common.state.with_state(|state| {
             let liveness = state.node(self.connection.node_id).map(|node| node.liveness);
@@ -193,7 +194,7 @@ impl AssignmentStream {
         false
     }
 
-    fn look(&mut self) {
+    fn load_assignments(&mut self) {
         // Clear the flag before reading the state, so that a later change is noticed.
         self.connection.take_assignments_changed();
         let (since, is_first) = match &self.progress {
@@ -205,7 +206,7 @@ impl AssignmentStream {
             responses(state, self.connection.node_id, since, is_first)
         });
         if let Some(last) = parts.last_mut() {
-            last.source_address = self.sessions.addresses.of(&self.connection).to_string();
+            last.source_address = self.sessions.addresses.get(&self.connection).to_string();
         }
         // The first response earns no refund, because a worker could request the same history
         // repeatedly.

@@ -55,7 +55,7 @@ impl WorkerReports {
     }
 
     /// Queue a worker's report for the leader.
-    pub(crate) fn note(&self, node: NodeId, session: SessionId, report: NodeReport) {
+    pub(crate) fn queue_report(&self, node: NodeId, session: SessionId, report: NodeReport) {
         let mut inner = self.inner();
         inner.newest.insert(node, (session, report));
         inner.unsent.insert(node);
@@ -64,7 +64,7 @@ impl WorkerReports {
     }
 
     /// Queue an inventory to be recorded.
-    pub(crate) fn note_inventory(&self, node: NodeId, inventory: Option<Inventory>) {
+    pub(crate) fn queue_inventory(&self, node: NodeId, inventory: Option<Inventory>) {
         self.inner().inventories.insert(node, inventory);
         self.notify.notify_one();
     }
@@ -158,7 +158,7 @@ impl WorkerReports {
     }
 
     /// Hold a rejected inventory for a retry, until a newer inventory is taken.
-    pub(crate) fn note_refused(&self, node: NodeId, inventory: Option<Inventory>) {
+    pub(crate) fn hold_refused(&self, node: NodeId, inventory: Option<Inventory>) {
         self.inner().refused.insert(node, inventory);
     }
 
@@ -196,7 +196,7 @@ mod tests {
         let large = NodeReport { replicas: vec![failing; 300], ..report(1) };
         let (reports, mut sent) = (WorkerReports::default(), BTreeSet::new());
         for _ in 0..5 {
-            (0..100).for_each(|node| reports.note(node, SessionId(node), large.clone()));
+            (0..100).for_each(|node| reports.queue_report(node, SessionId(node), large.clone()));
             let taken = reports.take();
             assert!(serde_json::to_vec(&taken).is_ok_and(|request| request.len() < 3 << 20));
             sent.extend(taken.into_iter().map(|(node, _)| node));
@@ -223,10 +223,10 @@ mod tests {
     fn a_refused_inventory_is_tried_again_but_never_replaces_a_newer_one() {
         let full = || Some(Inventory { feature_level: Some(4), ..Inventory::default() });
         let reports = WorkerReports::default();
-        (1..=4).for_each(|node| reports.note_refused(node, Some(Inventory::default())));
-        reports.note_inventory(1, full());
+        (1..=4).for_each(|node| reports.hold_refused(node, Some(Inventory::default())));
+        reports.queue_inventory(1, full());
         assert_eq!(reports.take_inventories(), [(1, full())]);
-        reports.note_inventory(2, full());
+        reports.queue_inventory(2, full());
         (1..=4).for_each(|node| reports.retry_refused(node, node != 4));
         assert_eq!(reports.take_inventories(), [(2, full()), (3, Some(Inventory::default()))]);
     }
@@ -234,9 +234,9 @@ mod tests {
     #[test]
     fn the_newest_report_of_each_node_goes_out_once_and_to_each_leader() {
         let reports = WorkerReports::default();
-        reports.note(1_000, SessionId(1), report(1));
-        reports.note(1_000, SessionId(1), report(2));
-        reports.note(1_001, SessionId(2), report(3));
+        reports.queue_report(1_000, SessionId(1), report(1));
+        reports.queue_report(1_000, SessionId(1), report(2));
+        reports.queue_report(1_001, SessionId(2), report(3));
         let taken = reports.take();
         assert_eq!(taken, [(1_000, report(2)), (1_001, report(3))]);
         assert!(reports.take().is_empty());

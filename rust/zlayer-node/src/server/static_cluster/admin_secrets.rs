@@ -11,7 +11,7 @@ pub(crate) struct AdminSecrets(Mutex<BTreeMap<NodeId, String>>);
 
 impl AdminSecrets {
     /// Record the hash of a node's secret. An empty hash means that the node has no secret.
-    pub(crate) fn note(&self, id: NodeId, hash: &str) {
+    pub(crate) fn record(&self, id: NodeId, hash: &str) {
         if hash.is_empty() {
             self.hashes().remove(&id);
         } else {

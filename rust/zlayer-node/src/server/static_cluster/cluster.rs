@@ -17,13 +17,13 @@ use super::admin_secrets::AdminSecrets;
 use super::departures::Departures;
 use super::observations::Observations;
 use super::peer_lists::PeerLists;
-use crate::answers::members::MemberSight;
 use crate::clock::Clock;
+use crate::is_healthy::members::MemberSight;
 use crate::options::StaticOptions;
 use crate::peers::PeerTransport;
 
 /// Interval for checking whether this node has caught up.
-const READY_LOOK: Duration = Duration::from_millis(50);
+const READY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A node's view of the other nodes, in mode `static`.
 pub(crate) struct StaticCluster {
@@ -58,7 +58,7 @@ impl StaticCluster {
             act_with: options.act_with,
         };
         let secrets = AdminSecrets::default();
-        secrets.note(node_id, &options.secret_hash);
+        secrets.record(node_id, &options.secret_hash);
         Self {
             node_id,
             secrets,
@@ -107,7 +107,7 @@ impl StaticCluster {
     }
 
     /// Whether the last probe of another node found it healthy.
-    pub(crate) fn answers(&self, id: NodeId) -> bool {
+    pub(crate) fn is_healthy(&self, id: NodeId) -> bool {
         self.observations.view().named_by(id).is_some()
     }
 
@@ -120,7 +120,7 @@ impl StaticCluster {
 
     /// Another node's view of the cluster; `None` if it does not respond, or does not report one. This node follows
     /// `own_leader`.
-    pub(crate) fn sight_of(&self, id: NodeId, own_leader: NodeId) -> Option<MemberSight> {
+    pub(crate) fn member_view(&self, id: NodeId, own_leader: NodeId) -> Option<MemberSight> {
         if id == self.node_id {
             let misses = self.misses().into_iter().collect();
             return Some(MemberSight { leader: own_leader, misses });
@@ -185,7 +185,7 @@ impl StaticCluster {
     /// Wait until this node has caught up with the others. Its replicas get no instructions before that.
     pub(crate) async fn caught_up(&self, clock: Clock) {
         while !(self.is_ready(clock.now()) && self.lists.is_listed()) {
-            sleep(READY_LOOK).await;
+            sleep(READY_POLL_INTERVAL).await;
         }
     }
 

@@ -16,7 +16,7 @@ use super::cluster::StaticCluster;
 use super::desired;
 use crate::requests::{AdminError, AdminResponse};
 use crate::server::common::Common;
-use crate::server::control_request::{ControlRequest, decode_answer};
+use crate::server::control_request::{ControlRequest, decode_response};
 
 /// Timeout for a node to adopt desired state. It allows for a slow disk; a slower node gets the state with the next
 /// probe.
@@ -124,7 +124,7 @@ impl StaticCluster {
     /// Notify the other nodes that this process is stopping, so that the next node leads
     /// immediately. From now on this node is not ready. Returns whether any node has confirmed.
     pub(crate) async fn leave(&self) -> bool {
-        self.departures.note_own();
+        self.departures.record_own();
         let request = ControlRequest::Leave(self.incarnation);
         let others = self.options.peers.iter().filter(|peer| peer.id != self.node_id);
         let confirmations =
@@ -150,7 +150,7 @@ impl StaticCluster {
         };
         let target = Target { id, addr: peer.api_addr.clone() };
         match timeout(limit, transport.forward(&target, body)).await {
-            Ok(Ok(answer)) => decode_answer(&answer)
+            Ok(Ok(answer)) => decode_response(&answer)
                 .unwrap_or_else(|reason| unknown(format!("node {id}: {reason}"))),
             // The request was certainly not executed.
             Ok(Err(TransportError::Unreachable(_))) => Err(ProposeError::NoLeader.into()),

@@ -20,7 +20,7 @@ use crate::server::common::Common;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Maximum interval between checks of the leader: a node may become the leader again without an event.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Run until the server stops.
 pub(super) async fn run(cluster: Arc<StaticCluster>, common: Common) {
@@ -74,7 +74,7 @@ fn wanted_nodes(cluster: &StaticCluster, state: &State) -> Vec<DeclaredNode> {
 /// Declare the nodes again whenever the wanted set changes.
 async fn drop_unlisted(cluster: &StaticCluster, common: &Common) {
     loop {
-        sleep(LOOK_INTERVAL).await;
+        sleep(CHECK_INTERVAL).await;
         let is_same = common.state.with_state(|state| {
             let wanted = wanted_nodes(cluster, state);
             wanted.iter().map(|node| node.id).eq(state.nodes().map(|node| node.id))
@@ -154,7 +154,7 @@ async fn watch_leader(cluster: &StaticCluster, common: &Common) {
             // An error means that the log has stopped, and the server with it.
             _ = events.changed() => {}
             () = cluster.observations.changed() => {}
-            () = sleep(LOOK_INTERVAL) => {}
+            () = sleep(CHECK_INTERVAL) => {}
         }
     }
 }

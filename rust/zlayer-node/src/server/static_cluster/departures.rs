@@ -10,27 +10,27 @@ use zlayer_core::record::NodeId;
 #[derive(Debug, Default)]
 pub(crate) struct Departures {
     /// Whether this node has announced that it is stopping.
-    own: AtomicBool,
+    has_left: AtomicBool,
     /// The incarnation of each other node that has announced that it is stopping.
     others: watch::Sender<BTreeMap<NodeId, u64>>,
 }
 
 impl Departures {
     /// Record that a process of another node is stopping.
-    pub(crate) fn note(&self, node: NodeId, incarnation: u64) {
+    pub(crate) fn record(&self, node: NodeId, incarnation: u64) {
         self.others.send_modify(|all| {
             all.insert(node, incarnation);
         });
     }
 
     /// Record that this process is stopping.
-    pub(super) fn note_own(&self) {
-        self.own.store(true, Ordering::Release);
+    pub(super) fn record_own(&self) {
+        self.has_left.store(true, Ordering::Release);
     }
 
     /// Whether this node has told the others that it stops.
     pub(super) fn has_left(&self) -> bool {
-        self.own.load(Ordering::Acquire)
+        self.has_left.load(Ordering::Acquire)
     }
 
     /// Subscribe to the departures of other nodes.

@@ -8,7 +8,7 @@ use zlayer_core::state::State;
 use zlayer_scheduler::verdict::Disk;
 
 use super::cluster::StaticCluster;
-use super::peer_lists::{IdRuns, runs_of};
+use super::peer_lists::{IdRanges, to_ranges};
 use crate::clock::Clock;
 use crate::server::common::Common;
 
@@ -29,7 +29,7 @@ pub(crate) struct HealthDocument {
     pub(super) peers_hash: String,
     /// Ids in the node's peer list; `None` from earlier releases, which require equal hashes.
     #[serde(default)]
-    pub(super) peer_ids: Option<IdRuns>,
+    pub(super) peer_ids: Option<IdRanges>,
     /// Random id of the node's process. It is a string because it has 64 bits, and JSON numbers
     /// keep only 53.
     pub(super) incarnation: String,
@@ -65,7 +65,7 @@ pub(crate) struct HealthDocument {
     pub(super) secret_hash: String,
     /// Ids of the nodes that did not answer its last probe, for display; none before level 4.
     #[serde(default)]
-    pub(super) misses: Option<IdRuns>,
+    pub(super) misses: Option<IdRanges>,
     /// The disk usage of the node's data folder; `None` before level 5.
     #[serde(default)]
     pub(super) disk: Option<Disk>,
@@ -76,7 +76,7 @@ pub(crate) struct HealthDocument {
 
 impl HealthDocument {
     /// Build this node's health document for the node `asker`.
-    pub(crate) fn of(cluster: &StaticCluster, common: &Common, asker: NodeId) -> Self {
+    pub(crate) fn new(cluster: &StaticCluster, common: &Common, asker: NodeId) -> Self {
         let inventory =
             |state: &State| state.node(cluster.node_id).and_then(|node| node.inventory.clone());
         let inventory = common.state.with_state(inventory);
@@ -89,7 +89,7 @@ impl HealthDocument {
             incarnation: cluster.incarnation.to_string(),
             name: cluster.options.name.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            commit: common.servers_software.of(cluster.node_id).commit,
+            commit: common.servers_software.get(cluster.node_id).commit,
             ready: cluster.is_ready(common.clock.now()) && !cluster.departures.has_left(),
             leader: cluster.leader(&common.state),
             desired: common.state.with_state(State::desired_digest).to_string(),
@@ -106,8 +106,8 @@ impl HealthDocument {
             address: inventory.map(|inventory| inventory.address).unwrap_or_default(),
             feature_level: Some(MAX),
             secret_hash: cluster.secrets.hash_of(cluster.node_id),
-            misses: Some(runs_of(&cluster.misses())),
-            disk: common.disks.of(cluster.node_id),
+            misses: Some(to_ranges(&cluster.misses())),
+            disk: common.disks.get(cluster.node_id),
         }
     }
 

@@ -49,11 +49,17 @@ pub(super) fn begin(
     }
     let declaring = declaration::run(Arc::clone(cluster), common.clone());
     supervision::supervise(runtime, common, "the declaration of the nodes", declaring);
-    for (place, peer) in cluster.options.peers.iter().enumerate() {
+    for (position, peer) in cluster.options.peers.iter().enumerate() {
         if peer.id != cluster.node_id {
             let on_adopted = Arc::clone(on_adopted);
-            let probe =
-                probe::PeerProbe::new(cluster, sessions, on_adopted, net.transport(), peer, place);
+            let probe = probe::PeerProbe::new(
+                cluster,
+                sessions,
+                on_adopted,
+                net.transport(),
+                peer,
+                position,
+            );
             supervision::supervise(runtime, common, "the probes of a node", probe.run());
         }
     }

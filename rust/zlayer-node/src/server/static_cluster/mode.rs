@@ -32,7 +32,7 @@ impl Mode for StaticCluster {
     }
 
     fn is_leader_below(&self, common: &Common, level: FeatureLevel) -> bool {
-        self.answers(self.leader(&common.state)) && self.leader_level(&common.state) < level
+        self.is_healthy(self.leader(&common.state)) && self.leader_level(&common.state) < level
     }
 
     /// This node, and the nodes that it has heard from recently. A wrong clock would give a node a certificate that no
@@ -44,11 +44,11 @@ impl Mode for StaticCluster {
         ids.filter(|id| *id == self.node_id || view.is_heard(*id, now, within)).collect()
     }
 
-    fn entry_of(&self, common: &Common, command: Command) -> Command {
+    fn to_log_command(&self, common: &Common, command: Command) -> Command {
         self.decided(common, command)
     }
 
-    fn spread<'a>(
+    fn replicate<'a>(
         &'a self,
         common: &'a Common,
         command: &'a Command,
@@ -61,8 +61,8 @@ impl Mode for StaticCluster {
         let nodes = self.options.peers.iter().map(|peer| ProbedNode {
             id: peer.id,
             api_addr: peer.api_addr.clone(),
-            answers: self.answers(peer.id),
-            sight: self.sight_of(peer.id, leader),
+            is_healthy: self.is_healthy(peer.id),
+            sight: self.member_view(peer.id, leader),
         });
         Some(Probed {
             leader,

@@ -9,7 +9,7 @@ use zlayer_core::record::NodeId;
 use zlayer_core::servers::peer_view::{PeerView, StaticRules};
 use zlayer_core::time::MonoMs;
 
-use super::peer_lists::IdRuns;
+use super::peer_lists::IdRanges;
 
 /// The result of the last probe of each other node.
 #[derive(Debug)]
@@ -18,7 +18,7 @@ pub(super) struct Observations {
     /// The highest feature level that each node supports.
     levels: Mutex<BTreeMap<NodeId, FeatureLevel>>,
     /// For each node, the nodes that it reports as unreachable.
-    misses: Mutex<BTreeMap<NodeId, Option<IdRuns>>>,
+    misses: Mutex<BTreeMap<NodeId, Option<IdRanges>>>,
     notify: Notify,
 }
 
@@ -33,7 +33,7 @@ impl Observations {
     }
 
     /// Record the feature level that a node announces.
-    pub(super) fn note_level(&self, id: NodeId, level: Option<FeatureLevel>) {
+    pub(super) fn record_level(&self, id: NodeId, level: Option<FeatureLevel>) {
         let mut levels = self.levels.lock().unwrap_or_else(PoisonError::into_inner);
         levels.insert(id, level.unwrap_or(UNANNOUNCED_WORKER));
     }
@@ -49,13 +49,13 @@ impl Observations {
     }
 
     /// Record the nodes that another node reports as unreachable.
-    pub(super) fn note_misses(&self, id: NodeId, runs: Option<IdRuns>) {
+    pub(super) fn record_misses(&self, id: NodeId, runs: Option<IdRanges>) {
         self.misses.lock().unwrap_or_else(PoisonError::into_inner).insert(id, runs);
     }
 
     /// Return the nodes that another node last reported as unreachable, if it has reported any
     /// list.
-    pub(super) fn misses(&self, id: NodeId) -> Option<IdRuns> {
+    pub(super) fn misses(&self, id: NodeId) -> Option<IdRanges> {
         self.misses.lock().unwrap_or_else(PoisonError::into_inner).get(&id).cloned().flatten()
     }
 
@@ -83,7 +83,7 @@ impl Observations {
     }
 
     /// See [`PeerView::good`].
-    pub(super) fn good(&self, id: NodeId, at: MonoMs, leader: NodeId) {
+    pub(super) fn record_success(&self, id: NodeId, at: MonoMs, leader: NodeId) {
         let mut view = self.view();
         if view.named_by(id) != Some(leader) {
             self.notify.notify_one();
@@ -92,7 +92,7 @@ impl Observations {
     }
 
     /// See [`PeerView::bad`].
-    pub(super) fn bad(&self, id: NodeId, reason: &str) -> bool {
+    pub(super) fn record_failure(&self, id: NodeId, reason: &str) -> bool {
         let mut view = self.view();
         let had_leader = view.named_by(id).is_some();
         let is_new = view.bad(id, reason);

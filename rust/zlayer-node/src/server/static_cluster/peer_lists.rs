@@ -16,11 +16,11 @@ use zlayer_core::record::{LAST_SERVER_ID, NodeId};
 use crate::answers::members::PeerListsView;
 
 /// Ids as ranges of first and last id. They are compact, since every probe carries them.
-pub(super) type IdRuns = Vec<(NodeId, NodeId)>;
+pub(super) type IdRanges = Vec<(NodeId, NodeId)>;
 
 /// Compress a set of ids into ranges.
-pub(super) fn runs_of(ids: &BTreeSet<NodeId>) -> IdRuns {
-    let mut runs = IdRuns::new();
+pub(super) fn to_ranges(ids: &BTreeSet<NodeId>) -> IdRanges {
+    let mut runs = IdRanges::new();
     for id in ids {
         match runs.last_mut() {
             Some((_, last)) if *last + 1 == *id => *last = *id,
@@ -46,7 +46,7 @@ pub(super) struct Difference {
 /// This node's peer list, and how the probed nodes' lists differ from it.
 #[derive(Debug)]
 pub(crate) struct PeerLists {
-    own: NodeId,
+    own_id: NodeId,
     ids: BTreeSet<NodeId>,
     hash: String,
     /// An entry for each node that has been probed.
@@ -54,8 +54,8 @@ pub(crate) struct PeerLists {
 }
 
 impl PeerLists {
-    pub(super) fn new(own: NodeId, ids: BTreeSet<NodeId>, hash: String) -> Self {
-        Self { own, ids, hash, seen: Mutex::default() }
+    pub(super) fn new(own_id: NodeId, ids: BTreeSet<NodeId>, hash: String) -> Self {
+        Self { own_id, ids, hash, seen: Mutex::default() }
     }
 
     fn seen(&self) -> MutexGuard<'_, BTreeMap<NodeId, Difference>> {
@@ -63,8 +63,8 @@ impl PeerLists {
     }
 
     /// The ids of this node's list.
-    pub(super) fn runs(&self) -> IdRuns {
-        runs_of(&self.ids)
+    pub(super) fn runs(&self) -> IdRanges {
+        to_ranges(&self.ids)
     }
 
     /// The hash to send in response to a node's probe. A node that requires its own hash gets that
@@ -87,7 +87,7 @@ impl PeerLists {
         Difference {
             differs: differs || apart > 0,
             is_far: apart > 1,
-            lacks_own: !ids.contains(&self.own),
+            lacks_own: !ids.contains(&self.own_id),
             required_hash: None,
         }
     }
@@ -96,7 +96,7 @@ impl PeerLists {
     /// it has changed.
     ///
     /// A list that lacks this node is remembered: a removed node must not take over when it loses sight of the others.
-    pub(super) fn note(&self, id: NodeId, difference: Option<Difference>) -> bool {
+    pub(super) fn record(&self, id: NodeId, difference: Option<Difference>) -> bool {
         let mut seen = self.seen();
         let kept = || seen.get(&id).filter(|before| before.lacks_own).cloned();
         let current = difference.or_else(kept).unwrap_or_default();
@@ -152,12 +152,15 @@ fn excludes(seen: &Difference) -> bool {
 mod tests {
     use super::*;
 
-    fn lists(own: NodeId, ids: &[NodeId]) -> PeerLists {
-        PeerLists::new(own, ids.iter().copied().collect(), format!("{ids:?}"))
+    fn lists(own_id: NodeId, ids: &[NodeId]) -> PeerLists {
+        PeerLists::new(own_id, ids.iter().copied().collect(), format!("{ids:?}"))
     }
 
     fn probe(from: &PeerLists, target: &PeerLists) {
-        from.note(target.own, Some(from.compare(&target.hash_for(from.own), Some(&target.runs()))));
+        from.record(
+            target.own_id,
+            Some(from.compare(&target.hash_for(from.own_id), Some(&target.runs()))),
+        );
     }
 
     #[test]
@@ -166,11 +169,11 @@ mod tests {
         let added = lists(7, &new);
         assert_eq!(added.runs(), [(1, 3), (7, 7)]);
         probe(&added, &lists(1, &new));
-        added.note(2, None);
+        added.record(2, None);
         assert!(!added.is_admitted(), "the list of 3 is not known yet");
         probe(&added, &lists(3, &old));
         assert!(!added.is_admitted() && added.are_close());
-        added.note(3, None);
+        added.record(3, None);
         assert!(!added.is_admitted(), "silence does not admit it");
         probe(&added, &lists(3, &new));
         assert!(added.is_admitted() && added.view().is_none());
@@ -190,7 +193,7 @@ mod tests {
         probe(&first, &lists(2, &[1, 2, 3]));
         probe(&first, &lists(3, &[1, 2, 3, 4, 5]));
         assert!(first.is_admitted() && !first.are_close());
-        first.note(3, None);
+        first.record(3, None);
         assert!(first.are_close(), "the node with that list was stopped");
         probe(&first, &lists(3, &[3]));
         assert!(first.is_admitted() && !first.are_close() && !first.is_listed());
@@ -199,9 +202,9 @@ mod tests {
     #[test]
     fn a_node_of_an_earlier_release_is_answered_with_its_own_hash() {
         let first = lists(1, &[1, 2]);
-        first.note(2, Some(first.compare("[1, 2]", None)));
+        first.record(2, Some(first.compare("[1, 2]", None)));
         assert!(first.are_close() && first.view().is_none());
-        first.note(2, Some(first.compare("another", None)));
+        first.record(2, Some(first.compare("another", None)));
         assert!(first.is_admitted() && !first.are_close());
         assert_eq!((first.hash_for(2), first.hash_for(3)), ("another".into(), "[1, 2]".into()));
     }

@@ -42,7 +42,7 @@ pub(crate) struct PeerProbe {
     transport: Arc<PeerTransport>,
     target: Target,
     /// The node's position in the peer list, used to stagger the probes of different nodes.
-    place: usize,
+    position: usize,
     session: Option<PeerSession>,
 }
 
@@ -60,7 +60,7 @@ impl PeerProbe {
         on_adopted: OnAdopted,
         transport: Arc<PeerTransport>,
         peer: &StaticPeerOptions,
-        place: usize,
+        position: usize,
     ) -> Self {
         Self {
             cluster: Arc::clone(cluster),
@@ -68,7 +68,7 @@ impl PeerProbe {
             on_adopted,
             transport,
             target: Target { id: peer.id, addr: peer.api_addr.clone() },
-            place,
+            position,
             session: None,
         }
     }
@@ -91,8 +91,8 @@ impl PeerProbe {
             sleep(FIRST_INTERVAL.min(interval)).await;
         }
         let nodes = u32::try_from(self.cluster.options.peers.len()).unwrap_or(u32::MAX);
-        let place = u32::try_from(self.place).unwrap_or(0);
-        let mut next = Instant::now() + interval * place / nodes.max(1);
+        let position = u32::try_from(self.position).unwrap_or(0);
+        let mut next = Instant::now() + interval * position / nodes.max(1);
         let mut hurried = self.cluster.hurried.subscribe();
         let mut last = Instant::now();
         loop {
@@ -114,7 +114,7 @@ impl PeerProbe {
                 // An error means that the server has stopped.
                 _ = departures.changed() => {
                     let left = departures.borrow_and_update().get(&self.target.id).copied();
-                    self.note_departure(left);
+                    self.handle_departure(left);
                 }
             }
         }
@@ -130,9 +130,9 @@ impl PeerProbe {
         let checked = match checked {
             Ok((health, incarnation)) => {
                 self.sessions.common.cluster_clock.note(id, UnixMs(health.wall_ms), sent, received);
-                self.sessions.common.disks.note(id, health.disk);
-                self.sessions.common.servers_software.note(id, &health.version, &health.commit);
-                self.cluster.secrets.note(id, &health.secret_hash);
+                self.sessions.common.disks.record(id, health.disk);
+                self.sessions.common.servers_software.record(id, &health.version, &health.commit);
+                self.cluster.secrets.record(id, &health.secret_hash);
                 let list =
                     self.cluster.lists.compare(&health.peers_hash, health.peer_ids.as_deref());
                 // A node accepts no requests from a node that it does not list.
@@ -140,16 +140,16 @@ impl PeerProbe {
                     if list.lacks_own { Ok(()) } else { self.reconcile(&health).await };
                 // Record the list only after reconciling, so that a node that was excluded catches up before it takes
                 // part.
-                self.note_list(Some(list));
+                self.record_list(Some(list));
                 if !health.ready {
                     // A node that was ready when its session began, and is not now, is stopping.
-                    self.note_departure(Some(incarnation));
+                    self.handle_departure(Some(incarnation));
                 }
                 let is_ready = || health.ready.then_some(()).ok_or_else(|| STARTING.to_owned());
                 reconciled.and_then(|()| is_ready()).map(|()| (health, incarnation))
             }
             Err(reason) => {
-                self.note_list(None);
+                self.record_list(None);
                 Err(reason)
             }
         };
@@ -157,9 +157,9 @@ impl PeerProbe {
             Ok((health, incarnation)) => {
                 if self.may_count(sent) || is_hurried && self.may_count_early() {
                     self.beat(incarnation);
-                    self.note_profile(&health).await;
+                    self.record_profile(&health).await;
                 }
-                self.cluster.observations.good(id, received, health.leader);
+                self.cluster.observations.record_success(id, received, health.leader);
             }
             Err(reason) => {
                 if let Some(session) = self.session.take() {
@@ -170,25 +170,25 @@ impl PeerProbe {
                         None,
                     );
                 }
-                if self.cluster.observations.bad(id, &reason) {
+                if self.cluster.observations.record_failure(id, &reason) {
                     tracing::info!(node = id, why = reason, "a node failed its health probe");
                 }
             }
         }
     }
 
-    fn note_list(&self, list: Option<Difference>) {
-        if self.cluster.lists.note(self.target.id, list) {
+    fn record_list(&self, list: Option<Difference>) {
+        if self.cluster.lists.record(self.target.id, list) {
             self.cluster.observations.wake();
         }
     }
 
     /// End the session of a process that has announced that it is stopping.
-    fn note_departure(&mut self, incarnation: Option<u64>) {
+    fn handle_departure(&mut self, incarnation: Option<u64>) {
         let id = self.target.id;
         if let Some(left) = self.session.take_if(|known| Some(known.incarnation) == incarnation) {
             self.sessions.leases.engine.handle(Event::Leaving { node: id, session: left.id });
-            self.cluster.observations.bad(id, STARTING);
+            self.cluster.observations.record_failure(id, STARTING);
             tracing::info!(node = id, "a node is stopping");
         }
     }
@@ -269,11 +269,11 @@ impl PeerProbe {
     }
 
     /// Record a node's self-reported details: its name and its inventory.
-    async fn note_profile(&self, health: &HealthDocument) {
+    async fn record_profile(&self, health: &HealthDocument) {
         let id: NodeId = self.target.id;
         let HealthDocument { name, inventory, feature_level, .. } = health;
-        self.cluster.observations.note_level(id, *feature_level);
-        self.cluster.observations.note_misses(id, health.misses.clone());
+        self.cluster.observations.record_level(id, *feature_level);
+        self.cluster.observations.record_misses(id, health.misses.clone());
         let active = self.sessions.common.state.with_state(State::feature_level);
         let inventory = &inventory.clone().map(|mut inventory| {
             inventory.feature_level = *feature_level;

@@ -12,7 +12,7 @@ use crate::completions::{Completion, Completions};
 use crate::locks::{HoldClock, LockClient};
 use crate::server::lead::ticker::Ticker;
 use crate::server::shared::Shared;
-use crate::server::tests::Bench;
+use crate::server::tests::Fixture;
 
 const TTL: Duration = Duration::from_secs(60);
 
@@ -22,14 +22,14 @@ struct Locks {
     completions: Arc<Completions>,
     shared: Arc<Shared>,
     clock_ms: Arc<AtomicU64>,
-    _bench: Bench,
+    _fixture: Fixture,
 }
 
 impl Locks {
     /// The clock advances by `jumps[n]` milliseconds at its nth reading.
     fn new(jumps: &'static [u64]) -> Self {
-        let (bench, effects) = Bench::new();
-        let shared = Arc::clone(&bench.shared);
+        let (fixture, effects) = Fixture::new();
+        let shared = Arc::clone(&fixture.shared);
         // Creating the ticker starts the table of lock leases. These tests need no ticks.
         drop(Ticker::new(Arc::clone(&shared.port), effects));
         let clock_ms = Arc::new(AtomicU64::new(0));
@@ -49,7 +49,7 @@ impl Locks {
         let (client, renewal_task) = LockClient::new(Arc::new(ServerLocks::new(&forwarder)), clock);
         tokio::spawn(renewal_task);
         let completions = Completions::new(10_000, Arc::clone(&shared.common.wake));
-        Self { client, completions, shared, clock_ms, _bench: bench }
+        Self { client, completions, shared, clock_ms, _fixture: fixture }
     }
 
     /// Start to acquire and hold a lock. The grant is reported under `ticket`, and the end under

@@ -131,7 +131,7 @@ impl Compact {
             if self.openings.take_many(common.clock.now(), 1, OPENINGS_PER_SECOND, burst) {
                 return Ok(());
             }
-            self.service.caller.connection.socket.note(ConnectionEnd::FrameFlood);
+            self.service.caller.connection.socket.record_end(ConnectionEnd::FrameFlood);
             Err(io::Error::other("too many watches or HTTP/2 connections were opened"))
         };
         while let Some(frame) = self.incoming.next(common.limits.message_bytes_max) {
@@ -167,7 +167,7 @@ impl Compact {
                     self.calls
                         .get_or_insert_default()
                         .receive(&frame, &self.service, &common.limits, &mut self.outgoing)
-                        .inspect_err(|_| socket.note(ConnectionEnd::Invalid))?;
+                        .inspect_err(|_| socket.record_end(ConnectionEnd::Invalid))?;
                 }
                 FrameKind::Ack
                 | FrameKind::RequestCredit
@@ -178,7 +178,7 @@ impl Compact {
                 | FrameKind::AssignmentsPart
                 | FrameKind::Assignments
                 | FrameKind::WatchEnd => {
-                    self.service.caller.connection.socket.note(ConnectionEnd::Invalid);
+                    self.service.caller.connection.socket.record_end(ConnectionEnd::Invalid);
                     return Err(io::Error::other(
                         "the worker sent a frame that only servers may send",
                     ));

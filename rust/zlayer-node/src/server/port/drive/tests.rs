@@ -20,7 +20,7 @@ use crate::server::session::meter::Metered;
 use crate::server::session::service::control_plane;
 use crate::server::session::watch::AssignmentStream;
 use crate::server::shared::Shared;
-use crate::server::tests::Bench;
+use crate::server::tests::Fixture;
 
 fn services(shared: &Shared) -> PortServices {
     let forwarder = Arc::new(Forwarder {
@@ -57,13 +57,13 @@ fn the_state_of_a_quiet_connection_stays_small() {
 
 #[tokio::test]
 async fn an_answer_during_a_poll_does_not_take_the_wake_up_of_the_next_one() {
-    let (bench, _effects) = Bench::new();
-    let shared = &bench.shared;
+    let (fixture, _effects) = Fixture::new();
+    let shared = &fixture.shared;
     let (accepted, dialled) = pair().await;
     let metered = |socket| Metered::new(socket, shared.common.clock, 0);
     // The worker's end is kept open, and silent.
     let (socket, _worker) = connected_over(metered(accepted), metered(dialled)).await;
-    let connection = bench.connect(1_000);
+    let connection = fixture.connect(1_000);
     let caller =
         CallSource { connection: Arc::clone(&connection), usage: Arc::<NodeUsage>::default() };
     let service = ConnectionService::new(Arc::new(services(shared)), caller);
@@ -89,6 +89,6 @@ async fn an_answer_during_a_poll_does_not_take_the_wake_up_of_the_next_one() {
     assert!(driver.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
     assert!(rounds.load(Ordering::Relaxed) > 1, "the answer had a round of its own");
     let before = woken.0.load(Ordering::Relaxed);
-    connection.note_left();
+    connection.mark_left();
     assert_eq!(woken.0.load(Ordering::Relaxed), before + 1, "the task sleeps, and is woken");
 }

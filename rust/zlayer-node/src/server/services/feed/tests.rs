@@ -20,7 +20,7 @@ impl Declared for &[&str] {
 }
 
 /// Refresh the feed as the leader does. Each existing service has three items.
-fn look(feed: &ServiceFeed, declared: &[&str], changed: &[&str]) {
+fn refresh(feed: &ServiceFeed, declared: &[&str], changed: &[&str]) {
     let (selected, unchecked) = feed.start_refresh(LEADER, &declared);
     let item =
         Item::Service(ServiceSummary { version: 1, wanted: 2, ready: 2, phase: "done".into() });
@@ -53,11 +53,11 @@ fn kept(feed: &ServiceFeed) -> Vec<String> {
 fn leading(names: &[&str]) -> ServiceFeed {
     let feed = ServiceFeed::default();
     feed.select(&ServiceSelection::named(names.iter().copied()));
-    look(&feed, ALL, ALL);
+    refresh(&feed, ALL, ALL);
     feed
 }
 
-fn copy(leader: &ServiceFeed, follower: &ServiceFeed, copied: &mut Copied, limit: usize) {
+fn copy(leader: &ServiceFeed, follower: &ServiceFeed, copied: &mut CopyProgress, limit: usize) {
     let mut reader =
         FeedReader::new(ServiceSelection::default(), Shown::Everything, copied.position);
     follower.follow(copied, leader.read(&mut reader, &ALL, limit).unwrap());
@@ -70,7 +70,7 @@ fn a_service_is_kept_while_it_is_watched_and_a_late_reader_sees_no_removal() {
     let project = ServiceSelection::within(Some("red".into()));
     let mut red = FeedReader::new(project, Shown::Selected, TablePosition::default());
     assert_eq!((read(&feed, &mut web, ALL), read(&feed, &mut red, ALL)), (None, None));
-    look(&feed, ALL, &["db"]);
+    refresh(&feed, ALL, &["db"]);
     assert_eq!(kept(&feed), ["red..web", "web"]);
     assert_eq!(read(&feed, &mut red, ALL), Some((3, 0)));
     for period in 0..4 {
@@ -79,21 +79,21 @@ fn a_service_is_kept_while_it_is_watched_and_a_late_reader_sees_no_removal() {
     }
     assert_eq!(kept(&feed), ["web"]);
     assert_eq!(read(&feed, &mut red, ALL), None);
-    look(&feed, ALL, &[]);
+    refresh(&feed, ALL, &[]);
     assert_eq!(read(&feed, &mut red, ALL), Some((3, 0)));
-    look(&feed, &[], &["web"]);
+    refresh(&feed, &[], &["web"]);
     assert_eq!(read(&feed, &mut web, &[]), Some((0, 3)));
 }
 
 #[test]
 fn a_follower_hides_partial_services_and_gaps_in_a_new_leaders_table() {
-    let (follower, mut copied) = (ServiceFeed::default(), Copied::default());
+    let (follower, mut copied) = (ServiceFeed::default(), CopyProgress::default());
     let mut web = reader(&["web"], Shown::Selected);
     for leader in [leading(&["db"]), leading(&[])] {
         copy(&leader, &follower, &mut copied, 100);
         assert_eq!(read(&follower, &mut web, ALL), None);
         leader.select(&follower.selected());
-        look(&leader, ALL, &[]);
+        refresh(&leader, ALL, &[]);
         copy(&leader, &follower, &mut copied, 2);
         assert_eq!(read(&follower, &mut web, ALL), None);
         copy(&leader, &follower, &mut copied, 2);
@@ -104,7 +104,7 @@ fn a_follower_hides_partial_services_and_gaps_in_a_new_leaders_table() {
 #[test]
 fn a_new_watch_waits_for_the_next_refresh_and_all_of_its_changes() {
     let (leader, follower) = (leading(&["web"]), ServiceFeed::default());
-    let (mut copied, growth) = (Copied::default(), leader.growth());
+    let (mut copied, growth) = (CopyProgress::default(), leader.growth());
     copy(&leader, &follower, &mut copied, 100);
     let earlier = Instant::now() - Duration::from_millis(1);
     let mut refreshed = pin!(leader.refreshed(LEADER));
@@ -112,7 +112,7 @@ fn a_new_watch_waits_for_the_next_refresh_and_all_of_its_changes() {
     assert!(growth.has_changed().unwrap(), "the leader is woken");
     leader.lead(LEADER, earlier, Vec::new(), true);
     assert_eq!(refreshed.as_mut().now_or_never(), None);
-    look(&leader, &[], &["web"]);
+    refresh(&leader, &[], &["web"]);
     let end = refreshed.now_or_never().flatten().unwrap();
     assert_eq!(leader.reach(end).now_or_never(), Some(()));
     for _ in 0..2 {
@@ -134,18 +134,19 @@ fn a_new_watch_does_not_wait_for_the_reports_that_a_new_leader_lacks() {
 #[test]
 fn a_new_leader_checks_and_keeps_what_it_has_copied() {
     let follower = ServiceFeed::default();
-    copy(&leading(&["db", "web"]), &follower, &mut Copied::default(), 100);
-    look(&follower, &["red..web", "web"], &[]);
+    copy(&leading(&["db", "web"]), &follower, &mut CopyProgress::default(), 100);
+    refresh(&follower, &["red..web", "web"], &[]);
     assert_eq!(kept(&follower), ["web"]);
     assert!(follower.selected().contains("web"));
 }
 
 #[test]
 fn a_follower_names_changed_services_without_copying_their_replicas() {
-    let (leader, follower, mut copied) = (leading(&[]), ServiceFeed::default(), Copied::default());
+    let (leader, follower, mut copied) =
+        (leading(&[]), ServiceFeed::default(), CopyProgress::default());
     let mut names = reader(&[], Shown::Names);
     for changed in [&[][..], &["web"], &["db", "web"], &[]] {
-        look(&leader, ALL, changed);
+        refresh(&leader, ALL, changed);
         copy(&leader, &follower, &mut copied, 100);
         let page = follower.read(&mut names, &ALL, 100).unwrap();
         assert!(page.changes.iter().map(|change| &*change.service.0).eq(changed.iter().copied()));

@@ -54,7 +54,7 @@ fn service(first: u64, states: &[&str]) -> ServiceItems {
     replicas.chain([(0, Item::Service(summary))]).collect()
 }
 
-fn there(table: &ServiceTable) -> BTreeMap<ItemKey, Arc<Item>> {
+fn present_items(table: &ServiceTable) -> BTreeMap<ItemKey, Arc<Item>> {
     let items = table.items.iter();
     items.filter_map(|(key, (_, item))| Some((key.clone(), item.clone()?))).collect()
 }
@@ -90,11 +90,11 @@ fn a_reader_that_missed_removals_is_reset_and_a_slow_reader_still_finishes() {
         // A new reader is not reset by removals from before it started.
         let mut beginner = Reader::default();
         while beginner.read(&table, 20) {}
-        assert_eq!((beginner.items, beginner.resets), (there(&table), 1));
+        assert_eq!((beginner.items, beginner.resets), (present_items(&table), 1));
     }
     for reader in [&mut away, &mut slow] {
         while reader.read(&table, 20) {}
-        assert_eq!((&reader.items, reader.resets), (&there(&table), 2));
+        assert_eq!((&reader.items, reader.resets), (&present_items(&table), 2));
     }
     assert!(table.items.len() <= 51 + REMOVED_MAX);
 }
@@ -108,5 +108,5 @@ fn a_position_in_another_table_resets_the_reader() {
     let mut other = ServiceTable::default();
     other.set_service(&"db".into(), service(1, &["healthy"]));
     while reader.read(&other, 9) {}
-    assert_eq!(reader.items, there(&other));
+    assert_eq!(reader.items, present_items(&other));
 }

@@ -12,29 +12,30 @@ use zlayer_wire::v1::Hello;
 use super::*;
 use crate::server::lead::leadership::adopt_session;
 use crate::server::session::connection::NodeUsage;
-use crate::server::tests::Bench;
+use crate::server::tests::Fixture;
 
 const NODE: u64 = 1_000;
 
 /// The stream of a worker whose only report says that it leaves.
-fn goodbye(bench: &Bench) -> ReportStream {
+fn goodbye(fixture: &Fixture) -> ReportStream {
     let (liveness, epoch) = (Liveness::Suspect, 0);
-    bench.shared.sessions.leases.engine.handle(Event::Enrolled { node: NODE, liveness, epoch });
+    fixture.shared.sessions.leases.engine.handle(Event::Enrolled { node: NODE, liveness, epoch });
     let hello = Some(Hello { incarnation: 7, ..Hello::default() });
     let report = ReportStatusRequest { seq: 1, hello, leaving: true, ..Default::default() };
     let mut codec = SmallCodec::<ReportStatusRequest, ReportStatusRequest>::default();
     let body = EncodeBody::new_client(codec.encoder(), stream::iter([Ok(report)]), None, None);
     let inbound = Streaming::new_request(codec.decoder(), body, None, None);
-    let caller = CallSource { connection: bench.connect(NODE), usage: Arc::<NodeUsage>::default() };
-    let session = SessionId(bench.shared.sessions.registry.next_id());
-    ReportStream::new(Arc::clone(&bench.shared.sessions), caller, session, inbound, None, None)
+    let caller =
+        CallSource { connection: fixture.connect(NODE), usage: Arc::<NodeUsage>::default() };
+    let session = SessionId(fixture.shared.sessions.registry.next_id());
+    ReportStream::new(Arc::clone(&fixture.shared.sessions), caller, session, inbound, None, None)
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_goodbye_that_is_never_recorded_is_refused_after_a_time() {
-    let (bench, _effects) = Bench::new();
+    let (fixture, _effects) = Fixture::new();
     // No ticker runs, so the engine's proposals are never committed.
-    let (mut stream, start) = (goodbye(&bench), Instant::now());
+    let (mut stream, start) = (goodbye(&fixture), Instant::now());
     let refused = stream.next().await.unwrap().unwrap_err();
     // Time is paused, and advances only to the next timer.
     assert_eq!(start.elapsed().as_secs(), LEAVING_LIMIT.as_secs());
@@ -44,9 +45,9 @@ async fn a_goodbye_that_is_never_recorded_is_refused_after_a_time() {
 
 #[tokio::test]
 async fn a_goodbye_reaches_a_leader_that_began_while_it_was_read() {
-    let (bench, _effects) = Bench::new();
-    let shared = &bench.shared;
-    let mut stream = goodbye(&bench);
+    let (fixture, _effects) = Fixture::new();
+    let shared = &fixture.shared;
+    let mut stream = goodbye(&fixture);
     let (session, connection) = (stream.session, Arc::clone(&stream.caller.connection));
     shared.sessions.leases.engine.end_leadership();
     assert!(stream.next().now_or_never().is_none(), "there is no leader");
@@ -63,7 +64,7 @@ async fn a_goodbye_reaches_a_leader_that_began_while_it_was_read() {
         1,
         "the new leader knows that it leaves"
     );
-    connection.note_left();
+    connection.mark_left();
     assert_eq!(stream.next().await.unwrap().unwrap().seq, 1);
     assert!(stream.next().await.is_none());
     assert!(shared.sessions.local.connection(session).is_none());
