@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn checks_that_begin_at_different_times_fall_on_the_same_ticks() {
+    async fn timers_started_at_different_times_align_to_the_same_ticks() {
         let (clock, start, ms) = (CheckClock::new(), Instant::now(), Duration::from_millis);
         advance(ms(130)).await;
         let mut timer = clock.every(ms(500));

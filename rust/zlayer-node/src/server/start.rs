@@ -456,7 +456,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn writing_the_default_heartbeat_down_changes_nothing() {
+    fn configuring_the_default_heartbeat_gives_the_default_timers() {
         let default = Timers::default();
         assert_eq!(timers(0), default);
         assert_eq!(timers(u64::try_from(default.heartbeat.as_millis()).unwrap_or(0)), default);

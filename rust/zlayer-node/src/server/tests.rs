@@ -173,7 +173,7 @@ async fn a_node_that_enrolled_a_moment_ago_is_served() {
 }
 
 #[tokio::test]
-async fn events_that_were_dropped_before_they_were_followed_are_made_up_for() {
+async fn the_follower_resynchronizes_after_events_were_dropped() {
     let (fixture, effects) = Fixture::new();
     let (removed, kept) = (fixture.enrol(1).await, fixture.enrol(2).await);
     let shared = Arc::clone(&fixture.shared);
@@ -215,7 +215,7 @@ async fn events_that_were_dropped_before_they_were_followed_are_made_up_for() {
 }
 
 #[tokio::test]
-async fn a_goodbye_is_answered_though_the_answer_to_its_proposal_was_lost() {
+async fn a_departure_is_acknowledged_even_if_its_commit_response_is_lost() {
     let (fixture, effects) = Fixture::new();
     let shared = Arc::clone(&fixture.shared);
     let node = fixture.enrol(1).await;
@@ -264,7 +264,7 @@ async fn a_lease_expires_after_its_ttl_and_grace_and_not_before() {
 
 /// One tick of the engine decides about a thousand nodes at most.
 #[tokio::test(start_paused = true)]
-async fn a_tick_goes_on_until_all_that_is_due_is_decided() {
+async fn a_tick_repeats_until_all_due_leases_are_expired() {
     const NODES: u64 = 3_000;
     let (fixture, effects) = Fixture::new();
     let shared = Arc::clone(&fixture.shared);
@@ -288,7 +288,7 @@ async fn a_tick_goes_on_until_all_that_is_due_is_decided() {
 }
 
 #[tokio::test]
-async fn an_engine_that_panicked_stops_the_server_by_name() {
+async fn an_engine_panic_stops_the_server_and_names_the_engine() {
     let (fixture, effects) = Fixture::new();
     let shared = Arc::clone(&fixture.shared);
     let ticking = tokio::spawn(Ticker::new(Arc::clone(&shared.port), effects).run());
@@ -300,7 +300,7 @@ async fn an_engine_that_panicked_stops_the_server_by_name() {
 }
 
 #[tokio::test]
-async fn a_background_task_that_panics_stops_the_server_by_name() {
+async fn a_background_task_panic_stops_the_server_and_names_the_task() {
     let (fixture, _effects) = Fixture::new();
     let shared = Arc::clone(&fixture.shared);
     let runtime = tokio::runtime::Handle::current();

@@ -89,7 +89,7 @@ async fn a_report_that_is_too_large_is_named_in_the_event() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn large_writes_on_a_new_connection_are_all_done() {
+async fn large_writes_on_a_new_connection_all_succeed() {
     let cluster = limited(|_| {});
     let (client, _connection) = connect(&cluster, cluster.client(&["kv:rw:"]).id).await;
     let calls = (0..100).map(|_| {
@@ -100,7 +100,7 @@ async fn large_writes_on_a_new_connection_are_all_done() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn calls_beyond_the_byte_rate_are_answered_late_and_the_connection_stays() {
+async fn calls_beyond_the_byte_rate_are_delayed_without_closing_the_connection() {
     let cluster = limited(|limits| limits.bytes_per_second_per_worker = 16 << 10);
     let (mut client, _connection) = connect(&cluster, cluster.enrol().0).await;
     let began = Instant::now();

@@ -37,7 +37,7 @@ fn puts(count: usize) -> TransactBatchRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn full_batches_on_all_streams_are_all_done_and_a_longer_one_is_refused() {
+async fn full_batches_on_all_streams_succeed_and_an_oversized_batch_is_refused() {
     let cluster = Cluster::with_clients();
     let (mut client, _connection) = connect(&cluster, cluster.client(&["kv:rw:"]).id).await;
     let too_many = client.transact_batch(puts(MOST + 1)).await.unwrap_err();
@@ -52,7 +52,7 @@ async fn full_batches_on_all_streams_are_all_done_and_a_longer_one_is_refused() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_worker_without_grants_gets_no_entry_into_the_log() {
+async fn a_worker_without_grants_cannot_append_to_the_log() {
     let cluster = Cluster::with_clients();
     let (mut client, _connection) = connect(&cluster, cluster.enrol().0).await;
     let empty = TransactRequest::default();

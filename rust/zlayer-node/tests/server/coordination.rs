@@ -181,7 +181,7 @@ fn refusal(answer: Result<AdminResponse, AdminError>) -> Refusal {
 }
 
 #[test]
-fn a_client_reads_and_writes_what_its_grants_cover_and_is_told_what_it_lacks() {
+fn a_client_can_use_its_grants_and_refusals_name_the_missing_grant() {
     let cluster = Cluster::with_clients();
     let mut client = cluster.client(&["kv:rw:app/", "kv:r:conf/"]);
     client.put("app/a", "YQ==").unwrap();
@@ -217,7 +217,7 @@ fn a_client_reads_and_writes_what_its_grants_cover_and_is_told_what_it_lacks() {
 }
 
 #[test]
-fn a_transaction_that_a_condition_forbids_names_the_revision() {
+fn a_failed_transaction_condition_reports_the_revision() {
     let cluster = Cluster::with_clients();
     let mut client = cluster.client(&["kv:rw:"]);
     let Ok(AdminResponse::Values(ValueAnswer::Revision(revision))) = client.put("a", "") else {
@@ -230,7 +230,7 @@ fn a_transaction_that_a_condition_forbids_names_the_revision() {
 }
 
 #[test]
-fn of_many_transactions_at_once_each_is_done_once_or_refused_by_itself() {
+fn concurrent_transactions_are_applied_once_or_refused_individually() {
     let cluster = Cluster::with_clients();
     let mut client = cluster.client(&["kv:rw:app/"]);
     let mut writes = Vec::new();
@@ -270,7 +270,7 @@ fn of_many_transactions_at_once_each_is_done_once_or_refused_by_itself() {
 }
 
 #[test]
-fn locks_pass_from_client_to_client_in_the_order_of_asking() {
+fn locks_are_granted_to_clients_in_request_order() {
     let cluster = Cluster::with_clients();
     let mut clients: Vec<_> = (0..3).map(|_| cluster.client(&["lock:jobs/"])).collect();
     let mut tickets = Vec::new();
@@ -300,7 +300,7 @@ fn locks_pass_from_client_to_client_in_the_order_of_asking() {
 }
 
 #[test]
-fn a_client_that_is_gone_leaves_the_lock_and_the_queue() {
+fn a_dead_client_loses_its_lock_and_its_place_in_the_queue() {
     let time = PausedTime::new();
     let cluster = Cluster::paused(&time);
     let mut next = cluster.client(&["lock:"]);
@@ -335,7 +335,7 @@ fn a_client_that_is_gone_leaves_the_lock_and_the_queue() {
 }
 
 #[test]
-fn a_watch_begins_with_what_there_is_and_goes_on_over_a_restart_of_the_server() {
+fn a_watch_starts_with_existing_values_and_survives_a_server_restart() {
     let cluster = Cluster::with_clients();
     let mut client = cluster.client(&["kv:rw:a/", "kv:r:b"]);
     client.put("a/1", "MQ==").unwrap();
@@ -370,7 +370,7 @@ fn a_watch_begins_with_what_there_is_and_goes_on_over_a_restart_of_the_server() 
 }
 
 #[test]
-fn events_of_nodes_are_told_without_what_operators_said() {
+fn node_events_omit_the_details_that_operators_entered() {
     let cluster = Cluster::with_clients();
     let (worker, _) = cluster.enrol();
     let mut client = cluster.client(&["nodes:read"]);
@@ -399,7 +399,7 @@ fn events_of_nodes_are_told_without_what_operators_said() {
 }
 
 #[test]
-fn a_client_has_no_session_and_a_removed_one_no_calls() {
+fn a_client_cannot_open_a_session_and_a_removed_client_cannot_call() {
     let cluster = Cluster::with_clients();
     let mut client = cluster.client(&["kv:r:"]);
     assert_eq!(client.read(json!({"get_value": {"key": "a"}})), json!([]));
@@ -411,7 +411,7 @@ fn a_client_has_no_session_and_a_removed_one_no_calls() {
 }
 
 #[test]
-fn who_waits_for_more_locks_than_fit_into_one_call_is_told_of_each() {
+fn waiting_for_more_locks_than_fit_into_one_call_reports_each_grant() {
     const LOCKS: usize = 1_100;
     let cluster = Cluster::with_clients();
     let (mut holder, mut waiter) = (cluster.client(&["lock:"]), cluster.client(&["lock:"]));
@@ -428,7 +428,7 @@ fn who_waits_for_more_locks_than_fit_into_one_call_is_told_of_each() {
 }
 
 #[test]
-fn a_lock_whose_grant_was_taken_away_is_lost_and_no_other() {
+fn revoking_a_grant_loses_only_the_locks_that_it_covered() {
     let time = PausedTime::new();
     let cluster = Cluster::paused(&time);
     let mut client = cluster.client(&["lock:a", "lock:b"]);
@@ -448,7 +448,7 @@ fn a_lock_whose_grant_was_taken_away_is_lost_and_no_other() {
 }
 
 #[test]
-fn a_watch_that_is_closed_while_it_waits_is_gone() {
+fn closing_a_waiting_watch_removes_it() {
     let cluster = Cluster::with_clients();
     let mut client = cluster.client(&["kv:r:"]);
     let watched = Watched::Values { prefix: "quiet/".into(), after: 0 };
@@ -484,7 +484,7 @@ fn many_short_values_fit_into_the_parts_of_a_watch() {
 }
 
 #[test]
-fn a_session_has_so_many_locks_without_a_grant_and_no_queue() {
+fn session_locks_need_no_grant_but_are_limited_and_cannot_queue() {
     let cluster = Cluster::with_clients();
     let mut client = cluster.client(&[]);
     let name = |n: usize| format!("session/{}/{n}", client.id);

@@ -90,7 +90,7 @@ fn is_closed(mut stream: &TcpStream) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn s19_unfinished_handshakes_of_one_source_are_shed_and_the_fleet_beats_on() {
+async fn s19_unfinished_handshakes_of_one_source_are_shed_while_heartbeats_continue() {
     let cluster = busy_cluster();
     let (_, leaf) = cluster.enrol();
     let fleet = Fleet::of(&cluster, 5).await;
@@ -126,7 +126,7 @@ async fn s19_unfinished_handshakes_of_one_source_are_shed_and_the_fleet_beats_on
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn s19_a_source_of_many_workers_has_more_handshakes_and_takes_none_of_another() {
+async fn s19_a_source_with_many_workers_gets_more_handshakes_without_evicting_others() {
     let cluster = busy_cluster();
     let fleet = Fleet::of(&cluster, 8).await;
     let from = |last, count| -> Vec<TcpStream> {
@@ -224,7 +224,7 @@ impl Drop for Flood {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn s19_everybody_honest_gets_in_past_hundreds_of_silent_sockets() {
+async fn s19_valid_peers_connect_despite_hundreds_of_silent_sockets() {
     let cluster = Cluster::limited(|limits| limits.beats_per_second_per_worker = 0);
     let (_, leaf) = cluster.enrol();
     let fleet = Fleet::of(&cluster, 5).await;
@@ -244,7 +244,7 @@ async fn s19_everybody_honest_gets_in_past_hundreds_of_silent_sockets() {
 }
 
 #[test]
-fn s19_a_full_port_closes_the_oldest_of_the_greediest_source() {
+fn s19_a_full_port_closes_the_oldest_connection_of_the_busiest_source() {
     let cluster = busy_cluster();
     let (_, leaf) = cluster.enrol();
     let _silent: Vec<_> = [1, 1, 1, 1, 1, 1, 2, 2, 3, 3, 4, 4]

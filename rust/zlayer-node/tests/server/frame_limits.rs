@@ -63,7 +63,7 @@ fn waiting_cluster(bytes_per_second: u32) -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn s18_messages_that_cannot_be_read_end_their_stream_by_name() {
+async fn s18_unreadable_messages_end_their_stream_with_a_named_reason() {
     let cluster = waiting_cluster(0);
     let (id, leaf) = cluster.enrol();
     let beyond = vec![0; cluster.options.limits.message_bytes_max + 1];
@@ -86,7 +86,7 @@ async fn s18_messages_that_cannot_be_read_end_their_stream_by_name() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn s18_frames_and_fields_of_a_later_release_are_passed_over() {
+async fn s18_frames_and_fields_of_a_later_release_are_ignored() {
     let cluster = waiting_cluster(0);
     let (id, leaf) = cluster.enrol();
     let mut peer = Peer::open(&cluster, &leaf).await;
@@ -122,7 +122,7 @@ async fn s20_frames_that_break_the_protocol_end_the_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn s20_floods_end_the_connection_and_nobody_elses() {
+async fn s20_floods_close_only_the_flooding_connection() {
     let cluster = waiting_cluster(4 * 1024);
     let (_, leaf) = cluster.enrol();
     let mut neighbour = Neighbour::of(&cluster).await;
@@ -154,7 +154,7 @@ async fn s20_floods_end_the_connection_and_nobody_elses() {
 
 /// Without the limit on the byte rate, so that the transport's own limit applies.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn s20_opening_watches_or_calls_without_end_closes_the_connection() {
+async fn s20_opening_too_many_watches_or_calls_closes_the_connection() {
     let cluster = waiting_cluster(0);
     let (_, leaf) = cluster.enrol();
     for opening in [frame(WATCH, &[]), [frame(CALLS, &[]), frame(CALLS_END, &[])].concat()] {
@@ -211,7 +211,7 @@ fn list_servers() -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_call_has_the_frames_of_the_protocols_page() {
+async fn a_call_uses_the_documented_frames() {
     let cluster = waiting_cluster(0);
     let mut peer = Peer::open(&cluster, &cluster.enrol().1).await;
     peer.send(&list_servers()).await;

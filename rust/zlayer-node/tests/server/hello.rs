@@ -104,7 +104,7 @@ impl Hello {
 }
 
 #[test]
-fn a_hello_that_is_taken_apart_and_put_together_is_the_same() {
+fn a_client_hello_round_trips_through_the_test_parser() {
     let client = crate::tls::client(&crate::pki::Ca::new().pem, None, "server.zl.zlayer.internal");
     let record = crate::tls::first_words(client).1;
     let again = Hello::parse(&record);

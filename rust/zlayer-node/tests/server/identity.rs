@@ -50,7 +50,7 @@ fn refused(cluster: &Cluster, what: &str, leaf: Option<&Leaf>, why: &str) {
 }
 
 #[test]
-fn s10_certificates_that_tls_refuses() {
+fn s10_invalid_certificates_are_refused_in_the_tls_handshake() {
     let cluster = Cluster::start();
     let (id, good) = cluster.enrol();
     let ca = &cluster.ca;
@@ -80,7 +80,7 @@ fn s10_certificates_that_tls_refuses() {
 }
 
 #[test]
-fn s10_certificates_that_are_no_workers() {
+fn s10_certificates_without_a_worker_identity_are_refused() {
     let cluster = Cluster::start();
     let (id, _) = cluster.enrol();
     let worker = uri(&format!("spiffe://{CLUSTER}/worker/{id}"));
@@ -166,7 +166,7 @@ async fn s10_nodes_that_the_cluster_does_not_know_are_told_so() {
 }
 
 #[test]
-fn s10_a_connection_that_is_of_no_use_is_closed() {
+fn s10_the_connection_of_a_removed_node_is_closed() {
     let cluster = Cluster::limited(|limits| limits.first_request_timeout_ms = 200);
     let (gone, leaf) = cluster.enrol();
     cluster.remove(gone);
@@ -176,7 +176,7 @@ fn s10_a_connection_that_is_of_no_use_is_closed() {
 }
 
 #[test]
-fn s13_no_ticket_is_given_and_none_is_taken() {
+fn s13_tls_session_tickets_are_neither_issued_nor_accepted() {
     let cluster = Cluster::start();
     let (_, leaf) = cluster.enrol();
     let mut config = tls::config(&cluster.ca.pem, Some(&leaf));
@@ -227,7 +227,7 @@ async fn s12_a_certificate_that_ends_during_a_stream_ends_it() {
 }
 
 #[test]
-fn a_refused_certificate_is_told_by_an_alert_also_to_a_peer_that_talks_on() {
+fn a_refused_certificate_gets_an_alert_even_if_the_peer_keeps_sending() {
     let cluster = Cluster::start();
     let wrong = crate::pki::Ca::named("other CA").worker(1_000);
     for round in 0..20 {

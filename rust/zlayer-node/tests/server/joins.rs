@@ -46,7 +46,7 @@ fn a_client_can_renew_where_there_is_neither_a_node_nor_a_token() {
 }
 
 #[test]
-fn s21_the_join_name_is_answered_only_while_somebody_could_use_it() {
+fn s21_the_join_name_is_served_only_while_enrolment_or_renewal_is_possible() {
     let cluster = Cluster::limited(|limits| {
         limits.splices_per_second = 0;
         limits.splices_per_second_per_source = 0;
@@ -111,7 +111,7 @@ const HERE: [u8; 4] = [127, 0, 0, 1];
 const THERE: [u8; 4] = [127, 0, 0, 2];
 
 #[test]
-fn join_connections_are_limited_by_source_and_in_all() {
+fn join_connections_are_limited_per_source_and_in_total() {
     let (cluster, service) = open_join(|limits| {
         limits.splices_per_source_max = 2;
         limits.splices_max = 3;
@@ -165,7 +165,7 @@ fn s21_new_join_connections_are_limited_by_rate() {
 }
 
 #[test]
-fn s21_the_rate_in_all_holds_for_many_sources() {
+fn s21_the_total_join_rate_limit_applies_across_sources() {
     let cluster = Cluster::limited(|limits| limits.splices_per_second = 3);
     cluster.token();
     cluster.wait("the rate is reached", |cluster| {
@@ -178,7 +178,7 @@ fn s21_the_rate_in_all_holds_for_many_sources() {
 }
 
 #[test]
-fn more_bytes_than_the_limit_are_not_passed_either_way() {
+fn a_join_connection_has_a_byte_limit_in_both_directions() {
     let (cluster, service) = open_join(|limits| limits.splice_bytes_max = 10_000);
     // Up: the hello counts.
     let (mut outer, mut inner) = through(&cluster, &service, HERE);
@@ -223,7 +223,7 @@ fn s19_a_join_connection_that_falls_silent_is_closed() {
 }
 
 #[test]
-fn s19_a_join_connection_has_so_long_to_live_however_busy() {
+fn s19_a_busy_join_connection_is_closed_at_its_time_limit() {
     let (cluster, service) = open_join(|limits| limits.splice_total_ms = 400);
     let (mut outer, _inner) = through(&cluster, &service, HERE);
     while outer.write_all(b"x").is_ok() {
@@ -233,7 +233,7 @@ fn s19_a_join_connection_has_so_long_to_live_however_busy() {
 }
 
 #[test]
-fn a_service_that_does_not_read_or_is_gone_holds_nothing() {
+fn a_stuck_or_missing_enrollment_service_leaks_no_connections() {
     let (cluster, service) = open_join(|limits| {
         limits.splice_total_ms = 300;
         limits.splice_bytes_max = 64 << 20;
@@ -259,7 +259,7 @@ fn a_service_that_does_not_read_or_is_gone_holds_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn s21_a_flood_of_joins_takes_no_place_of_a_worker() {
+async fn s21_a_flood_of_joins_does_not_displace_workers() {
     let (cluster, service) = open_join(|limits| {
         limits.handshakes_max = 4;
         limits.handshakes_per_source_max = 4;
@@ -276,7 +276,7 @@ async fn s21_a_flood_of_joins_takes_no_place_of_a_worker() {
 }
 
 #[test]
-fn s21_idle_joins_by_the_hundred_keep_nobody_from_the_service() {
+fn s21_hundreds_of_idle_joins_do_not_block_enrolment() {
     let (cluster, service) = open_join(|_| {});
     let mut idle = Vec::new();
     for (last, count) in [(1, 600), (2, 64), (3, 64), (4, 64)] {
@@ -292,7 +292,7 @@ fn s21_idle_joins_by_the_hundred_keep_nobody_from_the_service() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn s21_where_a_worker_is_connected_a_renewal_does_not_compete_with_strangers() {
+async fn s21_renewals_from_a_workers_address_do_not_compete_with_unknown_sources() {
     let (cluster, service) = open_join(|limits| limits.splices_max = 2);
     let (_, leaf) = cluster.enrol();
     let (_worker, _session) = Worker::join(&cluster, &leaf).await;

@@ -27,7 +27,7 @@ fn is_alive(wire: &mut Wire) {
 }
 
 #[test]
-fn s20_streams_above_the_limit_are_refused_and_the_others_go_on() {
+fn s20_streams_above_the_limit_are_refused_and_the_others_continue() {
     let cluster = Cluster::start();
     let (_, leaf) = cluster.enrol();
     let mut wire = Wire::open(&cluster, &leaf);
@@ -49,7 +49,7 @@ fn s20_streams_above_the_limit_are_refused_and_the_others_go_on() {
 }
 
 #[test]
-fn s20_headers_above_the_limit_are_refused_and_the_connection_goes_on() {
+fn s20_oversized_headers_are_refused_and_the_connection_stays_open() {
     let cluster = Cluster::start();
     let (_, leaf) = cluster.enrol();
     let mut wire = Wire::open(&cluster, &leaf);
@@ -100,7 +100,7 @@ impl Neighbour {
 type Words = Box<dyn Fn(u32) -> Vec<u8>>;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn s20_floods_end_the_connection_and_nobody_elses() {
+async fn s20_floods_close_only_the_flooding_connection() {
     const MIB: usize = 1 << 20;
     let cluster = Cluster::limited(|limits| {
         limits.bytes_per_second_per_worker = 4 * 1024;
@@ -147,7 +147,7 @@ async fn s20_floods_end_the_connection_and_nobody_elses() {
 
 /// A flood without the limit on the byte rate, so that HTTP/2's own limits apply.
 #[test]
-fn s20_resets_and_endless_headers_are_ended_by_name() {
+fn s20_reset_floods_and_endless_headers_close_the_connection_with_a_named_reason() {
     let cluster = Cluster::limited(|limits| limits.bytes_per_second_per_worker = 0);
     let (_, leaf) = cluster.enrol();
     let cancel = 8_u32.to_be_bytes();
@@ -201,7 +201,7 @@ fn s20_frames_that_break_the_protocol_end_the_connection() {
 }
 
 #[test]
-fn s19_peers_that_say_nothing_after_the_handshake_are_closed() {
+fn s19_peers_that_stay_silent_after_the_handshake_are_closed() {
     let cluster = Cluster::limited(|limits| limits.first_request_timeout_ms = 300);
     let (_, leaf) = cluster.enrol();
     answer(&mut tls::open(&cluster, &leaf));
@@ -236,7 +236,7 @@ fn handshake(cluster: &Cluster, leaf: &Leaf, source: [u8; 4]) -> (std::net::TcpS
 }
 
 #[test]
-fn connections_are_limited_by_source_and_in_all() {
+fn connections_are_limited_per_source_and_in_total() {
     let cluster = Cluster::limited(|limits| {
         limits.connections_per_source_max = 2;
         limits.connections_max = 3;
@@ -259,7 +259,7 @@ fn connections_are_limited_by_source_and_in_all() {
 }
 
 #[test]
-fn a_reset_before_the_first_word_costs_nothing() {
+fn connections_reset_before_their_first_byte_leak_no_handshakes() {
     let cluster = Cluster::start();
     for _ in 0..200 {
         let stream = connect(cluster.address());

@@ -186,7 +186,7 @@ async fn a_connection_for_calls_has_no_session_and_ends_with_its_last_caller() {
 
 /// As a worker of a44bb0f0 makes its calls.
 #[tokio::test]
-async fn calls_go_on_after_their_http2_connection_was_dropped_as_idle() {
+async fn calls_work_after_their_idle_http2_connection_was_closed() {
     let cluster = Cluster::limited(|limits| limits.first_request_timeout_ms = 600_000);
     let socket = framed::socket(&cluster, &writer(&cluster)).await.unwrap();
     let (mut from_server, mut to_server) = tokio::io::split(socket);

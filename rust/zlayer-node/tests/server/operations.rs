@@ -88,7 +88,7 @@ async fn after_a_shutdown_nothing_listens_and_every_command_is_answered() {
 }
 
 #[test]
-fn commands_that_are_in_work_at_a_shutdown_are_answered() {
+fn commands_in_flight_at_a_shutdown_get_a_response() {
     let cluster = Cluster::start();
     for ticket in 1..=200 {
         cluster.node.submit(ticket, Command::HoldExpiry { due: 1, leases: 1 });
@@ -103,7 +103,7 @@ fn commands_that_are_in_work_at_a_shutdown_are_answered() {
 }
 
 #[test]
-fn commands_beyond_the_limit_are_refused_by_name() {
+fn commands_beyond_the_limit_are_refused_with_a_named_reason() {
     let cluster = Cluster::limited(|limits| limits.commands_max = 1);
     let mut refused = 0;
     for ticket in 1..=200 {
@@ -154,7 +154,7 @@ async fn a_new_identity_is_for_new_connections_only() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn an_identity_that_nobody_could_use_changes_nothing() {
+async fn setting_an_invalid_identity_keeps_the_old_one() {
     let cluster = Cluster::start();
     let (_, leaf) = cluster.enrol();
     let (good, other) = (cluster.ca.server(), cluster.ca.server());
@@ -179,7 +179,7 @@ async fn an_identity_that_nobody_could_use_changes_nothing() {
 type Change<'a> = &'a dyn Fn(&mut ServerOptions);
 
 #[test]
-fn what_can_not_be_started_says_why_and_holds_nothing() {
+fn a_failed_start_names_the_cause_and_releases_its_resources() {
     let cluster = Cluster::start();
     let (busy, taken) = (cluster.address().to_string(), cluster.options.control_dir.clone());
     let mut good = cluster.options.clone();

@@ -259,7 +259,7 @@ async fn reports_above_the_rate_end_the_session_and_a_new_one_starts_no_new_burs
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_stream_that_ends_without_a_goodbye_makes_suspect() {
+async fn a_stream_that_ends_without_a_departure_makes_the_node_suspect() {
     let cluster = Cluster::start();
     let (id, leaf) = cluster.enrol();
     let worker = Worker::dial(&cluster, &leaf).await.unwrap();
@@ -273,7 +273,7 @@ async fn a_stream_that_ends_without_a_goodbye_makes_suspect() {
 
 /// Messages that can't be decoded: the stream ends with a named reason, and the connection serves the next stream.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn s18_messages_that_cannot_be_read_end_their_stream_by_name() {
+async fn s18_unreadable_messages_end_their_stream_with_a_named_reason() {
     let cluster = Cluster::start();
     let (id, leaf) = cluster.enrol();
     let limit = cluster.options.limits.message_bytes_max;
@@ -304,7 +304,7 @@ async fn s18_messages_that_cannot_be_read_end_their_stream_by_name() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn s18_a_watch_that_cannot_be_read_is_refused_by_name() {
+async fn s18_an_unreadable_watch_request_is_refused_with_a_named_reason() {
     let cluster = Cluster::start();
     let (_, leaf) = cluster.enrol();
     let mut frames = Frames::open(&cluster, &leaf).await;
@@ -322,7 +322,7 @@ async fn s18_a_watch_that_cannot_be_read_is_refused_by_name() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn s29_what_is_not_served_here_is_refused_by_its_name() {
+async fn s29_an_unknown_service_or_method_is_named_in_its_refusal() {
     let cluster = Cluster::start();
     let (_, leaf) = cluster.enrol();
     let mut frames = Frames::open(&cluster, &leaf).await;
@@ -340,7 +340,7 @@ async fn s29_what_is_not_served_here_is_refused_by_its_name() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn what_is_not_grpc_is_not_served() {
+async fn non_grpc_requests_are_refused() {
     let cluster = Cluster::start();
     let (id, leaf) = cluster.enrol();
     let mut frames = Frames::open(&cluster, &leaf).await;

@@ -79,7 +79,7 @@ fn s29_a_hello_in_any_number_of_packets_and_records_reaches_the_server() {
 }
 
 #[test]
-fn s29_the_case_of_the_name_and_a_dot_at_its_end_do_not_matter() {
+fn s29_the_server_name_ignores_case_and_a_trailing_dot() {
     let cluster = Cluster::start();
     let (_, leaf) = cluster.enrol();
     let (_, mut hello) = worker_hello(&cluster, &leaf, &server_name());
@@ -154,7 +154,7 @@ fn s29_any_other_name_is_refused_by_an_alert() {
 }
 
 #[test]
-fn s29_what_is_no_name_is_refused() {
+fn s29_a_malformed_server_name_is_refused() {
     let cluster = Cluster::start();
     cluster.enrol();
     let (_, hello) = first_words(tls::client(&cluster.ca.pem, None, &server_name()));
@@ -193,7 +193,7 @@ fn s29_what_is_no_name_is_refused() {
 }
 
 #[test]
-fn s29_what_is_no_hello_is_refused() {
+fn s29_input_that_is_not_a_client_hello_is_refused() {
     let cluster = Cluster::start();
     cluster.enrol();
     let (_, hello) = first_words(tls::client(&cluster.ca.pem, None, &server_name()));
@@ -221,7 +221,7 @@ fn s29_what_is_no_hello_is_refused() {
 }
 
 #[test]
-fn s29_a_hello_that_ends_early_is_no_error_of_the_server() {
+fn s29_a_truncated_hello_is_not_a_server_error() {
     let cluster = Cluster::start();
     let (_, hello) = first_words(tls::client(&cluster.ca.pem, None, &server_name()));
     for length in [0, 1, 5, 9, hello.len() - 1] {
@@ -281,7 +281,7 @@ fn s29_a_hello_without_tls_1_3_reaches_neither_name() {
 }
 
 #[test]
-fn s19_a_slow_hello_is_given_up() {
+fn s19_a_slow_hello_times_out() {
     // Long enough for the first bytes to arrive on a busy machine: without them the reason is another one.
     let cluster = Cluster::limited(|limits| limits.handshake_timeout_ms = 1_500);
     let (_, hello) = first_words(tls::client(&cluster.ca.pem, None, &server_name()));

@@ -43,7 +43,7 @@ async fn beat_on(session: &mut Session) -> SessionRefusal {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_watch_begins_with_an_empty_snapshot_and_goes_on_for_as_long_as_the_connection() {
+async fn a_watch_starts_with_an_empty_snapshot_and_lasts_as_long_as_the_connection() {
     let cluster = Cluster::start();
     let (_, leaf) = cluster.enrol();
     let (worker, mut session) = Worker::join(&cluster, &leaf).await;

@@ -56,7 +56,7 @@ impl Crew {
 }
 
 #[test]
-fn a_leader_dies_and_no_worker_of_another_server_is_even_suspect() {
+fn the_leaders_death_makes_no_worker_of_another_server_suspect() {
     let mut fleet = Fleet::paused(3, 500, 3).form();
     let crew = Crew::start(&mut fleet);
     let dead = fleet.leader();
@@ -100,7 +100,7 @@ fn a_leader_dies_and_no_worker_of_another_server_is_even_suspect() {
 }
 
 #[test]
-fn a_leader_that_stops_in_order_costs_no_election_timeout() {
+fn a_graceful_stop_of_the_leader_avoids_the_election_timeout() {
     const HEARTBEAT_MS: u64 = 10_000;
     // A follower notices that its leader is gone after four heartbeats' time without one, and not before.
     let noticed = Duration::from_millis(4 * HEARTBEAT_MS);
@@ -133,7 +133,7 @@ fn a_leader_that_stops_in_order_costs_no_election_timeout() {
 }
 
 #[test]
-fn a_follower_dies_and_its_workers_go_elsewhere() {
+fn the_workers_of_a_dead_follower_move_to_other_servers() {
     let mut fleet = Fleet::paused(3, 500, 3).form();
     let crew = Crew::start(&mut fleet);
     let dead = fleet.follower();
@@ -191,14 +191,14 @@ fn alone(fleet: &mut Fleet, alone: usize) {
 }
 
 #[test]
-fn a_follower_without_a_quorum_tells_nobody_anything_and_expires_nobody() {
+fn a_follower_without_a_quorum_grants_and_expires_no_leases() {
     let mut fleet = Fleet::paused(3, 500, 3).form();
     let follower = fleet.follower();
     alone(&mut fleet, follower);
 }
 
 #[test]
-fn a_leader_without_a_quorum_tells_nobody_anything_and_expires_nobody() {
+fn a_leader_without_a_quorum_grants_and_expires_no_leases() {
     let mut fleet = Fleet::paused(3, 500, 3).form();
     let leader = fleet.leader();
     alone(&mut fleet, leader);

@@ -69,7 +69,7 @@ impl Drop for Flood {
 }
 
 #[test]
-fn a_server_gets_in_past_hundreds_of_silent_sockets() {
+fn a_server_connects_despite_hundreds_of_silent_sockets() {
     let fleet = Fleet::formed(1);
     let port = fleet.server(0).raft_addr().unwrap();
     let _flood = Flood::of(1, port);
@@ -87,7 +87,7 @@ fn a_server_gets_in_past_hundreds_of_silent_sockets() {
 }
 
 #[test]
-fn servers_come_back_and_elect_a_leader_past_silent_sockets() {
+fn restarted_servers_elect_a_leader_despite_silent_sockets() {
     let mut fleet = Fleet::formed(3);
     let ports: Vec<_> = fleet.up().map(|at| fleet.server(at).raft_addr().unwrap()).collect();
     let jti = fleet.token();

@@ -29,7 +29,7 @@ pub(crate) fn redeem(jti: &str, key: u64) -> Command {
 }
 
 #[test]
-fn a_follower_passes_commands_and_questions_on() {
+fn a_follower_forwards_commands_and_queries() {
     let mut fleet = Fleet::steady(3);
     let jti = fleet.token();
     let (leader, follower) = (fleet.leader(), fleet.follower());
@@ -49,7 +49,7 @@ fn a_follower_passes_commands_and_questions_on() {
 }
 
 #[test]
-fn what_is_said_during_an_election_waits_for_its_end() {
+fn requests_during_an_election_wait_for_the_new_leader() {
     let mut fleet = Fleet::formed(3);
     let jti = fleet.token();
     let (leader, follower) = (fleet.leader(), fleet.follower());
@@ -85,7 +85,7 @@ fn what_is_said_during_an_election_waits_for_its_end() {
 }
 
 #[test]
-fn commands_on_their_way_when_the_leader_dies_are_done_once() {
+fn commands_in_flight_when_the_leader_dies_are_applied_once() {
     const COMMANDS: u64 = 300;
     let mut fleet = Fleet::formed(3);
     let jti = fleet.token();
@@ -112,7 +112,7 @@ fn commands_on_their_way_when_the_leader_dies_are_done_once() {
 }
 
 #[test]
-fn of_many_commands_at_a_follower_each_gets_its_own_answer() {
+fn concurrent_commands_at_a_follower_each_get_their_own_response() {
     let mut fleet = Fleet::formed(3);
     let follower = fleet.follower();
     let ids = 5_000..5_500;
@@ -166,7 +166,7 @@ fn a_server_that_was_removed_is_refused() {
 }
 
 #[test]
-fn a_server_that_is_back_counts_for_a_removal_at_once() {
+fn a_restarted_server_counts_towards_a_removals_quorum_immediately() {
     let mut fleet = Fleet::steady(3);
     let (leader, lost) = (fleet.leader(), fleet.follower());
     let id = fleet.options[3 - leader - lost].node_id;
@@ -188,7 +188,7 @@ fn a_server_that_is_back_counts_for_a_removal_at_once() {
 }
 
 #[test]
-fn a_leader_that_stops_in_order_hands_over() {
+fn a_graceful_stop_transfers_the_leadership() {
     let mut fleet = Fleet::steady(3);
     let jti = fleet.token();
     let (leader, follower) = (fleet.leader(), fleet.follower());

@@ -55,7 +55,7 @@ fn ask(
 }
 
 #[test]
-fn s28_the_port_of_the_servers_takes_servers_of_the_cluster_alone() {
+fn s28_the_raft_port_accepts_only_servers_of_the_cluster() {
     let fleet = Fleet::formed(1);
     let address = fleet.server(0).raft_addr().unwrap().to_string();
     let other = Ca::named("other CA");
@@ -117,7 +117,7 @@ fn alert(fleet: &Fleet, leaf: &Leaf) -> AlertDescription {
 }
 
 #[test]
-fn a_refused_certificate_is_told_by_an_alert_on_the_raft_port_too() {
+fn a_refused_certificate_gets_an_alert_on_the_raft_port() {
     let fleet = Fleet::formed(1);
     let other = Ca::named("other CA");
     for (what, leaf, told) in [
@@ -132,7 +132,7 @@ fn a_refused_certificate_is_told_by_an_alert_on_the_raft_port_too() {
 }
 
 #[test]
-fn what_is_passed_on_is_taken_from_members_alone() {
+fn forwarded_requests_are_accepted_only_from_members() {
     let mut fleet = Fleet::steady(3);
     let leader = fleet.leader();
     let address = fleet.server(leader).raft_addr().unwrap().to_string();
@@ -160,7 +160,7 @@ fn what_is_passed_on_is_taken_from_members_alone() {
 }
 
 #[test]
-fn s10_a_servers_certificate_is_no_workers() {
+fn s10_a_servers_certificate_is_not_accepted_as_a_workers() {
     let fleet = Fleet::formed(1);
     let address = fleet.address(0).to_string();
     assert!(call(&fleet.ca, &address, Some(&fleet.ca.member(2))).is_err());
@@ -168,7 +168,7 @@ fn s10_a_servers_certificate_is_no_workers() {
 }
 
 #[test]
-fn whoever_answers_must_be_the_server_that_was_meant() {
+fn a_dialled_server_must_have_the_expected_identity() {
     let mut fleet = Fleet::new(2);
     let first = fleet.member(0);
     assert_eq!(

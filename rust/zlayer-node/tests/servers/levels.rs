@@ -57,7 +57,7 @@ fn assert_equal_states(fleet: &mut Fleet) {
 }
 
 #[test]
-fn a_rolling_upgrade_under_writes_and_the_way_back_while_the_level_is_held() {
+fn a_rolling_upgrade_under_writes_can_be_reversed_while_the_level_is_held() {
     let mut fleet = Fleet::new(3);
     for at in 0..3 {
         fleet.kill(at);
@@ -98,7 +98,7 @@ fn a_rolling_upgrade_under_writes_and_the_way_back_while_the_level_is_held() {
 }
 
 #[test]
-fn the_level_waits_for_the_last_server_and_rises_by_itself() {
+fn the_level_rises_automatically_once_the_last_server_is_upgraded() {
     let mut fleet = Fleet::new(3);
     fleet.kill(2);
     fleet.options[2].feature_level_max = OLD;

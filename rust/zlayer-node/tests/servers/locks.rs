@@ -52,7 +52,7 @@ fn release(
 }
 
 #[test]
-fn one_holds_it_at_a_time_through_whichever_servers() {
+fn a_lock_has_one_holder_at_a_time_across_servers() {
     let mut fleet = Fleet::paused(3, 1_000, 3).form();
     let (leader, follower) = (fleet.leader(), fleet.follower());
     let (first, first_ends) = acquire(&mut fleet, follower, lock_request("a", 1, Some(0)));
@@ -78,7 +78,7 @@ fn one_holds_it_at_a_time_through_whichever_servers() {
 }
 
 #[test]
-fn a_holder_that_dies_is_followed_and_not_before_its_time() {
+fn a_dead_holders_lock_passes_on_only_after_its_ttl() {
     let mut fleet = Fleet::paused(3, 500, 3).form();
     let (leader, follower) = (fleet.leader(), fleet.follower());
     let asked = fleet.clock();
@@ -94,7 +94,7 @@ fn a_holder_that_dies_is_followed_and_not_before_its_time() {
 }
 
 #[test]
-fn a_leader_that_dies_takes_no_lock_from_anybody() {
+fn locks_survive_the_death_of_the_leader() {
     let mut fleet = Fleet::paused(3, 500, 3).form();
     let (leader, follower) = (fleet.leader(), fleet.follower());
     let (first, first_ends) = acquire(&mut fleet, follower, lock_request("a", 1, Some(0)));
@@ -119,7 +119,7 @@ fn a_leader_that_dies_takes_no_lock_from_anybody() {
 }
 
 #[test]
-fn a_lock_that_is_taken_away_is_noticed() {
+fn a_holder_notices_a_forced_release() {
     let mut fleet = Fleet::paused(1, 0, 3).form();
     let (ticket, ends) = acquire(&mut fleet, 0, lock_request("a", 1, Some(0)));
     let lock = HeldLock { name: "a".into(), fence: fence(&fleet, 0, ticket) };
@@ -131,7 +131,7 @@ fn a_lock_that_is_taken_away_is_noticed() {
 }
 
 #[test]
-fn who_waits_no_more_gets_none() {
+fn a_cancelled_waiter_is_not_granted_the_lock() {
     let mut fleet = Fleet::paused(1, 0, 3).form();
     let (first, _) = acquire(&mut fleet, 0, lock_request("a", 1, Some(0)));
     let first = fence(&fleet, 0, first);

@@ -58,7 +58,7 @@ fn servers_are_added_promoted_and_removed_and_the_lead_is_handed_over() {
 }
 
 #[test]
-fn servers_with_the_same_list_form_by_themselves() {
+fn servers_with_the_same_member_list_form_a_cluster_automatically() {
     let mut fleet = Fleet::new(3);
     let members: Vec<_> = (0..3).map(|at| fleet.member(at)).collect();
     for at in 0..3 {
@@ -74,7 +74,7 @@ fn servers_with_the_same_list_form_by_themselves() {
 }
 
 #[test]
-fn a_server_alone_has_no_members_and_says_so() {
+fn a_single_server_reports_that_it_has_no_members() {
     let mut fleet = Fleet::new(1);
     fleet.kill(0);
     fleet.options[0].raft = None;
@@ -98,7 +98,7 @@ fn a_server_alone_has_no_members_and_says_so() {
 }
 
 #[test]
-fn an_eighth_server_is_not_enrolled_and_who_is_not_reached_is_shown() {
+fn an_eighth_server_is_refused_and_unreached_servers_are_listed() {
     let mut fleet = Fleet::new(1);
     let first = fleet.member(0);
     assert_eq!(
@@ -185,7 +185,7 @@ fn voters(fleet: &Fleet, at: usize) -> Vec<u64> {
 }
 
 #[test]
-fn who_enrolled_votes_by_itself_and_who_was_removed_stays_out() {
+fn an_enrolled_server_becomes_a_voter_and_a_removed_server_stays_out() {
     let mut fleet = Fleet::new(5);
     let first = fleet.member(0);
     assert_eq!(
@@ -224,7 +224,7 @@ fn who_enrolled_votes_by_itself_and_who_was_removed_stays_out() {
 }
 
 #[test]
-fn a_server_that_enrolled_and_never_came_holds_nobody_up() {
+fn an_enrolled_server_that_never_starts_blocks_no_other() {
     let mut fleet = Fleet::new(3);
     let (first, absent) = (fleet.member(0), fleet.member(1));
     assert_eq!(

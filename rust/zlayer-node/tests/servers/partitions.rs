@@ -63,7 +63,7 @@ fn workers_of_a_server_that_the_leader_cannot_reach_go_to_another() {
 }
 
 #[test]
-fn when_no_server_reaches_another_nobody_decides_and_then_all_goes_on() {
+fn a_full_partition_stops_all_decisions_until_it_heals() {
     let (mut fleet, proxies) = formed_of(Fleet::paused(3, 400, 3));
     let old = fleet.leader();
     let (node, worker) = worker(&mut fleet, old);
@@ -90,7 +90,7 @@ fn when_no_server_reaches_another_nobody_decides_and_then_all_goes_on() {
 }
 
 #[test]
-fn a_goodbye_that_the_leader_did_not_live_to_record_is_answered_under_the_next_one() {
+fn a_departure_that_a_dead_leader_did_not_commit_is_acknowledged_by_the_next() {
     // Slow enough for a busy machine, and fast enough for an election before the workers are sent away.
     let (mut fleet, proxies) = formed_of(Fleet::beating(3, 400));
     let jti = fleet.token();
@@ -124,7 +124,7 @@ fn a_goodbye_that_the_leader_did_not_live_to_record_is_answered_under_the_next_o
 }
 
 #[test]
-fn a_new_leader_divides_the_reconnect_spread_by_all_servers_with_the_lost_one() {
+fn a_new_leader_counts_the_lost_server_in_the_reconnect_spread() {
     let mut fleet = Fleet::steady(3);
     let jti = fleet.token();
     let leaves: Vec<_> = (0..6).map(|_| fleet.enrol(&jti).1).collect();

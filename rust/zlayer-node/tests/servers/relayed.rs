@@ -39,7 +39,7 @@ fn three_servers_form_and_each_serves_a_worker_that_the_leader_knows() {
 }
 
 #[test]
-fn a_session_that_a_worker_has_given_up_and_that_comes_late_does_not_end_it() {
+fn a_late_abandoned_session_does_not_stop_its_worker() {
     let mut fleet = Fleet::paused(3, 1_000, 3).form();
     let jti = fleet.token();
     let (node, leaf) = fleet.enrol(&jti);
@@ -58,7 +58,7 @@ fn a_session_that_a_worker_has_given_up_and_that_comes_late_does_not_end_it() {
 }
 
 #[test]
-fn a_follower_says_that_it_is_one_and_proposes_nothing() {
+fn a_follower_reports_its_role_and_proposes_nothing() {
     let mut fleet = Fleet::steady(3);
     let (leader, follower) = (fleet.leader(), fleet.follower());
     // It hears of an election behind the one who won it.
@@ -89,7 +89,7 @@ fn a_follower_says_that_it_is_one_and_proposes_nothing() {
 }
 
 #[test]
-fn every_report_has_an_answer_of_its_own_on_any_server() {
+fn every_report_gets_its_own_ack_on_any_server() {
     let mut fleet = Fleet::steady(3);
     let jti = fleet.token();
     let (leader, follower) = (fleet.leader(), fleet.follower());
@@ -108,7 +108,7 @@ fn every_report_has_an_answer_of_its_own_on_any_server() {
 }
 
 #[test]
-fn a_goodbye_is_answered_with_the_lease_on_any_server() {
+fn a_departure_is_acknowledged_with_the_lease_on_any_server() {
     let mut fleet = Fleet::steady(3);
     let jti = fleet.token();
     let (leader, follower) = (fleet.leader(), fleet.follower());
@@ -132,7 +132,7 @@ fn a_goodbye_is_answered_with_the_lease_on_any_server() {
 }
 
 #[test]
-fn a_server_without_a_leader_ends_its_sessions_by_that_reason() {
+fn a_server_without_a_leader_ends_its_sessions_with_no_leader() {
     let mut fleet = Fleet::formed(3);
     let jti = fleet.token();
     let (_, leaf) = fleet.enrol(&jti);

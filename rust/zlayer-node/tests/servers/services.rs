@@ -100,7 +100,7 @@ pub(crate) fn running(runners: &[Runner]) -> BTreeSet<u64> {
 }
 
 #[test]
-fn what_a_follower_is_asked_for_runs_on_the_fleet() {
+fn a_service_applied_at_a_follower_runs_on_the_workers() {
     let (mut fleet, mut runners) = fleet(3);
     let at = fleet.follower();
     let changed = fleet.admin_document(at, apply(3, spec("a"))).unwrap();
@@ -170,7 +170,7 @@ fn a_scale_that_was_acknowledged_outlives_its_leader() {
 }
 
 #[test]
-fn the_replicas_of_a_lost_worker_move_and_whoever_returns_stops_what_is_not_wanted() {
+fn a_lost_workers_replicas_move_and_it_stops_them_on_its_return() {
     let (mut fleet, mut runners) = with_workers(Fleet::paused(3, 500, 3).form(), 3);
     fleet.admin_document(0, apply(3, spec("a"))).unwrap();
     settle(&mut fleet, &mut runners, 3, "done");
@@ -193,7 +193,7 @@ fn the_replicas_of_a_lost_worker_move_and_whoever_returns_stops_what_is_not_want
 }
 
 #[test]
-fn a_version_that_does_not_work_is_rolled_back_and_what_works_is_left_alone() {
+fn a_failing_version_is_rolled_back_and_healthy_replicas_keep_running() {
     let (mut fleet, mut runners) = fleet(3);
     fleet.admin_document(0, apply(3, spec("a"))).unwrap();
     settle(&mut fleet, &mut runners, 3, "done");
@@ -215,7 +215,7 @@ fn a_version_that_does_not_work_is_rolled_back_and_what_works_is_left_alone() {
 }
 
 #[test]
-fn a_drained_worker_ends_up_with_nothing_and_the_service_stays_whole() {
+fn a_drain_empties_the_worker_and_keeps_the_service_available() {
     let (mut fleet, mut runners) = fleet(2);
     fleet.admin_document(0, apply(2, spec("a"))).unwrap();
     settle(&mut fleet, &mut runners, 2, "done");
@@ -255,7 +255,7 @@ fn a_drained_worker_ends_up_with_nothing_and_the_service_stays_whole() {
 }
 
 #[test]
-fn a_worker_that_runs_services_no_more_is_given_up_at_once() {
+fn replicas_move_immediately_from_a_worker_that_stops_running_services() {
     let (mut fleet, mut runners) = fleet(2);
     // Its lease is no reason: it would be waited for.
     let disconnect = Disconnect { lost_after_ms: 600_000, ..Disconnect::default() };

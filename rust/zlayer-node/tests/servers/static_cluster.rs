@@ -37,7 +37,7 @@ fn the_lowest_node_that_is_alive_leads() {
 }
 
 #[test]
-fn a_node_that_stops_says_so_and_the_next_one_leads_at_once() {
+fn a_stopping_node_announces_it_and_the_next_node_leads_immediately() {
     // Nobody is missed within the time of this test.
     let mut nodes = Nodes::start_with(3, |options| options.threshold_ms = 600_000);
     nodes.pass_until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
@@ -76,7 +76,7 @@ fn a_job_keeps_its_optional_keys_at_a_node_that_has_not_yet_heard_its_leader() {
 }
 
 #[test]
-fn of_many_changes_at_once_none_is_refused_also_while_the_leader_changes() {
+fn concurrent_changes_succeed_even_while_the_leader_changes() {
     let mut nodes = Nodes::start(3);
     nodes.pass_until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
     nodes.change(1, apply(1)).unwrap();
@@ -123,7 +123,7 @@ fn of_many_changes_at_once_none_is_refused_also_while_the_leader_changes() {
 }
 
 #[test]
-fn parts_of_a_cut_network_have_leaders_of_their_own_and_say_so() {
+fn each_partition_has_its_own_leader_and_reports_the_split() {
     let nodes = Nodes::start(3);
     nodes.await_leaders(&[1, 1, 1]);
     nodes.pass_until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
@@ -141,7 +141,7 @@ fn parts_of_a_cut_network_have_leaders_of_their_own_and_say_so() {
 }
 
 #[test]
-fn what_the_leader_decides_is_on_every_node_and_outlives_it() {
+fn the_leaders_decisions_reach_every_node_and_survive_its_death() {
     let mut nodes = Nodes::start(3);
     nodes.pass_until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
     let answer = nodes.change(3, apply(2)).unwrap();
@@ -160,7 +160,7 @@ fn what_the_leader_decides_is_on_every_node_and_outlives_it() {
 }
 
 #[test]
-fn one_cut_link_makes_no_second_leader_that_acts() {
+fn one_cut_link_does_not_create_a_second_acting_leader() {
     let nodes = Nodes::start(3);
     nodes.pass_until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
     nodes.change(1, apply(2)).unwrap();
@@ -179,7 +179,7 @@ fn one_cut_link_makes_no_second_leader_that_acts() {
 }
 
 #[test]
-fn of_two_parts_that_changed_the_same_service_one_wins_everywhere() {
+fn conflicting_changes_of_two_partitions_resolve_identically_on_all_nodes() {
     let nodes = Nodes::start(2);
     nodes.pass_until("everybody is known", || (1..=2).all(|id| nodes.all_ready(id)));
     nodes.change(1, apply(2)).unwrap();
@@ -196,7 +196,7 @@ fn of_two_parts_that_changed_the_same_service_one_wins_everywhere() {
 }
 
 #[test]
-fn two_halves_both_go_on_and_what_was_changed_more_often_stays() {
+fn two_halves_both_accept_changes_and_the_half_with_more_changes_wins() {
     let nodes = Nodes::start(4);
     nodes.pass_until("everybody is known", || (1..=4).all(|id| nodes.all_ready(id)));
     nodes.change(1, apply(1)).unwrap();
@@ -216,7 +216,7 @@ fn two_halves_both_go_on_and_what_was_changed_more_often_stays() {
 }
 
 #[test]
-fn the_leader_tells_what_did_not_count_also_if_two_parts_met_at_another_node() {
+fn the_leader_reports_a_superseded_change_even_if_partitions_merged_elsewhere() {
     let nodes = Nodes::start(3);
     nodes.pass_until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
     nodes.change(1, apply(1)).unwrap();
@@ -232,7 +232,7 @@ fn the_leader_tells_what_did_not_count_also_if_two_parts_met_at_another_node() {
 }
 
 #[test]
-fn what_is_changed_right_after_two_parts_have_met_stays() {
+fn a_change_right_after_a_partition_heals_is_kept() {
     let nodes = Nodes::start_with(2, |options| options.interval_ms = 900);
     nodes.pass_until("everybody is known", || (1..=2).all(|id| nodes.all_ready(id)));
     nodes.change(1, apply(1)).unwrap();
@@ -249,7 +249,7 @@ fn what_is_changed_right_after_two_parts_have_met_stays() {
 }
 
 #[test]
-fn two_halves_change_nothing_where_a_majority_has_to_agree() {
+fn two_halves_accept_no_changes_if_a_majority_is_required() {
     let nodes = Nodes::start_with(4, |options| options.act_with = 3);
     nodes.pass_until("everybody is known", || (1..=4).all(|id| nodes.all_ready(id)));
     nodes.change(1, apply(1)).unwrap();
@@ -271,7 +271,7 @@ fn two_halves_change_nothing_where_a_majority_has_to_agree() {
 }
 
 #[test]
-fn of_three_parts_one_wins_on_every_node() {
+fn conflicting_changes_of_three_partitions_resolve_identically_on_all_nodes() {
     let nodes = Nodes::start(4);
     nodes.pass_until("everybody is known", || (1..=4).all(|id| nodes.all_ready(id)));
     nodes.change(1, apply(1)).unwrap();
@@ -287,7 +287,7 @@ fn of_three_parts_one_wins_on_every_node() {
 }
 
 #[test]
-fn a_node_that_reaches_the_leader_no_more_changes_nothing() {
+fn a_node_that_cannot_reach_the_leader_makes_no_changes() {
     let nodes = Nodes::start(3);
     nodes.pass_until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
     nodes.change(1, apply(1)).unwrap();
@@ -319,7 +319,7 @@ fn a_node_that_the_leader_does_not_reach_still_follows_it() {
 }
 
 #[test]
-fn a_link_that_breaks_for_less_than_the_threshold_changes_no_leader() {
+fn a_link_failure_shorter_than_the_threshold_keeps_the_leader() {
     let nodes = Nodes::start_with(3, |options| options.threshold_ms = 60_000);
     nodes.pass_until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
     nodes.change(1, apply(1)).unwrap();
@@ -364,7 +364,7 @@ fn a_node_that_answers_for_less_than_an_interval_does_not_lead_again() {
 }
 
 #[test]
-fn nodes_that_take_connections_and_never_answer_hold_up_no_other_probe() {
+fn hanging_nodes_do_not_delay_other_probes() {
     const PROBES: usize = 20;
     // Each silent node takes a second or more: one after the other, so many probes would take longer than a test waits.
     let mut nodes = Nodes::prepare(6);
@@ -389,7 +389,7 @@ fn nodes_that_take_connections_and_never_answer_hold_up_no_other_probe() {
 }
 
 #[test]
-fn a_part_that_is_too_small_changes_nothing() {
+fn a_partition_that_is_too_small_accepts_no_changes() {
     let nodes = Nodes::start_with(3, |options| options.act_with = 2);
     nodes.pass_until("everybody is known", || (1..=3).all(|id| nodes.all_ready(id)));
     nodes.change(3, apply(1)).unwrap();
@@ -401,7 +401,7 @@ fn a_part_that_is_too_small_changes_nothing() {
 }
 
 #[test]
-fn nodes_whose_lists_differ_in_no_id_have_one_leader() {
+fn nodes_with_the_same_ids_but_different_list_hashes_share_a_leader() {
     let mut nodes = Nodes::prepare(2);
     if let Some(others) = &mut nodes.options[1].static_cluster {
         others.peers_hash = "another".into();
@@ -415,7 +415,7 @@ fn nodes_whose_lists_differ_in_no_id_have_one_leader() {
 }
 
 #[test]
-fn strangers_learn_that_a_node_is_up_and_nothing_else() {
+fn unauthenticated_callers_see_only_that_a_node_is_up() {
     let nodes = Nodes::start(1);
     let ask = |line: &str| {
         let mut socket = TcpStream::connect(nodes.node(1).raft_addr().unwrap()).unwrap();

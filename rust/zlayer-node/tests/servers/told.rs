@@ -26,7 +26,7 @@ fn await_session(worker: &WorkerSession, servers: &[String]) {
 }
 
 #[test]
-fn a_worker_that_knows_one_server_goes_on_at_the_others() {
+fn a_worker_configured_with_one_server_fails_over_to_the_others() {
     let mut fleet = Fleet::formed(3);
     let jti = fleet.token();
     let (node, leaf) = fleet.enrol(&jti);
@@ -48,7 +48,7 @@ fn answer(client: &ClusterClient, ticket: u64) -> AdminResponse {
 }
 
 #[test]
-fn a_client_that_knows_one_server_goes_on_at_the_others() {
+fn a_client_configured_with_one_server_fails_over_to_the_others() {
     let mut fleet = Fleet::formed(3);
     let jti = fleet.token();
     let (node_id, leaf) = fleet.enrol(&jti);
@@ -80,7 +80,7 @@ fn a_client_that_knows_one_server_goes_on_at_the_others() {
 }
 
 #[test]
-fn a_worker_is_told_at_once_of_a_server_that_has_moved() {
+fn a_worker_learns_a_servers_new_address_immediately() {
     let mut fleet = Fleet::formed(3);
     let jti = fleet.token();
     let (node, leaf) = fleet.enrol(&jti);

@@ -36,14 +36,14 @@ fn expect_silence(tls: &Tls, ca: &Ca, error: &str) {
 }
 
 #[test]
-fn another_ca() {
+fn refuses_a_server_from_another_ca() {
     let (ca, other) = (Ca::new(), Ca::new());
     let tls = Tls { leaf: other.server(), ..Tls::good(&ca) };
     expect_silence(&tls, &ca, "the server's certificate is not signed by this cluster's CA");
 }
 
 #[test]
-fn another_name() {
+fn refuses_a_server_certificate_with_another_name() {
     let ca = Ca::new();
     for name in [&format!("join.{CLUSTER}.zlayer.internal"), "server.zl-other.zlayer.internal"] {
         let tls = Tls { leaf: ca.server_named(name, 2099), ..Tls::good(&ca) };
@@ -52,7 +52,7 @@ fn another_name() {
 }
 
 #[test]
-fn a_worker_that_plays_server() {
+fn refuses_a_server_with_a_workers_certificate() {
     let ca = Ca::new();
     let tls = Tls { leaf: ca.worker(NODE), ..Tls::good(&ca) };
     let server = Server::start(&tls);
@@ -64,7 +64,7 @@ fn a_worker_that_plays_server() {
 }
 
 #[test]
-fn an_expired_server() {
+fn refuses_an_expired_server_certificate() {
     let ca = Ca::new();
     let name = format!("server.{CLUSTER}.zlayer.internal");
     let tls = Tls { leaf: ca.server_named(&name, 2021), ..Tls::good(&ca) };
@@ -72,14 +72,14 @@ fn an_expired_server() {
 }
 
 #[test]
-fn tls_1_2() {
+fn refuses_a_server_without_tls_1_3() {
     let ca = Ca::new();
     let tls = Tls { versions: TLS_1_2, ..Tls::good(&ca) };
     expect_silence(&tls, &ca, "the server offers no TLS 1.3");
 }
 
 #[test]
-fn no_http_2() {
+fn refuses_a_server_without_http_2() {
     let ca = Ca::new();
     for alpn in [vec![], vec![b"http/1.1".to_vec()]] {
         let tls = Tls { alpn, ..Tls::good(&ca) };
@@ -88,7 +88,7 @@ fn no_http_2() {
 }
 
 #[test]
-fn plaintext() {
+fn refuses_a_plaintext_server() {
     let ca = Ca::new();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -106,7 +106,7 @@ fn plaintext() {
 }
 
 #[test]
-fn nobody_there() {
+fn reports_a_failure_to_connect() {
     let ca = Ca::new();
     let port = ReservedPort::new();
     let address = port.address().to_string();
@@ -117,7 +117,7 @@ fn nobody_there() {
 }
 
 #[test]
-fn a_server_that_refuses_the_certificate() {
+fn reports_that_the_server_refused_its_certificate() {
     let ca = Ca::new();
     for (other, text) in [
         (
@@ -133,7 +133,7 @@ fn a_server_that_refuses_the_certificate() {
 }
 
 #[test]
-fn an_expired_worker_is_told_and_a_new_certificate_mends_it() {
+fn an_expired_certificate_is_reported_and_a_new_one_reconnects() {
     let ca = Ca::new();
     let expired = ca.worker_until(NODE, 2021);
     let text = "the server refused this certificate: it has expired";
@@ -144,7 +144,7 @@ fn an_expired_worker_is_told_and_a_new_certificate_mends_it() {
 }
 
 #[test]
-fn a_removed_worker_is_told_and_tries_rarely() {
+fn a_removed_worker_reports_its_removal_and_retries_slowly() {
     let ca = Ca::new();
     let server = Server::start(&Tls::good(&ca));
     let mut worker = Worker::start(&[server.address()], &ca, &ca.worker(NODE));
@@ -166,7 +166,7 @@ fn a_removed_worker_is_told_and_tries_rarely() {
 }
 
 #[test]
-fn other_refusals_of_the_server() {
+fn each_refusal_sets_the_session_state_and_last_error() {
     for (refusal, state) in [
         (SessionRefusal::Unknown, "removed"),
         (SessionRefusal::Superseded, "refused"),

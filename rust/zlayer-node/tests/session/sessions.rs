@@ -22,7 +22,7 @@ fn start() -> (Ca, Server, Worker) {
 }
 
 #[test]
-fn connects_beats_and_tells() {
+fn connects_sends_heartbeats_and_reports_its_state() {
     let (_, server, mut worker) = start();
     worker.wait_connected();
     worker.wait("assignments", |event| *event == SessionEvent::Assignments { revision: 1 });
@@ -47,7 +47,7 @@ fn connects_beats_and_tells() {
 }
 
 #[test]
-fn a_lease_is_over_after_a_suspend_that_timers_have_not_seen_and_beats_go_on_in_time() {
+fn a_suspend_expires_the_lease_and_heartbeats_resume_promptly() {
     static SUSPENDED_SECS: AtomicU64 = AtomicU64::new(0);
     static BEGAN: LazyLock<Instant> = LazyLock::new(Instant::now);
     let read = || BEGAN.elapsed() + Duration::from_secs(SUSPENDED_SECS.load(Ordering::SeqCst));
@@ -100,7 +100,7 @@ fn a_server_without_batches_gets_each_transaction_once_and_no_further_batches() 
 }
 
 #[test]
-fn resources_arrive() {
+fn resources_are_sent_with_heartbeats() {
     let (_, server, mut worker) = start();
     worker.wait_connected();
     let used =
@@ -110,7 +110,7 @@ fn resources_arrive() {
 }
 
 #[test]
-fn comes_back_when_the_server_cuts_the_connection() {
+fn reconnects_when_the_server_closes_the_connection() {
     let (_, server, mut worker) = start();
     worker.wait_connected();
     worker.wait("assignments", |event| matches!(event, SessionEvent::Assignments { .. }));
@@ -181,7 +181,7 @@ fn a_certificate_of_another_node_or_cluster_is_an_error_at_once() {
 }
 
 #[test]
-fn leaves_with_an_answer() {
+fn leave_succeeds_once_the_server_acknowledges_it() {
     let (_, server, mut worker) = start();
     worker.wait_connected();
     assert!(worker.session.leave(PATIENCE));
@@ -192,7 +192,7 @@ fn leaves_with_an_answer() {
 }
 
 #[test]
-fn gives_up_a_goodbye_that_nobody_answers() {
+fn leave_times_out_without_an_ack() {
     let (_, server, mut worker) = start();
     worker.wait_connected();
     server.state.mute.store(true, Ordering::SeqCst);

@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_copy_ends_with_its_last_watch_and_the_next_watch_begins_another() {
+    async fn a_mirror_ends_with_its_last_watch_and_restarts_with_the_next() {
         let source = Sender::new(0);
         drop(on_this_thread(source.subscribe()));
         source.closed().await;

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_is_bound_to_the_lease_of_its_own_worker_or_to_nothing_at_all() {
+    fn a_worker_can_bind_a_value_only_to_its_own_lease() {
         let bind = |to, node| binding_from_message(v1::Binding { to }, node);
         assert_eq!(bind(Some(To::NodeId(0)), Some(7)), Ok(record::Binding::Node(7)));
         assert_eq!(bind(Some(To::NodeId(7)), Some(7)), Ok(record::Binding::Node(7)));

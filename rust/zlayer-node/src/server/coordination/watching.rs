@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_short_burst_looks_are_a_gap_apart() {
+    fn polls_after_a_burst_are_one_interval_apart() {
         let (mut limiter, mut now) = (PollLimiter::default(), Instant::now());
         for _ in 0..2 {
             assert!((0..=BURST_POLLS).all(|_| limiter.next_turn(now, INTERVAL).is_none()));

@@ -128,7 +128,7 @@ fn a_name_without_records_differs_from_an_unknown_name_and_from_another_zone() {
 }
 
 #[test]
-fn a_large_service_is_cut_to_what_the_client_takes() {
+fn a_large_answer_is_truncated_to_the_clients_limit() {
     let addresses = |count| (1..=count).map(|n| Ipv4Addr::from_bits(0x0a00_0000 + n).to_string());
     for (count, transport, payload, limit, is_truncated, at_least) in [
         (8, Transport::Udp, None, 512, false, 8),
@@ -152,7 +152,7 @@ fn a_large_service_is_cut_to_what_the_client_takes() {
 }
 
 #[test]
-fn what_is_no_proper_query_gets_an_error_or_nothing() {
+fn malformed_queries_get_an_error_or_no_answer() {
     let (zone, good) = (zone("web", ["10.0.0.5"]), query(SRV_NAME, RecordType::SRV, None));
     let code = |zone, bytes: &[u8]| answer(zone, bytes, Transport::Udp, 0).map(|(_, code)| code);
     for length in 0..good.len() {
@@ -184,7 +184,7 @@ fn the_do_and_cd_bits_are_echoed() {
 }
 
 #[tokio::test]
-async fn an_answer_leaves_from_the_address_that_was_asked() {
+async fn an_answer_is_sent_from_the_queried_address() {
     for wildcard in ["0.0.0.0:0", "[::]:0"] {
         let bound = match udp::bind(wildcard.parse().unwrap()) {
             // A kernel without IPv6.

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn the_level_rises_to_what_every_member_speaks() {
+    fn the_level_rises_to_the_highest_that_every_member_supports() {
         let own_levels = LevelRange { min: 1, max: 2 };
         let next = |state: &State, members: &[NodeId]| {
             next_level(state, own_levels, members.iter().copied())

@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn who_enrolled_is_added_then_promoted_and_who_was_removed_goes() {
+    fn adds_promotes_and_removes_servers() {
         let (raft_addr, api_addr) = ("h2:1".to_owned(), "h2:2".to_owned());
         let add = MembershipStep::Add { raft_addr, api_addr };
         let records = |all: &[(NodeId, ServerRecord)]| all.iter().cloned().collect();
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn members_are_noted_where_they_are() {
+    fn records_new_and_changed_member_addresses() {
         let (raft_addr, api_addr) = ("h1:1".to_owned(), "h1:2".to_owned());
         let note = MembershipStep::Note { raft_addr, api_addr };
         assert_eq!(steps(&members(&[1], &[1]), &BTreeMap::new(), |_| false), [(1, note.clone())]);

@@ -357,7 +357,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_answer_of_a_new_leader_has_the_reconnect_spread_of_one_server() {
+    fn a_new_leaders_first_ack_has_the_reconnect_spread_of_one_server() {
         let (ttl, limits) = (AdaptiveTtlConfig::default(), LivenessLimits::default());
         let (engine, _effects) = SharedLiveness::new(Clock::new(), ttl, limits);
         engine.set_servers(7);
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_no_quorum_confirms_hands_out_nothing() {
+    fn an_unconfirmed_leader_grants_no_leases() {
         let confirmed = Arc::new(AtomicBool::new(true));
         let seen = Arc::clone(&confirmed);
         let (ttl, limits) = (AdaptiveTtlConfig::default(), LivenessLimits::default());

@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_ends_when_it_is_not_renewed_and_not_before() {
+    fn a_lock_expires_one_ttl_after_its_last_renewal() {
         let (leases, mut held) = (LockLeases::default(), LockState::new());
         leases.begin(MonoMs(0));
         let lock = held.acquire("a", 1_000);
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_gives_the_whole_time_again_and_another_server_none() {
+    fn a_new_leader_restarts_the_ttl_and_a_follower_expires_nothing() {
         let (leases, mut held) = (LockLeases::default(), LockState::new());
         let lock = held.acquire("a", 1_000);
         assert_eq!(leases.renew(std::slice::from_ref(&lock), &held.state, MonoMs(0)), None);
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_slept_blames_nobody_for_it() {
+    fn a_stall_of_the_leader_extends_all_leases() {
         let (leases, mut held) = (LockLeases::default(), LockState::new());
         leases.begin(MonoMs(0));
         let lock = held.acquire("a", 1_000);
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn more_leases_than_fit_into_one_entry_end_in_several() {
+    fn many_expired_leases_are_released_in_several_batches() {
         let (leases, mut held) = (LockLeases::default(), LockState::new());
         leases.begin(MonoMs(0));
         for number in 0..=DUE_MAX {
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_that_changed_hands_has_the_next_holders_time() {
+    fn a_lock_with_a_new_holder_uses_that_holders_ttl() {
         let (leases, mut held) = (LockLeases::default(), LockState::new());
         leases.begin(MonoMs(0));
         let first = held.acquire("a", 1_000);

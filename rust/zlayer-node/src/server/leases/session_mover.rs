@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn as_many_workers_are_asked_as_planned_and_only_where_they_are_too_many() {
+    fn moves_only_the_planned_number_of_workers_from_the_planned_servers() {
         let mover = SessionMover::default();
         assert_eq!(mover.take(1, 1_000), None);
         mover.plan(Some(SessionMoves { from: vec![1], to: 3, count: 2 }));

@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_is_silent_after_some_looks_in_a_row() {
+    fn a_server_is_silent_after_consecutive_missed_checks() {
         let (fresh, old) = ([peer(2, Some(20))], [peer(2, Some(60_000))]);
         let mut silence = Silence::default();
         for _ in 0..3 {
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn of_those_that_are_awaited_the_silent_ones_are_told_once() {
+    fn a_silent_awaited_server_is_reported_once() {
         let peers = [peer(1, None), peer(2, Some(20)), peer(3, None), peer(4, None)];
         let mut awaited = AwaitedServers::default();
         awaited.begin([1, 2, 3]);

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn strangers_use_up_no_rate_of_a_source_with_a_worker() {
+    fn unknown_sources_do_not_use_the_rate_limit_of_a_workers_address() {
         let limits = ServerLimits { splices_per_second: 2, ..ServerLimits::default() };
         let joins = Joins::new(Clock::new(), &limits);
         let workers = ConnectionLimit::new(9, 9);

@@ -139,7 +139,7 @@ mod tests {
     const START: MonoMs = MonoMs(0);
 
     #[test]
-    fn calls_wait_from_half_of_the_burst_on_and_its_end_names_the_limit() {
+    fn calls_are_delayed_after_half_of_the_burst_and_fail_after_all_of_it() {
         let budget = ByteBudget::new(RATE);
         assert_eq!(budget.spend(BURST / 2, START), Ok(()));
         assert_eq!(budget.delay(START), Duration::ZERO);
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_free_and_unused_room_is_not_saved_up() {
+    fn log_responses_are_exempt_and_unused_allowance_expires() {
         let budget = ByteBudget::new(RATE);
         for bytes in [MESSAGE, 10] {
             (0..100).for_each(|_| budget.expect_response(MESSAGE));
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn reports_of_assigned_replicas_are_free_and_unused_room_is_not_saved_up() {
+    fn reports_of_assigned_replicas_are_exempt_and_unused_allowance_expires() {
         let budget = ByteBudget::new(RATE);
         budget.expect_replicas(10, MESSAGE);
         budget.expect_replicas(0, MESSAGE);

@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn the_content_type_is_grpcs() {
+    fn only_grpc_content_types_are_accepted() {
         for (kind, is_taken) in [
             ("application/grpc", true),
             ("Application/GRPC", true),

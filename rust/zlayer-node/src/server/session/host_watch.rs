@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_that_drops_everything_is_given_up_and_one_that_only_sends_nothing_is_kept() {
+    fn a_host_that_drops_packets_is_disconnected_but_an_idle_host_is_not() {
         let (watch, clock) = (HostWatch::default(), Clock::default());
         let (dead, _dead_socket, mut dead_worker) = connect(&watch, 1);
         let (quiet, _quiet_socket, _quiet_worker) = connect(&watch, 2);
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_that_answers_is_left_alone_until_its_next_answer_is_due() {
+    fn a_responsive_host_is_not_checked_again_before_it_is_due() {
         let watch = HostWatch::default();
         let _connected = connect(&watch, 1);
         let next_checks = || watch.due.lock().unwrap().keys().copied().collect::<Vec<_>>();

@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn each_report_that_waits_is_told_once_to_each_leader_and_has_an_answer_of_its_own() {
+    fn each_pending_report_is_sent_once_to_each_leader_and_gets_its_own_ack() {
         let sessions = one_session();
         sessions.mark_acked(SESSION);
         sessions.begin_relay(NOW);
@@ -418,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_is_told_when_the_next_beat_of_a_session_that_goes_on_is_due() {
+    fn a_new_leader_learns_when_a_sessions_next_heartbeat_is_due() {
         let sessions = one_session();
         let connection = sessions.connection(SESSION).unwrap();
         let announced_beat = || sessions.begin_relay(NOW)[0].opened[0].next_beat_in_ms;
@@ -464,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn the_answer_to_an_opening_answers_one_report() {
+    fn the_ack_of_an_opening_acknowledges_one_report() {
         let sessions = one_session();
         sessions.request_ack(SESSION);
         sessions.request_ack(SESSION);
@@ -488,7 +488,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_nobody_waits_for_is_dropped() {
+    fn an_ack_without_a_pending_report_is_dropped() {
         let sessions = one_session();
         sessions.begin_relay(NOW);
         sessions.deliver_ack(SESSION, ACK);
@@ -502,7 +502,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_is_told_to_whoever_was_told_of_the_beginning() {
+    fn the_end_of_an_announced_session_is_sent_to_the_leader() {
         let sessions = one_session();
         sessions.request_ack(SESSION);
         sessions.begin_relay(NOW);

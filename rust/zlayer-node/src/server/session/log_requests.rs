@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_character_that_is_cut_is_listed_by_its_bytes() {
+    fn a_split_character_is_listed_as_head_or_tail_bytes() {
         let convert =
             |data: &[u8]| record(&LogRecord { data: data.to_vec(), ..LogRecord::default() });
         let cut = convert(&"€a😀".as_bytes()[1..7]);

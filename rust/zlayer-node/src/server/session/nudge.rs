@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn the_task_is_woken_only_from_rest() {
+    fn the_task_is_woken_only_while_it_sleeps() {
         let woken = Arc::new(Count::default());
         let task = Waker::from(Arc::clone(&woken));
         let nudge = Nudge::default();
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_that_has_ended_is_not_kept() {
+    fn release_drops_the_tasks_waker() {
         let (task, nudge) = (Arc::new(Count::default()), Nudge::default());
         nudge.begin(&Waker::from(Arc::clone(&task)));
         assert_eq!(Arc::strong_count(&task), 2);

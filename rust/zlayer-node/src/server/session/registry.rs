@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_of_a_worker_do_not_push_its_session_out() {
+    fn clones_of_a_worker_do_not_evict_its_session() {
         let registry = Registry::default();
         let all = [1_000; 4].map(|node_id| connection(&registry, node_id));
         assert!(all[0].take_session(SessionId(9)));
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_node_that_is_no_member_nothing_is_kept() {
+    fn a_non_member_is_forgotten_with_its_last_connection() {
         let registry = Registry::default();
         let (first, second) = (connection(&registry, 1000), connection(&registry, 1000));
         let member = connection(&registry, 1001);
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_is_ended_by_its_own_number_only() {
+    fn ending_a_session_requires_its_id() {
         let registry = Registry::default();
         let connection = connection(&registry, 1000);
         registry.insert(&connection, 4);

@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn it_holds_who_can_be_dialled_and_this_server_where_it_is_now() {
+    fn lists_current_servers_with_this_servers_configured_address() {
         let mut state = State::new("c".into());
         let list = ServerList::new(2, "b:2".into());
         assert!(!list.refresh(&state), "no servers are recorded yet");

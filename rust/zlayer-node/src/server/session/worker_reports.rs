@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_report_of_each_node_goes_out_once_and_to_each_leader() {
+    fn the_newest_report_of_each_node_is_sent_once_to_each_leader() {
         let reports = WorkerReports::default();
         reports.queue_report(1_000, SessionId(1), report(1));
         reports.queue_report(1_000, SessionId(1), report(2));

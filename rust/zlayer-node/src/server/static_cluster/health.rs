@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whatever_is_wrong_is_said_by_name() {
+    fn an_invalid_health_document_is_rejected_with_the_cause() {
         let good = serde_json::json!({
             "protocol": 1, "node_id": 2, "cluster_id": "zl-a", "peers_hash": "abc", "incarnation": "9",
             "name": "two", "version": "9.9", "ready": true, "leader": 1, "desired": "7",

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_takes_part_once_every_list_has_it() {
+    fn a_new_node_is_admitted_once_every_list_includes_it() {
         let (new, old) = ([1, 2, 3, 7], [1, 2, 3]);
         let added = lists(7, &new);
         assert_eq!(added.runs(), [(1, 3), (7, 7)]);
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn the_others_go_on_while_lists_differ_by_one_node() {
+    fn existing_nodes_continue_while_lists_differ_by_one_node() {
         let first = lists(1, &[1, 2]);
         probe(&first, &lists(2, &[1, 2, 3]));
         assert!(first.is_admitted() && first.are_close());

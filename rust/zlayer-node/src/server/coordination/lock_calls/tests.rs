@@ -100,7 +100,7 @@ impl Locks {
 }
 
 #[tokio::test]
-async fn a_holder_on_a_machine_that_was_suspended_learns_it_when_it_wakes() {
+async fn a_holder_learns_of_its_lost_lock_after_a_suspend() {
     let locks = Locks::new(&[]);
     locks.hold(1, "a");
     locks.granted().await;
@@ -152,7 +152,7 @@ async fn waiters_are_served_in_order_without_asking_again() {
 }
 
 #[tokio::test]
-async fn who_gives_up_leaves_the_queue_and_hears_who_has_the_lock() {
+async fn a_waiter_that_times_out_leaves_the_queue_and_learns_the_holder() {
     let locks = Locks::new(&[]);
     locks.raise_level().await;
     locks.hold(1, "a");

@@ -56,7 +56,7 @@ fn the_state_of_a_quiet_connection_stays_small() {
 }
 
 #[tokio::test]
-async fn an_answer_during_a_poll_does_not_take_the_wake_up_of_the_next_one() {
+async fn an_ack_during_a_poll_does_not_consume_the_next_wake_up() {
     let (fixture, _effects) = Fixture::new();
     let shared = &fixture.shared;
     let (accepted, dialled) = pair().await;

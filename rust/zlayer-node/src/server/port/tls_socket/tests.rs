@@ -144,7 +144,7 @@ async fn bytes_that_were_read_before_are_the_start_of_the_handshake() {
 }
 
 #[tokio::test]
-async fn records_in_pieces_and_in_heaps_arrive_whole_and_in_order() {
+async fn fragmented_records_arrive_complete_and_in_order() {
     let Pki { server, client } = pki();
     let (accepted, outer) = pair().await;
     let (inner, dialled) = pair().await;
@@ -169,7 +169,7 @@ async fn records_in_pieces_and_in_heaps_arrive_whole_and_in_order() {
 }
 
 #[tokio::test]
-async fn a_reader_that_is_slow_holds_the_writer_back() {
+async fn a_slow_reader_applies_back_pressure() {
     let (mut ours, mut theirs) = connected().await;
     let sent = pattern(8 << 20);
     let expected = sent.clone();
@@ -189,7 +189,7 @@ async fn a_reader_that_is_slow_holds_the_writer_back() {
 }
 
 #[tokio::test]
-async fn new_keys_of_the_peer_are_answered_and_used() {
+async fn key_updates_of_the_peer_are_handled() {
     let (mut ours, mut theirs) = connected().await;
     for round in 0..3_u8 {
         theirs.get_mut().1.refresh_traffic_keys().unwrap();
@@ -204,7 +204,7 @@ async fn new_keys_of_the_peer_are_answered_and_used() {
 
 /// Each request for new keys has to be answered; a peer that asks and reads nothing must not fill our memory.
 #[tokio::test]
-async fn a_peer_that_asks_for_new_keys_and_does_not_read_costs_nothing() {
+async fn key_updates_from_a_peer_that_does_not_read_use_bounded_memory() {
     let (accepted, dialled) = tokio::io::duplex(1_024);
     let (mut ours, mut theirs) = connected_over(accepted, dialled).await;
     for _ in 0..2_000 {
@@ -220,7 +220,7 @@ async fn a_peer_that_asks_for_new_keys_and_does_not_read_costs_nothing() {
 }
 
 #[tokio::test]
-async fn an_end_is_an_end_only_when_it_is_said() {
+async fn eof_without_close_notify_is_an_error() {
     let (mut ours, mut theirs) = connected().await;
     theirs.shutdown().await.unwrap();
     assert_eq!(ours.read(&mut [0; 8]).await.unwrap(), 0);
@@ -253,7 +253,7 @@ impl rustls::client::ResolvesClientCert for Nothing {
 }
 
 #[tokio::test]
-async fn a_client_without_a_certificate_is_told_so_and_refused() {
+async fn a_client_without_a_certificate_is_refused_with_an_alert() {
     let Pki { server, client } = pki();
     let (accepted, dialled) = pair().await;
 
@@ -270,7 +270,7 @@ async fn a_client_without_a_certificate_is_told_so_and_refused() {
 }
 
 #[tokio::test]
-async fn garbage_after_the_handshake_ends_it_with_an_alert() {
+async fn garbage_after_the_handshake_closes_the_connection_with_an_alert() {
     let (mut ours, theirs) = connected().await;
     let (mut socket, mut session) = theirs.into_inner();
     socket.write_all(&[23, 3, 3, 0, 32]).await.unwrap();

@@ -132,7 +132,7 @@ fn a_new_watch_does_not_wait_for_the_reports_that_a_new_leader_lacks() {
 }
 
 #[test]
-fn a_new_leader_checks_and_keeps_what_it_has_copied() {
+fn a_new_leader_rechecks_and_keeps_the_services_it_copied() {
     let follower = ServiceFeed::default();
     copy(&leading(&["db", "web"]), &follower, &mut CopyProgress::default(), 100);
     refresh(&follower, &["red..web", "web"], &[]);

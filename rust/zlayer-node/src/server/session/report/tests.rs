@@ -32,7 +32,7 @@ fn goodbye(fixture: &Fixture) -> ReportStream {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_goodbye_that_is_never_recorded_is_refused_after_a_time() {
+async fn a_departure_that_is_never_committed_times_out() {
     let (fixture, _effects) = Fixture::new();
     // No ticker runs, so the engine's proposals are never committed.
     let (mut stream, start) = (goodbye(&fixture), Instant::now());
@@ -44,7 +44,7 @@ async fn a_goodbye_that_is_never_recorded_is_refused_after_a_time() {
 }
 
 #[tokio::test]
-async fn a_goodbye_reaches_a_leader_that_began_while_it_was_read() {
+async fn a_departure_reaches_a_leader_that_is_elected_concurrently() {
     let (fixture, _effects) = Fixture::new();
     let shared = &fixture.shared;
     let mut stream = goodbye(&fixture);
