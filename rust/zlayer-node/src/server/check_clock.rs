@@ -59,7 +59,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn timers_started_at_different_times_align_to_the_same_ticks() {
-        let (clock, start, ms) = (CheckClock::new(), Instant::now(), Duration::from_millis);
+        let clock = CheckClock::new();
+        let start = Instant::now();
+        let ms = Duration::from_millis;
         advance(ms(130)).await;
         let mut timer = clock.every(ms(500));
         for elapsed_ms in [130, 500, 1_000] {

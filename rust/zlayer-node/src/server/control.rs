@@ -117,7 +117,8 @@ async fn accept(
         let (socket, address) = listener.accept(&shared.sessions.metrics.port).await;
         shared.sessions.metrics.accepted.add(1);
         let handshake = shared.port.admit(address.ip());
-        let (port, services) = (Arc::clone(&shared.port), Arc::clone(&services));
+        let port = Arc::clone(&shared.port);
+        let services = Arc::clone(&services);
         shards.spawn(|load| serve(port, services, socket, address, handshake, load));
     }
 }

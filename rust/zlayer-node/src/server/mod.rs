@@ -254,7 +254,8 @@ impl ServerNode {
         as_json: bool,
     ) {
         let pending = self.parts.completions.begin_uncounted(ticket);
-        let (shared, watch) = (Arc::clone(&self.parts.shared), self.value_watches.get(watch));
+        let shared = Arc::clone(&self.parts.shared);
+        let watch = self.value_watches.get(watch);
         self.parts.control.spawn(async move {
             pending.complete(Ok(match watch.next(&shared.admin, prefix, seen, mark).await {
                 Some(part) if as_json => value_watch::document(&part),

@@ -270,7 +270,8 @@ fn start_tasks(
     let software = SoftwareRelay { forwarder: Arc::clone(forwarder) };
     supervision::supervise(control, &shared.common, "the recording of versions", software.run());
     supervision::supervise(control, &shared.common, "the sync of feature levels", level_sync.run());
-    let (sessions, cluster) = (Arc::clone(&shared.sessions), shared.static_cluster.clone());
+    let sessions = Arc::clone(&shared.sessions);
+    let cluster = shared.static_cluster.clone();
     let confirm = async move {
         let Common { clock, log, stopping, .. } = &sessions.common;
         if let Some(cluster) = cluster

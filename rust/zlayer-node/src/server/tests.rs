@@ -70,7 +70,8 @@ impl Fixture {
         let (engine, effects) = SharedLiveness::new(clock, options.ttl, LivenessLimits::default());
         let wake = Arc::new(WakeFd::new().unwrap());
         let cluster_clock = Arc::new(ClusterClock::new(1, clock));
-        let (log, metrics) = (Arc::new(log.unwrap()), Metrics::default());
+        let log = Arc::new(log.unwrap());
+        let metrics = Metrics::default();
         let common = Common::new(&options, cluster_clock, log, wake);
         let shared = Shared::new(&options, common, config, engine, metrics);
         (Self { shared: Arc::new(shared), _dir: dir }, effects)
@@ -102,7 +103,9 @@ impl Fixture {
             key_hash: format!("{number:064x}"),
             not_after_ms: UnixMs(u64::MAX),
         };
-        let (name, labels, profile) = (String::new(), Labels::new(), Profile::default());
+        let name = String::new();
+        let labels = Labels::new();
+        let profile = Profile::default();
         match self.propose(Command::Redeem { jti, name, labels, profile, certificate }).await {
             Outcome::Redeemed { node_id, .. } => node_id,
             other => panic!("{other:?}"),
@@ -155,7 +158,8 @@ async fn until(description: &str, condition: impl Fn() -> bool) {
 #[tokio::test]
 async fn a_node_that_enrolled_a_moment_ago_is_served() {
     let (fixture, _effects) = Fixture::new();
-    let (node, removed) = (fixture.enrol(1).await, fixture.enrol(2).await);
+    let node = fixture.enrol(1).await;
+    let removed = fixture.enrol(2).await;
     fixture.propose(Command::RemoveNode { node_id: removed, force: false }).await;
     // The engine has not loaded either node yet.
     let open = |node| {
@@ -175,11 +179,13 @@ async fn a_node_that_enrolled_a_moment_ago_is_served() {
 #[tokio::test]
 async fn the_follower_resynchronizes_after_events_were_dropped() {
     let (fixture, effects) = Fixture::new();
-    let (removed, kept) = (fixture.enrol(1).await, fixture.enrol(2).await);
+    let removed = fixture.enrol(1).await;
+    let kept = fixture.enrol(2).await;
     let shared = Arc::clone(&fixture.shared);
     fixture.propose(Command::RaiseFeatureLevel { to: 3 }).await;
     let client = fixture.enrol_as(TokenRole::Client, 4).await;
-    let (removed_connection, kept_connection) = (fixture.connect(removed), fixture.connect(kept));
+    let removed_connection = fixture.connect(removed);
+    let kept_connection = fixture.connect(kept);
     let client_connection = fixture.connect(client);
     for (node, connection) in [(removed, &removed_connection), (kept, &kept_connection)] {
         shared.sessions.leases.open_session(node, SessionId(connection.id), 7).unwrap();
@@ -219,7 +225,8 @@ async fn a_departure_is_acknowledged_even_if_its_commit_response_is_lost() {
     let (fixture, effects) = Fixture::new();
     let shared = Arc::clone(&fixture.shared);
     let node = fixture.enrol(1).await;
-    let (connection, epoch) = (fixture.connect(node), 0);
+    let connection = fixture.connect(node);
+    let epoch = 0;
     let session = SessionId(connection.id);
     shared.sessions.leases.load_node(node);
     shared.sessions.leases.open_session(node, session, 7).unwrap();
@@ -248,7 +255,8 @@ async fn a_departure_is_acknowledged_even_if_its_commit_response_is_lost() {
 #[tokio::test(start_paused = true)]
 async fn a_lease_expires_after_its_ttl_and_grace_and_not_before() {
     let (fixture, effects) = Fixture::new();
-    let (shared, node) = (Arc::clone(&fixture.shared), 1_000);
+    let shared = Arc::clone(&fixture.shared);
+    let node = 1_000;
     let mut ticker = Ticker::new(Arc::clone(&shared.port), effects);
     let leases = &shared.sessions.leases;
     leases.engine.handle(Event::Enrolled { node, liveness: Liveness::Suspect, epoch: 0 });
@@ -270,13 +278,15 @@ async fn a_tick_repeats_until_all_due_leases_are_expired() {
     let shared = Arc::clone(&fixture.shared);
     let mut ticker = Ticker::new(Arc::clone(&shared.port), effects);
     for node in 1_000..1_000 + NODES {
-        let (liveness, epoch) = (Liveness::Suspect, 0);
+        let liveness = Liveness::Suspect;
+        let epoch = 0;
         shared.sessions.leases.engine.handle(Event::Enrolled { node, liveness, epoch });
         shared.sessions.leases.open_session(node, SessionId(node), 7).unwrap();
         // A lost connection: the expiry brake does not apply.
         shared.sessions.leases.session_ended(node, SessionId(node), ConnectionEnd::Reset, None);
     }
-    let (mut before, mut per_tick_max) = (0, 0);
+    let mut before = 0;
+    let mut per_tick_max = 0;
     while before < NODES {
         ticker.tick();
         let expired = shared.sessions.leases.engine.stats().expiries;

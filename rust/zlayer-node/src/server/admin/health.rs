@@ -79,11 +79,15 @@ pub(super) async fn compute(
     if let Some((.., response)) = cache.get(&project) {
         return Ok(Reply::retyped(response.clone()));
     }
-    let (servers, facts) = (servers(admin, replicated), cluster_facts(admin, replicated));
-    let (shared, filter) = (admin.clone(), project.clone());
+    let servers = servers(admin, replicated);
+    let facts = cluster_facts(admin, replicated);
+    let shared = admin.clone();
+    let filter = project.clone();
     let surveyed = plan(&admin.services, move |services| {
-        let (survey, common) = (with_nodes(&shared, Survey::new(&servers)), &services.common);
-        let (now, filter) = (common.clock.now(), filter.as_deref());
+        let survey = with_nodes(&shared, Survey::new(&servers));
+        let common = &services.common;
+        let now = common.clock.now();
+        let filter = filter.as_deref();
         let mut health =
             services.planner.health(&common.state, leader, now, survey, &facts, filter);
         let listed = health.findings.iter().filter_map(|finding| finding.id);

@@ -142,7 +142,8 @@ pub(crate) fn local_document(admin: &Admin) -> MembersView {
         }
         .with_verdict(admin, true)
     };
-    let (items, is_changing) = (nodes.into_iter().map(item).collect(), lists.is_some());
+    let items = nodes.into_iter().map(item).collect();
+    let is_changing = lists.is_some();
     MembersView {
         items,
         is_changing,
@@ -163,7 +164,8 @@ impl Member {
             (Some(reason), _) => Contact::Refused(reason.clone()),
             (None, silent_ms) => silent_ms.map_or(Contact::Never, Contact::Heard),
         };
-        let (name, lag) = (self.name.clone(), self.lag.unwrap_or(0));
+        let name = self.name.clone();
+        let lag = self.lag.unwrap_or(0);
         ServerFacts { name, is_voter: self.voter, contact, lag, ..local_facts(admin, self.id) }
     }
 
@@ -213,7 +215,8 @@ fn role(votes: bool, leads: bool) -> MemberRole {
 
 /// The Raft members. On the leader, each has its lag and the time since its last response.
 pub(crate) fn document(admin: &Admin, replicated: &Replicated) -> MembersView {
-    let (members, health) = (replicated.members(), replicated.health());
+    let members = replicated.members();
+    let health = replicated.health();
     let recorded: BTreeMap<u64, (String, String)> = admin.common.state.with_state(|state| {
         let servers = state.servers();
         servers

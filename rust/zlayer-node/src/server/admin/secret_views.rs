@@ -30,7 +30,8 @@ pub(crate) fn secrets(admin: &Admin, scope: &Scope) -> Vec<u8> {
                 .map(|user| scope.name(user))
                 .collect(),
         });
-        let (revision, consistency) = (state.revision(), consistency(admin));
+        let revision = state.revision();
+        let consistency = consistency(admin);
         bytes(&SecretsPage(Page { items: items.collect(), revision, consistency }))
     })
 }

@@ -76,7 +76,8 @@ pub(super) fn observe(admin: &Admin, id: NodeId) -> verdict::NodeFacts {
 }
 
 fn observed_view(admin: &Admin, now: MonoMs, record: &NodeRecord, replicas: usize) -> ObservedView {
-    let (id, recorded_ttl_ms) = (record.id, record.ttl_ms);
+    let id = record.id;
+    let recorded_ttl_ms = record.ttl_ms;
     let facts = verdict::NodeFacts { replicas, ..observe(admin, id) };
     let lease = admin.sessions.leases.engine.view(id);
     let observed = admin.sessions.registry.observed(id);
@@ -209,7 +210,8 @@ fn node_facts(state: &State, scope: &Scope, record: &NodeRecord) -> NodeFacts {
 
 /// Return the resources that are reserved on a node: in total, and by services alone.
 fn reserved_on(state: &State, node: NodeId) -> [Amounts; 2] {
-    let (mut total, mut by_services) = (Amounts::default(), Amounts::default());
+    let mut total = Amounts::default();
+    let mut by_services = Amounts::default();
     for item in state.assignments(node).into_iter().flat_map(|assigned| assigned.items()) {
         if let Some(Ok(spec)) =
             state.service_by_id(item.service).map(|service| service.spec(item.version))
@@ -516,11 +518,9 @@ fn peers(health: &LogHealth) -> Vec<PeerView> {
 /// All metrics by name, including the given gauges of the worker port.
 pub(crate) fn metrics(admin: &Admin, port_gauges: &[(&str, u64)]) -> Vec<u8> {
     let mut values = admin.sessions.metrics.read();
-    let (counts, stats, health) = (
-        admin.sessions.leases.engine.counts(),
-        admin.sessions.leases.engine.stats(),
-        cluster_health(admin),
-    );
+    let counts = admin.sessions.leases.engine.counts();
+    let stats = admin.sessions.leases.engine.stats();
+    let health = cluster_health(admin);
     // A leader that has just resumed after a stall does not count as the leader until a quorum has responded to it.
     let leads = admin.sessions.leases.engine.is_leader()
         && admin.sessions.mode.may_lead(&admin.common)

@@ -18,7 +18,8 @@ fn ask_all(
 ) -> Receiver<(NodeId, String, Answer)> {
     let (sender, answers) = channel();
     for (id, source) in holders.others.iter().cloned() {
-        let (sender, ask) = (sender.clone(), ask.clone());
+        let sender = sender.clone();
+        let ask = ask.clone();
         spawn(move || drop(sender.send((id, source.label.clone(), ask(&source)))));
     }
     answers
@@ -34,8 +35,10 @@ impl Artifacts {
         if let Some(size) = self.retain(sha256) {
             return Ok(size);
         }
-        let (holders, hash) = (self.holders(), sha256.to_owned());
-        let (mut lacking, mut failures) = (1, Vec::new());
+        let holders = self.holders();
+        let hash = sha256.to_owned();
+        let mut lacking = 1;
+        let mut failures = Vec::new();
         for (_, label, answer) in
             ask_all(&holders, move |source| Ok(Link::ask(source, &hash, Verb::Find)?.1))
         {
@@ -70,7 +73,8 @@ impl Artifacts {
         let mut holders = self.holders();
         holders.voters.retain(|id| Some(*id) != leaving);
         let mut copies = usize::from(holders.voters.contains(&self.common.node_id));
-        let (this, hash) = (Arc::clone(self), sha256.to_owned());
+        let this = Arc::clone(self);
+        let hash = sha256.to_owned();
         let answers = ask_all(&holders, move |source| this.put(source, &hash, size));
         let mut failures = Vec::new();
         while copies < holders.majority() {
@@ -79,7 +83,8 @@ impl Artifacts {
                 Ok((_, label, Err(error))) => failures.push((label, error)),
                 Err(_) if holders.act_with.is_some_and(|enough| copies >= enough) => break,
                 Err(_) => {
-                    let (voters, needed) = (holders.voters.len(), holders.majority());
+                    let voters = holders.voters.len();
+                    let needed = holders.majority();
                     let summary = format!(
                         "the artifact is on {copies} of {voters} servers, and needs {needed}"
                     );
@@ -96,7 +101,8 @@ impl Artifacts {
     /// Send another server the part of an artifact that it is missing. Retries while that server is
     /// busy.
     fn put(&self, to: &Source, sha256: &str, size: u64) -> Answer {
-        let (stopping, mut pauses) = (&self.common.stopping, Pauses::new());
+        let stopping = &self.common.stopping;
+        let mut pauses = Pauses::new();
         let (mut link, offset) = loop {
             match Link::ask(to, sha256, Verb::Put { size }) {
                 Err(error) if error.reason == Reason::Busy => pauses.wait(stopping)?,

@@ -113,7 +113,8 @@ impl Artifacts {
         request: &ArtifactRequest,
     ) -> Result<ArtifactFile, ArtifactError> {
         let ArtifactRequest { sha256, size, verb } = request;
-        let (mut path, mut size) = (self.path(sha256)?, *size);
+        let mut path = self.path(sha256)?;
+        let mut size = *size;
         match verb {
             ArtifactVerb::Find => size = self.find(sha256, true)?,
             ArtifactVerb::Fetch => {

@@ -156,8 +156,8 @@ impl Artifacts {
             let project = project_of(&job.name).to_owned();
             (declared.archives_per_task() > 0).then(|| (sizes.values().sum::<u64>(), project))
         });
-        let ((used, project), limit) =
-            (used.ok_or_else(not_assigned)?, self.options.outputs_bytes_max);
+        let (used, project) = used.ok_or_else(not_assigned)?;
+        let limit = self.options.outputs_bytes_max;
         if used.saturating_add(size) <= limit {
             return self.check_share(&project, size);
         }

@@ -88,7 +88,8 @@ impl Artifacts {
     pub(super) fn holders(&self) -> Holders {
         let own_id = self.common.node_id;
         let (transport, log) = self.others.get().cloned().unwrap_or_default();
-        let (mut servers, mut voters) = (BTreeMap::new(), BTreeSet::from([own_id]));
+        let mut servers = BTreeMap::new();
+        let mut voters = BTreeSet::from([own_id]);
         if let Some(log) = log.upgrade() {
             let members = log.members();
             servers.extend(members.peers.into_iter().map(|(id, peer)| (id, peer.raft_addr)));
@@ -167,7 +168,8 @@ impl Artifacts {
         self: &Arc<Self>,
         work: impl FnOnce(&Arc<Self>) -> Result<T, ArtifactError> + Send + 'static,
     ) -> Result<T, ArtifactError> {
-        let (this, (done, result)) = (Arc::clone(self), oneshot::channel());
+        let this = Arc::clone(self);
+        let (done, result) = oneshot::channel();
         spawn(move || drop(done.send(work(&this))));
         result.await.unwrap_or_else(|_| Err(ArtifactError::cancelled()))
     }

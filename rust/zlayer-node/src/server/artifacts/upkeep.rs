@@ -48,10 +48,12 @@ impl Artifacts {
 
     async fn run_rounds(self: &Arc<Self>) {
         let keep_unused = Duration::from_millis(self.options.keep_unused_ms);
-        let (mut round_state, mut used, mut index) =
-            (RoundState::default(), Arc::new(InUse::new()), 0);
+        let mut round_state = RoundState::default();
+        let mut used = Arc::new(InUse::new());
+        let mut index = 0;
         let mut due = Instant::now() + ROUND_INTERVAL.min(keep_unused);
-        let (mut next_scan, mut lanes) = (Instant::now(), Arc::new(OpenLanes::default()));
+        let mut next_scan = Instant::now();
+        let mut lanes = Arc::new(OpenLanes::default());
         loop {
             let next_check = self.common.checks.next(CHECK_INTERVAL);
             let mut is_due = timeout_at(next_check, self.missed.notified()).await.is_ok();
@@ -69,12 +71,14 @@ impl Artifacts {
                     .with_state(|state| (in_use(state), OpenLanes::from_state(state)));
                 next_scan = start + start.elapsed() * SCAN_SHARE;
                 is_due |= newest != *used;
-                (used, lanes) = (Arc::new(newest), Arc::new(open));
+                used = Arc::new(newest);
+                lanes = Arc::new(open);
             }
             if !is_due {
                 continue;
             }
-            let (used, lanes) = (Arc::clone(&used), Arc::clone(&lanes));
+            let used = Arc::clone(&used);
+            let lanes = Arc::clone(&lanes);
             let round = self.on_thread(move |this| {
                 this.collect(&used, &lanes, &mut round_state, keep_unused);
                 this.fetch_missing(&used, &mut round_state);

@@ -55,8 +55,8 @@ impl EventCursor {
     /// Return the first response of a watch, if one is needed. It reports a gap if the caller's
     /// position is from another log, and otherwise carries the mark.
     fn begin(&mut self, state: &State) -> Option<v1::WatchEventsResponse> {
-        let (local_mark, caller_mark) =
-            (revision_mark(state, self.after), self.caller_mark.unwrap_or(0));
+        let local_mark = revision_mark(state, self.after);
+        let caller_mark = self.caller_mark.unwrap_or(0);
         let is_other_log = self.after > state.revision()
             || (local_mark != 0 && caller_mark != 0 && local_mark != caller_mark);
         if is_other_log {
@@ -82,7 +82,8 @@ impl EventCursor {
         include_all: bool,
         caller_project: &str,
     ) -> v1::WatchEventsResponse {
-        let (after, classes) = (self.after, self.classes.clone());
+        let after = self.after;
+        let classes = self.classes.clone();
         let project = (caller_project != DEFAULT).then(|| caller_project.to_owned());
         let query = EventsQuery { after, before: None, limit: EVENTS_MAX, classes, project };
         let page = state.events(&query);
@@ -114,7 +115,8 @@ impl Cursor for EventCursor {
     type Response = v1::WatchEventsResponse;
 
     fn next(&mut self, caller: &Caller) -> Result<Option<Self::Response>, Status> {
-        let (include_all, project) = (may_see_all_events(caller)?, caller.project()?);
+        let include_all = may_see_all_events(caller)?;
+        let project = caller.project()?;
         if mem::take(&mut self.is_new)
             && let Some(first) = caller.sessions.common.state.with_state(|state| self.begin(state))
         {

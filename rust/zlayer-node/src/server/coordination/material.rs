@@ -33,7 +33,8 @@ pub(super) async fn answer(
     services: &Services,
     GetReplicaMaterialRequest { fence, wanted }: GetReplicaMaterialRequest,
 ) -> Result<Vec<u8>, Status> {
-    let (sessions, node_id) = (&caller.sessions, caller.node_id());
+    let sessions = &caller.sessions;
+    let node_id = caller.node_id();
     if caller.replica().is_some() {
         return Err(of_refusal(&Refusal::NotAssigned { node_id, fence }));
     }
@@ -85,7 +86,8 @@ fn needs(state: &State, node_id: NodeId, fence: u64, skipped: u32) -> Option<Vec
         jobs.flat_map(|(job, all)| all.iter().map(move |(index, output)| (job, index, output)));
     let mut rest = all.skip(skipped as usize);
     let outputs: Vec<_> = rest.by_ref().take(OUTPUTS_PER_PAGE).collect();
-    let (variables, more) = (service.address_variables(item.version), rest.next().is_some());
+    let variables = service.address_variables(item.version);
+    let more = rest.next().is_some();
     let hosts = service.address_hosts(item.version);
     let page = json!({"variables": variables, "hosts": hosts, "outputs": outputs, "more": more});
     serde_json::to_vec(&page).ok()

@@ -90,7 +90,8 @@ fn compute_map(
         let around = Neighbourhood::of(state, node);
         ServiceSelection::named(around.services().map(|service| service.name.as_str()))
     };
-    let (selection, mut endpoints) = (state.with_state(select), BTreeSet::new());
+    let selection = state.with_state(select);
+    let mut endpoints = BTreeSet::new();
     if !selection.names.is_empty() {
         feed.get_or_insert_with(|| services.feed.subscribe_request()).borrow_and_update();
         endpoints = services.feed.endpoints(&selection)?;
@@ -120,7 +121,8 @@ mod tests {
     #[test]
     fn a_large_map_comes_in_pages_and_again_only_when_it_has_changed() {
         let map = NetworkMap { ingresses: (0..60_000).collect(), ..NetworkMap::default() };
-        let (mut request, mut text) = (NetworkMapRequest::default(), String::new());
+        let mut request = NetworkMapRequest::default();
+        let mut text = String::new();
         while let Some(page) = page(&map, request) {
             let (head, part) = str::from_utf8(&page).unwrap().split_once('\n').unwrap();
             assert!(part.len() <= PAGE_BYTES);

@@ -54,7 +54,8 @@ pub(crate) fn coordination(
     forwarder: &Arc<Forwarder>,
 ) -> CoordinationServiceServer<Coordination> {
     let sessions = Arc::clone(&services.sessions);
-    let (services, forwarder) = (Arc::clone(services), Arc::clone(forwarder));
+    let services = Arc::clone(services);
+    let forwarder = Arc::clone(forwarder);
     let limit = sessions.common.limits.message_bytes_max;
     let request_limit = request_bytes_max(&sessions.common.limits);
     CoordinationServiceServer::new(Coordination { sessions, services, forwarder })
@@ -108,7 +109,8 @@ impl Coordination {
             let reason = format!("at most {LOCKS_PER_CALL}, got {}", locks.len());
             return Err(invalid("locks", &reason));
         }
-        let (mut allowed, mut refused) = (Vec::new(), Vec::new());
+        let mut allowed = Vec::new();
+        let mut refused = Vec::new();
         for lock in locks {
             match caller.check_lock(&lock.name).await {
                 Ok(()) => allowed.push(lock),

@@ -32,7 +32,8 @@ pub(super) fn on_this_thread(source: Receiver<u64>) -> Receiver<u64> {
             return mirror.local.subscribe();
         }
         let local = Sender::new(*source.borrow());
-        let (receiver, mirror) = (local.subscribe(), Arc::new(Mirror { source, local }));
+        let receiver = local.subscribe();
+        let mirror = Arc::new(Mirror { source, local });
         mirrors.push(Arc::downgrade(&mirror));
         tokio::spawn(forward_changes(mirror));
         receiver
@@ -60,7 +61,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_source_wakes_one_task_however_many_watch() {
-        let (source, other) = (Sender::new(0), Sender::new(0));
+        let source = Sender::new(0);
+        let other = Sender::new(0);
         let unrelated = on_this_thread(other.subscribe());
         let mut watches = vec![on_this_thread(source.subscribe())];
         source.send_replace(1);

@@ -125,7 +125,8 @@ mod tests {
 
     #[test]
     fn changes_below_the_rate_never_wait() {
-        let (mut limiter, start) = (PollLimiter::default(), Instant::now());
+        let mut limiter = PollLimiter::default();
+        let start = Instant::now();
         assert!(
             (0..100).all(|change| limiter.next_turn(start + INTERVAL * change, INTERVAL).is_none())
         );
@@ -133,7 +134,8 @@ mod tests {
 
     #[test]
     fn polls_after_a_burst_are_one_interval_apart() {
-        let (mut limiter, mut now) = (PollLimiter::default(), Instant::now());
+        let mut limiter = PollLimiter::default();
+        let mut now = Instant::now();
         for _ in 0..2 {
             assert!((0..=BURST_POLLS).all(|_| limiter.next_turn(now, INTERVAL).is_none()));
             for _ in 0..10 {

@@ -45,13 +45,15 @@ impl LiveZone {
     }
 
     pub(super) async fn follow(&self, Services { feed, common, .. }: &Services) -> Infallible {
-        let (mut changes, mut events) = (feed.subscribe(), common.log.watch());
+        let mut changes = feed.subscribe();
+        let mut events = common.log.watch();
         let mut reader = FeedReader::new(
             ServiceSelection::default(),
             Shown::Everything,
             TablePosition::default(),
         );
-        let (mut must_scan, mut next_scan) = (true, Instant::now());
+        let mut must_scan = true;
+        let mut next_scan = Instant::now();
         let mut pages = Vec::new();
         loop {
             changes.borrow_and_update();
@@ -75,8 +77,8 @@ impl LiveZone {
                 let selection = self.write().declare(common.state.with_state(sizes));
                 feed.select(&selection);
                 reader.select(selection);
-                (must_scan, next_scan) =
-                    (false, Instant::now() + (start.elapsed() * SCAN_PAUSE.0).min(SCAN_PAUSE.1));
+                must_scan = false;
+                next_scan = Instant::now() + (start.elapsed() * SCAN_PAUSE.0).min(SCAN_PAUSE.1);
             }
             self.changes.send_replace(());
             tokio::select! {

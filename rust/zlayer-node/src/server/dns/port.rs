@@ -80,7 +80,8 @@ impl DnsPort {
 
     /// Answer queries until the server stops. A failure stops the server.
     pub(crate) fn start(self, services: &Arc<Services>) -> DnsThread {
-        let (common, stop) = (&services.common, services.common.stopping.child_token());
+        let common = &services.common;
+        let stop = services.common.stopping.child_token();
         let (per_second, per_source) = QUERIES_PER_SECOND;
         let responder = Arc::new(Responder {
             services: Arc::clone(services),
@@ -145,7 +146,8 @@ impl Responder {
 
     /// Answer once the endpoints are known, or [`ENDPOINTS_WAIT`] is over.
     async fn respond_when_known(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
-        let (mut changes, end) = (self.zone.changes.subscribe(), Instant::now() + ENDPOINTS_WAIT);
+        let mut changes = self.zone.changes.subscribe();
+        let end = Instant::now() + ENDPOINTS_WAIT;
         loop {
             if let Poll::Ready(response) = self.respond(query, transport, Instant::now() < end)? {
                 return Some(response);
@@ -156,7 +158,8 @@ impl Responder {
 
     /// Answer a query, unless it `may_wait` for endpoints that are not known yet; `None` if the message is not a query.
     fn respond(&self, query: &[u8], transport: Transport, may_wait: bool) -> Option<Poll<Vec<u8>>> {
-        let (common, metrics) = (&self.services.common, &self.services.sessions.metrics);
+        let common = &self.services.common;
+        let metrics = &self.services.sessions.metrics;
         // Below that level nodes have no addresses, and every service would seem to have no endpoints.
         let has_addresses = common.state.with_state(State::feature_level) >= ANNOUNCED_FROM;
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
@@ -212,7 +215,8 @@ impl Responder {
         loop {
             let (stream, source) = listener.accept(&self.services.sessions.metrics.dns_port).await;
             let Ok(stream) = TcpStream::from_std(stream) else { continue };
-            let (responder, mut place) = (Arc::clone(self), admission.admit(source.ip()));
+            let responder = Arc::clone(self);
+            let mut place = admission.admit(source.ip());
             tokio::spawn(async move {
                 let refused = &responder.services.sessions.metrics.dns_port.refused_connections;
                 tokio::select! {

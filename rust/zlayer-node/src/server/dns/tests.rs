@@ -32,7 +32,8 @@ fn zone(service: &str, addresses: impl IntoIterator<Item = impl AsRef<str>>) -> 
         };
         (fence, Item::Replica(replica))
     });
-    let (mut table, mut zone) = (ServiceTable::default(), Zone::default());
+    let mut table = ServiceTable::default();
+    let mut zone = Zone::default();
     let summary = ServiceSummary { version: 1, wanted: 1, ready: 1, phase: "done".into() };
     table.set_service(&service.into(), replicas.chain([(0, Item::Service(summary))]).collect());
     zone.follow(vec![table.read(TablePosition::default(), |_| true, usize::MAX)]);
@@ -139,8 +140,8 @@ fn a_large_answer_is_truncated_to_the_clients_limit() {
         (700, Transport::Tcp, None, 65_535, false, 700),
         (5_000, Transport::Tcp, Some(512), 65_535, false, 750),
     ] {
-        let (zone, request) =
-            (zone("web", addresses(count)), query(SRV_NAME, RecordType::SRV, payload));
+        let zone = zone("web", addresses(count));
+        let request = query(SRV_NAME, RecordType::SRV, payload);
         let (bytes, _) = answer(Some(&zone), &request, transport, 3).unwrap();
         let response = Message::from_vec(&bytes).unwrap();
         let distinct: BTreeSet<String> = data(&response.answers).into_iter().collect();
@@ -153,7 +154,8 @@ fn a_large_answer_is_truncated_to_the_clients_limit() {
 
 #[test]
 fn malformed_queries_get_an_error_or_no_answer() {
-    let (zone, good) = (zone("web", ["10.0.0.5"]), query(SRV_NAME, RecordType::SRV, None));
+    let zone = zone("web", ["10.0.0.5"]);
+    let good = query(SRV_NAME, RecordType::SRV, None);
     let code = |zone, bytes: &[u8]| answer(zone, bytes, Transport::Udp, 0).map(|(_, code)| code);
     for length in 0..good.len() {
         let expected = (length >= 12).then_some(ResponseCode::FormErr);

@@ -82,7 +82,8 @@ pub(super) async fn receive(
 /// Send an answer.
 pub(super) async fn send(socket: &UdpSocket, data: &[u8], path: &ReturnPath) -> io::Result<usize> {
     let send = || {
-        let (to, buffers) = (SockAddr::from(path.source), [IoSlice::new(data)]);
+        let to = SockAddr::from(path.source);
+        let buffers = [IoSlice::new(data)];
         let message = MsgHdr::new().with_addr(&to).with_buffers(&buffers);
         SockRef::from(socket).sendmsg(&message.with_control(&path.control[..path.control_bytes]), 0)
     };

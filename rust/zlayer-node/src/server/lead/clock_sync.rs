@@ -91,7 +91,8 @@ impl ClockSync {
 
     fn record_failure(&self, target: &Target, sent: MonoMs, reason: &str) {
         if self.common.reach().note_failure(target.id, sent, self.common.clock.now()) {
-            let (server, raft_addr) = (target.id, target.addr.as_str());
+            let server = target.id;
+            let raft_addr = target.addr.as_str();
             tracing::warn!(server, raft_addr, why = reason, "can't reach another server");
         }
     }

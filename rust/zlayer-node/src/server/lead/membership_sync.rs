@@ -211,7 +211,8 @@ fn steps(
 ) -> Vec<(NodeId, MembershipStep)> {
     let mut steps = Vec::new();
     for (id, peer) in &members.peers {
-        let (raft_addr, api_addr) = (peer.raft_addr.clone(), peer.api_addr.clone());
+        let raft_addr = peer.raft_addr.clone();
+        let api_addr = peer.api_addr.clone();
         let is_noted = |known: &ServerRecord| {
             known.removed || known.raft_addr == raft_addr && known.api_addr == api_addr
         };
@@ -231,7 +232,8 @@ fn steps(
                 steps.push((*id, MembershipStep::Record));
             }
             false if enrolled => {
-                let (raft_addr, api_addr) = (record.raft_addr.clone(), record.api_addr.clone());
+                let raft_addr = record.raft_addr.clone();
+                let api_addr = record.api_addr.clone();
                 steps.push((*id, MembershipStep::Add { raft_addr, api_addr }));
             }
             true | false => {}
@@ -284,7 +286,8 @@ mod tests {
 
     #[test]
     fn adds_promotes_and_removes_servers() {
-        let (raft_addr, api_addr) = ("h2:1".to_owned(), "h2:2".to_owned());
+        let raft_addr = "h2:1".to_owned();
+        let api_addr = "h2:2".to_owned();
         let add = MembershipStep::Add { raft_addr, api_addr };
         let records = |all: &[(NodeId, ServerRecord)]| all.iter().cloned().collect();
         let known = [record(1, false, false), record(2, true, false)];
@@ -307,7 +310,8 @@ mod tests {
 
     #[test]
     fn records_new_and_changed_member_addresses() {
-        let (raft_addr, api_addr) = ("h1:1".to_owned(), "h1:2".to_owned());
+        let raft_addr = "h1:1".to_owned();
+        let api_addr = "h1:2".to_owned();
         let note = MembershipStep::Note { raft_addr, api_addr };
         assert_eq!(steps(&members(&[1], &[1]), &BTreeMap::new(), |_| false), [(1, note.clone())]);
         let mut elsewhere = record(1, false, false);

@@ -30,7 +30,8 @@ impl NodeRetention {
 
     async fn check_regularly(&self) {
         let common = &self.sessions.common;
-        let (mut leading, mut logged) = (None, BTreeSet::new());
+        let mut leading = None;
+        let mut logged = BTreeSet::new();
         loop {
             tokio::time::sleep(CHECK_INTERVAL.min(Duration::from_millis(self.keep_ms))).await;
             let Some(leader) = common.log.leadership().borrow().own else { continue };
@@ -51,7 +52,8 @@ impl NodeRetention {
         retention: Retention,
         logged: &mut BTreeSet<NodeId>,
     ) -> Result<(), ProposeError> {
-        let (common, engine) = (&self.sessions.common, &self.sessions.leases.engine);
+        let common = &self.sessions.common;
+        let engine = &self.sessions.leases.engine;
         common.log.read_barrier().await?;
         let is_in_doubt = !common.cluster_clock.document().agreed || engine.counts().expiry_held;
         let moment =

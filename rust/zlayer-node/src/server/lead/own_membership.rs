@@ -74,7 +74,8 @@ impl OwnMembership {
     /// Record this server's address for workers in the log, if it has changed. The next check
     /// retries a failure.
     async fn record_worker_address(&self) {
-        let (id, address) = (self.own_member.id, self.sessions.server_list.own());
+        let id = self.own_member.id;
+        let address = self.sessions.server_list.own();
         let is_due = self.sessions.common.state.with_state(|state| {
             state.server(id).is_some_and(|server| !server.removed && server.worker_addr != address)
         });

@@ -54,7 +54,8 @@ mod tests {
 
     #[test]
     fn only_large_changes_in_quick_succession_are_merged() {
-        let (mut batches, now) = (WakeBatches::default(), Instant::now());
+        let mut batches = WakeBatches::default();
+        let now = Instant::now();
         assert_eq!(batches.take((0..1_000).collect(), now).len(), 1_000);
         assert_eq!(batches.due(), None);
         assert!(batches.take((0..1_000).collect(), now).is_empty());
@@ -69,7 +70,8 @@ mod tests {
     #[test]
     fn a_larger_batch_is_followed_by_a_longer_wait_of_at_most_two_seconds() {
         for (nodes, wait_ms) in [(200, 50), (6_000, 1_500), (100_000, 2_000)] {
-            let (mut batches, now) = (WakeBatches::default(), Instant::now());
+            let mut batches = WakeBatches::default();
+            let now = Instant::now();
             batches.take((0..nodes).collect(), now);
             batches.take((0..200).collect(), now);
             assert_eq!(batches.due(), Some(now + Duration::from_millis(wait_ms)));

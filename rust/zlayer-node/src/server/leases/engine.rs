@@ -358,10 +358,12 @@ mod tests {
 
     #[test]
     fn a_new_leaders_first_ack_has_the_reconnect_spread_of_one_server() {
-        let (ttl, limits) = (AdaptiveTtlConfig::default(), LivenessLimits::default());
+        let ttl = AdaptiveTtlConfig::default();
+        let limits = LivenessLimits::default();
         let (engine, _effects) = SharedLiveness::new(Clock::new(), ttl, limits);
         engine.set_servers(7);
-        let (liveness, epoch) = (Liveness::Ready, 1);
+        let liveness = Liveness::Ready;
+        let epoch = 1;
         let loaded = |node| Event::Loaded { node, liveness, epoch, incarnation: 7, ttl_ms: 70_000 };
         engine.begin_leadership((1_000..4_500).map(loaded));
         let (_, ack) = engine.open(1_000, SessionId(1), 7).unwrap();
@@ -372,7 +374,8 @@ mod tests {
     fn an_unconfirmed_leader_grants_no_leases() {
         let confirmed = Arc::new(AtomicBool::new(true));
         let seen = Arc::clone(&confirmed);
-        let (ttl, limits) = (AdaptiveTtlConfig::default(), LivenessLimits::default());
+        let ttl = AdaptiveTtlConfig::default();
+        let limits = LivenessLimits::default();
         let (engine, _effects) = SharedLiveness::new(Clock::new(), ttl, limits);
         let engine = engine.confirmed_by(move || seen.load(Ordering::Relaxed));
         engine.handle(Event::Enrolled { node: 1_000, liveness: Liveness::Suspect, epoch: 0 });

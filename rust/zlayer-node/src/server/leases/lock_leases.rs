@@ -141,7 +141,8 @@ mod tests {
 
         fn acquire(&mut self, name: &str, ttl_ms: u64) -> HeldLock {
             let holder = format!("{:032x}", self.index);
-            let (name, owner) = (name.to_owned(), String::new());
+            let name = name.to_owned();
+            let owner = String::new();
             let command =
                 Command::AcquireLock { name: name.clone(), holder, owner, ttl_ms, queue: false };
             match self.apply(command) {
@@ -164,7 +165,8 @@ mod tests {
 
     #[test]
     fn a_lock_expires_one_ttl_after_its_last_renewal() {
-        let (leases, mut held) = (LockLeases::default(), LockState::new());
+        let leases = LockLeases::default();
+        let mut held = LockState::new();
         leases.begin(MonoMs(0));
         let lock = held.acquire("a", 1_000);
         assert_eq!(check_between(&leases, &held, 0, 900), []);
@@ -183,7 +185,8 @@ mod tests {
 
     #[test]
     fn a_new_leader_restarts_the_ttl_and_a_follower_expires_nothing() {
-        let (leases, mut held) = (LockLeases::default(), LockState::new());
+        let leases = LockLeases::default();
+        let mut held = LockState::new();
         let lock = held.acquire("a", 1_000);
         assert_eq!(leases.renew(std::slice::from_ref(&lock), &held.state, MonoMs(0)), None);
         assert_eq!(check_between(&leases, &held, 0, 5_000), []);
@@ -198,7 +201,8 @@ mod tests {
 
     #[test]
     fn a_stall_of_the_leader_extends_all_leases() {
-        let (leases, mut held) = (LockLeases::default(), LockState::new());
+        let leases = LockLeases::default();
+        let mut held = LockState::new();
         leases.begin(MonoMs(0));
         let lock = held.acquire("a", 1_000);
         assert_eq!(check_between(&leases, &held, 0, 500), []);
@@ -209,7 +213,8 @@ mod tests {
 
     #[test]
     fn many_expired_leases_are_released_in_several_batches() {
-        let (leases, mut held) = (LockLeases::default(), LockState::new());
+        let leases = LockLeases::default();
+        let mut held = LockState::new();
         leases.begin(MonoMs(0));
         for number in 0..=DUE_MAX {
             held.acquire(&number.to_string(), 1_000);
@@ -221,7 +226,8 @@ mod tests {
 
     #[test]
     fn a_lock_with_a_new_holder_uses_that_holders_ttl() {
-        let (leases, mut held) = (LockLeases::default(), LockState::new());
+        let leases = LockLeases::default();
+        let mut held = LockState::new();
         leases.begin(MonoMs(0));
         let first = held.acquire("a", 1_000);
         assert_eq!(check_between(&leases, &held, 0, 900), []);

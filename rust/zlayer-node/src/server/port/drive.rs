@@ -140,7 +140,8 @@ impl<T: Transport> Future for ConnectionDriver<T> {
 impl<T> Drop for ConnectionDriver<T> {
     fn drop(&mut self) {
         if let Some(limit) = self.connection.socket.end().filter(|end| end.is_limit()) {
-            let (node_id, address) = (self.connection.node_id, self.connection.address);
+            let node_id = self.connection.node_id;
+            let address = self.connection.address;
             tracing::warn!(
                 node_id,
                 %address,

@@ -151,7 +151,8 @@ fn admit(
         port.sessions.metrics.port.refused_connections.add("connections");
         return;
     };
-    let (id, state) = (port.sessions.registry.next_id(), socket.get_ref().state());
+    let id = port.sessions.registry.next_id();
+    let state = socket.get_ref().state();
     let connection = Arc::new(Connection::new(id, identity, address, state));
     let is_client = port.common.state.with_state(|state| {
         if identity.replica.is_some() {

@@ -25,8 +25,10 @@ impl AddressWatch {
     }
 
     async fn watch(self) {
-        let (common, sessions) = (&self.services.common, &self.services.sessions);
-        let (mut revisions, mut seen) = (common.log.watch(), None);
+        let common = &self.services.common;
+        let sessions = &self.services.sessions;
+        let mut revisions = common.log.watch();
+        let mut seen = None;
         loop {
             if !sessions.addresses.has_other_machine() {
                 for name in common.state.with_state(|state| self.record_members(state, &mut seen)) {

@@ -46,7 +46,8 @@ impl ClaimRelay {
     async fn serve(&self) {
         let sessions = &self.forwarder.admin.sessions;
         let mut checks = sessions.common.checks.every(LEVEL_CHECK);
-        let (mut judging, mut recording) = (FuturesUnordered::new(), FuturesUnordered::new());
+        let mut judging = FuturesUnordered::new();
+        let mut recording = FuturesUnordered::new();
         // Claims that were admitted while the feature level was too low to record machines.
         let mut deferred = BTreeMap::<NodeId, Claim>::new();
         loop {
@@ -91,7 +92,8 @@ impl ClaimRelay {
 
     /// Decide on a claim, unless its connection closes first. Returns the claim if it was admitted but not recorded.
     async fn answer(&self, claim: Claim, mut reply: oneshot::Sender<Ruling>) -> Option<Claim> {
-        let (node_id, mut session) = (claim.node_id, HolderSession::Unasked);
+        let node_id = claim.node_id;
+        let mut session = HolderSession::Unasked;
         let judged = tokio::select! {
             () = reply.closed() => return None,
             judged = timeout(RULING_LIMIT, self.judge(claim, &mut session)) => judged,

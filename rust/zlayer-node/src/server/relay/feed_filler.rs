@@ -82,10 +82,11 @@ impl FeedFiller {
     /// Refresh the leader's own feed, and wait until it may be out of date again.
     async fn lead(&self, leader: LeaderId) {
         let services = &self.services;
-        let (mut decisions, mut events) =
-            (services.decisions.subscribe(), services.common.log.watch());
+        let mut decisions = services.decisions.subscribe();
+        let mut events = services.common.log.watch();
         (_, _) = (decisions.borrow_and_update(), events.borrow_and_update());
-        let (mut growth, start) = (services.feed.growth(), Instant::now());
+        let mut growth = services.feed.growth();
+        let start = Instant::now();
         let updated = plan(services, move |services| {
             let Services { planner, feed, common: Common { state, clock, .. }, .. } = services;
             feed.tick(start);

@@ -135,7 +135,8 @@ impl FollowerStream {
             return;
         }
         let now = self.sessions.common.clock.now();
-        let (server, sessions) = (self.from, self.served.len());
+        let server = self.from;
+        let sessions = self.served.len();
         let stall = self.stall.get_or_insert_with(|| {
             tracing::warn!(
                 server,
@@ -227,7 +228,8 @@ impl FollowerStream {
         } else {
             self.sessions.metrics.sessions_opened.add(1);
         }
-        let (address, answers) = (opened.address.parse().ok(), self.answers.clone());
+        let address = opened.address.parse().ok();
+        let answers = self.answers.clone();
         let served_session = RemoteSession { server: self.from, node, remote_id, address, answers };
         self.sessions.remote.insert(session, served_session);
         if let Some(replaced) = self.served.insert(remote_id, served) {
@@ -344,7 +346,8 @@ mod tests {
             stall: None,
         };
         for node in [2, 1_000] {
-            let (liveness, epoch) = (Liveness::Suspect, 0);
+            let liveness = Liveness::Suspect;
+            let epoch = 0;
             fixture.shared.sessions.leases.engine.handle(Event::Enrolled { node, liveness, epoch });
             let opened = OpenSession {
                 session: node,

@@ -81,7 +81,8 @@ impl RequestHandler for PeerRpc {
         from: u64,
         request: Bytes,
     ) -> Pin<Box<dyn Future<Output = Result<Bytes, Status>> + Send + 'static>> {
-        let (admitted, transport) = (self.admit(from), Weak::clone(&self.transport));
+        let admitted = self.admit(from);
+        let transport = Weak::clone(&self.transport);
         Box::pin(async move {
             let (admin, replicated) = admitted?;
             let request = decode(&request)?;

@@ -43,7 +43,8 @@ impl RequestHandler for StaticRpc {
         from: u64,
         request: Bytes,
     ) -> Pin<Box<dyn Future<Output = Result<Bytes, Status>> + Send + 'static>> {
-        let (cluster, admin) = (Arc::clone(&self.cluster), self.admin.upgrade());
+        let cluster = Arc::clone(&self.cluster);
+        let admin = self.admin.upgrade();
         Box::pin(async move {
             let admin = admin.ok_or_else(|| Status::unavailable("the node stops"))?;
             if !cluster.options.peers.iter().any(|peer| peer.id == from) {

@@ -107,7 +107,8 @@ pub(super) fn changed(before: &State, after: &State, name: &str) -> ApplicationC
 
 /// Return a note about an effect on a member that the user may not expect.
 fn member_note(before: &State, after: &State, member: &ServiceRecord) -> Option<String> {
-    let (name, existing) = (local_name(&member.name), before.service(&member.name)?);
+    let name = local_name(&member.name);
+    let existing = before.service(&member.name)?;
     if member.intent == Intent::Remove {
         return after.dependents(member).next().map(|other| format!("{other} still needs {name}"));
     }
@@ -117,14 +118,16 @@ fn member_note(before: &State, after: &State, member: &ServiceRecord) -> Option<
     let release = app.in_force()?;
     let is_manual = !release.part(name)?.is_declared_by(existing) && existing.job.is_none();
     (is_manual && existing.declared() != member.declared()).then(|| {
-        let (version, number) = (existing.declared(), release.number);
+        let version = existing.declared();
+        let number = release.number;
         format!("this replaces version {version} of {name}, which was not part of release {number}")
     })
 }
 
 /// Warn if a release overrides a replica count that was set manually.
 fn scale_warning(before: &State, member: &ServiceRecord) -> Option<String> {
-    let (name, existing) = (local_name(&member.name), before.service(&member.name)?);
+    let name = local_name(&member.name);
+    let existing = before.service(&member.name)?;
     let declared =
         before.application_of(existing).and_then(|app| app.in_force()?.part(name)?.replicas);
     (existing.wanted != member.wanted && declared != Some(existing.wanted))
@@ -137,7 +140,8 @@ fn route_gap_warning(
     member: &ServiceRecord,
     all: &[&ServiceRecord],
 ) -> Option<String> {
-    let (name, existing) = (local_name(&member.name), before.service(&member.name)?);
+    let name = local_name(&member.name);
+    let existing = before.service(&member.name)?;
     let successors = all.iter().filter(|other| other.takes_route_of(existing));
     let successor = successors.map(|other| local_name(&other.name)).find(|successor| {
         member.waiting.as_ref().is_none_or(|waiting| !waiting.needs.bound.contains_key(*successor))
@@ -183,13 +187,15 @@ pub(super) fn direct_change_note(
 ) -> Option<String> {
     let existing = state.service(&after.name).filter(|_| verb.application().is_none())?;
     let app = state.application_of(existing)?;
-    let (name, release) = (local_name(&existing.name), app.in_force()?);
+    let name = local_name(&existing.name);
+    let release = app.in_force()?;
     let part = release.part(name)?;
     let is_same = existing.declared() == after.declared() || part.is_declared_by(after);
     if is_same && after.intent != Intent::Remove {
         return None;
     }
-    let (number, app) = (release.number, local_name(&app.name));
+    let number = release.number;
+    let app = local_name(&app.name);
     Some(if release.ended_ms.is_none() && part.decides() {
         format!("release {number} of application {app} is rolling out, and fails with this")
     } else {

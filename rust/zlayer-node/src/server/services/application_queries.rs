@@ -90,7 +90,8 @@ fn view(
     let parts = || app.in_force().into_iter().flat_map(|release| &release.parts);
     let names = records.iter().map(|record| local_name(&record.name));
     let names: BTreeSet<&str> = names.chain(parts().map(|part| &*part.name)).collect();
-    let (mut facts, mut members) = (Vec::new(), Vec::new());
+    let mut facts = Vec::new();
+    let mut members = Vec::new();
     for name in names {
         let record =
             records.iter().map(Arc::as_ref).find(|record| local_name(&record.name) == name);

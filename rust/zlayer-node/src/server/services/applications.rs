@@ -36,9 +36,11 @@ pub(crate) async fn change(
         return refused(Refusal::Invalid { field: "mode".into(), why: reason.into() });
     }
     let arrival = Arrival { at: services.common.clock.now(), submission: request.submission };
-    let (request, deadline) = (Arc::new(request), Instant::now() + BUSY_LIMIT);
+    let request = Arc::new(request);
+    let deadline = Instant::now() + BUSY_LIMIT;
     while Instant::now() < deadline {
-        let (leader, shared) = (leader_or_error(services)?, Arc::clone(&request));
+        let leader = leader_or_error(services)?;
+        let shared = Arc::clone(&request);
         let decided =
             plan(services, move |services| decide(services, leader, &shared, arrival)).await;
         let (command, mut document) =
@@ -72,7 +74,8 @@ fn decide(
     request: &ApplicationRequest,
     arrival: Arrival,
 ) -> Result<(Command, ApplicationChanged), Undecided> {
-    let (view, now) = (&services.common.state, services.common.clock.now());
+    let view = &services.common.state;
+    let now = services.common.clock.now();
     let is_release = matches!(request.verb, ApplicationVerb::Release { .. });
     if bytes(&request.verb) > RELEASE_BYTES_MAX {
         return Err(limit("bytes of the declarations of a release", RELEASE_BYTES_MAX));

@@ -114,7 +114,8 @@ fn stop_first_note(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Opti
         return None;
     }
     let scope = if is_certain { "" } else { " where no other node is as good" };
-    let (name, node) = (local_name(&service.name), fleet.names.of(replica.grant.node));
+    let name = local_name(&service.name);
+    let node = fleet.names.of(replica.grant.node);
     let obstacle = fleet.obstacles(&placement, vec![full.remove(&replica.grant.node)?]).pop()?;
     Some(format!(
         "order: stop_first{scope}, because there is no room for a new replica beside {name}.{slot} on node {node}: {}",
@@ -226,7 +227,8 @@ pub(super) fn message(
         fleet.view.lost.contains_key(&replica.grant.node) && spec.is_ok_and(stays_when_lost)
     });
     let stays = stays.map(|(slot, replica)| {
-        let (name, node) = (local_name(&service.name), fleet.names.of(replica.grant.node));
+        let name = local_name(&service.name);
+        let node = fleet.names.of(replica.grant.node);
         format!("{name}.{slot} may still run on node {node}, which is lost: {SINGLETON_NOTE}")
     });
     let others = [failure, hold_note(service), stays].map(|text| text.map(Explanation::from));

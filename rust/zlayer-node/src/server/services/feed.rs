@@ -179,7 +179,8 @@ impl ServiceFeed {
     pub(crate) fn endpoints(&self, selection: &ServiceSelection) -> Option<BTreeSet<u64>> {
         let mut inner = self.inner();
         self.renew(&mut inner, selection);
-        let (table, names) = (&inner.table, &selection.names);
+        let table = &inner.table;
+        let names = &selection.names;
         (inner.is_current && names.iter().all(|name| table.has(name)))
             .then(|| names.iter().flat_map(|name| table.endpoints(name)).collect())
     }
@@ -264,9 +265,11 @@ impl ServiceFeed {
                 None => inner.table.set((name, NOTICE), None),
             }
         }
-        (inner.refreshed_at, inner.reached) = (Some(start), inner.table.end());
+        inner.refreshed_at = Some(start);
+        inner.reached = inner.table.end();
         if is_all {
-            (inner.leads, inner.is_current) = (Some(leader), true);
+            inner.leads = Some(leader);
+            inner.is_current = true;
         }
         drop(inner);
         self.notify();
@@ -276,7 +279,8 @@ impl ServiceFeed {
     /// page, so that no reader mistakes a late item for a removed one.
     pub(crate) fn follow(&self, copied: &mut CopyProgress, page: TablePage) {
         let mut inner = self.inner();
-        (inner.leads, inner.filled_by) = (None, None);
+        inner.leads = None;
+        inner.filled_by = None;
         if page.reset {
             copied.since_reset = Some(BTreeSet::new());
         }
@@ -296,7 +300,8 @@ impl ServiceFeed {
                 inner.table.keep_only(&since_reset);
             }
             inner.table.partial.clear();
-            (inner.is_current, inner.reached) = (true, page.position);
+            inner.is_current = true;
+            inner.reached = page.position;
         }
         drop(inner);
         self.notify();

@@ -68,7 +68,9 @@ impl FeedReader {
 
     /// Change the selection of a reader of [`Shown::Everything`].
     pub(crate) fn select(&mut self, selection: ServiceSelection) {
-        (self.selection, self.period, self.awaited) = (selection, None, None);
+        self.selection = selection;
+        self.period = None;
+        self.awaited = None;
     }
 
     /// Read the next page; `None` while it would omit a selected service, or remove one that exists.

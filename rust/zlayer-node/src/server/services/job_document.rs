@@ -60,7 +60,9 @@ impl<'a> JobDocument<'a> {
 
     /// Build the summary of the job with one run, by default the newest.
     pub(super) fn summary(&self, run: Option<u64>) -> Option<JobSummary> {
-        let (service, job, spec) = (self.service, self.job, self.service.job_spec()?);
+        let service = self.service;
+        let job = self.job;
+        let spec = self.service.job_spec()?;
         let number = run.unwrap_or(job.last_run);
         let last_ended = job.runs.values().rfind(|run| run.ended_ms.is_some());
         let run = job.runs.get(&number).map(|run| self.run(number, run));
@@ -123,7 +125,8 @@ impl<'a> JobDocument<'a> {
         let is_gang = run.is_some_and(|run| run_ends::is_gang(self.service, run));
         let groups = run.into_iter().flat_map(|run| &run.failures);
         let failures = groups.map(|group| {
-            let (first, tasks) = (&group.first, run_ends::own_failures(group, is_gang));
+            let first = &group.first;
+            let tasks = run_ends::own_failures(group, is_gang);
             let ranges = tasks.ranges().iter().take(RANGES_MAX);
             FailureView {
                 end: first.end.clone(),
@@ -228,7 +231,8 @@ impl<'a> JobDocument<'a> {
 
     fn run(&self, number: u64, run: &RunRecord) -> RunSummary {
         let busy = self.service.lanes_of(number).filter(|(_, _, lane)| !lane.tasks.is_empty());
-        let (running, failed) = (busy.count() as u32, run.failed());
+        let running = busy.count() as u32;
+        let failed = run.failed();
         let left = run.count.saturating_sub(run.succeeded + failed);
         let is_estimated = running > 0 && run.gang.is_none() && run.halt.is_none();
         let rounds = |mean: u64| mean.saturating_mul(left.div_ceil(running).into()) / 1_000;
@@ -380,7 +384,8 @@ impl<'a> JobDocument<'a> {
 
     /// Call `query` with the placement request of a run.
     fn explain<T: Default>(&self, number: u64, query: fn(&FleetState, &Wanted<'_>) -> T) -> T {
-        let (service, run) = (self.service, self.job.runs.get(&number));
+        let service = self.service;
+        let run = self.job.runs.get(&number);
         let Some(spec) = run.and_then(|run| service.spec(run.version).ok()) else {
             return T::default();
         };
@@ -416,7 +421,8 @@ impl<'a> JobDocument<'a> {
         name_of: &dyn Fn(NodeId) -> String,
     ) -> Vec<LaneView> {
         let ended = |slot, fence, node_id, stop_cause| {
-            let (node_name, detail) = (name_of(node_id), String::new());
+            let node_name = name_of(node_id);
+            let detail = String::new();
             LaneView {
                 slot,
                 fence,

@@ -39,7 +39,8 @@ pub(super) fn items<'a>(
     query: &JobsQuery,
     now: MonoMs,
 ) -> (Vec<JobSummary>, bool) {
-    let (mut items, mut bytes) = (Vec::new(), 0);
+    let mut items = Vec::new();
+    let mut bytes = 0;
     for service in jobs {
         if bytes >= PAGE_BYTES {
             return (items, true);
@@ -152,7 +153,8 @@ fn ranges(
     }
     // The members of a gang get their outcome together.
     let others = if run.gang.is_some() { Running } else { Succeeded };
-    let (mut all, mut next) = (Vec::new(), 0);
+    let mut all = Vec::new();
+    let mut next = 0;
     for row in by_first.into_values() {
         all.extend((next < row.first).then(|| TaskRow::new(next, row.first - 1, others)));
         next = row.last + 1;

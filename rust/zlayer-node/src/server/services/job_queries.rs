@@ -58,7 +58,8 @@ fn check(
     let not_found = || Refusal::JobNotFound { name: name.clone() };
     let service = service.ok_or_else(not_found)?;
     let job = service.job.as_ref().ok_or_else(not_found)?;
-    let (name, number) = (local_name(name), run.unwrap_or(job.last_run));
+    let name = local_name(name);
+    let number = run.unwrap_or(job.last_run);
     let invalid = |field: &str, reason| Err(Refusal::Invalid { field: field.into(), why: reason });
     match (job.runs.get(&number), task) {
         (None, _) if run.is_some() || task.is_some() => {

@@ -51,7 +51,8 @@ pub(crate) async fn usage(
 }
 
 fn report(state: &State, now: UnixMs, query: &AccountingQuery) -> Result<UsageReport, Refusal> {
-    let (level, needed) = (state.feature_level(), LEDGER_LEVEL);
+    let level = state.feature_level();
+    let needed = LEDGER_LEVEL;
     if level < needed {
         return Err(Refusal::FeatureLevelTooLow { command: "usage".into(), needed, level });
     }
@@ -89,7 +90,8 @@ fn view(planner: &Planner, state: &StateView, now: MonoMs, query: &QueueQuery) -
         (entries.collect::<Vec<_>>(), total, planner.project_totals(state, now))
     });
     // The state is not locked from here on, so the log is not blocked.
-    let (judge, fleet) = (Judge::new(planner, state, now), &planner.fleet().fleet);
+    let judge = Judge::new(planner, state, now);
+    let fleet = &planner.fleet().fleet;
     let mut explained = 0;
     let items = entries.into_iter().map(|(entry, service)| {
         explained += entry.position.map_or(0, |_| fleet.len());
@@ -105,13 +107,16 @@ fn view(planner: &Planner, state: &StateView, now: MonoMs, query: &QueueQuery) -
         };
         QueueEntry { reason, ..entry }
     });
-    let (items, mut held, mut waiting) = (items.collect(), Amounts::default(), 0);
+    let items = items.collect();
+    let mut held = Amounts::default();
+    let mut waiting = 0;
     for project in &projects {
         held.add(&project.held);
         waiting += project.waiting;
     }
     projects.retain(|totals| matches_project(&totals.project));
-    let (capacity, now_ms) = (fleet.capacity(), planner.time(now));
+    let capacity = fleet.capacity();
+    let now_ms = planner.time(now);
     QueueView { items, total, projects, capacity, held, waiting, now_ms }
 }
 

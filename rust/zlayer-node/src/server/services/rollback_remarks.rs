@@ -11,7 +11,8 @@ const KEYS_MAX: usize = 8;
 
 /// Describe a rollback to the version `to`, or to the default version. `service` is the record before the rollback.
 pub(super) fn describe(service: &ServiceRecord, to: Option<u64>) -> String {
-    let (target, rollback) = (service.rollout.target(), service.rollback());
+    let target = service.rollout.target();
+    let rollback = service.rollback();
     let Some(to) = to.or(rollback.version()) else {
         if rollback == Rollback::MadeAlready {
             return service.repeated_rollback();

@@ -51,7 +51,8 @@ pub(super) fn hidden_run(
     request: &ServiceRequest,
 ) -> Option<String> {
     let (before, after) = (state.service(&service.name)?.job.as_ref()?, service.job.as_ref()?);
-    let (number, newest) = (before.last_run, after.last_run);
+    let number = before.last_run;
+    let newest = after.last_run;
     let run = after.runs.get(&number).filter(|run| run.is_wanted())?;
     let owner = service.owner_of(run);
     let is_apply = matches!(request.verb, ServiceVerb::Apply { .. });

@@ -54,7 +54,8 @@ impl Scheduler {
     pub(crate) async fn run(self) {
         let services = &self.services;
         let mut events = services.common.log.watch();
-        let (mut peaks, mut due) = (Peaks::default(), None::<MonoMs>);
+        let mut peaks = Peaks::default();
+        let mut due = None::<MonoMs>;
         loop {
             trim_after_removals(services, &mut peaks);
             let now = services.common.clock.now();
@@ -108,13 +109,15 @@ impl Scheduler {
 
 /// Commit the entries that end releases. An entry that is lost is decided again in the next pass.
 async fn end_releases(services: &Arc<Services>, leader: LeaderId) {
-    let (state, log) = (&services.common.state, &services.common.log);
+    let state = &services.common.state;
+    let log = &services.common.log;
     let has_open = |state: &State| state.applications().any(|app| app.open().is_some());
     if !services.sessions.mode.has_common_log() || !state.with_state(has_open) {
         return;
     }
     let ends = plan(services, move |services| {
-        let (state, now) = (&services.common.state, services.common.clock.now());
+        let state = &services.common.state;
+        let now = services.common.clock.now();
         let ends = |planner: &mut Planner| state.with_state(|state| planner.release_ends(state));
         services.planner.with(state, leader, now, ends)
     });

@@ -81,7 +81,8 @@ impl<'a> Judge<'a> {
 
     /// Return the most important explanation for a service that is not in its declared state.
     fn detail(&self, service: &ServiceRecord, facts: &ServiceFacts) -> Option<Explanation> {
-        let (fleet, memory) = (self.planner.fleet(), self.planner.memory(&service.name));
+        let fleet = self.planner.fleet();
+        let memory = self.planner.memory(&service.name);
         let named = |replica: ReplicaRef| {
             format!(
                 "{}.{} on {}",

@@ -42,7 +42,8 @@ fn view<'a>(
     let found = (fleet.disks.all())
         .filter(|(node, copy)| is_requested(&copy.service) && !state.volumes().names(*node, copy))
         .map(|(node_id, copy)| FoundCopy { node_id, node_name: fleet.names.get(node_id), copy });
-    let (mut missing, mut records) = (Vec::new(), Vec::new());
+    let mut missing = Vec::new();
+    let mut records = Vec::new();
     for (service, slot, record) in
         state.volumes().slots().filter(|(service, ..)| is_requested(service))
     {

@@ -66,7 +66,8 @@ impl Addresses {
             return;
         };
         if !self.choose(state, connection, origin, inventory) {
-            let (weak, inventory) = (Arc::downgrade(connection), inventory.clone());
+            let weak = Arc::downgrade(connection);
+            let inventory = inventory.clone();
             local.insert(
                 connection.node_id,
                 LocalWorker { connection: weak, origin, inventory, is_final: false },

@@ -83,7 +83,8 @@ pub(crate) async fn is_session_responsive(registry: &Registry, node_id: NodeId) 
     else {
         return false;
     };
-    let (before, limit) = (connection.reports(), Instant::now() + BEAT_LIMIT);
+    let before = connection.reports();
+    let limit = Instant::now() + BEAT_LIMIT;
     connection.ask(Kind::Beat(BeatRequest {}));
     while connection.reports() == before && connection.session().is_some() && Instant::now() < limit
     {

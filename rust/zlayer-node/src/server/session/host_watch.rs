@@ -136,7 +136,8 @@ mod tests {
 
     #[test]
     fn a_host_that_drops_packets_is_disconnected_but_an_idle_host_is_not() {
-        let (watch, clock) = (HostWatch::default(), Clock::default());
+        let watch = HostWatch::default();
+        let clock = Clock::default();
         let (dead, _dead_socket, mut dead_worker) = connect(&watch, 1);
         let (quiet, _quiet_socket, _quiet_worker) = connect(&watch, 2);
         let drop_all = SockFilter::new((libc::BPF_RET | libc::BPF_K) as u16, 0, 0, 0);

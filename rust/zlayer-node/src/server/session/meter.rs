@@ -69,7 +69,8 @@ pub(crate) struct Metered<T> {
 impl<T> Metered<T> {
     /// Limit the reads of `inner`; a rate of 0 sets no limit.
     pub(crate) fn new(inner: T, clock: Clock, bytes_per_second: u32) -> Self {
-        let (budget, end) = (ByteBudget::new(bytes_per_second), AtomicU32::new(0));
+        let budget = ByteBudget::new(bytes_per_second);
+        let end = AtomicU32::new(0);
         let tcp = TcpHandle::default();
         Self { inner, state: Arc::new(SocketState { clock, budget, tcp, end }) }
     }

@@ -87,7 +87,8 @@ mod tests {
 
     #[test]
     fn release_drops_the_tasks_waker() {
-        let (task, nudge) = (Arc::new(Count::default()), Nudge::default());
+        let task = Arc::new(Count::default());
+        let nudge = Nudge::default();
         nudge.begin(&Waker::from(Arc::clone(&task)));
         assert_eq!(Arc::strong_count(&task), 2);
         nudge.release();

@@ -218,7 +218,8 @@ mod tests {
     #[test]
     fn a_removed_node_ends_all_its_connections_and_no_other() {
         let registry = Registry::default();
-        let (removed, other) = (connection(&registry, 1000), connection(&registry, 1001));
+        let removed = connection(&registry, 1000);
+        let other = connection(&registry, 1001);
         registry.insert(&removed, 4);
         registry.insert(&other, 4);
         registry.forget_node(1000, SessionRefusal::Removed);

@@ -32,7 +32,8 @@ impl ReplicaConnections {
     }
 
     pub(super) fn remove(&self, connection: &Connection, fence: u64) {
-        let (mut all, key) = (self.all(), (connection.node_id, fence));
+        let mut all = self.all();
+        let key = (connection.node_id, fence);
         let Some(connections) = all.get_mut(&key) else { return };
         connections.retain(|other| other.id != connection.id);
         if connections.is_empty() {

@@ -95,7 +95,8 @@ impl<I> ReportStream<I> {
         deadline: Option<Deadline>,
         first_release: Option<FirstRelease>,
     ) -> Self {
-        let (phase, deadline) = (SessionPhase::Fresh, deadline.map(Deadline::sleep));
+        let phase = SessionPhase::Fresh;
+        let deadline = deadline.map(Deadline::sleep);
         Self {
             sessions,
             caller,
@@ -130,7 +131,8 @@ impl<I> ReportStream<I> {
         }
         let rate = self.sessions.common.limits.beats_per_second_per_worker;
         let burst = rate.saturating_mul(BURST_SECONDS);
-        let (reports, now) = (&self.caller.usage.reports, self.sessions.common.clock.now());
+        let reports = &self.caller.usage.reports;
+        let now = self.sessions.common.clock.now();
         if !reports.take(now, rate, burst) {
             connection.socket.record_end(ConnectionEnd::ReportRate);
             let text =
@@ -262,7 +264,8 @@ impl<I> ReportStream<I> {
                 feature.chars().take(QUOTED_MAX).collect::<String>()
             )));
         }
-        let (session, connection) = (self.session, Arc::clone(&self.caller.connection));
+        let session = self.session;
+        let connection = Arc::clone(&self.caller.connection);
         self.sessions.local.open(session, hello.incarnation, &connection);
         let ack = match self.reopen(hello.incarnation) {
             Ok(ack) => ack,
@@ -394,7 +397,8 @@ impl<I> ReportStream<I> {
 
     /// Address of the server that the worker is asked to move to; empty if it is to stay.
     fn move_to(&self) -> String {
-        let (connection, sessions) = (&self.caller.connection, &self.sessions);
+        let connection = &self.caller.connection;
+        let sessions = &self.sessions;
         let planned_here =
             || sessions.leases.session_mover.take(sessions.common.node_id, connection.node_id);
         let Some(server) = connection.take_move().or_else(planned_here) else {

@@ -81,7 +81,8 @@ mod tests {
     }
 
     fn note(state: &mut State, id: NodeId, worker_addr: &str) {
-        let (raft_addr, api_addr) = (format!("h{id}:1"), String::new());
+        let raft_addr = format!("h{id}:1");
+        let api_addr = String::new();
         apply(state, Command::NoteServer { id, raft_addr, api_addr, levels: None });
         if !worker_addr.is_empty() {
             apply(state, Command::NoteWorkerAddress { id, worker_addr: worker_addr.into() });

@@ -75,7 +75,8 @@ pub(crate) fn open_watch(
     release: Option<FirstRelease>,
 ) -> Result<AssignmentStream, Status> {
     check_worker(sessions, caller)?;
-    let (sessions, connection) = (Arc::clone(sessions), Arc::clone(&caller.connection));
+    let sessions = Arc::clone(sessions);
+    let connection = Arc::clone(&caller.connection);
     Ok(AssignmentStream::new(sessions, connection, last_revision, deadline, release))
 }
 

@@ -35,7 +35,8 @@ impl TcpHandle {
             // SAFETY: the struct has only integers.
             let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
             let mut size = size_of::<libc::tcp_info>() as libc::socklen_t;
-            let (socket, buffer) = (socket.as_raw_fd(), (&raw mut info).cast());
+            let socket = socket.as_raw_fd();
+            let buffer = (&raw mut info).cast();
             // SAFETY: the kernel writes at most `size` bytes, which `info` has.
             let result = unsafe {
                 libc::getsockopt(socket, libc::IPPROTO_TCP, libc::TCP_INFO, buffer, &raw mut size)

@@ -139,7 +139,8 @@ impl AssignmentStream {
         if renewals == std::mem::replace(&mut self.renewals_seen, renewals) {
             return None;
         }
-        let (node, not_after) = (self.connection.node_id, self.connection.not_after);
+        let node = self.connection.node_id;
+        let not_after = self.connection.not_after;
         let within_ms =
             self.sessions.common.state.with_state(|state| state.renewal_due(node, not_after))?;
         Some(self.side_message(Kind::Renewal(RenewalRequest { within_ms })))

@@ -120,7 +120,8 @@ impl WorkerReports {
     /// Take the next reports for the leader.
     pub(crate) fn take(&self) -> Vec<(NodeId, NodeReport)> {
         let mut inner = self.inner();
-        let (mut taken, mut bytes) = (Vec::new(), 0);
+        let mut taken = Vec::new();
+        let mut bytes = 0;
         while taken.len() < BATCH_MAX && bytes < BATCH_BYTES {
             let next = inner.unsent.range(inner.next..).next().or(inner.unsent.first());
             let Some(&node) = next else { break };
@@ -194,7 +195,8 @@ mod tests {
             successor: None,
         };
         let large = NodeReport { replicas: vec![failing; 300], ..report(1) };
-        let (reports, mut sent) = (WorkerReports::default(), BTreeSet::new());
+        let reports = WorkerReports::default();
+        let mut sent = BTreeSet::new();
         for _ in 0..5 {
             (0..100).for_each(|node| reports.queue_report(node, SessionId(node), large.clone()));
             let taken = reports.take();

@@ -63,7 +63,8 @@ impl StaticCluster {
         let request = ControlRequest::Adopt(vec![item]);
         let others = self.options.peers.iter().filter(|peer| peer.id != self.node_id);
         let copies = others.map(async |peer| {
-            let (now, within) = (common.clock.now(), self.options.threshold_ms);
+            let now = common.clock.now();
+            let within = self.options.threshold_ms;
             let is_heard = self.observations.view().is_heard(peer.id, now, within);
             let is_there = is_heard && is_done(&self.ask(peer.id, &request, COPY_LIMIT).await);
             (!is_there).then_some(peer.id)

@@ -119,7 +119,9 @@ async fn share_earlier_state(cluster: &StaticCluster, common: &Common) {
 /// Log each change of the leader, and when other nodes keep seeing a different leader.
 async fn watch_leader(cluster: &StaticCluster, common: &Common) {
     let mut events = common.log.watch();
-    let (mut leader, mut others, mut since) = (0, Vec::new(), common.clock.now());
+    let mut leader = 0;
+    let mut others = Vec::new();
+    let mut since = common.clock.now();
     loop {
         let log = *common.log.leadership().borrow();
         let current_leader = cluster.update_leadership(&common.state, log, common.clock.now());
@@ -129,7 +131,8 @@ async fn watch_leader(cluster: &StaticCluster, common: &Common) {
         }
         let named = cluster.observations.view().other_leaders(leader);
         if named != others {
-            (others, since) = (named, common.clock.now());
+            others = named;
+            since = common.clock.now();
         }
         // Every node notices a change within three probes, so a longer disagreement means a network partition.
         let lasts = common.clock.now().since(since) > 4 * cluster.options.interval_ms;

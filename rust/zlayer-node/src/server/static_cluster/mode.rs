@@ -38,7 +38,8 @@ impl Mode for StaticCluster {
     /// This node, and the nodes that it has heard from recently. A wrong clock would give a node a certificate that no
     /// other node accepts.
     fn clock_voters(&self, common: &Common) -> BTreeSet<NodeId> {
-        let (now, within) = (common.clock.now(), self.options.threshold_ms.min(FRESH_MS));
+        let now = common.clock.now();
+        let within = self.options.threshold_ms.min(FRESH_MS);
         let view = self.observations.view();
         let ids = self.options.peers.iter().map(|peer| peer.id);
         ids.filter(|id| *id == self.node_id || view.is_heard(*id, now, within)).collect()

@@ -257,7 +257,8 @@ impl PeerProbe {
     /// Adopt the other node's desired state if it differs, when that node sees this one as the leader or this node is
     /// not ready yet.
     async fn reconcile(&self, health: &HealthDocument) -> Result<(), String> {
-        let (cluster, sessions) = (&self.cluster, &self.sessions);
+        let cluster = &self.cluster;
+        let sessions = &self.sessions;
         let own_digest = sessions.common.state.with_state(State::desired_digest).to_string();
         let leads = health.leader == cluster.node_id;
         if own_digest != health.desired && (leads || !cluster.is_ready(sessions.common.clock.now()))

@@ -33,7 +33,8 @@ impl Locks {
         // Creating the ticker starts the table of lock leases. These tests need no ticks.
         drop(Ticker::new(Arc::clone(&shared.port), effects));
         let clock_ms = Arc::new(AtomicU64::new(0));
-        let (read, reads) = (Arc::clone(&clock_ms), AtomicU64::new(0));
+        let read = Arc::clone(&clock_ms);
+        let reads = AtomicU64::new(0);
         let start = std::time::Instant::now();
         let clock = HoldClock::reading(move || {
             let number = reads.fetch_add(1, Ordering::Relaxed) as usize;
@@ -60,7 +61,8 @@ impl Locks {
 
     fn hold_for(&self, ticket: u64, name: &str, wait_ms: Option<u64>) {
         let holder = format!("{ticket:032x}");
-        let (name, owner) = (name.to_owned(), String::new());
+        let name = name.to_owned();
+        let owner = String::new();
         let ttl_ms = TTL.as_millis() as u64;
         let request = LockRequest { name, holder, owner, ttl_ms, wait_ms };
         let cancelled = self.client.register(ticket);

@@ -28,8 +28,8 @@ fn services(shared: &Shared) -> PortServices {
         others: None,
         static_cluster: None,
     });
-    let (control_plane, coordination) =
-        (control_plane(&shared.sessions), coordination(&shared.services, &forwarder));
+    let control_plane = control_plane(&shared.sessions);
+    let coordination = coordination(&shared.services, &forwarder);
     PortServices { control_plane, coordination }
 }
 
@@ -50,7 +50,8 @@ fn the_state_of_a_quiet_connection_stays_small() {
     // tokio rounds a task up to a multiple of 128 bytes: this is the most that fits in 1,920.
     let driver = size_of::<ConnectionDriver<Compact>>();
     assert!(driver <= 1_808, "{driver}");
-    let (connection, watch) = (size_of::<Connection>(), size_of::<AssignmentStream>());
+    let connection = size_of::<Connection>();
+    let watch = size_of::<AssignmentStream>();
     assert!(connection <= 168, "{connection}");
     assert!(watch <= 104, "{watch}");
 }
@@ -75,7 +76,8 @@ async fn an_ack_during_a_poll_does_not_consume_the_next_wake_up() {
         permit,
     ));
 
-    let (answered, rounds) = (Arc::clone(&connection), Arc::new(AtomicUsize::new(0)));
+    let answered = Arc::clone(&connection);
+    let rounds = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&rounds);
     driver.transport.new_streams.execute(poll_fn(move |_| {
         if counted.fetch_add(1, Ordering::Relaxed) == 0 {

@@ -65,7 +65,8 @@ fn copy(leader: &ServiceFeed, follower: &ServiceFeed, copied: &mut CopyProgress,
 
 #[test]
 fn a_service_is_kept_while_it_is_watched_and_a_late_reader_sees_no_removal() {
-    let (feed, start) = (leading(&[]), Instant::now());
+    let feed = leading(&[]);
+    let start = Instant::now();
     let mut web = reader(&["web", "unknown"], Shown::Selected);
     let project = ServiceSelection::within(Some("red".into()));
     let mut red = FeedReader::new(project, Shown::Selected, TablePosition::default());
@@ -87,7 +88,8 @@ fn a_service_is_kept_while_it_is_watched_and_a_late_reader_sees_no_removal() {
 
 #[test]
 fn a_follower_hides_partial_services_and_gaps_in_a_new_leaders_table() {
-    let (follower, mut copied) = (ServiceFeed::default(), CopyProgress::default());
+    let follower = ServiceFeed::default();
+    let mut copied = CopyProgress::default();
     let mut web = reader(&["web"], Shown::Selected);
     for leader in [leading(&["db"]), leading(&[])] {
         copy(&leader, &follower, &mut copied, 100);
@@ -103,8 +105,10 @@ fn a_follower_hides_partial_services_and_gaps_in_a_new_leaders_table() {
 
 #[test]
 fn a_new_watch_waits_for_the_next_refresh_and_all_of_its_changes() {
-    let (leader, follower) = (leading(&["web"]), ServiceFeed::default());
-    let (mut copied, growth) = (CopyProgress::default(), leader.growth());
+    let leader = leading(&["web"]);
+    let follower = ServiceFeed::default();
+    let mut copied = CopyProgress::default();
+    let growth = leader.growth();
     copy(&leader, &follower, &mut copied, 100);
     let earlier = Instant::now() - Duration::from_millis(1);
     let mut refreshed = pin!(leader.refreshed(LEADER));
@@ -142,8 +146,9 @@ fn a_new_leader_rechecks_and_keeps_the_services_it_copied() {
 
 #[test]
 fn a_follower_names_changed_services_without_copying_their_replicas() {
-    let (leader, follower, mut copied) =
-        (leading(&[]), ServiceFeed::default(), CopyProgress::default());
+    let leader = leading(&[]);
+    let follower = ServiceFeed::default();
+    let mut copied = CopyProgress::default();
     let mut names = reader(&[], Shown::Names);
     for changed in [&[][..], &["web"], &["db", "web"], &[]] {
         refresh(&leader, ALL, changed);

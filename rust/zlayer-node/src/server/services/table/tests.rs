@@ -61,7 +61,8 @@ fn present_items(table: &ServiceTable) -> BTreeMap<ItemKey, Arc<Item>> {
 
 #[test]
 fn a_reader_gets_everything_once_and_then_what_has_changed() {
-    let (mut table, mut reader) = (ServiceTable::default(), Reader::default());
+    let mut table = ServiceTable::default();
+    let mut reader = Reader::default();
     let web: Arc<str> = "web".into();
     table.set_service(&web, service(5, &["starting", "starting"]));
     while reader.read(&table, 2) {}
@@ -79,8 +80,9 @@ fn a_reader_gets_everything_once_and_then_what_has_changed() {
 
 #[test]
 fn a_reader_that_missed_removals_is_reset_and_a_slow_reader_still_finishes() {
-    let (mut table, mut away, mut slow) =
-        (ServiceTable::default(), Reader::default(), Reader::default());
+    let mut table = ServiceTable::default();
+    let mut away = Reader::default();
+    let mut slow = Reader::default();
     let web: Arc<str> = "web".into();
     table.set_service(&web, service(1, &["healthy"; 50]));
     while away.read(&table, 100) {}

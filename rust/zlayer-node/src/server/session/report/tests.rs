@@ -18,7 +18,8 @@ const NODE: u64 = 1_000;
 
 /// The stream of a worker whose only report says that it leaves.
 fn goodbye(fixture: &Fixture) -> ReportStream {
-    let (liveness, epoch) = (Liveness::Suspect, 0);
+    let liveness = Liveness::Suspect;
+    let epoch = 0;
     fixture.shared.sessions.leases.engine.handle(Event::Enrolled { node: NODE, liveness, epoch });
     let hello = Some(Hello { incarnation: 7, ..Hello::default() });
     let report = ReportStatusRequest { seq: 1, hello, leaving: true, ..Default::default() };
@@ -35,7 +36,8 @@ fn goodbye(fixture: &Fixture) -> ReportStream {
 async fn a_departure_that_is_never_committed_times_out() {
     let (fixture, _effects) = Fixture::new();
     // No ticker runs, so the engine's proposals are never committed.
-    let (mut stream, start) = (goodbye(&fixture), Instant::now());
+    let mut stream = goodbye(&fixture);
+    let start = Instant::now();
     let refused = stream.next().await.unwrap().unwrap_err();
     // Time is paused, and advances only to the next timer.
     assert_eq!(start.elapsed().as_secs(), LEAVING_LIMIT.as_secs());
@@ -48,14 +50,16 @@ async fn a_departure_reaches_a_leader_that_is_elected_concurrently() {
     let (fixture, _effects) = Fixture::new();
     let shared = &fixture.shared;
     let mut stream = goodbye(&fixture);
-    let (session, connection) = (stream.session, Arc::clone(&stream.caller.connection));
+    let session = stream.session;
+    let connection = Arc::clone(&stream.caller.connection);
     shared.sessions.leases.engine.end_leadership();
     assert!(stream.next().now_or_never().is_none(), "there is no leader");
 
     // Simulate that the sessions were listed just before the departure was recorded.
     let mut info = shared.sessions.local.all(shared.sessions.common.clock.now()).remove(0);
     info.flags.leaving = false;
-    let (liveness, epoch) = (Liveness::Ready, 1);
+    let liveness = Liveness::Ready;
+    let epoch = 1;
     let loaded = Event::Loaded { node: NODE, liveness, epoch, incarnation: 7, ttl_ms: 1_000 };
     shared.sessions.leases.engine.begin_leadership([loaded]);
     adopt_session(&shared.sessions, info);
