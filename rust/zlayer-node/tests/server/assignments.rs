@@ -19,7 +19,7 @@ use crate::wire::{DATA, END_HEADERS, END_STREAM, HEADERS, Wire, call, frame};
 use crate::worker::{Worker, soon};
 
 over_both!(
-    w14_a_worker_that_was_away_for_a_thousand_revisions_gets_exactly_what_is_its_own,
+    w14_a_worker_that_missed_a_thousand_revisions_gets_exactly_its_assignments,
     reports_on_replicas_that_have_ended_do_not_count_against_the_rate,
 );
 
@@ -137,7 +137,7 @@ impl Known {
     }
 }
 
-async fn w14_a_worker_that_was_away_for_a_thousand_revisions_gets_exactly_what_is_its_own() {
+async fn w14_a_worker_that_missed_a_thousand_revisions_gets_exactly_its_assignments() {
     const SLOTS: u32 = 20;
     let cluster = cluster_with_services();
     let ((often, often_leaf), (seldom, seldom_leaf)) = (cluster.enrol(), cluster.enrol());

@@ -16,8 +16,8 @@ use crate::transports::over_both;
 use crate::worker::{Worker, soon};
 
 over_both!(
-    reports_of_assigned_replicas_do_not_count_as_a_flood_and_others_do,
-    news_of_replicas_is_slowed_to_the_limit_of_reports,
+    only_reports_of_assigned_replicas_are_exempt_from_the_byte_rate,
+    replica_updates_are_throttled_to_the_report_rate,
     a_report_that_is_too_large_is_named_in_the_event,
 );
 
@@ -47,7 +47,7 @@ fn wait_for_event_naming(cluster: &Cluster, id: NodeId, limit: &str) {
     assert!(events.contains(limit), "{limit}: {events}");
 }
 
-async fn reports_of_assigned_replicas_do_not_count_as_a_flood_and_others_do() {
+async fn only_reports_of_assigned_replicas_are_exempt_from_the_byte_rate() {
     let cluster = limited(|limits| {
         limits.bytes_per_second_per_worker = 4 * 1024;
         limits.beats_per_second_per_worker = 0;
@@ -65,7 +65,7 @@ async fn reports_of_assigned_replicas_do_not_count_as_a_flood_and_others_do() {
     wait_for_event_naming(&cluster, idle, "bytes_per_second_per_worker");
 }
 
-async fn news_of_replicas_is_slowed_to_the_limit_of_reports() {
+async fn replica_updates_are_throttled_to_the_report_rate() {
     let cluster = limited(|limits| limits.beats_per_second_per_worker = 5);
     let (id, leaf) = cluster.enrol();
     let (_worker, mut session) = Worker::join(&cluster, &leaf).await;

@@ -19,8 +19,8 @@ use crate::transports::over_both;
 use crate::worker::{Worker, hello, refusal, soon};
 
 over_both!(
-    s10_nodes_that_the_cluster_does_not_know_are_told_so,
-    s12_a_certificate_that_ends_during_a_stream_ends_it,
+    s10_unknown_nodes_are_refused_with_a_named_reason,
+    s12_a_stream_ends_when_its_certificate_expires,
 );
 
 /// TLS alerts by which a server refuses a client's certificate.
@@ -144,7 +144,7 @@ fn http_1_is_refused() {
     assert_eq!(cluster.metric("connections_opened_total"), 0);
 }
 
-async fn s10_nodes_that_the_cluster_does_not_know_are_told_so() {
+async fn s10_unknown_nodes_are_refused_with_a_named_reason() {
     let cluster = Cluster::start();
     let (id, leaf) = cluster.enrol();
     let (gone, of_gone) = cluster.enrol();
@@ -199,7 +199,7 @@ fn s13_tls_session_tickets_are_neither_issued_nor_accepted() {
     }
 }
 
-async fn s12_a_certificate_that_ends_during_a_stream_ends_it() {
+async fn s12_a_stream_ends_when_its_certificate_expires() {
     let cluster = Cluster::start();
     let (id, _) = cluster.enrol();
     let mut brief: CertificateParams = Profile::worker(id).params();

@@ -25,8 +25,8 @@ use crate::worker::{hello, soon};
 over_both!(
     a_watch_that_is_replaced_delivers_nothing_more,
     large_calls_share_the_sessions_connection,
-    a_watch_that_nobody_reads_holds_up_no_call_and_loses_nothing,
-    calls_above_the_limit_wait_and_cancelled_ones_make_room,
+    an_unread_watch_blocks_no_call_and_loses_no_change,
+    calls_above_the_limit_wait_and_cancelled_calls_free_their_slots,
     a_request_above_the_limit_is_refused_and_the_connection_stays,
 );
 
@@ -128,7 +128,7 @@ async fn large_calls_share_the_sessions_connection() {
     assert!(late.is_err(), "the connection is closed");
 }
 
-async fn a_watch_that_nobody_reads_holds_up_no_call_and_loses_nothing() {
+async fn an_unread_watch_blocks_no_call_and_loses_no_change() {
     let cluster = cluster_with_services();
     let mut link = open(&cluster, &writer(&cluster), transports::current()).await;
     beat(&mut link, 1).await;
@@ -147,7 +147,7 @@ async fn a_watch_that_nobody_reads_holds_up_no_call_and_loses_nothing() {
     assert_eq!(seen, (0..10).collect::<Vec<_>>());
 }
 
-async fn calls_above_the_limit_wait_and_cancelled_ones_make_room() {
+async fn calls_above_the_limit_wait_and_cancelled_calls_free_their_slots() {
     let cluster = Cluster::limited(|limits| limits.streams_max = 3);
     let mut link = open(&cluster, &writer(&cluster), transports::current()).await;
     beat(&mut link, 1).await;

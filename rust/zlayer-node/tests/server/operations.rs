@@ -13,12 +13,12 @@ use crate::transports::over_both;
 use crate::worker::{Worker, refusal};
 
 over_both!(
-    shutting_down_tells_the_workers_and_records_nobody_as_lost,
-    a_restarted_server_gives_everybody_the_failover_time,
+    a_shutdown_notifies_the_workers_and_marks_none_as_lost,
+    a_restarted_server_gives_every_worker_the_failover_ttl,
     a_new_identity_is_for_new_connections_only,
 );
 
-async fn shutting_down_tells_the_workers_and_records_nobody_as_lost() {
+async fn a_shutdown_notifies_the_workers_and_marks_none_as_lost() {
     let cluster = Cluster::start();
     let mut sessions = Vec::new();
     for _ in 0..5 {
@@ -35,7 +35,7 @@ async fn shutting_down_tells_the_workers_and_records_nobody_as_lost() {
     }
 }
 
-async fn a_restarted_server_gives_everybody_the_failover_time() {
+async fn a_restarted_server_gives_every_worker_the_failover_ttl() {
     let cluster = Cluster::start();
     let (back, leaf) = cluster.enrol();
     let (away, of_away) = cluster.enrol();

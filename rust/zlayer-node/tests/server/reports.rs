@@ -14,14 +14,14 @@ use crate::worker::{Worker, hello, refusal, soon};
 
 over_both!(
     each_report_is_answered_with_the_lease_and_the_next_beat,
-    what_a_report_says_of_its_use_is_shown,
-    draining_is_told_with_the_next_ack,
+    reported_resource_usage_is_shown,
+    the_next_ack_reports_draining,
     s11_another_workers_id_in_a_report_ends_the_session_and_touches_no_lease,
     a_hello_belongs_in_the_first_report_and_only_there,
     a_report_out_of_sequence_is_refused_and_renews_nothing,
     a_process_without_an_incarnation_is_refused,
     s18_an_unknown_required_feature_is_refused_by_name,
-    reports_above_the_rate_end_the_session_and_a_new_one_starts_no_new_burst,
+    reports_above_the_rate_end_the_session_and_reconnecting_does_not_reset_the_burst,
 );
 
 async fn each_report_is_answered_with_the_lease_and_the_next_beat() {
@@ -48,7 +48,7 @@ async fn each_report_is_answered_with_the_lease_and_the_next_beat() {
     cluster.wait_story(id, &["joined"]);
 }
 
-async fn what_a_report_says_of_its_use_is_shown() {
+async fn reported_resource_usage_is_shown() {
     let cluster = Cluster::start();
     let (id, leaf) = cluster.enrol();
     let (_worker, mut session) = Worker::join(&cluster, &leaf).await;
@@ -70,7 +70,7 @@ async fn what_a_report_says_of_its_use_is_shown() {
     assert_eq!(shown["disk_bytes"], 3);
 }
 
-async fn draining_is_told_with_the_next_ack() {
+async fn the_next_ack_reports_draining() {
     let cluster = Cluster::limited(|limits| limits.beats_per_second_per_worker = 0);
     let (id, leaf) = cluster.enrol();
     let (_worker, mut session) = Worker::join(&cluster, &leaf).await;
@@ -226,7 +226,7 @@ async fn one_connection_carries_one_session_at_a_time() {
     cluster.wait_story(id, &["joined", "suspect", "recovered"]);
 }
 
-async fn reports_above_the_rate_end_the_session_and_a_new_one_starts_no_new_burst() {
+async fn reports_above_the_rate_end_the_session_and_reconnecting_does_not_reset_the_burst() {
     let cluster = Cluster::limited(|limits| limits.beats_per_second_per_worker = 1);
     let (_, leaf) = cluster.enrol();
     let (_, of_another) = cluster.enrol();

@@ -12,17 +12,17 @@ use crate::transports::over_both;
 use crate::worker::{Session, Worker, hello, refusal, soon};
 
 over_both!(
-    a_goodbye_is_answered_once_it_is_recorded,
-    a_goodbye_may_be_the_first_word,
-    a_lost_connection_makes_suspect_while_the_lease_runs,
+    a_departure_is_acknowledged_once_it_is_committed,
+    the_first_report_may_announce_a_departure,
+    a_lost_connection_makes_the_node_suspect_while_its_lease_lasts,
     a_silent_worker_is_unreachable_once_its_lease_has_ended_and_recovers_on_the_same_stream,
     another_process_with_the_same_identity_is_reported_and_the_older_session_closed,
-    a_process_that_connects_anew_replaces_its_session_unnoticed,
-    an_older_stream_that_speaks_late_is_refused,
-    a_node_has_so_many_connections_and_one_more_closes_the_oldest,
-    a_connection_that_has_reached_its_age_is_handed_over_and_nobody_is_suspect,
+    a_reconnecting_process_replaces_its_session_silently,
+    a_late_report_on_an_older_stream_is_refused,
+    a_connection_beyond_the_nodes_limit_closes_its_oldest,
+    a_connection_at_its_maximum_age_is_replaced_without_making_the_node_suspect,
     a_worker_that_does_not_come_back_after_a_hand_over_is_suspect,
-    s12_a_removed_node_loses_its_streams_within_5_s_and_its_certificate_is_of_no_use,
+    s12_a_removed_node_loses_its_streams_within_5_s_and_cannot_reconnect,
     s12_a_node_that_is_removed_while_it_connects_gets_no_session,
 );
 
@@ -85,7 +85,7 @@ async fn a_watch_without_a_session_changes_nothing_and_outlives_the_first_reques
     cluster.wait_metric("connections_closed_total", 1);
 }
 
-async fn a_goodbye_is_answered_once_it_is_recorded() {
+async fn a_departure_is_acknowledged_once_it_is_committed() {
     let cluster = Cluster::start();
     let (id, leaf) = cluster.enrol();
     let (worker, mut session) = Worker::join(&cluster, &leaf).await;
@@ -115,7 +115,7 @@ async fn a_worker_that_left_may_come_back_and_leave_again_on_the_same_connection
     }
 }
 
-async fn a_goodbye_may_be_the_first_word() {
+async fn the_first_report_may_announce_a_departure() {
     let cluster = Cluster::start();
     let (id, leaf) = cluster.enrol();
     let worker = Worker::dial(&cluster, &leaf).await.unwrap();
@@ -124,7 +124,7 @@ async fn a_goodbye_may_be_the_first_word() {
     assert_eq!(cluster.show(id)["state"], "Left");
 }
 
-async fn a_lost_connection_makes_suspect_while_the_lease_runs() {
+async fn a_lost_connection_makes_the_node_suspect_while_its_lease_lasts() {
     let cluster = Cluster::start();
     let (id, leaf) = cluster.enrol();
     let (worker, session) = Worker::join(&cluster, &leaf).await;
@@ -180,7 +180,7 @@ async fn another_process_with_the_same_identity_is_reported_and_the_older_sessio
     assert_eq!(cluster.show(id)["state"], "Ready");
 }
 
-async fn a_process_that_connects_anew_replaces_its_session_unnoticed() {
+async fn a_reconnecting_process_replaces_its_session_silently() {
     let cluster = Cluster::start();
     let (id, leaf) = cluster.enrol();
     let (_first, mut old) = Worker::join(&cluster, &leaf).await;
@@ -195,7 +195,7 @@ async fn a_process_that_connects_anew_replaces_its_session_unnoticed() {
     assert_eq!(cluster.metric("connected_workers"), 1);
 }
 
-async fn an_older_stream_that_speaks_late_is_refused() {
+async fn a_late_report_on_an_older_stream_is_refused() {
     let cluster = Cluster::start();
     let (id, leaf) = cluster.enrol();
     let late = Worker::dial(&cluster, &leaf).await.unwrap();
@@ -206,7 +206,7 @@ async fn an_older_stream_that_speaks_late_is_refused() {
     cluster.wait_story(id, &["joined"]);
 }
 
-async fn a_node_has_so_many_connections_and_one_more_closes_the_oldest() {
+async fn a_connection_beyond_the_nodes_limit_closes_its_oldest() {
     let cluster = Cluster::limited(|limits| limits.connections_per_node_max = 2);
     let (id, leaf) = cluster.enrol();
     let (_, of_another) = cluster.enrol();
@@ -226,7 +226,7 @@ async fn a_node_has_so_many_connections_and_one_more_closes_the_oldest() {
     cluster.wait_state(id, "Ready");
 }
 
-async fn a_connection_that_has_reached_its_age_is_handed_over_and_nobody_is_suspect() {
+async fn a_connection_at_its_maximum_age_is_replaced_without_making_the_node_suspect() {
     let cluster = Cluster::limited(|limits| {
         limits.connection_age_ms = TIMEOUT_MS;
         limits.beats_per_second_per_worker = 0;
@@ -262,7 +262,7 @@ async fn a_worker_that_does_not_come_back_after_a_hand_over_is_suspect() {
     assert!(dialled.elapsed() > least, "it had no time to come back");
 }
 
-async fn s12_a_removed_node_loses_its_streams_within_5_s_and_its_certificate_is_of_no_use() {
+async fn s12_a_removed_node_loses_its_streams_within_5_s_and_cannot_reconnect() {
     let cluster = Cluster::start();
     let (id, leaf) = cluster.enrol();
     let (_, of_another) = cluster.enrol();
