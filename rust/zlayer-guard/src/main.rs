@@ -41,10 +41,10 @@ zlayer-guard: runs the replicas of a zlayer worker
 fn main() -> ExitCode {
     let arguments: Vec<_> = std::env::args_os().skip(1).collect();
     let outcome = match arguments.split_first() {
-        Some((verb, rest)) if verb == "hold" => hold::run(rest),
+        Some((subcommand, rest)) if subcommand == "hold" => hold::run(rest),
         _ => arguments
             .iter()
-            .map(|word| text_of(word))
+            .map(|word| to_utf8(word))
             .collect::<Result<Vec<_>, _>>()
             .and_then(|words| run(&words)),
     };
@@ -58,17 +58,17 @@ fn main() -> ExitCode {
     }
 }
 
-fn text_of(argument: &OsStr) -> Result<String, String> {
+fn to_utf8(argument: &OsStr) -> Result<String, String> {
     let refusal = || format!("{} is not UTF-8: use a path that is", argument.display());
     argument.to_str().map(str::to_owned).ok_or_else(refusal)
 }
 
 fn run(arguments: &[String]) -> Result<u8, String> {
-    let (verb, rest) = arguments.split_first().ok_or(USAGE)?;
-    match (verb.as_str(), rest) {
+    let (subcommand, rest) = arguments.split_first().ok_or(USAGE)?;
+    match (subcommand.as_str(), rest) {
         ("start", rest) => start::start(&settings(rest)?.dir, rest).map(|()| 0),
         ("watch", rest) => start::watch(&settings(rest)?.dir, rest),
-        ("run", rest) => work(settings(rest)?),
+        ("run", rest) => run_guard(settings(rest)?),
         ("resume", [memfd]) => {
             let memfd = memfd.parse().map_err(|_| format!("{memfd:?} is not a file descriptor"))?;
             let guard = Guard::resume(memfd)
@@ -76,7 +76,8 @@ fn run(arguments: &[String]) -> Result<u8, String> {
             guard.run().map(|()| 0).map_err(|error| error.to_string())
         }
         ("accepts", [version]) => {
-            let is_known = version.parse().is_ok_and(|one| (1..=STATE_VERSION).contains(&one));
+            let is_known =
+                version.parse().is_ok_and(|number| (1..=STATE_VERSION).contains(&number));
             Ok(u8::from(!is_known))
         }
         ("launch", [descriptor]) => container::launch(descriptor),
@@ -88,7 +89,7 @@ fn run(arguments: &[String]) -> Result<u8, String> {
 }
 
 /// Runs the guard itself, as a child of the watching process.
-fn work(settings: Settings) -> Result<u8, String> {
+fn run_guard(settings: Settings) -> Result<u8, String> {
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
     match Guard::open(settings) {
         Ok(guard) => {
@@ -134,8 +135,8 @@ fn settings(arguments: &[String]) -> Result<Settings, String> {
 
 fn cat(paths: &[String]) -> Result<(), String> {
     for path in paths {
-        let data =
-            logs::reader::data_of(Path::new(path)).map_err(|error| format!("{path}: {error}"))?;
+        let data = logs::reader::read_all_data(Path::new(path))
+            .map_err(|error| format!("{path}: {error}"))?;
         std::io::stdout().write_all(&data).map_err(|error| error.to_string())?;
     }
     Ok(())

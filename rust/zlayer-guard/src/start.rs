@@ -15,10 +15,10 @@ use std::time::Duration;
 use rustix::process::{WaitOptions, getpid, set_child_subreaper, setsid, wait};
 
 use crate::guard::directory::watched_cgroup;
-use crate::guard::eprintln_line;
+use crate::guard::log_line;
 use crate::sys::cgroup::Subtree;
 use crate::sys::clock::now;
-use crate::sys::fds::keep_to_self;
+use crate::sys::fds::close_all_on_exec;
 use crate::sys::process::SELF;
 use crate::sys::process_table;
 use crate::sys::signals::Signals;
@@ -44,7 +44,7 @@ pub(crate) fn start(dir: &Path, arguments: &[String]) -> Result<(), String> {
     let mut options = OpenOptions::new();
     options.read(true).append(true).create(true).mode(0o600).custom_flags(libc::O_NONBLOCK);
     let output = options.open(&path).map_err(failed)?;
-    keep_to_self().map_err(failed)?;
+    close_all_on_exec().map_err(failed)?;
     crate::sys::soft_limits::restore()?;
     // Check here too, since only this process can report the error to the caller.
     adopt_orphans()?;
@@ -57,14 +57,14 @@ pub(crate) fn start(dir: &Path, arguments: &[String]) -> Result<(), String> {
         .stderr(Stdio::from(output))
         .spawn()
         .map_err(|error| not_started("the watching process", &error))?;
-    let mut said = Vec::new();
+    let mut startup_output = Vec::new();
     if let Some(output) = &mut watch.stdout {
-        output.read_to_end(&mut said).map_err(|error| error.to_string())?;
+        output.read_to_end(&mut startup_output).map_err(|error| error.to_string())?;
     }
-    if said == READY {
+    if startup_output == READY {
         return Ok(());
     }
-    let text = String::from_utf8_lossy(&said).trim().to_owned();
+    let text = String::from_utf8_lossy(&startup_output).trim().to_owned();
     let empty = text.is_empty();
     Err(if empty {
         format!("the guard ended at once; {} may say why", path.display())
@@ -101,7 +101,7 @@ pub(crate) fn watch(dir: &Path, arguments: &[String]) -> Result<u8, String> {
         }
     };
     if code != 0 {
-        eprintln_line(&format!("the guard ended with {code}: what it ran is killed"));
+        log_line(&format!("the guard ended with {code}: what it ran is killed"));
     }
     clean(dir);
     Ok(code)
@@ -114,10 +114,10 @@ fn adopt_orphans() -> Result<(), String> {
 }
 
 /// Say why this program could not start itself again.
-fn not_started(what: &str, error: &io::Error) -> String {
+fn not_started(process: &str, error: &io::Error) -> String {
     match error.raw_os_error() {
-        Some(libc::ENOEXEC) => format!("{what}: {SELF}: {error}: {RUN_NATIVELY}"),
-        _ => format!("{what}: {error}"),
+        Some(libc::ENOEXEC) => format!("{process}: {SELF}: {error}: {RUN_NATIVELY}"),
+        _ => format!("{process}: {error}"),
     }
 }
 
@@ -133,7 +133,7 @@ fn guard_ended(guard: i32) -> Option<u8> {
 
 /// Kills every process below this one until none is left.
 fn clean(dir: &Path) {
-    let own = std::process::id() as i32;
+    let own_pid = std::process::id() as i32;
     let began = now().boot;
     let cgroup = watched_cgroup(dir);
     loop {
@@ -147,7 +147,7 @@ fn clean(dir: &Path) {
         };
         let gone = cgroup.is_empty() || Subtree::destroy(Path::new(&cgroup));
         let table = process_table::all();
-        let left: Vec<_> = process_table::descendants(&table, own)
+        let remaining: Vec<_> = process_table::descendants(&table, own_pid)
             .into_iter()
             .map(|pid| table[&pid])
             .filter(|process| process.state != 'Z')
@@ -156,10 +156,11 @@ fn clean(dir: &Path) {
             return;
         }
         if now().boot > began + CLEAN_MS {
-            let pids: Vec<String> = left.iter().map(|process| process.pid.to_string()).collect();
-            return eprintln_line(&format!("these processes do not end: {}", pids.join(" ")));
+            let pids: Vec<String> =
+                remaining.iter().map(|process| process.pid.to_string()).collect();
+            return log_line(&format!("these processes do not end: {}", pids.join(" ")));
         }
-        left.into_iter().for_each(process_table::kill);
+        remaining.into_iter().for_each(process_table::kill);
         // Back off: a process that has not exited immediately is blocked in the kernel.
         std::thread::sleep(Duration::from_millis(((now().boot - began) / 10).clamp(5, 200)));
     }

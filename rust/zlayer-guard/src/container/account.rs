@@ -35,10 +35,10 @@ pub(super) fn check_workdir(pid: i32, user: &User) -> io::Result<()> {
 pub(super) fn open_workdir(path: &str, user: &User) -> io::Result<OwnedFd> {
     let root = format!("/proc/{}/root", fs::read_to_string("pid")?.trim());
     let root = open(root, FOLDER, Mode::empty())?;
-    let within = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
-    let attempt = || openat2(&root, path, FOLDER, Mode::empty(), within);
+    let resolve_flags = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
+    let attempt = || openat2(&root, path, FOLDER, Mode::empty(), resolve_flags);
     // On NFS, root may have fewer rights than the user.
-    let folder = kernel::with_rights_of(user, attempt)?.or_else(|_| attempt())?;
+    let folder = kernel::with_user_permissions(user, attempt)?.or_else(|_| attempt())?;
     check(&folder, user).map(|()| folder)
 }
 
@@ -46,9 +46,9 @@ pub(super) fn open_workdir(path: &str, user: &User) -> io::Result<OwnedFd> {
 ///
 /// Walking up through `..` gives the same result whichever symlinks led to the folder.
 fn check(folder: &OwnedFd, user: &User) -> io::Result<()> {
-    let (own_files, mut folder) = (stat("root")?.st_dev, folder.try_clone()?);
-    kernel::with_rights_of(user, || {
-        while fstat(&folder)?.st_dev != own_files
+    let (root_device, mut folder) = (stat("root")?.st_dev, folder.try_clone()?);
+    kernel::with_user_permissions(user, || {
+        while fstat(&folder)?.st_dev != root_device
             && fs::read_link(by_descriptor(&folder))? != Path::new("/")
         {
             folder = openat(&folder, "..", FOLDER, Mode::empty())?;

@@ -17,7 +17,7 @@ use crate::sys::process::signal;
 use crate::sys::start_report::Reporter;
 
 /// Interval for polling the processes that outlive the program.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The launcher's handle to the init process.
 pub(super) struct Init {
@@ -29,11 +29,11 @@ impl Init {
     /// Start init in a new PID namespace and, without root, in a new user namespace.
     pub(super) fn start(is_rootless: bool, reporter: &mut Option<Reporter>) -> io::Result<Self> {
         std::fs::create_dir("empty")?;
-        let (channel, theirs) = UnixStream::pair()?;
+        let (channel, child_end) = UnixStream::pair()?;
         let pid = kernel::fork_into_namespaces(is_rootless)?;
         if pid == 0 {
             drop((channel, reporter.take()));
-            std::process::exit(i32::from(serve(theirs).is_err()));
+            std::process::exit(i32::from(serve(child_end).is_err()));
         }
         Ok(Self { pid, channel })
     }
@@ -65,11 +65,11 @@ fn serve(mut channel: UnixStream) -> io::Result<()> {
     std::os::unix::fs::chroot(".")?;
     // Block until the program or the launcher has exited.
     let _ = channel.read_exact(&mut [0]);
-    if kernel::has_company() {
+    if kernel::has_other_processes() {
         let _ = channel.write_all(b".");
     }
-    while kernel::has_company() {
-        std::thread::sleep(LOOK_AGAIN);
+    while kernel::has_other_processes() {
+        std::thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }

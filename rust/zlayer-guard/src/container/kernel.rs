@@ -19,10 +19,10 @@ use rustix::process::{
 
 use crate::policy::spec::User;
 
-fn checked(what: &str, result: i32) -> io::Result<i32> {
+fn checked(operation: &str, result: i32) -> io::Result<i32> {
     if result < 0 {
         let error = io::Error::last_os_error();
-        return Err(io::Error::new(error.kind(), format!("{what}: {error}")));
+        return Err(io::Error::new(error.kind(), format!("{operation}: {error}")));
     }
     Ok(result)
 }
@@ -47,28 +47,28 @@ pub(super) fn map_ids(process: &str, inner: (u32, u32), outer: (u32, u32)) -> io
 }
 
 /// Run `work` with a user's file system permissions. This process must be root.
-pub(super) fn with_rights_of<T>(user: &User, work: impl FnOnce() -> T) -> io::Result<T> {
+pub(super) fn with_user_permissions<T>(user: &User, work: impl FnOnce() -> T) -> io::Result<T> {
     let groups = getgroups()?.iter().map(|group| group.as_raw()).collect();
-    let own = User { uid: 0, gid: getegid().as_raw(), groups };
-    let at_guards_end = parent_process_death_signal()?;
+    let original = User { uid: 0, gid: getegid().as_raw(), groups };
+    let death_signal = parent_process_death_signal()?;
     let result = set_file_rights(user).map(|()| work());
-    set_file_rights(&own)?;
+    set_file_rights(&original)?;
     // The kernel resets both whenever the rights change.
-    set_parent_process_death_signal(at_guards_end)?;
+    set_parent_process_death_signal(death_signal)?;
     set_dumpable_behavior(DumpableBehavior::Dumpable)?;
     result
 }
 
 fn set_file_rights(User { uid, gid, groups }: &User) -> io::Result<()> {
     // SAFETY: plain system calls; the list lives until they are done.
-    let now = unsafe {
+    let effective_ids = unsafe {
         checked("setgroups", libc::setgroups(groups.len(), groups.as_ptr()))?;
         libc::setfsgid(*gid);
         libc::setfsuid(*uid);
         // These calls report no error, only the previous value, so call them again to check.
         (libc::setfsuid(*uid) as u32, libc::setfsgid(*gid) as u32)
     };
-    if now == (*uid, *gid) {
+    if effective_ids == (*uid, *gid) {
         Ok(())
     } else {
         Err(io::Error::other(format!("can't act as user {uid}")))
@@ -76,7 +76,7 @@ fn set_file_rights(User { uid, gid, groups }: &User) -> io::Result<()> {
 }
 
 /// Give a command an open file as its descriptor 3.
-pub(super) fn pass_as_third(command: &mut Command, file: OwnedFd) {
+pub(super) fn pass_as_fd3(command: &mut Command, file: OwnedFd) {
     // SAFETY: the closure makes plain system calls alone.
     unsafe {
         command.pre_exec(move || {
@@ -105,31 +105,36 @@ pub(super) fn join(pid: i32, is_rootless: bool) -> io::Result<()> {
 }
 
 /// Mount `source`, which is a type of file system, or a folder with `MS_BIND`.
-pub(super) fn mount(source: &str, at: &Path, flags: libc::c_ulong, data: &str) -> io::Result<()> {
-    let what = format!("mounting {source}");
+pub(super) fn mount(
+    source: &str,
+    target: &Path,
+    flags: libc::c_ulong,
+    data: &str,
+) -> io::Result<()> {
+    let operation = format!("mounting {source}");
     let (source, data) = (CString::new(source)?, CString::new(data)?);
-    let at = CString::new(at.as_os_str().as_bytes())?;
+    let target = CString::new(target.as_os_str().as_bytes())?;
     // SAFETY: the strings live until the call returns.
     let result = unsafe {
-        libc::mount(source.as_ptr(), at.as_ptr(), source.as_ptr(), flags, data.as_ptr().cast())
+        libc::mount(source.as_ptr(), target.as_ptr(), source.as_ptr(), flags, data.as_ptr().cast())
     };
-    checked(&what, result).map(drop)
+    checked(&operation, result).map(drop)
 }
 
 /// Detach what is mounted at and below a path, if anything.
-pub(super) fn unmount(at: &Path) {
-    if let Ok(at) = CString::new(at.as_os_str().as_bytes()) {
+pub(super) fn unmount(target: &Path) {
+    if let Ok(target) = CString::new(target.as_os_str().as_bytes()) {
         // SAFETY: the string lives until the call returns.
-        unsafe { libc::umount2(at.as_ptr(), libc::MNT_DETACH) };
+        unsafe { libc::umount2(target.as_ptr(), libc::MNT_DETACH) };
     }
 }
 
 /// Make a child like `fork` does, as process 1 of a new PID namespace. Returns 0 in the child.
 pub(super) fn fork_into_namespaces(with_users: bool) -> io::Result<i32> {
     let users = if with_users { libc::CLONE_NEWUSER } else { 0 };
-    let (flags, none) = ((libc::CLONE_NEWPID | users | libc::SIGCHLD) as usize, 0_usize);
+    let (flags, null) = ((libc::CLONE_NEWPID | users | libc::SIGCHLD) as usize, 0_usize);
     // SAFETY: without a stack of its own the child continues here, as after `fork`; the launcher has one thread so far.
-    let pid = unsafe { libc::syscall(libc::SYS_clone, flags, none, none, none, none) };
+    let pid = unsafe { libc::syscall(libc::SYS_clone, flags, null, null, null, null) };
     checked("a new PID namespace", pid as i32)
 }
 
@@ -150,7 +155,7 @@ pub(super) fn detach() {
 }
 
 /// Whether this PID namespace has another process.
-pub(super) fn has_company() -> bool {
+pub(super) fn has_other_processes() -> bool {
     // SAFETY: a plain system call; signal 0 is not sent.
     unsafe { libc::kill(-1, 0) == 0 }
 }

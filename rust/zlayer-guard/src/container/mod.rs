@@ -35,7 +35,7 @@ use crate::sys::signals::Signals;
 use crate::sys::start_report::{NotStarted, Reporter};
 
 /// How long a command waits for a container that is being made.
-const START_WITHIN: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The shell's exit code for a program that can't be started.
 const NOT_STARTED: u8 = 127;
@@ -46,28 +46,28 @@ pub(crate) fn launch(descriptor: &str) -> Result<u8, String> {
     let container = &launch.container;
     let mut reporter =
         launch.report.and_then(|number| crate::sys::fds::inherit(number).ok()).map(Reporter);
-    let ended = run(&launch, &mut reporter);
+    let result = run(&launch, &mut reporter);
     if launch.role == Role::Alone {
         root::unmount(container);
         log_failure(&container.folder, delete_tree(&container.folder));
     }
-    let failure = match ended {
+    let failure = match result {
         Ok(WaitStatus::Code(code)) => return Ok(code as u8),
         Ok(WaitStatus::Signal(number)) => kernel::die_of(number),
         Err(failure) => failure,
     };
-    let why = match &failure {
-        Failure::Program(text) => NotStarted { detail: text.clone(), is_passing: false },
+    let not_started = match &failure {
+        Failure::Program(text) => NotStarted { detail: text.clone(), is_transient: false },
         Failure::Machine(text) => {
-            NotStarted { detail: format!("container: {text}"), is_passing: true }
+            NotStarted { detail: format!("container: {text}"), is_transient: true }
         }
     };
     if let Some(reporter) = &reporter {
-        reporter.failed(&why);
+        reporter.failed(&not_started);
     }
     let text = match failure {
         _ if launch.role == Role::Main => {
-            serde_json::to_string(&Reason::from(why)).unwrap_or_default()
+            serde_json::to_string(&Reason::from(not_started)).unwrap_or_default()
         }
         // The reason is already on standard error.
         Failure::Program(_) => return Ok(NOT_STARTED),
@@ -115,31 +115,31 @@ fn run(launch: &Launch, reporter: &mut Option<Reporter>) -> Result<WaitStatus, F
         std::env::set_current_dir(root::bundle(container))?;
         let program = runtime::exec(launch, is_rootless)?;
         *reporter = None;
-        return Ok(attend(program, &signals, launch.role));
+        return Ok(supervise(program, &signals, launch.role));
     }
     root::mount(container, is_rootless)?;
     let init = Init::start(is_rootless, reporter)?;
-    let ended = runtime::run(launch, init.pid, is_rootless).and_then(|program| {
+    let result = runtime::run(launch, init.pid, is_rootless).and_then(|program| {
         std::os::unix::fs::symlink(process::id().to_string(), container.started_link())?;
         *reporter = None;
-        Ok(attend(program, &signals, launch.role))
+        Ok(supervise(program, &signals, launch.role))
     });
-    if launch.role == Role::Main && ended.is_ok() {
+    if launch.role == Role::Main && result.is_ok() {
         init.release();
     } else {
         init.kill();
     }
-    ended
+    result
 }
 
 /// Return the pid of the launcher that has made the container.
 fn main_launcher(container: &Container) -> io::Result<i32> {
-    let since = Instant::now();
+    let started = Instant::now();
     loop {
         if let Ok(target) = fs::read_link(container.started_link()) {
             return target.to_string_lossy().parse().map_err(io::Error::other);
         }
-        if container.failure_file().exists() || since.elapsed() > START_WITHIN {
+        if container.failure_file().exists() || started.elapsed() > START_TIMEOUT {
             return Err(io::Error::other("the container has not started"));
         }
         std::thread::sleep(Duration::from_millis(2));
@@ -154,19 +154,19 @@ fn kill_group(pid: i32) {
 }
 
 /// Pass signals and the terminal's output on until the program ends.
-fn attend(Program { pid, mut terminal }: Program, signals: &Signals, role: Role) -> WaitStatus {
+fn supervise(Program { pid, mut terminal }: Program, signals: &Signals, role: Role) -> WaitStatus {
     loop {
         if let Some((_, status, _)) = reap().into_iter().find(|ended| ended.0 == pid) {
             terminal.iter().for_each(terminal::Terminal::drain);
             return status;
         }
         let mut sources = vec![PollFd::new(signals, PollFlags::IN)];
-        sources.extend(terminal.iter().map(|one| PollFd::new(one, PollFlags::IN)));
+        sources.extend(terminal.iter().map(|terminal| PollFd::new(terminal, PollFlags::IN)));
         // An interrupted poll is just an early wake-up.
         let _ = poll(&mut sources, None);
-        let has_output = sources.get(1).is_some_and(|one| !one.revents().is_empty());
+        let has_output = sources.get(1).is_some_and(|source| !source.revents().is_empty());
         // Leak the terminal: closing it would send SIGHUP to a program that is about to exit.
-        std::mem::forget(terminal.take_if(|one| has_output && !one.copy_output()));
+        std::mem::forget(terminal.take_if(|terminal| has_output && !terminal.copy_output()));
         for number in signals.take() {
             match (number, &terminal) {
                 (libc::SIGCHLD | libc::SIGPIPE, _) => {}

@@ -51,25 +51,25 @@ impl<'a> MountPoints<'a> {
 
     /// Make the parts of a path that are missing in a volume; return it without links.
     pub(super) fn make(&self, path: &str, is_folder: bool) -> io::Result<PathBuf> {
-        let (mut here, mut left, mut links) = (PathBuf::from("/"), PathBuf::from(path), 0);
+        let (mut resolved, mut remaining, mut links) = (PathBuf::from("/"), PathBuf::from(path), 0);
         loop {
-            let mut parts = left.components();
-            let Some(part) = parts.next() else { return Ok(here) };
+            let mut parts = remaining.components();
+            let Some(part) = parts.next() else { return Ok(resolved) };
             let mut rest = parts.as_path().to_owned();
             if part == Component::ParentDir {
-                here.pop();
+                resolved.pop();
             } else if part != Component::CurDir {
-                here.push(part);
+                resolved.push(part);
                 let is_folder = is_folder || !rest.as_os_str().is_empty();
-                if let Some(target) = self.visit(&here, is_folder, links > 0)? {
-                    here.pop();
+                if let Some(target) = self.visit(&resolved, is_folder, links > 0)? {
+                    resolved.pop();
                     (rest, links) = (target.join(rest), links + 1);
                 }
             }
             if links > LINKS_MAX {
                 return Err(rustix::io::Errno::LOOP.into());
             }
-            left = rest;
+            remaining = rest;
         }
     }
 
@@ -80,9 +80,10 @@ impl<'a> MountPoints<'a> {
         is_folder: bool,
         is_behind_link: bool,
     ) -> io::Result<Option<PathBuf>> {
-        let mut around = self.mounts.iter().rev();
-        let found = around.find_map(|mount| Some((mount, path.strip_prefix(&mount.at).ok()?)));
-        let Some((Mount { source: Some(source), is_confined, .. }, below)) = found else {
+        let mut newest_first = self.mounts.iter().rev();
+        let enclosing =
+            newest_first.find_map(|mount| Some((mount, path.strip_prefix(&mount.at).ok()?)));
+        let Some((Mount { source: Some(source), is_confined, .. }, below)) = enclosing else {
             return Ok(None);
         };
         let on_host = source.join(below);
@@ -95,18 +96,18 @@ impl<'a> MountPoints<'a> {
             return Ok(fs::read_link(&on_host).ok());
         }
         let folder = Anchored::new(folder, source.as_path())?;
-        kernel::with_rights_of(self.user, || {
+        kernel::with_user_permissions(self.user, || {
             let folder = folder.open().map_err(|error| match error {
                 NotOpened::Failed(_, cause) => cause,
                 NotOpened::Link(_) => rustix::io::Errno::LOOP.into(),
             })?;
             let entry = Path::new(&by_descriptor(&folder)).join(name);
-            let made = if is_folder {
+            let created = if is_folder {
                 fs::create_dir(&entry)
             } else {
                 fs::File::create_new(&entry).map(drop)
             };
-            match made {
+            match created {
                 Err(error) if entry.symlink_metadata().is_err() => Err(error),
                 _ => Ok(fs::read_link(&entry).ok()),
             }

@@ -37,22 +37,22 @@ pub(super) fn mount(container: &Container, is_rootless: bool) -> io::Result<()> 
         make_folder(&Path::new("..").join(name), 0o1777)?;
     }
     if !container.hosts.is_empty() {
-        let of_machine = fs::read("/etc/hosts").unwrap_or_default();
-        fs::write("hosts", container.hosts_file(&String::from_utf8_lossy(&of_machine)))?;
+        let machine_hosts = fs::read("/etc/hosts").unwrap_or_default();
+        fs::write("hosts", container.hosts_file(&String::from_utf8_lossy(&machine_hosts)))?;
     }
     if container.layers.is_empty() { Ok(()) } else { mount_layers(container, is_rootless) }
 }
 
 /// Mount an open file or folder in the bundle, where no replica can replace it; return its path there.
 pub(super) fn pin(source: &OwnedFd, index: usize) -> io::Result<PathBuf> {
-    let (source, place) = (by_descriptor(source), PathBuf::from(format!("mount-{index}")));
+    let (source, target) = (by_descriptor(source), PathBuf::from(format!("mount-{index}")));
     if fs::metadata(&source)?.is_dir() {
-        fs::create_dir(&place)?;
+        fs::create_dir(&target)?;
     } else {
-        fs::write(&place, "")?;
+        fs::write(&target, "")?;
     }
-    kernel::mount(&source, &place, libc::MS_BIND | libc::MS_REC, "")?;
-    std::path::absolute(place)
+    kernel::mount(&source, &target, libc::MS_BIND | libc::MS_REC, "")?;
+    std::path::absolute(target)
 }
 
 /// Undo [`mount`], so that the folder can be deleted.

@@ -20,7 +20,7 @@ use crate::sys::process::signal;
 use crate::sys::start_report::NotStarted;
 
 /// Fragments of crun's errors that are the program's fault, and would occur on any machine.
-const OF_THE_PROGRAM: [&str; 5] =
+const PROGRAM_FAULT_FRAGMENTS: [&str; 5] =
     ["executable", "not a regular file", "chdir", "Not a directory", "Read-only file system"];
 
 /// Why a program was not started.
@@ -50,8 +50,8 @@ pub(super) fn run(launch: &Launch, init: i32, is_rootless: bool) -> Result<Progr
     if let Some(user) = &confined {
         make_mount_points(&config, &anchored, user)?;
     }
-    let of_init = |kind| json!({"type": kind, "path": format!("/proc/{init}/ns/{kind}")});
-    let pids = if launch.container.init { of_init("pid") } else { json!({"type": "pid"}) };
+    let init_namespace = |kind| json!({"type": kind, "path": format!("/proc/{init}/ns/{kind}")});
+    let pids = if launch.container.init { init_namespace("pid") } else { json!({"type": "pid"}) };
     let mut namespaces = vec![json!({"type": "mount"}), json!({"type": "ipc"}), pids];
     if is_rootless {
         // The worker's account is the program's user, so all that it writes is the worker's.
@@ -61,19 +61,23 @@ pub(super) fn run(launch: &Launch, init: i32, is_rootless: bool) -> Result<Progr
         for (key, id) in [("uidMappings", uid), ("gidMappings", gid)] {
             config["linux"][key] = json!([{"containerID": id, "hostID": 0, "size": 1}]);
         }
-        namespaces.push(of_init("user"));
+        namespaces.push(init_namespace("user"));
     }
     config["linux"]["namespaces"] = namespaces.into();
     fs::write("config.json", config.to_string())?;
     // Keyrings have a quota for each user; the filter of system calls keeps the program from them.
     let Some(user) = confined else {
-        return call(launch, ".", crun(launch, ".", &["run", "--detach", "--no-new-keyring"])?);
+        return start_process(
+            launch,
+            ".",
+            crun(launch, ".", &["run", "--detach", "--no-new-keyring"])?,
+        );
     };
     // crun enters the working directory as root, so that is checked before the program starts.
-    let program = call(launch, ".", crun(launch, ".", &["create", "--no-new-keyring"])?)?;
+    let program = start_process(launch, ".", crun(launch, ".", &["create", "--no-new-keyring"])?)?;
     account::check_workdir(program.pid, &user)
         .map_err(|error| unusable_workdir(&config, &error))
-        .and_then(|()| complete(launch, ".", crun(launch, ".", &["start"])?))
+        .and_then(|()| run_to_completion(launch, ".", crun(launch, ".", &["start"])?))
         .inspect_err(|_| signal(program.pid, libc::SIGKILL, false))?;
     Ok(program)
 }
@@ -85,9 +89,9 @@ fn mounts(config: &Value) -> impl Iterator<Item = &Value> {
 /// Create missing paths in the host's volumes before crun does. `anchored` tells for each mount whether it is such a
 /// volume.
 fn make_mount_points(config: &Value, anchored: &[bool], user: &User) -> Result<(), Failure> {
-    let failure = |what: String, error: io::Error| match NotStarted::of(&what, &error) {
-        NotStarted { detail, is_passing: true } => Failure::Machine(detail),
-        NotStarted { detail, .. } => refusal(detail),
+    let failure = |context: String, error: io::Error| match NotStarted::from_io(&context, &error) {
+        NotStarted { detail, is_transient: true } => Failure::Machine(detail),
+        NotStarted { detail, .. } => program_failure(detail),
     };
     let mut points = MountPoints::new(user);
     for (mount, &has_anchor) in mounts(config).zip(anchored) {
@@ -108,13 +112,13 @@ fn workdir(config: &Value) -> &str {
 }
 
 fn unusable_workdir(config: &Value, error: &io::Error) -> Failure {
-    refusal(format!("working directory {}: {error}", workdir(config)))
+    program_failure(format!("working directory {}: {error}", workdir(config)))
 }
 
 /// Blame the program, and say why on standard error, as crun does.
-fn refusal(why: String) -> Failure {
-    let _ = writeln!(io::stderr(), "{why}");
-    Failure::Program(why)
+fn program_failure(reason: String) -> Failure {
+    let _ = writeln!(io::stderr(), "{reason}");
+    Failure::Program(reason)
 }
 
 /// Replace each mount source that a replica can change with a private bind mount, since crun would follow symlinks to
@@ -125,7 +129,7 @@ fn pin_mounts(config: &mut Value, confined: Option<&User>) -> Result<(), Failure
         let Some(pinned) = mount.remove("pinned") else { continue };
         let source = mount.get("source").and_then(Value::as_str).unwrap_or_default();
         let opened = match (Anchored::new(source, pinned.as_str().unwrap_or(source)), confined) {
-            (Ok(path), Some(user)) => kernel::with_rights_of(user, || path.open())?,
+            (Ok(path), Some(user)) => kernel::with_user_permissions(user, || path.open())?,
             (path, _) => path.and_then(Anchored::open),
         };
         let opened = opened.map_err(|error| match &error {
@@ -134,10 +138,10 @@ fn pin_mounts(config: &mut Value, confined: Option<&User>) -> Result<(), Failure
             {
                 Failure::Machine(error.to_string())
             }
-            _ => refusal(error.to_string()),
+            _ => program_failure(error.to_string()),
         })?;
-        let place = root::pin(&opened, index)?;
-        mount.insert("source".into(), place.to_string_lossy().into());
+        let target = root::pin(&opened, index)?;
+        mount.insert("source".into(), target.to_string_lossy().into());
     }
     Ok(())
 }
@@ -151,7 +155,7 @@ pub(super) fn exec(launch: &Launch, is_rootless: bool) -> Result<Program, Failur
     if let Some(user) = account::confined_user(&config, is_rootless)? {
         // Pass the directory by descriptor, since a symlink may replace it before crun enters it.
         let opened = account::open_workdir(workdir(&config), &user);
-        kernel::pass_as_third(
+        kernel::pass_as_fd3(
             &mut command,
             opened.map_err(|error| unusable_workdir(&config, &error))?,
         );
@@ -160,7 +164,7 @@ pub(super) fn exec(launch: &Launch, is_rootless: bool) -> Result<Program, Failur
     }
     fs::create_dir_all(&folder)?;
     fs::write(&file, config["process"].to_string())?;
-    let started = call(launch, &folder, command);
+    let started = start_process(launch, &folder, command);
     let _ = delete_tree(Path::new(&folder));
     started
 }
@@ -179,16 +183,20 @@ fn config(launch: &Launch) -> io::Result<Value> {
 }
 
 /// Build the command line for a crun subcommand, whose files go into `folder`.
-fn crun(launch: &Launch, folder: &str, verb: &[&str]) -> io::Result<process::Command> {
+fn crun(launch: &Launch, folder: &str, subcommand: &[&str]) -> io::Result<process::Command> {
     let mut command = process::Command::new(&launch.container.runtime);
     command.arg("--root").arg(std::env::current_dir()?.join("state"));
     command.args(["--cgroup-manager=disabled", "--log-format=json", "--log"]);
-    command.arg(format!("{folder}/log")).args(verb);
+    command.arg(format!("{folder}/log")).args(subcommand);
     Ok(command)
 }
 
 /// Run a command of crun to its end.
-fn complete(launch: &Launch, folder: &str, mut command: process::Command) -> Result<(), Failure> {
+fn run_to_completion(
+    launch: &Launch,
+    folder: &str,
+    mut command: process::Command,
+) -> Result<(), Failure> {
     let runtime = launch.container.runtime.display();
     let status = command.arg("replica").status();
     let status = status.map_err(|error| Failure::Machine(format!("{runtime}: {error}")))?;
@@ -200,7 +208,11 @@ fn complete(launch: &Launch, folder: &str, mut command: process::Command) -> Res
 }
 
 /// Run a command of crun that makes a process.
-fn call(launch: &Launch, folder: &str, mut command: process::Command) -> Result<Program, Failure> {
+fn start_process(
+    launch: &Launch,
+    folder: &str,
+    mut command: process::Command,
+) -> Result<Program, Failure> {
     let [pid, socket] = ["pid", "console"].map(|name| format!("{folder}/{name}"));
     command.args(["--pid-file", &pid]);
     let console = io::stdin().is_terminal().then(|| UnixListener::bind(&socket)).transpose()?;
@@ -208,9 +220,9 @@ fn call(launch: &Launch, folder: &str, mut command: process::Command) -> Result<
         command.args(["--console-socket", &socket]);
     }
     if launch.role == Role::Beside {
-        keep_null_device(&mut command)?;
+        protect_null_device(&mut command)?;
     }
-    complete(launch, folder, command)?;
+    run_to_completion(launch, folder, command)?;
     Ok(Program {
         pid: fs::read_to_string(pid)?.trim().parse().map_err(io::Error::other)?,
         terminal: console.as_ref().map(Terminal::receive).transpose()?,
@@ -218,9 +230,9 @@ fn call(launch: &Launch, folder: &str, mut command: process::Command) -> Result<
 }
 
 /// Put pipes in place of the host's `/dev/null`: `crun exec` before 1.24 gives its standard streams to the program's user.
-fn keep_null_device(command: &mut process::Command) -> io::Result<()> {
+fn protect_null_device(command: &mut process::Command) -> io::Result<()> {
     let is_null = |stream: BorrowedFd<'_>| {
-        let kind = fstat(stream).map(|found| FileType::from_raw_mode(found.st_mode));
+        let kind = fstat(stream).map(|stat| FileType::from_raw_mode(stat.st_mode));
         kind == Ok(FileType::CharacterDevice) && !stream.is_terminal()
     };
     let sink = || -> io::Result<io::PipeWriter> {
@@ -246,7 +258,7 @@ fn last_message(log: &str) -> Option<String> {
 }
 
 fn failure(launch: &Launch, text: String) -> Failure {
-    if !OF_THE_PROGRAM.iter().any(|words| text.contains(words)) {
+    if !PROGRAM_FAULT_FRAGMENTS.iter().any(|fragment| text.contains(fragment)) {
         return Failure::Machine(text);
     }
     let name = launch.written.as_ref().or(launch.argv.first()).map_or("", String::as_str);

@@ -11,7 +11,7 @@ use crate::sys::tree::Tree;
 const PER_JOB_MAX: usize = 8;
 
 /// Interval for polling abandoned starts, in milliseconds.
-const LOOK_MS: u64 = 1_000;
+const POLL_MS: u64 = 1_000;
 
 /// What was to be started. Probes and commands that hang must not keep a replica from starting.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -54,28 +54,30 @@ impl Abandoned {
     /// Track a start until its processes have exited. The caller kills them.
     pub(super) fn follow(&mut self, now: Now, start: AbandonedStart) {
         self.starts.push(start);
-        self.due.get_or_insert(now.boot + LOOK_MS);
+        self.due.get_or_insert(now.boot + POLL_MS);
     }
 
     /// Return the abandoned processes of a replica, each with what it waits for.
-    pub(super) fn of(&self, replica: &str) -> Vec<(Process, &str)> {
-        let own = self.starts.iter().filter(|start| start.replica == replica);
-        own.flat_map(|start| start.processes.iter().map(|process| (*process, &*start.detail)))
+    pub(super) fn processes(&self, replica: &str) -> Vec<(Process, &str)> {
+        let starts = self.starts.iter().filter(|start| start.replica == replica);
+        starts
+            .flat_map(|start| start.processes.iter().map(|process| (*process, &*start.detail)))
             .collect()
     }
 
     /// Refuse a start while too many of its job hang, or while the last one of this replica still has its cgroup.
     pub(super) fn admit(&self, replica: &str, kind: StartKind) -> Result<(), NotStarted> {
-        let is_alike = |start: &&AbandonedStart| {
+        let is_same_job_and_kind = |start: &&AbandonedStart| {
             (start.kind == kind || (start.kind, kind) == (StartKind::Run, StartKind::Main))
-                && job_of(&start.replica) == job_of(replica)
+                && job_name(&start.replica) == job_name(replica)
         };
-        let alike = || self.starts.iter().filter(is_alike);
-        let own = alike().find(|start| start.kind == StartKind::Main && start.replica == replica);
-        own.or_else(|| alike().nth(PER_JOB_MAX - 1)).map_or(Ok(()), |start| {
+        let similar = || self.starts.iter().filter(is_same_job_and_kind);
+        let previous =
+            similar().find(|start| start.kind == StartKind::Main && start.replica == replica);
+        previous.or_else(|| similar().nth(PER_JOB_MAX - 1)).map_or(Ok(()), |start| {
             Err(NotStarted {
                 detail: format!("an earlier start still hangs: {}", start.detail),
-                is_passing: true,
+                is_transient: true,
             })
         })
     }
@@ -90,11 +92,11 @@ impl Abandoned {
             // If this fails, the cgroup is removed later with the guard's subtree.
             let _ = ended.tree.as_ref().map(Tree::remove);
         }
-        self.due = (!self.starts.is_empty()).then_some(now.boot + LOOK_MS);
+        self.due = (!self.starts.is_empty()).then_some(now.boot + POLL_MS);
     }
 }
 
 /// Return the service or job of a replica such as `vision..train.3.17`.
-fn job_of(replica: &str) -> &str {
+fn job_name(replica: &str) -> &str {
     replica.rsplitn(3, '.').last().unwrap_or(replica)
 }

@@ -12,7 +12,7 @@ use super::Guard;
 use super::abandoned::{AbandonedStart, StartKind};
 use super::command::Command;
 use super::entry::Attached;
-use super::starts::obstacle;
+use super::starts::describe_stuck_start;
 use crate::policy::Now;
 use crate::policy::exit::WaitStatus;
 use crate::policy::lane::Lane;
@@ -26,7 +26,7 @@ use crate::sys::tree::{Session, Tree};
 use crate::wire::message::Refusal;
 
 /// Interval for polling a command that is stopping, in milliseconds.
-const LOOK_MS: u64 = 50;
+const POLL_MS: u64 = 50;
 
 /// The response that is sent when a command has exited.
 #[derive(Serialize)]
@@ -63,13 +63,13 @@ impl Guard {
         }
         let (spec, task) =
             (&entry.replica.spec, entry.replica.lane.as_deref().and_then(Lane::running));
-        let mut spec =
-            super::inputs::spec_for(spec, task).map_err(|why| Refusal::new("not_running", why))?;
+        let mut spec = super::inputs::spec_for(spec, task)
+            .map_err(|reason| Refusal::new("not_running", reason))?;
         if let Some(user) = user {
             let refusal = |error| Refusal::new("bad_spec", format!("container.config: {error}"));
             spec.run_as(user).map_err(refusal)?;
         }
-        let mut start = Start::of(&spec, argv, &instance, files);
+        let mut start = Start::for_replica(&spec, argv, &instance, files);
         if let Some(Tree::Cgroup(group)) = &entry.tree {
             start.cgroup = Some(
                 group
@@ -122,30 +122,32 @@ impl Guard {
     }
 
     fn take_stdio(&mut self, token: Token) -> Result<[OwnedFd; 3], Refusal> {
-        let received =
-            self.connections.get_mut(&token).map(|one| std::mem::take(&mut one.descriptors));
-        let stdio = received.and_then(|all| all.try_into().ok());
+        let received = self
+            .connections
+            .get_mut(&token)
+            .map(|connection| std::mem::take(&mut connection.descriptors));
+        let stdio = received.and_then(|descriptors| descriptors.try_into().ok());
         stdio.ok_or_else(|| {
             Refusal::new("bad_request", "three descriptors must come with the request")
         })
     }
 
     /// Stops the commands and the interactive task of a connection that has closed.
-    pub(super) fn lose_caller(&mut self, now: Now, token: Token) {
+    pub(super) fn caller_disconnected(&mut self, now: Now, token: Token) {
         self.stop_commands(now, |command| command.caller.0 == token);
         let attached = self.replicas.iter_mut().find_map(|(name, entry)| {
             entry.attached.take_if(|attached| attached.caller.0 == token)?;
             Some((name.clone(), entry.replica.spec.stop.timeout_ms))
         });
         if let Some((name, timeout_ms)) = attached {
-            self.notice_exit(now, &name);
+            self.reap_exited_task(now, &name);
             self.drive(now, &name, ReplicaEvent::Stop { timeout_ms });
         }
     }
 
     /// Begins to stop the commands that match `which`.
-    pub(super) fn stop_commands(&mut self, now: Now, which: impl Fn(&Command) -> bool) {
-        for command in self.commands.values_mut().filter(|command| which(command)) {
+    pub(super) fn stop_commands(&mut self, now: Now, matches: impl Fn(&Command) -> bool) {
+        for command in self.commands.values_mut().filter(|command| matches(command)) {
             command.ending.get_or_insert((now.boot + STOP_MS, now.boot));
             command.start_deadline = command.start_deadline.map(|at| at.min(now.boot + SLOW_MS));
         }
@@ -167,11 +169,11 @@ impl Guard {
     }
 
     /// Forgets a command whose program has not started, and tells its caller why.
-    fn refuse_command(&mut self, pid: i32, why: String) {
+    fn refuse_command(&mut self, pid: i32, reason: String) {
         if let Some(Command { caller: (token, id), .. }) = self.commands.remove(&pid)
             && let Some(connection) = self.connections.get_mut(&token)
         {
-            connection.refuse(id, Refusal::new("spawn", why));
+            connection.refuse(id, Refusal::new("spawn", reason));
         }
     }
 
@@ -186,15 +188,16 @@ impl Guard {
             }
             let (replica, argv) = (command.replica.clone(), [command.program.clone()]);
             let spec = self.replicas.get(&replica).map(|entry| &entry.replica.spec);
-            let detail =
-                spec.map(|spec| obstacle(spec, &argv, &command.report)).unwrap_or_default();
+            let detail = spec
+                .map(|spec| describe_stuck_start(spec, &argv, &command.report))
+                .unwrap_or_default();
             refused.push((pid, detail.clone()));
             let (kind, processes) = (StartKind::Command, command.tree.processes());
             self.abandoned
                 .add(now, AbandonedStart { replica, kind, detail, processes, tree: None });
         }
-        for (pid, why) in refused {
-            self.refuse_command(pid, why);
+        for (pid, reason) in refused {
+            self.refuse_command(pid, reason);
         }
     }
 
@@ -206,7 +209,7 @@ impl Guard {
             let Some((kill_at, _)) = command.ending.filter(|(_, at)| *at <= now.boot) else {
                 return true;
             };
-            command.ending = Some((kill_at, now.boot + LOOK_MS));
+            command.ending = Some((kill_at, now.boot + POLL_MS));
             if command.status.is_some()
                 && (command.tree.has_no_orphans() || command.tree.is_empty())
             {
@@ -218,7 +221,9 @@ impl Guard {
             if now.boot >= kill_at {
                 command.tree.kill(None);
             }
-            for process in command.tree.processes().into_iter().filter(|one| !one.is_auxiliary) {
+            for process in
+                command.tree.processes().into_iter().filter(|process| !process.is_auxiliary)
+            {
                 if command.signalled.insert((process.pid, process.started)) {
                     process_table::signal(process, command.signal);
                     process_table::signal(process, libc::SIGCONT);

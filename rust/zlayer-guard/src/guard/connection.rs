@@ -42,7 +42,7 @@ pub(crate) struct Connection {
     /// Requests are paused until the output buffer has space for their responses.
     pub(super) stalled: bool,
     /// Whether the poller reports when the socket is writable.
-    pub(super) wants_room: bool,
+    pub(super) wants_writable: bool,
 }
 
 impl Connection {
@@ -57,7 +57,7 @@ impl Connection {
             changed: BTreeSet::new(),
             follows: Vec::new(),
             stalled: false,
-            wants_room: false,
+            wants_writable: false,
         }
     }
 

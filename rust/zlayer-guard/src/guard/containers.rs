@@ -13,17 +13,18 @@ use crate::sys::process::{OpenFiles, SELF, Start};
 impl Guard {
     /// Begin to delete the folders of all containers, none of which may run; return the process that does it.
     pub(super) fn discard_containers(&self) -> Option<i32> {
-        let found = fs::read_dir(self.settings.dir.join("containers")).ok()?;
-        let folders: Vec<PathBuf> = found.filter_map(|one| Some(one.ok()?.path())).collect();
+        let entries = fs::read_dir(self.settings.dir.join("containers")).ok()?;
+        let folders: Vec<PathBuf> = entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
         discard(&self.settings.dir, &folders, self.files)
     }
 }
 
 impl Entry {
     /// If the program never started, record the launcher's failure as the cause of the run's end.
-    pub(super) fn note_failed_launch(&mut self) {
+    pub(super) fn record_failed_launch(&mut self) {
         let container = self.replica.spec.container.as_ref();
-        let Some(container) = container.filter(|one| !one.started_link().is_symlink()) else {
+        let Some(container) = container.filter(|container| !container.started_link().is_symlink())
+        else {
             return;
         };
         let text = fs::read(container.failure_file()).unwrap_or_default();
@@ -43,11 +44,11 @@ impl Entry {
 /// Rename the folders now to free their names, and delete them in a helper process, since the guard must not block.
 fn discard(guard_dir: &Path, folders: &[PathBuf], files: OpenFiles) -> Option<i32> {
     let mut argv = vec![SELF.to_owned(), "discard".to_owned(), guard_dir.display().to_string()];
-    argv.extend(folders.iter().filter(|one| one.exists()).map(|one| set_aside(one)));
+    argv.extend(folders.iter().filter(|folder| folder.exists()).map(|folder| set_aside(folder)));
     argv.get(3)?;
     let mut start = Start::helper(&argv, files);
     start.stderr = std::io::stderr().as_fd().try_clone_to_owned().ok();
-    start.spawn().inspect_err(|error| super::eprintln_line(&error.detail)).ok().map(|(pid, _)| pid)
+    start.spawn().inspect_err(|error| super::log_line(&error.detail)).ok().map(|(pid, _)| pid)
 }
 
 fn set_aside(folder: &Path) -> String {

@@ -30,9 +30,9 @@ impl Guard {
     /// Locks the directory, kills the processes that an earlier guard left, and listens.
     pub(crate) fn open(settings: Settings) -> Result<Self, String> {
         let dir = settings.dir.clone();
-        let failed = |what: &Path| {
-            let what = what.display().to_string();
-            move |error: io::Error| format!("{what}: {error}")
+        let failed = |path: &Path| {
+            let path = path.display().to_string();
+            move |error: io::Error| format!("{path}: {error}")
         };
         DirBuilder::new().recursive(true).mode(0o700).create(&dir).map_err(failed(&dir))?;
         let socket = dir.join(SOCKET);
@@ -125,12 +125,12 @@ fn lock(path: &Path) -> Result<OwnedFd, String> {
 }
 
 fn isolate(settings: &Settings, instance: &str) -> (Option<Subtree>, Isolation) {
-    let made = match &settings.cgroup {
+    let created = match &settings.cgroup {
         CgroupChoice::None => Err("it was started with --cgroup none".to_owned()),
         CgroupChoice::Auto => Subtree::create(None, instance),
         CgroupChoice::Below(path) => Subtree::create(Some(path), instance),
     };
-    match made {
+    match created {
         Ok(subtree) => {
             let path = subtree.path.to_string_lossy().into_owned();
             let isolation = Isolation::Cgroup { path, controllers: subtree.controllers.clone() };

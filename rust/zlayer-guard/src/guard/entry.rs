@@ -95,7 +95,7 @@ impl Entry {
             attached: None,
             start: None,
             spare_tmp: None,
-            tmp: running.and_then(|task| replica.spec.tmp_of(task)),
+            tmp: running.and_then(|task| replica.spec.task_tmp_dir(task)),
             replica,
             log,
             journal: journal.map(Box::new),
@@ -114,11 +114,11 @@ impl Entry {
 
     /// The state whose changes are sent to watchers: the phase, the verdict, the start's or last probe's error, and the
     /// ports on loopback.
-    pub(super) fn outline(&self) -> (Phase, Option<Verdict>, Option<String>, Vec<u16>) {
-        let found = self.replica.health.as_ref().and_then(|health| health.detail.clone());
-        let found = self.replica.start_fault().cloned().or(found);
+    pub(super) fn watched_state(&self) -> (Phase, Option<Verdict>, Option<String>, Vec<u16>) {
+        let detail = self.replica.health.as_ref().and_then(|health| health.detail.clone());
+        let detail = self.replica.start_fault().cloned().or(detail);
         let on_loopback = self.replica.listening.on_loopback.values().copied().collect();
-        (self.replica.phase.clone(), self.replica.verdict(), found, on_loopback)
+        (self.replica.phase.clone(), self.replica.verdict(), detail, on_loopback)
     }
 
     pub(super) fn status(&mut self) -> Status {

@@ -29,7 +29,7 @@ pub(super) fn spec_for(spec: &Spec, task: Option<Task>) -> std::result::Result<S
             "TASK_INPUT: its copies in the command and the variables exceed {FILLED_BYTES_MAX} bytes"
         ));
     }
-    Ok(spec.of_task(task, &input))
+    Ok(spec.for_task(task, &input))
 }
 
 fn read(path: &str, index: u32) -> Result<String> {

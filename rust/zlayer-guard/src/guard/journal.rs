@@ -19,7 +19,7 @@ const FOLDER: &str = "lanes";
 const LINES_MAX: usize = 2_048;
 
 /// Age at which the journal of a lane that never came back is deleted.
-const KEPT: Duration = Duration::from_secs(7 * 24 * 3_600);
+const MAX_AGE: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 /// The journal of one lane.
 pub(super) struct Journal {
@@ -32,7 +32,7 @@ pub(super) struct Journal {
 
 impl Journal {
     /// Name the journal of a replica in the guard's directory; none unless it is a lane.
-    pub(super) fn of(dir: &Path, spec: &Spec) -> Option<Self> {
+    pub(super) fn for_lane(dir: &Path, spec: &Spec) -> Option<Self> {
         let path = dir.join(FOLDER).join(format!("{}.{}", spec.replica, spec.tasks.as_ref()?.run));
         Some(Self { path, file: None, lines: 0, has_failed: false })
     }
@@ -48,25 +48,29 @@ impl Journal {
     pub(super) fn append(&mut self, outcome: &Outcome, lane: &Lane) {
         let written = match self.file.take() {
             Some(file) if self.lines < LINES_MAX => write(file, [outcome]),
-            _ => self.begin(lane).and_then(|file| write(file, [outcome])),
+            _ => self.rewrite(lane).and_then(|file| write(file, [outcome])),
         };
         self.lines += 1;
         if let (Err(error), false) = (&written, self.has_failed) {
-            super::eprintln_line(&format!("{}: {error}", self.path.display()));
+            super::log_line(&format!("{}: {error}", self.path.display()));
         }
         self.has_failed = written.is_err();
         self.file = written.ok();
     }
 
-    fn begin(&mut self, lane: &Lane) -> io::Result<File> {
+    fn rewrite(&mut self, lane: &Lane) -> io::Result<File> {
         let folder = self.path.parent().unwrap_or(&self.path);
         DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
         // No replica's name begins with a dot.
-        let new = folder.join(".new");
-        let file =
-            OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
+        let temporary = folder.join(".new");
+        let file = OpenOptions::new()
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(0o600)
+            .open(&temporary)?;
         let file = write(file, lane.unrecorded())?;
-        fs::rename(new, &self.path)?;
+        fs::rename(temporary, &self.path)?;
         self.lines = 0;
         Ok(file)
     }
@@ -90,8 +94,8 @@ fn write<'a>(mut file: File, outcomes: impl IntoIterator<Item = &'a Outcome>) ->
 /// Delete the old journals in a guard's directory.
 pub(super) fn sweep(dir: &Path) {
     for entry in fs::read_dir(dir.join(FOLDER)).into_iter().flatten().flatten() {
-        let written = entry.metadata().and_then(|found| found.modified());
-        if written.is_ok_and(|time| time.elapsed().is_ok_and(|age| age > KEPT)) {
+        let modified = entry.metadata().and_then(|metadata| metadata.modified());
+        if modified.is_ok_and(|time| time.elapsed().is_ok_and(|age| age > MAX_AGE)) {
             // The next guard tries again.
             let _ = fs::remove_file(entry.path());
         }

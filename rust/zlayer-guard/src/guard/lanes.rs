@@ -21,11 +21,11 @@ use crate::sys::tree::Tree;
 use crate::wire::message::Refusal;
 
 /// Time for which the changes of busy lanes are batched, in milliseconds. Each event wakes the daemon's Python.
-const GATHER_MS: u64 = 25;
+const BATCH_MS: u64 = 25;
 
 impl Guard {
     /// Update a lane with its currently assigned tasks.
-    pub(super) fn hand_tasks(
+    pub(super) fn assign_tasks(
         &mut self,
         (name, fence): (&str, u64),
         handed: &Handed,
@@ -34,20 +34,20 @@ impl Guard {
         let Some(lane) = &mut self.find(name, fence)?.replica.lane else {
             return Err(Refusal::new("bad_request", format!("{name}: its spec has no tasks")));
         };
-        lane.hand(handed);
+        lane.assign(handed);
         self.refresh(name);
         self.changed(name);
         Ok(())
     }
 
     /// Reap a task that has already exited, before a stop could mark it as interrupted.
-    pub(super) fn notice_exit(&mut self, now: Now, name: &str) {
+    pub(super) fn reap_exited_task(&mut self, now: Now, name: &str) {
         if let Some(Entry { replica, .. }) = self.replicas.get(name).map(Box::as_ref)
             && let (Some(_), &Phase::Running { pid }) = (&replica.lane, &replica.phase)
-            && let Some((_, status, used)) = reap_one(pid)
+            && let Some((_, status, usage)) = reap_one(pid)
         {
             self.children.remove(&pid);
-            self.main_ended(now, name, status, used);
+            self.main_ended(now, name, status, usage);
         }
     }
 
@@ -64,11 +64,11 @@ impl Guard {
             return self.changed(name);
         }
         self.lane_changes.names.insert(name.to_owned());
-        self.lane_changes.due.get_or_insert(now.boot + GATHER_MS);
+        self.lane_changes.due.get_or_insert(now.boot + BATCH_MS);
     }
 
     /// Send the batched changes to watchers, if they are due.
-    pub(super) fn tell_lane_changes(&mut self, now: Now) {
+    pub(super) fn flush_lane_changes(&mut self, now: Now) {
         if self.lane_changes.due.take_if(|due| *due <= now.boot).is_some() {
             for name in std::mem::take(&mut self.lane_changes.names) {
                 self.changed(&name);
@@ -85,8 +85,10 @@ impl Entry {
     ) -> Result<Option<[OwnedFd; 3]>, NotStarted> {
         let spec = &self.replica.spec;
         if let Some(path) = self.tmp.take() {
-            let failed =
-                |error| NotStarted { detail: format!("TMPDIR {path}: {error}"), is_passing: true };
+            let failed = |error| NotStarted {
+                detail: format!("TMPDIR {path}: {error}"),
+                is_transient: true,
+            };
             // Don't chown a reused folder: the user already owns it, and may have replaced it with something else.
             let is_new = !self.spare_tmp.take().is_some_and(|spare| spare.move_to(&path));
             if is_new {
@@ -108,7 +110,7 @@ impl Entry {
         });
         let detail =
             "no caller is attached, and an interactive task does not run without one".into();
-        stdio.map(Some).ok_or(NotStarted { detail, is_passing: false })
+        stdio.map(Some).ok_or(NotStarted { detail, is_transient: false })
     }
 
     /// Remove the temporary folder of the task that has ended. A helper process deletes a non-empty folder, since the
@@ -123,7 +125,7 @@ impl Entry {
         if self.spare_tmp.is_none() && std::fs::remove_dir(&path).is_err() {
             let argv = [SELF, "discard", &guard_dir.to_string_lossy(), &path].map(String::from);
             if let Err(error) = Start::helper(&argv, files).spawn() {
-                super::eprintln_line(&format!("{path} stays: {error}"));
+                super::log_line(&format!("{path} stays: {error}"));
             }
         }
     }
@@ -134,7 +136,7 @@ impl Entry {
         if let (Some(lane), Some(journal)) = (&self.replica.lane, &mut self.journal)
             && let Some(task) = lane.running()
         {
-            journal.append(&Outcome::of(task, TaskEnd::Interrupted, 0), lane);
+            journal.append(&Outcome::single(task, TaskEnd::Interrupted, 0), lane);
         }
     }
 
@@ -150,7 +152,7 @@ impl Entry {
 
     /// Whether a task exited on its own and certainly left no process. This check is much cheaper than listing
     /// processes.
-    pub(super) fn has_left_nothing(&self) -> bool {
+    pub(super) fn exited_without_orphans(&self) -> bool {
         self.replica.has_task_exited() && self.tree.as_ref().is_some_and(Tree::has_no_orphans)
     }
 

@@ -25,16 +25,16 @@ impl Guard {
         let mut events = vec![event];
         while let Some(event) = events.pop() {
             let Some(entry) = self.replicas.get_mut(name) else { return };
-            let (live, ended) = (entry.replica.is_live(), entry.replica.is_ended());
-            let before = (entry.outline(), entry.replica.has_waiting());
+            let (was_live, was_ended) = (entry.replica.is_live(), entry.replica.is_ended());
+            let before = (entry.watched_state(), entry.replica.has_waiting());
             let mut actions = Vec::new();
             entry.replica.handle(now, self.lease, event, &mut self.chance, &mut actions);
-            let changed = before != (entry.outline(), entry.replica.has_waiting());
+            let changed = before != (entry.watched_state(), entry.replica.has_waiting());
             let (is_lane, has_ended) = (entry.replica.lane.is_some(), entry.replica.is_ended());
-            if live && !entry.replica.is_live() {
+            if was_live && !entry.replica.is_live() {
                 self.finish_run(now, name);
             }
-            if has_ended && !ended {
+            if has_ended && !was_ended {
                 self.retire(now, name);
             }
             for action in actions {
@@ -105,12 +105,12 @@ impl Guard {
             entry.replica.give_up();
             return ReplicaEvent::NotSpawned { reason: refusal.into() };
         }
-        entry.tmp = task.and_then(|task| spec.tmp_of(task));
+        entry.tmp = task.and_then(|task| spec.task_tmp_dir(task));
         match self.try_spawn(name, &spec) {
             Ok(pid) => {
                 self.children.insert(pid, Child::Main { replica: name.to_owned() });
                 if task.is_none() {
-                    self.note(now, name, &format!("started as process {pid}"));
+                    self.log_message(now, name, &format!("started as process {pid}"));
                 }
                 ReplicaEvent::Forked { pid }
             }
@@ -119,31 +119,32 @@ impl Guard {
     }
 
     fn try_spawn(&mut self, name: &str, spec: &Spec) -> Result<i32, NotStarted> {
-        let passing = |what: &str, error: std::io::Error| NotStarted {
-            detail: format!("{what}: {error}"),
-            is_passing: true,
+        let transient = |context: &str, error: std::io::Error| NotStarted {
+            detail: format!("{context}: {error}"),
+            is_transient: true,
         };
         let run = self.replicas.get(name).map_or(0, |entry| entry.replica.restarts);
-        let mut start = Start::of(spec, &spec.argv, &self.instance, self.files);
+        let mut start = Start::for_replica(spec, &spec.argv, &self.instance, self.files);
         start.role = Role::Main;
-        if let Some(Tree::Cgroup(kept)) = self.replicas.get(name).and_then(|one| one.tree.as_ref())
+        if let Some(Tree::Cgroup(group)) =
+            self.replicas.get(name).and_then(|entry| entry.tree.as_ref())
         {
-            start.cgroup = kept.directory().ok();
+            start.cgroup = group.directory().ok();
             if start.cgroup.is_none() {
                 // systemd removes empty cgroups when it restarts a unit.
                 self.release_tree(name);
             }
         }
-        let is_kept = start.cgroup.is_some();
+        let reuses_cgroup = start.cgroup.is_some();
         let stdio = self
             .replicas
             .get_mut(name)
             .map(|entry| entry.prepare_task(&mut start.env))
             .transpose()?;
         let group = match &self.subtree {
-            Some(subtree) if !is_kept => {
+            Some(subtree) if !reuses_cgroup => {
                 let group = format!("{}.{}.{run}", spec.replica, spec.fence);
-                Some(subtree.group(&group).map_err(|error| passing("cgroup", error))?)
+                Some(subtree.group(&group).map_err(|error| transient("cgroup", error))?)
             }
             _ => None,
         };
@@ -152,15 +153,15 @@ impl Guard {
             if let Some(entry) = self.replicas.get_mut(name) {
                 entry.limits_missing = missing;
             }
-            start.cgroup = Some(group.directory().map_err(|error| passing("cgroup", error))?);
-        } else if let Some(entry) = self.replicas.get_mut(name).filter(|_| !is_kept) {
+            start.cgroup = Some(group.directory().map_err(|error| transient("cgroup", error))?);
+        } else if let Some(entry) = self.replicas.get_mut(name).filter(|_| !reuses_cgroup) {
             // Keep reporting the missing limits between a lane's tasks, which may end before any report is sent.
             entry.limits_missing = spec.limits.names();
         }
         let user = spec.user.as_ref();
         let piped = pipe(user).and_then(|out| Ok((out, pipe(user)?)));
         let ((out_read, out_write), (err_read, err_write)) =
-            piped.map_err(|error| passing("pipe", error))?;
+            piped.map_err(|error| transient("pipe", error))?;
         (start.stdout, start.stderr) = (Some(out_write), Some(err_write));
         if let Some(stdio) = stdio.flatten() {
             start.attach(stdio);
@@ -176,7 +177,7 @@ impl Guard {
         };
         if let Some(group) = group {
             self.watch_tree(name, Tree::Cgroup(group));
-        } else if !is_kept {
+        } else if !reuses_cgroup {
             let marks = marks(&self.instance, &spec.replica, spec.fence);
             self.watch_tree(name, Tree::Session(Session::new(pid, marks)));
         }
@@ -206,7 +207,7 @@ impl Guard {
                 Some(Output { fd, token })
             }
             Err(error) => {
-                super::eprintln_line(&format!("{name}: its output is not read: {error}"));
+                super::log_line(&format!("{name}: its output is not read: {error}"));
                 None
             }
         }
@@ -231,33 +232,33 @@ impl Guard {
         }
     }
 
-    pub(super) fn main_ended(&mut self, now: Now, name: &str, status: WaitStatus, used: Usage) {
+    pub(super) fn main_ended(&mut self, now: Now, name: &str, status: WaitStatus, usage: Usage) {
         self.stop_commands(now, |command| command.replica == name);
         if self.replicas.get(name).is_some_and(|entry| entry.replica.is_start_slow()) {
-            self.notice_start(now, name);
+            self.check_started(now, name);
         }
         let failure = self.take_start(name).and_then(|report| report.failure());
         let Some(entry) = self.replicas.get_mut(name) else { return };
         if let (Some(lane), None) = (&mut entry.replica.lane, &failure) {
-            lane.usage = Some(used);
+            lane.usage = Some(usage);
         }
         let oom = entry.tree.as_ref().and_then(Tree::out_of_memory);
         match (oom, failure) {
             (None, Some(failure)) => _ = entry.replica.cause.get_or_insert(failure.into()),
-            (None, None) => entry.note_failed_launch(),
+            (None, None) => entry.record_failed_launch(),
             (Some(_), _) => {}
         }
         self.drive(now, name, ReplicaEvent::Exited { status, oom });
     }
 
-    pub(super) fn look_whether_empty(&mut self, now: Now, name: &str) {
+    pub(super) fn check_tree_empty(&mut self, now: Now, name: &str) {
         let Some(entry) = self.replicas.get_mut(name) else { return };
         if entry.tree.as_mut().is_some_and(Tree::is_empty) {
             self.drive(now, name, ReplicaEvent::Empty);
         }
     }
 
-    pub(super) fn look_whether_sessions_are_empty(&mut self, now: Now) {
+    pub(super) fn check_sessions_empty(&mut self, now: Now) {
         let ending: Vec<String> = self
             .replicas
             .iter()
@@ -266,7 +267,7 @@ impl Guard {
             .map(|(name, _)| name.clone())
             .collect();
         for name in ending {
-            self.look_whether_empty(now, &name);
+            self.check_tree_empty(now, &name);
         }
     }
 
@@ -282,7 +283,7 @@ impl Guard {
         if !entry.save_outcome() {
             let text =
                 entry.replica.exit.as_ref().and_then(|exit| serde_json::to_string(exit).ok());
-            self.note(now, name, &format!("ended: {}", text.unwrap_or_default()));
+            self.log_message(now, name, &format!("ended: {}", text.unwrap_or_default()));
         }
         if let Some(attached) = attached {
             self.answer(attached.caller.0, attached.caller.1, ());
@@ -309,7 +310,7 @@ impl Guard {
         if let Some(tree) = self.take_tree(name)
             && let Err(error) = tree.remove()
         {
-            super::eprintln_line(&format!("{name}: its cgroup stays: {error}"));
+            super::log_line(&format!("{name}: its cgroup stays: {error}"));
         }
     }
 
@@ -319,33 +320,33 @@ impl Guard {
         let Some(entry) = self.replicas.get_mut(name) else { return };
         entry.log.keep(entry.replica.spec.logs.keep_stopped_ms, Some(now.unix));
         self.kept.add(now, name, entry.replica.spec.fence, entry.log.label());
-        self.look_at_cap(now, true);
+        self.schedule_cap_check(now, true);
         self.answer_followers(name);
     }
 
     /// Stops all replicas gracefully; the guard then exits.
     pub(super) fn shut_down(&mut self, now: Now, timeout_ms: Option<u64>) {
         self.ending = true;
-        let all: Vec<(String, u64)> = self
+        let timeouts: Vec<(String, u64)> = self
             .replicas
             .iter()
             .map(|(name, entry)| {
                 (name.clone(), timeout_ms.unwrap_or(entry.replica.spec.stop.timeout_ms))
             })
             .collect();
-        for (name, timeout_ms) in all {
+        for (name, timeout_ms) in timeouts {
             self.drive(now, &name, ReplicaEvent::Stop { timeout_ms });
         }
     }
 
     /// Writes a message from the guard to the replica's log.
-    pub(super) fn note(&mut self, now: Now, name: &str, text: &str) {
+    pub(super) fn log_message(&mut self, now: Now, name: &str, text: &str) {
         let Some(Entry { log, replica, .. }) = self.replicas.get_mut(name).map(Box::as_mut) else {
             return;
         };
-        let begun =
+        let new_file =
             log.write(now.unix, Stream::Guard, format!("{text}\n").as_bytes(), &replica.spec.logs);
-        self.look_at_cap(now, begun);
+        self.schedule_cap_check(now, new_file);
         self.answer_followers(name);
     }
 }

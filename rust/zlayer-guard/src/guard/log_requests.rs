@@ -52,33 +52,33 @@ impl Guard {
     ) -> Result<(), Refusal> {
         check_name(name).map_err(|text| Refusal::new("bad_request", text))?;
         let dir = directory(&self.logs_dir(), name, fence);
-        let here = self.replicas.get_mut(name).filter(|entry| entry.replica.spec.fence == fence);
-        let begun = if let Some(entry) = here {
+        let current = self.replicas.get_mut(name).filter(|entry| entry.replica.spec.fence == fence);
+        let new_file = if let Some(entry) = current {
             entry.log.write(now.unix, stream, text.as_bytes(), &entry.replica.spec.logs)
         } else {
             let policy = LogPolicy::default();
             let mut log = LogWriter::resume(dir);
             log.keep(keep_ms.unwrap_or(policy.keep_stopped_ms), Some(now.unix));
-            let begun = log.write(now.unix, stream, text.as_bytes(), &policy);
+            let new_file = log.write(now.unix, stream, text.as_bytes(), &policy);
             self.kept.add(now, name, fence, log.label());
-            begun
+            new_file
         };
-        self.look_at_cap(now, begun);
+        self.schedule_cap_check(now, new_file);
         self.answer_followers(name);
         Ok(())
     }
 
     fn read_logs(&self, request: &LogRequest) -> Result<(u64, Chunk, bool), Refusal> {
         let name = &request.replica;
-        let here = self.replicas.get(name);
+        let current = self.replicas.get(name);
         let newest = || fences(&self.logs_dir(), name).max();
         let fence =
-            request.fence.or_else(|| here.map(|entry| entry.replica.spec.fence)).or_else(newest);
+            request.fence.or_else(|| current.map(|entry| entry.replica.spec.fence)).or_else(newest);
         let fence = fence.ok_or_else(|| {
             Refusal::new("not_found", format!("{name:?}: there is no log for it on this node"))
         })?;
         let live =
-            here.filter(|entry| entry.replica.spec.fence == fence && !entry.replica.is_ended());
+            current.filter(|entry| entry.replica.spec.fence == fence && !entry.replica.is_ended());
         let loss = live.map_or_else(|| self.kept.loss(name, fence), |entry| entry.log.label().loss);
         let dir = directory(&self.logs_dir(), name, fence);
         if loss.is_none() && live.is_none_or(|entry| entry.log.end() > 0) && !dir.exists() {
@@ -100,7 +100,7 @@ impl Guard {
             // Without the number of bytes, so that a follower gets the same text each time.
             Some(loss) if is_at_end => {
                 let text =
-                    format!("output that the node could not write was dropped: {}", loss.why());
+                    format!("output that the node could not write was dropped: {}", loss.error());
                 Err(Refusal::new("output_dropped", text))
             }
             _ => Ok((fence, chunk, live.is_none())),
@@ -108,9 +108,12 @@ impl Guard {
     }
 
     fn answer_logs(&mut self, token: Token, id: u64, (fence, chunk, ended): (u64, Chunk, bool)) {
-        let records =
-            chunk.records.iter().map(|one| (one.unix_ms, one.stream, one.length)).collect();
-        let mut tasks: Vec<_> = chunk.records.iter().map(|one| one.task).collect();
+        let records = chunk
+            .records
+            .iter()
+            .map(|record| (record.unix_ms, record.stream, record.length))
+            .collect();
+        let mut tasks: Vec<_> = chunk.records.iter().map(|record| record.task).collect();
         if tasks.iter().all(Option::is_none) {
             tasks.clear();
         }
@@ -134,7 +137,7 @@ impl Guard {
     }
 
     /// Responds to the log requests whose wait has timed out.
-    pub(super) fn answer_waiting(&mut self, now: Now) {
+    pub(super) fn answer_expired_follows(&mut self, now: Now) {
         self.answer_follows(|follow, _| follow.until <= now.boot);
     }
 

@@ -39,8 +39,8 @@ use self::command::Command;
 use self::connection::Connection;
 use self::entry::Entry;
 use self::lane_changes::LaneChanges;
-pub(crate) use self::own_log::eprintln_line;
-use crate::logs::kept::Kept;
+pub(crate) use self::own_log::log_line;
+use crate::logs::kept::RetainedLogs;
 use crate::logs::{MAX_RECORD, Stream};
 use crate::policy::lease::Lease;
 use crate::policy::phase::ReplicaEvent;
@@ -131,7 +131,7 @@ pub(crate) struct Guard {
     /// The next deadline of each replica, in order of time.
     due: BTreeSet<(u64, String)>,
     abandoned: Abandoned,
-    kept: Kept,
+    kept: RetainedLogs,
     lane_changes: LaneChanges,
     /// When the total size of the logs is checked next.
     cap_due: Option<u64>,
@@ -169,7 +169,7 @@ impl Guard {
         sources.insert(poller.add(&timer, READ)?, Source::Timer);
         sources.insert(poller.add(&parts.watcher, READ)?, Source::Watcher);
         let now = now();
-        let kept = Kept::found(parts.settings.dir.join("logs"), now);
+        let kept = RetainedLogs::scan(parts.settings.dir.join("logs"), now);
         Ok(Self {
             settings: parts.settings,
             instance: parts.instance,
@@ -220,7 +220,7 @@ impl Guard {
                 break;
             }
             if self.has_been_idle(now()) {
-                eprintln_line("it ends: it has no replica, and no daemon");
+                log_line("it ends: it has no replica, and no daemon");
                 break;
             }
             self.timer.arm(self.deadline())?;
@@ -233,14 +233,14 @@ impl Guard {
                 let Some(source) = self.sources.get(&token).cloned() else { continue };
                 match source {
                     Source::Listener => self.accept(),
-                    Source::Signals => self.take_signals(now),
+                    Source::Signals => self.handle_signals(now),
                     Source::Timer => self.timer.fired(),
                     Source::Watcher => self.watcher_ended(now),
                     Source::Connection => self.serve(now, token),
                     Source::Output { replica, stream } => self.read_output(now, &replica, stream),
-                    Source::Start { replica } => self.notice_start(now, &replica),
-                    Source::Tree { replica } => self.look_whether_empty(now, &replica),
-                    Source::Probe { replica } => self.go_on_with_probe(now, &replica),
+                    Source::Start { replica } => self.check_started(now, &replica),
+                    Source::Tree { replica } => self.check_tree_empty(now, &replica),
+                    Source::Probe { replica } => self.continue_probe(now, &replica),
                 }
             }
         }
@@ -267,10 +267,11 @@ impl Guard {
         let replica = self.due.first().map(|(at, _)| *at);
         let follow = self.connections.values().filter_map(Connection::deadline).min();
         let check = self.check.as_ref().map(|check| check.until);
-        let own = [self.kept.deadline(), self.cap_due, self.idle_until, self.lane_changes.due];
+        let timers = [self.kept.deadline(), self.cap_due, self.idle_until, self.lane_changes.due];
         let command = self.commands.values().filter_map(Command::deadline).min();
         let hold = self.held.iter().filter_map(|name| Some(self.replicas.get(name)?.hold.1)).min();
-        own.into_iter()
+        timers
+            .into_iter()
             .chain([replica, follow, check, command, hold, self.abandoned.due])
             .flatten()
             .min()
@@ -283,19 +284,19 @@ impl Guard {
         for (at, name) in std::mem::replace(&mut self.due, later) {
             let Some(entry) = self.replicas.get_mut(&name) else { continue };
             entry.due.take_if(|due| *due == at);
-            self.notice_exit(now, &name);
-            self.notice_start(now, &name);
+            self.reap_exited_task(now, &name);
+            self.check_started(now, &name);
             self.abandon_probe(now, &name);
             self.drive(now, &name, ReplicaEvent::Tick);
         }
         self.abandoned.tick(now);
-        self.tell_lane_changes(now);
-        self.answer_waiting(now);
-        self.give_up_check(now);
-        self.tidy_logs(now);
+        self.flush_lane_changes(now);
+        self.answer_expired_follows(now);
+        self.expire_check(now);
+        self.prune_logs(now);
     }
 
-    fn take_signals(&mut self, now: Now) {
+    fn handle_signals(&mut self, now: Now) {
         for signal in self.signals.take() {
             match signal {
                 libc::SIGCHLD => self.reap(now),
@@ -309,9 +310,9 @@ impl Guard {
     fn reap(&mut self, now: Now) {
         let ended = reap();
         let mut checked = None;
-        for (pid, status, used) in &ended {
+        for (pid, status, usage) in &ended {
             match self.children.remove(pid) {
-                Some(Child::Main { replica }) => self.main_ended(now, &replica, *status, *used),
+                Some(Child::Main { replica }) => self.main_ended(now, &replica, *status, *usage),
                 Some(Child::Probe { replica }) => self.exec_probe_ended(now, &replica, *status),
                 Some(Child::Check) => checked = Some(*status),
                 // A caller's command, or an orphan of a replica.
@@ -319,7 +320,7 @@ impl Guard {
             }
         }
         if !ended.is_empty() {
-            self.look_whether_sessions_are_empty(now);
+            self.check_sessions_empty(now);
         }
         // Upgrade last: the new executable could not reap the children that were already reaped here.
         if let Some(status) = checked {
@@ -329,7 +330,7 @@ impl Guard {
 
     /// Stops all replicas after the watching process has exited: nothing would kill them if this guard died too.
     fn watcher_ended(&mut self, now: Now) {
-        eprintln_line("the watching process is gone: every replica is stopped");
+        log_line("the watching process is gone: every replica is stopped");
         self.poller.remove(&self.watcher);
         self.shut_down(now, None);
     }

@@ -12,7 +12,7 @@ use crate::policy::phase::Phase;
 use crate::sys::poller::READ;
 
 /// Maximum number of reads from one stream before other streams get a turn.
-const TURN: usize = 4;
+const READS_PER_TURN: usize = 4;
 
 /// Maximum bytes that a log may run ahead of the reader that tasks wait for. Far less than a log retains, because a
 /// reader that loses its server rereads the data that was in flight.
@@ -22,11 +22,12 @@ impl Entry {
     /// Whether its task has to wait for its reader.
     fn is_held(&self, now: Now) -> bool {
         let (spec, (position, until)) = (&self.replica.spec, self.hold);
-        let kept = spec.logs.max_bytes.saturating_mul((spec.logs.files - 1).into());
+        let retained_bytes = spec.logs.max_bytes.saturating_mul((spec.logs.files - 1).into());
         spec.tasks.as_ref().is_some_and(|tasks| tasks.wait_for_reader)
             && matches!(self.replica.phase, Phase::Running { .. })
             && now.boot < until
-            && self.log.end().saturating_sub(position) > AHEAD_MAX.min(kept / 4).max(1 << 16)
+            && self.log.end().saturating_sub(position)
+                > AHEAD_MAX.min(retained_bytes / 4).max(1 << 16)
     }
 }
 
@@ -40,7 +41,8 @@ impl Guard {
 
     /// Resumes reading the output of tasks that no longer wait for their reader.
     pub(super) fn release_output(&mut self, now: Now) {
-        let is_held = |name: &String| self.replicas.get(name).is_some_and(|one| one.is_held(now));
+        let is_held =
+            |name: &String| self.replicas.get(name).is_some_and(|entry| entry.is_held(now));
         let (held, released): (_, BTreeSet<_>) =
             std::mem::take(&mut self.held).into_iter().partition(is_held);
         self.held = held;
@@ -55,7 +57,7 @@ impl Guard {
     /// Reads the available output, up to a limit that keeps other streams from starving.
     pub(super) fn read_output(&mut self, now: Now, name: &str, stream: Stream) {
         let Some(entry) = self.replicas.get(name).filter(|entry| entry.is_held(now)) else {
-            return self.read_up_to(now, name, stream, TURN);
+            return self.read_up_to(now, name, stream, READS_PER_TURN);
         };
         for output in [&entry.stdout, &entry.stderr].into_iter().flatten() {
             // One-shot, because epoll reports a pipe without a writer whatever the event mask.
@@ -87,8 +89,8 @@ impl Guard {
                 }
                 Ok(length) => {
                     let policy = &entry.replica.spec.logs;
-                    let begun = entry.log.write(now.unix, stream, &buffer[..length], policy);
-                    self.look_at_cap(now, begun);
+                    let new_file = entry.log.write(now.unix, stream, &buffer[..length], policy);
+                    self.schedule_cap_check(now, new_file);
                     self.answer_followers(name);
                 }
                 Err(rustix::io::Errno::INTR) => {}
@@ -109,14 +111,14 @@ impl Guard {
     }
 
     /// Schedules a check of the logs' total size if a new file was begun, at most once a second.
-    pub(super) fn look_at_cap(&mut self, now: Now, begun: bool) {
-        if begun && self.cap_due.is_none() {
+    pub(super) fn schedule_cap_check(&mut self, now: Now, new_file: bool) {
+        if new_file && self.cap_due.is_none() {
             self.cap_due = Some(now.boot + 1_000);
         }
     }
 
     /// Deletes expired logs, and enforces the cap on their total size if that check is due.
-    pub(super) fn tidy_logs(&mut self, now: Now) {
+    pub(super) fn prune_logs(&mut self, now: Now) {
         self.kept.expire(now.boot);
         if self.cap_due.is_some_and(|at| at <= now.boot) {
             let logs = self.logs_dir();

@@ -12,7 +12,7 @@ const MAX_OWN_LOG: u64 = 1 << 20;
 static DROPPED: AtomicU64 = AtomicU64::new(0);
 
 /// Write one line to `guard.log`, which is standard error. If the disk or a pipe in that place is full, the line is dropped and counted.
-pub(crate) fn eprintln_line(text: &str) {
+pub(crate) fn log_line(text: &str) {
     if rustix::fs::fstat(std::io::stderr()).is_ok_and(|file| file.st_size as u64 > MAX_OWN_LOG) {
         let _ = rustix::fs::ftruncate(std::io::stderr(), 0);
     }

@@ -12,7 +12,7 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, connect, socket_with};
 use super::abandoned::{AbandonedStart, StartKind};
 use super::entry::ProbeRun;
 use super::lifecycle::pipe;
-use super::starts::awaited;
+use super::starts::start_dependency;
 use super::{Child, Guard, Source};
 use crate::policy::Now;
 use crate::policy::container::CANCEL_SIGNAL;
@@ -68,8 +68,9 @@ impl Guard {
     ) -> Option<ReplicaEvent> {
         let spec = &self.replicas.get(name)?.replica.spec;
         let scopes = spec.ports.values().map(|&port| {
-            let scope =
-                self.listeners.within(spec.network(), |all| all.scope(now.boot, since, port));
+            let scope = self
+                .listeners
+                .within(spec.network(), |listeners| listeners.scope(now.boot, since, port));
             (port, scope.unwrap_or(Scope::Nowhere))
         });
         Some(ReplicaEvent::Listening(scopes.collect()))
@@ -89,14 +90,16 @@ impl Guard {
         let answered = entry.probed_at.filter(|_| health.verdict == Verdict::Healthy);
         let address = declared.or(answered).unwrap_or_else(|| {
             let namespace = entry.replica.spec.network();
-            let found = self.listeners.within(namespace, |all| all.addresses(now.boot, port));
-            found.map_or(LOOPBACK, |all| all[health.failures as usize % all.len()])
+            let addresses =
+                self.listeners.within(namespace, |listeners| listeners.addresses(now.boot, port));
+            addresses
+                .map_or(LOOPBACK, |addresses| addresses[health.failures as usize % addresses.len()])
         });
         entry.probed_at = Some(address);
         Some(SocketAddr::new(address, port))
     }
 
-    fn namespace_of(&self, name: &str) -> Option<&Path> {
+    fn network_namespace(&self, name: &str) -> Option<&Path> {
         self.replicas.get(name)?.replica.spec.network()
     }
 
@@ -109,7 +112,7 @@ impl Guard {
         let text = |error: Errno| format!("{target}: {}", std::io::Error::from(error));
         let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
         let family = if target.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
-        let fd = within(self.namespace_of(name), || {
+        let fd = within(self.network_namespace(name), || {
             socket_with(family, SocketType::STREAM, flags, None)
         })
         .map_err(|error| ReplicaEvent::NotProbed(error.to_string()))?
@@ -130,7 +133,7 @@ impl Guard {
         let Some(entry) = self.replicas.get(name) else {
             return Err("the replica no longer exists".into());
         };
-        let mut start = Start::of(&entry.replica.spec, argv, &self.instance, self.files);
+        let mut start = Start::for_replica(&entry.replica.spec, argv, &self.instance, self.files);
         if let Some(Tree::Cgroup(group)) = &entry.tree {
             start.cgroup = Some(group.directory().map_err(|error| format!("cgroup: {error}"))?);
         }
@@ -146,7 +149,7 @@ impl Guard {
         let mut start = Start::helper(argv, self.files);
         start.stdout = Some(stdout);
         self.abandoned.admit(name, StartKind::Probe).map_err(|error| error.detail)?;
-        let (pid, report) = within(self.namespace_of(name), || start.spawn())
+        let (pid, report) = within(self.network_namespace(name), || start.spawn())
             .map_err(|error| error.to_string())?
             .map_err(|error| error.detail)?;
         self.children.insert(pid, Child::Probe { replica: name.to_owned() });
@@ -163,7 +166,7 @@ impl Guard {
         }
         let Some(HealthSpec { probe, timeout_ms, .. }) = &spec.health else { return };
         let source = match probe {
-            Probe::Exec { argv } => awaited(spec, argv, report),
+            Probe::Exec { argv } => start_dependency(spec, argv, report),
             _ => "the file system of the worker's Python".into(),
         };
         let detail = format!("no answer within {timeout_ms} ms from {source}");
@@ -212,11 +215,11 @@ impl Guard {
         if let Some(failure) = report.failure() {
             return self.drive(now, name, ReplicaEvent::NotProbed(failure.detail));
         }
-        let said = output.as_ref().and_then(read_text);
+        let message = output.as_ref().and_then(read_text);
         let result = match status {
             WaitStatus::Code(0) => Ok(()),
             WaitStatus::Code(code) => {
-                Err(said.unwrap_or_else(|| format!("the probe exited with {code}")))
+                Err(message.unwrap_or_else(|| format!("the probe exited with {code}")))
             }
             WaitStatus::Signal(signal) => Err(format!("the probe was killed by signal {signal}")),
         };
@@ -224,7 +227,7 @@ impl Guard {
     }
 
     /// Continues a probe whose socket is ready.
-    pub(super) fn go_on_with_probe(&mut self, now: Now, name: &str) {
+    pub(super) fn continue_probe(&mut self, now: Now, name: &str) {
         let Some(entry) = self.replicas.get_mut(name) else { return };
         let Some(ProbeRun::Socket { fd, token, target, request, sent, answer }) = &mut entry.probe
         else {
@@ -271,11 +274,11 @@ fn with_descendants(pid: i32) -> Vec<Process> {
 fn request(target: SocketAddr, path: &str, headers: &BTreeMap<String, String>) -> String {
     let host = if target.ip().is_loopback() { "localhost".to_owned() } else { target.to_string() };
     let is_unset =
-        |(name, _): &(&str, &str)| !headers.keys().any(|one| one.eq_ignore_ascii_case(name));
+        |(name, _): &(&str, &str)| !headers.keys().any(|key| key.eq_ignore_ascii_case(name));
     let defaults = [("Host", &*host), ("User-Agent", "zlayer-guard"), ("Connection", "close")];
     let declared = headers.iter().map(|(name, value)| (&**name, &**value));
-    let all = defaults.into_iter().filter(is_unset).chain(declared);
-    let lines: String = all.flat_map(|(name, value)| [name, ": ", value, "\r\n"]).collect();
+    let fields = defaults.into_iter().filter(is_unset).chain(declared);
+    let lines: String = fields.flat_map(|(name, value)| [name, ": ", value, "\r\n"]).collect();
     format!("GET {path} HTTP/1.0\r\n{lines}\r\n")
 }
 
@@ -287,20 +290,20 @@ fn read_text(pipe: &OwnedFd) -> Option<String> {
 }
 
 /// Reads the status line; `None` while it is incomplete.
-fn read_status(fd: &OwnedFd, answer: &mut Vec<u8>) -> Option<Result<(), String>> {
+fn read_status(fd: &OwnedFd, response: &mut Vec<u8>) -> Option<Result<(), String>> {
     let mut buffer = [0; 512];
     match rustix::io::read(fd, &mut buffer) {
-        Ok(0) => return Some(verdict(answer)),
-        Ok(length) => answer.extend(&buffer[..length]),
+        Ok(0) => return Some(verdict(response)),
+        Ok(length) => response.extend(&buffer[..length]),
         Err(Errno::AGAIN | Errno::INTR) => return None,
         Err(error) => return Some(Err(std::io::Error::from(error).to_string())),
     }
-    (answer.contains(&b'\n') || answer.len() > 256).then(|| verdict(answer))
+    (response.contains(&b'\n') || response.len() > 256).then(|| verdict(response))
 }
 
 /// What a status line says: 200 to 399 is healthy.
-fn verdict(answer: &[u8]) -> Result<(), String> {
-    let line = answer.split(|&byte| byte == b'\r' || byte == b'\n').next().unwrap_or_default();
+fn verdict(response: &[u8]) -> Result<(), String> {
+    let line = response.split(|&byte| byte == b'\r' || byte == b'\n').next().unwrap_or_default();
     let text = String::from_utf8_lossy(&line[..line.len().min(80)]).into_owned();
     let code = text
         .strip_prefix("HTTP/1.")

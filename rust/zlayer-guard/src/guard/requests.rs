@@ -27,13 +27,13 @@ impl Guard {
         while let Ok((stream, _)) = self.listener.accept() {
             let owner =
                 rustix::net::sockopt::socket_peercred(&stream).ok().map(|peer| peer.uid.as_raw());
-            let own = rustix::process::geteuid().as_raw();
-            let known = owner.is_some_and(|uid| uid == own || uid == 0);
-            if !known
+            let guard_uid = rustix::process::geteuid().as_raw();
+            let is_allowed = owner.is_some_and(|uid| uid == guard_uid || uid == 0);
+            if !is_allowed
                 || self.connections.len() >= MAX_CONNECTIONS
                 || stream.set_nonblocking(true).is_err()
             {
-                super::eprintln_line(&format!("a connection of user {owner:?} was closed at once"));
+                super::log_line(&format!("a connection of user {owner:?} was closed at once"));
                 continue;
             }
             self.connect(Connection::new(stream));
@@ -51,21 +51,21 @@ impl Guard {
         if let Some(connection) = self.connections.remove(&token) {
             self.poller.remove(&connection.stream);
             self.sources.remove(&token);
-            self.lose_caller(now(), token);
+            self.caller_disconnected(now(), token);
         }
     }
 
     /// Reads from a ready connection, and handles its requests.
     pub(super) fn serve(&mut self, now: Now, token: Token) {
         let Some(connection) = self.connections.get_mut(&token) else { return };
-        let there = connection.is_full() || connection.receive();
-        self.take_requests(now, token);
-        if !there {
+        let is_open = connection.is_full() || connection.receive();
+        self.handle_requests(now, token);
+        if !is_open {
             self.disconnect(token);
         }
     }
 
-    pub(super) fn take_requests(&mut self, now: Now, token: Token) {
+    pub(super) fn handle_requests(&mut self, now: Now, token: Token) {
         loop {
             let Some(connection) = self.connections.get_mut(&token) else { return };
             if connection.is_full() {
@@ -73,17 +73,17 @@ impl Guard {
                 return;
             }
             match frame::take(&mut connection.input) {
-                Ok(Some(frame)) => self.take_request(now, token, &frame),
+                Ok(Some(frame)) => self.handle_frame(now, token, &frame),
                 Ok(None) => return,
                 Err(error) => {
-                    super::eprintln_line(&format!("a connection was closed: {error}"));
+                    super::log_line(&format!("a connection was closed: {error}"));
                     return self.disconnect(token);
                 }
             }
         }
     }
 
-    fn take_request(&mut self, now: Now, token: Token, frame: &Frame) {
+    fn handle_frame(&mut self, now: Now, token: Token, frame: &Frame) {
         let (id, request) = match parse(&frame.json) {
             Ok(parsed) => parsed,
             Err((id, error)) => {
@@ -93,14 +93,14 @@ impl Guard {
                 return;
             }
         };
-        if let Err(error) = self.do_request(now, token, id, request)
+        if let Err(error) = self.handle_request(now, token, id, request)
             && let Some(connection) = self.connections.get_mut(&token)
         {
             connection.refuse(id, error);
         }
     }
 
-    fn do_request(
+    fn handle_request(
         &mut self,
         now: Now,
         token: Token,
@@ -132,14 +132,14 @@ impl Guard {
             Request::Stop { replica, fence, timeout_ms } => {
                 let timeout = self.find(&replica, fence)?.replica.spec.stop.timeout_ms;
                 let timeout_ms = timeout_ms.unwrap_or(timeout);
-                self.notice_exit(now, &replica);
+                self.reap_exited_task(now, &replica);
                 self.drive(now, &replica, ReplicaEvent::Stop { timeout_ms });
                 self.changed(&replica);
                 let status = self.find(&replica, fence)?.status();
                 self.answer(token, id, status);
             }
             Request::Tasks { replica, fence, handed } => {
-                self.hand_tasks((&replica, fence), &handed)?;
+                self.assign_tasks((&replica, fence), &handed)?;
                 self.answer(token, id, ());
             }
             Request::Forget { replica, fence } => {
@@ -155,8 +155,8 @@ impl Guard {
                 self.answer(token, id, ());
             }
             Request::List {} => {
-                let all = self.statuses();
-                self.answer(token, id, all);
+                let statuses = self.statuses();
+                self.answer(token, id, statuses);
             }
             Request::Watch {} => {
                 connection.watching = true;
@@ -187,7 +187,7 @@ impl Guard {
                 // Count tasks that have already exited as finished. SIGTERM skips this, because the tasks may have got
                 // the signal too, as when the machine shuts down.
                 for name in self.replicas.keys().cloned().collect::<Vec<_>>() {
-                    self.notice_exit(now, &name);
+                    self.reap_exited_task(now, &name);
                 }
                 self.shut_down(now, timeout_ms);
             }
@@ -222,10 +222,12 @@ impl Guard {
         }
         let name = spec.replica.clone();
         if let Some(entry) = self.replicas.get_mut(&name) {
-            let (known, ended) = (entry.replica.spec.fence, entry.replica.is_ended());
-            if spec.fence < known {
-                let text =
-                    format!("{name}: fence {} is older than {known}, which is here", spec.fence);
+            let (current_fence, ended) = (entry.replica.spec.fence, entry.replica.is_ended());
+            if spec.fence < current_fence {
+                let text = format!(
+                    "{name}: fence {} is older than {current_fence}, which is here",
+                    spec.fence
+                );
                 return Err(Refusal::new("stale_fence", text));
             }
             if entry.replica.is_survivor {
@@ -233,11 +235,11 @@ impl Guard {
                     format!("{name}: its processes under an earlier guard have not ended yet");
                 return Err(Refusal::new("busy", text));
             }
-            if spec.fence == known {
+            if spec.fence == current_fence {
                 return self.start_again(now, &name, spec);
             }
             if !ended {
-                let text = format!("{name}: fence {known} is not ended yet; stop it first");
+                let text = format!("{name}: fence {current_fence} is not ended yet; stop it first");
                 return Err(Refusal::new("still_running", text));
             }
         } else if self.replicas.len() >= MAX_REPLICAS {
@@ -249,7 +251,7 @@ impl Guard {
         self.check_lease(now, &spec)?;
         self.kept.remove(&name, spec.fence);
         let log = LogWriter::open(directory(&self.logs_dir(), &name, spec.fence));
-        let journal = Journal::of(&self.settings.dir, &spec);
+        let journal = Journal::for_lane(&self.settings.dir, &spec);
         let mut replica = Replica::new(now, spec);
         let is_lane = replica.lane.is_some();
         if let (Some(lane), Some(journal)) = (&mut replica.lane, &journal) {
@@ -258,7 +260,7 @@ impl Guard {
         self.replicas.insert(name.clone(), Box::new(Entry::new(replica, log, journal)));
         let event = if is_lane {
             // Gives the lane a log even if its tasks print nothing.
-            self.note(now, &name, "ready for tasks");
+            self.log_message(now, &name, "ready for tasks");
             ReplicaEvent::Tick
         } else {
             self.spawn(now, &name)
@@ -328,11 +330,14 @@ impl Guard {
 
     pub(super) fn find(&mut self, name: &str, fence: u64) -> Result<&mut Entry, Refusal> {
         let entry = self.find_by_name(name)?;
-        let known = entry.replica.spec.fence;
-        if known == fence {
+        let current_fence = entry.replica.spec.fence;
+        if current_fence == fence {
             return Ok(entry);
         }
-        Err(Refusal::new("not_found", format!("{name}: fence {known} is here, not {fence}")))
+        Err(Refusal::new(
+            "not_found",
+            format!("{name}: fence {current_fence} is here, not {fence}"),
+        ))
     }
 
     fn find_by_name(&mut self, name: &str) -> Result<&mut Entry, Refusal> {
@@ -370,15 +375,15 @@ impl Guard {
         let tokens: Vec<Token> = self.connections.keys().copied().collect();
         for token in tokens {
             while self.send_to(token) {
-                self.take_requests(now(), token);
+                self.handle_requests(now(), token);
             }
             let Some(connection) = self.connections.get_mut(&token) else { continue };
-            let (wants_room, full) = (!connection.output.is_empty(), connection.is_full());
-            if wants_room != connection.wants_room {
-                connection.wants_room = wants_room;
+            let (wants_writable, full) = (!connection.output.is_empty(), connection.is_full());
+            if wants_writable != connection.wants_writable {
+                connection.wants_writable = wants_writable;
                 let mut flags = rustix::event::epoll::EventFlags::empty();
                 flags.set(READ, !full);
-                flags.set(rustix::event::epoll::EventFlags::OUT, wants_room);
+                flags.set(rustix::event::epoll::EventFlags::OUT, wants_writable);
                 // On failure the old flags stay, and the next round tries again.
                 let _ = self.poller.change(&connection.stream, token, flags);
             }

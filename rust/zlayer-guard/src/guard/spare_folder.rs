@@ -15,10 +15,10 @@ impl SpareFolder {
         // The task may have left a mount there, which must not be entered: it may hang.
         let (parent, name) =
             (fs::File::open(Path::new(path).parent()?).ok()?, Path::new(path).file_name()?);
-        let within = ResolveFlags::NO_XDEV | ResolveFlags::NO_SYMLINKS;
-        openat2(parent, name, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), within).ok()?;
-        let found = fs::symlink_metadata(path).ok()?;
-        let is_private = (found.mode(), found.uid()) == (libc::S_IFDIR | 0o700, uid);
+        let resolve_flags = ResolveFlags::NO_XDEV | ResolveFlags::NO_SYMLINKS;
+        openat2(parent, name, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), resolve_flags).ok()?;
+        let metadata = fs::symlink_metadata(path).ok()?;
+        let is_private = (metadata.mode(), metadata.uid()) == (libc::S_IFDIR | 0o700, uid);
         (is_private && fs::read_dir(path).ok()?.next().is_none()).then(|| Self(path.to_owned()))
     }
 
@@ -44,19 +44,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_empty_private_folder_is_used_again_and_it_replaces_nothing() {
+    fn reuses_only_an_empty_private_folder_and_never_overwrites() {
         let root = tempfile::tempdir().unwrap();
         let path = |name: &str| format!("{}/{name}", root.path().display());
         for (name, mode) in [("a", 0o700), ("used", 0o700), ("used/in", 0o700), ("shut", 0o500)] {
             fs::DirBuilder::new().mode(mode).create(path(name)).unwrap();
         }
         symlink(path("a"), path("link")).unwrap();
-        let own = rustix::process::geteuid().as_raw();
-        for (name, uid) in [("used", own), ("shut", own), ("link", own), ("a", own + 1)] {
+        let own_uid = rustix::process::geteuid().as_raw();
+        for (name, uid) in
+            [("used", own_uid), ("shut", own_uid), ("link", own_uid), ("a", own_uid + 1)]
+        {
             assert!(SpareFolder::keep(&path(name), uid).is_none(), "{name}");
         }
-        assert!(SpareFolder::keep(&path("a"), own).unwrap().move_to(&path("b")));
-        assert!(!SpareFolder::keep(&path("b"), own).unwrap().move_to(&path("shut")));
+        assert!(SpareFolder::keep(&path("a"), own_uid).unwrap().move_to(&path("b")));
+        assert!(!SpareFolder::keep(&path("b"), own_uid).unwrap().move_to(&path("shut")));
         assert!(!fs::exists(path("b")).unwrap());
     }
 }

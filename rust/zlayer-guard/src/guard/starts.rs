@@ -30,7 +30,7 @@ impl Guard {
     }
 
     /// Notify a replica if its program has started. A failed start is handled when the process exits.
-    pub(super) fn notice_start(&mut self, now: Now, name: &str) {
+    pub(super) fn check_started(&mut self, now: Now, name: &str) {
         if let Some(entry) = self.replicas.get(name)
             && let (Some((report, _)), Some(pid)) = (&entry.start, entry.replica.pid())
             && report.has_begun()
@@ -49,10 +49,10 @@ impl Guard {
         let detail = entry
             .start
             .as_ref()
-            .map(|(report, _)| obstacle(spec, &spec.argv, report))
+            .map(|(report, _)| describe_stuck_start(spec, &spec.argv, report))
             .unwrap_or_default();
         self.watch_start(name);
-        self.note(now, name, &detail);
+        self.log_message(now, name, &detail);
         Some(ReplicaEvent::Slow { detail })
     }
 
@@ -78,14 +78,14 @@ impl Guard {
 }
 
 /// Describe why a start is stuck.
-pub(super) fn obstacle(spec: &Spec, argv: &[String], report: &StartReport) -> String {
-    format!("no answer from {}", awaited(spec, argv, report))
+pub(super) fn describe_stuck_start(spec: &Spec, argv: &[String], report: &StartReport) -> String {
+    format!("no answer from {}", start_dependency(spec, argv, report))
 }
 
 /// Name what the start of a replica's program, probe or command waits for.
-pub(super) fn awaited(spec: &Spec, argv: &[String], report: &StartReport) -> String {
+pub(super) fn start_dependency(spec: &Spec, argv: &[String], report: &StartReport) -> String {
     let program = argv.first().map_or("", |name| spec.written.get(name).unwrap_or(name));
-    let what = match &spec.workdir {
+    let resource = match &spec.workdir {
         _ if spec.container.is_some() => {
             "a volume, the working directory or the program of its container".into()
         }
@@ -93,5 +93,5 @@ pub(super) fn awaited(spec: &Spec, argv: &[String], report: &StartReport) -> Str
         _ if program.contains('/') => format!("program {program}"),
         _ => format!("a folder in PATH, or of program {program}"),
     };
-    format!("the file system of {}", what.replace('\0', ""))
+    format!("the file system of {}", resource.replace('\0', ""))
 }

@@ -25,12 +25,14 @@ impl Guard {
     /// Begins to stop the processes that have outlived the main one; returns an event if there are none.
     pub(super) fn signal_rest(&mut self, now: Now, name: &str) -> Option<ReplicaEvent> {
         let entry = self.replicas.get_mut(name)?;
-        if entry.has_left_nothing() && self.commands.values().all(|one| one.replica != name) {
+        if entry.exited_without_orphans()
+            && self.commands.values().all(|command| command.replica != name)
+        {
             return Some(ReplicaEvent::Empty);
         }
         let rest = entry.processes();
         if rest.is_empty() {
-            return entry.emptied();
+            return entry.event_if_empty();
         }
         for process in &rest {
             process_table::signal(*process, libc::SIGCONT);
@@ -39,7 +41,7 @@ impl Guard {
             "the main process has ended; stopping the processes that outlive it: {}",
             rest.len()
         );
-        self.note(now, name, &text);
+        self.log_message(now, name, &text);
         self.signal_orphans(name)
     }
 
@@ -50,7 +52,7 @@ impl Guard {
         let entry = self.replicas.get_mut(name)?;
         let rest = entry.processes();
         if rest.is_empty() {
-            return entry.emptied();
+            return entry.event_if_empty();
         }
         let pids: BTreeSet<i32> = rest.iter().map(|process| process.pid).collect();
         for orphan in rest.into_iter().filter(|process| !pids.contains(&process.parent)) {
@@ -64,14 +66,14 @@ impl Guard {
         let entry = self.replicas.get_mut(name)?;
         let leader = entry.replica.pid();
         entry.tree.as_mut()?.kill(leader);
-        entry.emptied()
+        entry.event_if_empty()
     }
 
     /// Ends a run whose only remaining processes are abandoned probes and commands that are blocked in the kernel.
     pub(super) fn abandon_rest(&mut self, now: Now, name: &str) -> Option<ReplicaEvent> {
         let entry =
             self.replicas.get_mut(name).filter(|entry| entry.replica.awaits_empty_tree())?;
-        let abandoned = self.abandoned.of(name);
+        let abandoned = self.abandoned.processes(name);
         let detail = abandoned.first()?.1.to_owned();
         let is_abandoned = |process: &Process| {
             let id = (process.pid, process.started);
@@ -98,7 +100,7 @@ impl Entry {
         all.filter(|process| !process.is_auxiliary).collect()
     }
 
-    fn emptied(&mut self) -> Option<ReplicaEvent> {
+    fn event_if_empty(&mut self) -> Option<ReplicaEvent> {
         self.tree.as_mut()?.is_empty().then_some(ReplicaEvent::Empty)
     }
 

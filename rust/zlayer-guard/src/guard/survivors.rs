@@ -42,12 +42,14 @@ pub(super) struct EarlierGuard {
 
 impl EarlierGuard {
     fn marked(&self) -> Vec<Process> {
-        let (own, mark) = (std::process::id() as i32, [format!("ZLAYER_GUARD={}", self.instance)]);
-        let all = process_table::all().into_values();
-        all.filter(|process| {
-            process.pid != own && process.state != 'Z' && marks::has_all(*process, &mark)
-        })
-        .collect()
+        let (own_pid, mark) =
+            (std::process::id() as i32, [format!("ZLAYER_GUARD={}", self.instance)]);
+        let processes = process_table::all().into_values();
+        processes
+            .filter(|process| {
+                process.pid != own_pid && process.state != 'Z' && marks::has_all(*process, &mark)
+            })
+            .collect()
     }
 
     /// Kill its processes; return whether there were any.
@@ -64,11 +66,12 @@ impl EarlierGuard {
                 by_replica.entry(replica).or_default().push(process);
             }
         }
-        let mut found = Survivors::new();
+        let mut survivors = Survivors::new();
         for ((name, fence), members) in by_replica {
             let marks = process::marks(&self.instance, &name, fence);
-            found.extend(
-                Session::of(&members, marks).map(|session| ((name, fence), Tree::Session(session))),
+            survivors.extend(
+                Session::from_members(&members, marks)
+                    .map(|session| ((name, fence), Tree::Session(session))),
             );
         }
         for mut group in Subtree::groups(&self.cgroup) {
@@ -77,17 +80,17 @@ impl EarlierGuard {
             let has_only_starts =
                 !pids.is_empty() && pids.into_iter().all(process_table::runs_guard);
             if !has_only_starts && !group.is_empty() {
-                found.extend(
+                survivors.extend(
                     replica_of_group(&group.path).map(|replica| (replica, Tree::Cgroup(group))),
                 );
             }
         }
-        found
+        survivors
     }
 }
 
 fn replica_of_process(process: Process) -> Option<(String, u64)> {
-    let marks = marks::of(process);
+    let marks = marks::for_process(process);
     let value = |prefix: &str| marks.iter().find_map(|mark| mark.strip_prefix(prefix));
     let name = value("ZLAYER_REPLICA=").filter(|name| check_name(name).is_ok())?;
     Some((name.to_owned(), value("ZLAYER_FENCE=")?.parse().ok()?))
@@ -117,7 +120,7 @@ pub(super) fn sweep(dir: &Path, last: EarlierGuard) -> Survivors {
         std::thread::sleep(Duration::from_millis(10 + (now().boot - began) / 10));
     }
     if let Err(error) = fs::write(&file, serde_json::to_vec(&guards).unwrap_or_default()) {
-        super::eprintln_line(&format!("{}: {error}", file.display()));
+        super::log_line(&format!("{}: {error}", file.display()));
     }
     guards.iter().flat_map(EarlierGuard::survivors).collect()
 }
@@ -126,9 +129,7 @@ impl Guard {
     /// List these replicas until their processes have ended.
     pub(super) fn list_survivors(&mut self, survivors: Survivors) -> serde_json::Result<()> {
         for ((name, fence), tree) in survivors {
-            super::eprintln_line(&format!(
-                "{name}: its processes under an earlier guard do not end"
-            ));
+            super::log_line(&format!("{name}: its processes under an earlier guard do not end"));
             self.kept.remove(&name, fence);
             let log = LogWriter::open(directory(&self.logs_dir(), &name, fence));
             let logs = json!({"keep_stopped_ms": log.label().keep_ms});

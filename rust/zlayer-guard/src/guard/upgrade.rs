@@ -135,7 +135,7 @@ impl Guard {
         Ok(())
     }
 
-    pub(super) fn give_up_check(&mut self, now: Now) {
+    pub(super) fn expire_check(&mut self, now: Now) {
         let Some(check) = self.check.take_if(|check| check.until <= now.boot) else { return };
         self.children.remove(&check.pid);
         signal(check.pid, libc::SIGKILL, true);
@@ -155,9 +155,9 @@ impl Guard {
         self.upgrade_failed(&check, &error.to_string());
     }
 
-    fn upgrade_failed(&mut self, check: &Check, why: &str) {
-        let text = format!("{}: {why}; the running guard continues", check.path);
-        super::eprintln_line(&text);
+    fn upgrade_failed(&mut self, check: &Check, reason: &str) {
+        let text = format!("{}: {reason}; the running guard continues", check.path);
+        super::log_line(&text);
         if let Some(connection) = self.connections.get_mut(&check.token) {
             connection.refuse(check.id, Refusal::new("upgrade_failed", text));
         }
@@ -179,7 +179,7 @@ impl Guard {
         self.kill_commands();
         self.answer_all_waiting();
         self.send_changes();
-        let result = self.leave_state(check).and_then(|memfd| {
+        let result = self.save_state(check).and_then(|memfd| {
             self.keep_descriptors(true)?;
             keep_on_exec(&memfd, true)?;
             let argv = [check.path.clone(), "resume".into(), memfd.as_raw_fd().to_string()];
@@ -190,12 +190,12 @@ impl Guard {
             Err(error) => error,
         };
         if let Err(other) = self.keep_descriptors(false) {
-            super::eprintln_line(&format!("descriptors stay open on exec: {other}"));
+            super::log_line(&format!("descriptors stay open on exec: {other}"));
         }
         error
     }
 
-    fn leave_state(&self, check: &Check) -> std::io::Result<OwnedFd> {
+    fn save_state(&self, check: &Check) -> std::io::Result<OwnedFd> {
         let memfd = memfd_create("zlayer-guard-state", MemfdFlags::CLOEXEC)?;
         let mut file = std::fs::File::from(memfd);
         let text = serde_json::to_vec(&self.state(check)).map_err(std::io::Error::other)?;
@@ -294,29 +294,29 @@ impl Guard {
         guard.upgrades = state.upgrades;
         guard.ending = state.ending;
         for replica in state.replicas {
-            guard.take_over(replica)?;
+            guard.restore_replica(replica)?;
         }
         for connection in state.connections {
-            let mut taken = Connection::new(UnixStream::from(inherit(connection.fd)?));
-            (taken.greeted, taken.watching) = (connection.greeted, connection.watching);
-            (taken.input, taken.output) = (connection.input, connection.output);
-            if taken.watching {
-                taken.changed.extend(guard.replicas.keys().cloned());
+            let mut restored = Connection::new(UnixStream::from(inherit(connection.fd)?));
+            (restored.greeted, restored.watching) = (connection.greeted, connection.watching);
+            (restored.input, restored.output) = (connection.input, connection.output);
+            if restored.watching {
+                restored.changed.extend(guard.replicas.keys().cloned());
             }
             if let Some(id) = connection.upgrade {
-                taken.answer(id, (), &[]);
+                restored.answer(id, (), &[]);
             }
-            guard.connect(taken);
+            guard.connect(restored);
         }
         let tokens: Vec<Token> = guard.connections.keys().copied().collect();
         let now = now();
         for token in tokens {
-            guard.take_requests(now, token);
+            guard.handle_requests(now, token);
         }
         Ok(guard)
     }
 
-    fn take_over(&mut self, state: ReplicaState) -> std::io::Result<()> {
+    fn restore_replica(&mut self, state: ReplicaState) -> std::io::Result<()> {
         let spec = &state.replica.spec;
         let name = spec.replica.clone();
         let log = LogWriter::resume(directory(&self.logs_dir(), &name, spec.fence));
@@ -324,7 +324,7 @@ impl Guard {
             self.kept.remove(&name, spec.fence);
         }
         let marks = marks(&self.instance, &name, spec.fence);
-        let journal = Journal::of(&self.settings.dir, spec);
+        let journal = Journal::for_lane(&self.settings.dir, spec);
         if let Some(pid) = state.replica.pid() {
             self.children.insert(pid, Child::Main { replica: name.clone() });
         }

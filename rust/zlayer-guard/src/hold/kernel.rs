@@ -128,7 +128,7 @@ pub(super) fn signal(pid: i32, signal: i32) {
 }
 
 /// Returns the process group of a process; 0 names this one.
-pub(super) fn group_of(pid: i32) -> i32 {
+pub(super) fn process_group(pid: i32) -> i32 {
     // SAFETY: a plain system call.
     unsafe { libc::getpgid(pid) }
 }

@@ -37,16 +37,23 @@ pub(crate) fn run(arguments: &[OsString]) -> Result<u8, String> {
 fn hold(descriptor: i32, stop: Stop, program: &OsString, rest: &[OsString]) -> io::Result<()> {
     let signals = Signals::block_all()?;
     let holder = Channel::new(crate::sys::fds::inherit(descriptor)?);
-    let (upper, lower) =
+    let (relay_end, supervisor_end) =
         socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
     kernel::adopt_orphans();
     if let Some(supervisor) = kernel::fork()? {
-        drop(lower);
-        relay::run(signals, &holder, Channel::new(upper), supervisor);
+        drop(supervisor_end);
+        relay::run(signals, &holder, Channel::new(relay_end), supervisor);
     } else {
-        drop(upper);
+        drop(relay_end);
         kernel::adopt_orphans();
-        holder.send(&supervisor::run(signals, &holder, Channel::new(lower), stop, program, rest));
+        holder.send(&supervisor::run(
+            signals,
+            &holder,
+            Channel::new(supervisor_end),
+            stop,
+            program,
+            rest,
+        ));
     }
     Ok(())
 }

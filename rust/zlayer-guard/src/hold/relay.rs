@@ -19,22 +19,30 @@ const IDLE_MS: u64 = 200;
 pub(super) const KILL_INTERVAL_MS: u64 = 20;
 
 /// Runs until the supervisor and all below it have ended.
-pub(super) fn run(mut signals: Signals, holder: &Channel, lower: Channel, supervisor: i32) {
-    let mut lower = Some(lower);
+pub(super) fn run(
+    mut signals: Signals,
+    holder: &Channel,
+    supervisor_channel: Channel,
+    supervisor: i32,
+) {
+    let mut supervisor_channel = Some(supervisor_channel);
     // Signals that were forwarded before the holder reported them.
-    let mut early = BTreeSet::new();
+    let mut forwarded_early = BTreeSet::new();
     let code = loop {
-        signals.wait(&[lower.as_ref().map(|_| holder), lower.as_ref()], IDLE_MS);
+        signals.wait(
+            &[supervisor_channel.as_ref().map(|_| holder), supervisor_channel.as_ref()],
+            IDLE_MS,
+        );
         if let (Some(code), _) = kernel::reap(supervisor) {
             break code;
         }
         // A supervisor that is stopped could not act when the lease ends.
         kernel::signal(supervisor, libc::SIGCONT);
-        let Some(channel) = &lower else { continue };
+        let Some(channel) = &supervisor_channel else { continue };
         let (requests, holder_lives) = holder.receive();
         for request in requests {
             match request {
-                Request::Signal(signal) if early.remove(&signal) => {}
+                Request::Signal(signal) if forwarded_early.remove(&signal) => {}
                 Request::Signal(signal) => channel.send(&classify(signal, &mut signals)),
                 other => channel.send(&other),
             }
@@ -42,13 +50,13 @@ pub(super) fn run(mut signals: Signals, holder: &Channel, lower: Channel, superv
         let (flushes, supervisor_lives) = channel.receive();
         if !flushes.is_empty() {
             for signal in ENDING.into_iter().filter(|&signal| signals.take(signal)) {
-                early.insert(signal);
+                forwarded_early.insert(signal);
                 channel.send(&Request::GroupSignal(signal));
             }
             channel.send(&Request::Flush);
         }
         if !(holder_lives && supervisor_lives) {
-            lower = None;
+            supervisor_channel = None;
         }
     };
     while kernel::reap(supervisor).1 {

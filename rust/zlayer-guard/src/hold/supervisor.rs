@@ -12,7 +12,7 @@ use crate::sys::clock;
 use crate::sys::process_table::Process;
 
 /// Maximum interval between clock checks, in milliseconds: the timeout of `poll` does not advance during a suspend.
-const LOOK_MS: u64 = 100;
+const POLL_MS: u64 = 100;
 
 struct Supervisor<'a> {
     holder: &'a Channel,
@@ -23,7 +23,7 @@ struct Supervisor<'a> {
     /// The exit code of the main process, once it has ended.
     code: Option<i32>,
     /// The processes that outlived the main one and got the stop's signal, by pid and start.
-    asked: BTreeSet<(i32, u64)>,
+    stop_requested: BTreeSet<(i32, u64)>,
     /// The main process has just ended, perhaps of a signal to the group that the relay has not reported yet.
     awaits_flush: bool,
     is_lost: bool,
@@ -43,20 +43,20 @@ pub(super) fn run(
         holder.send(&Report::Lost);
         return Report::Ended { code: 0 };
     }
-    let group = kernel::group_of(0);
+    let group = kernel::process_group(0);
     let main = match signals.spawn(program, arguments) {
         Ok(pid) => pid,
         Err(error) => return Report::NotStarted { reason: error.to_string() },
     };
     // It fails only for the leader of a group, which a forked process is not.
     let _ = rustix::process::setsid();
-    let mut this = Supervisor {
+    let mut supervisor = Supervisor {
         holder,
         stop,
         group,
         main,
         code: None,
-        asked: BTreeSet::new(),
+        stop_requested: BTreeSet::new(),
         awaits_flush: false,
         is_lost: false,
         is_killing: false,
@@ -67,22 +67,24 @@ pub(super) fn run(
         let now = clock::now().boot;
         for request in requests {
             match request {
-                Request::Lease(lease) => this.stop.lease = lease,
-                Request::Signal(signal) => this.pass_on(signal, false, now),
+                Request::Lease(lease) => supervisor.stop.lease = lease,
+                Request::Signal(signal) => supervisor.forward_signal(signal, false, now),
                 // If this process got the signal too, it was sent by name, as `pkill zlayer` does, and not to the
                 // group.
-                Request::GroupSignal(signal) => this.pass_on(signal, !signals.take(signal), now),
-                Request::Flush => this.judge_end(now),
+                Request::GroupSignal(signal) => {
+                    supervisor.forward_signal(signal, !signals.take(signal), now)
+                }
+                Request::Flush => supervisor.handle_main_exit(now),
             }
         }
         if !is_open {
             relay = None;
-            this.terminate(now);
+            supervisor.terminate(now);
         }
-        if let Some(code) = this.reap(relay.as_ref()) {
+        if let Some(code) = supervisor.reap(relay.as_ref()) {
             return Report::Ended { code };
         }
-        let pause = this.enforce(now);
+        let pause = supervisor.enforce(now);
         signals.wait(&[relay.as_ref()], pause);
     }
 }
@@ -102,7 +104,7 @@ impl Supervisor<'_> {
     }
 
     /// Decides whether the processes that outlived the main one may keep running.
-    fn judge_end(&mut self, now: u64) {
+    fn handle_main_exit(&mut self, now: u64) {
         let Some(code) = self.code else { return };
         self.awaits_flush = false;
         self.stop.main_ended(code, now);
@@ -130,21 +132,21 @@ impl Supervisor<'_> {
             return KILL_INTERVAL_MS;
         }
         if let (Some(cause), Some(_)) = (self.stop.cause(), self.code) {
-            self.ask_survivors(cause);
+            self.stop_orphans(cause);
         }
         let lost_at = if self.is_lost { u64::MAX } else { self.stop.lease.stop_at };
-        (lost_at.min(self.stop.kill_at()) - now).min(LOOK_MS)
+        (lost_at.min(self.stop.kill_at()) - now).min(POLL_MS)
     }
 
     /// Begins a stop with SIGTERM, unless one has begun.
     fn terminate(&mut self, now: u64) {
         if self.stop.begin(Cause::TERM, now) && self.code.is_none() {
-            self.ask(self.main, Cause::TERM);
+            self.request_stop(self.main, Cause::TERM);
         }
     }
 
     /// Delivers a signal that the holder got.
-    fn pass_on(&mut self, signal: i32, reached_group: bool, now: u64) {
+    fn forward_signal(&mut self, signal: i32, reached_group: bool, now: u64) {
         let main_runs = self.code.is_none();
         let mut cause = Cause { signal, reached_group };
         let was_stopping = self.stop.cause().is_some();
@@ -152,21 +154,21 @@ impl Supervisor<'_> {
         if !reached_group && [libc::SIGINT, libc::SIGQUIT].contains(&signal) {
             let members = tree::members();
             cause.reached_group = !members.is_empty();
-            for process in members.into_iter().filter(|each| self.is_in_group(each.pid)) {
+            for process in members.into_iter().filter(|process| self.is_in_group(process.pid)) {
                 tree::signal(process, signal);
             }
         }
         let is_stop = self.stop.signalled(cause, reached_group && main_runs, now);
         if main_runs && is_stop {
-            self.ask(self.main, cause);
+            self.request_stop(self.main, cause);
         } else if main_runs {
-            if !self.has(self.main, cause) {
+            if !self.already_received(self.main, cause) {
                 kernel::signal(self.main, signal);
             }
         } else if !self.awaits_flush && (was_stopping || !is_stop) {
             // The orphans stand in for the main process: a daemon gets its SIGHUP.
             for orphan in tree::members().into_iter().filter(is_child) {
-                if !self.has(orphan.pid, cause) {
+                if !self.already_received(orphan.pid, cause) {
                     tree::signal(orphan, signal);
                 }
             }
@@ -175,20 +177,20 @@ impl Supervisor<'_> {
 
     /// Sends the stop's signal to each process whose parent has ended. Other processes are left to their parent: a
     /// Celery worker finishes its tasks only if its pool is not signalled.
-    fn ask_survivors(&mut self, cause: Cause) {
+    fn stop_orphans(&mut self, cause: Cause) {
         for process in tree::members().into_iter().filter(is_child) {
-            if self.asked.insert((process.pid, process.started)) {
-                self.ask(process.pid, cause);
+            if self.stop_requested.insert((process.pid, process.started)) {
+                self.request_stop(process.pid, cause);
             }
         }
     }
 
     /// Asks one process to stop.
-    fn ask(&self, pid: i32, cause: Cause) {
+    fn request_stop(&self, pid: i32, cause: Cause) {
         if tree::ignores(pid, cause.signal) {
             // A shell's background jobs ignore SIGINT, and those under nohup SIGHUP.
             kernel::signal(pid, libc::SIGTERM);
-        } else if !self.has(pid, cause) {
+        } else if !self.already_received(pid, cause) {
             kernel::signal(pid, cause.signal);
         }
         // A suspended process could not handle the signal.
@@ -196,12 +198,12 @@ impl Supervisor<'_> {
     }
 
     /// Whether the signal has reached this process through its group.
-    fn has(&self, pid: i32, cause: Cause) -> bool {
+    fn already_received(&self, pid: i32, cause: Cause) -> bool {
         cause.reached_group && self.is_in_group(pid)
     }
 
     fn is_in_group(&self, pid: i32) -> bool {
-        kernel::group_of(pid) == self.group
+        kernel::process_group(pid) == self.group
     }
 }
 

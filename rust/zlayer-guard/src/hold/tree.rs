@@ -7,18 +7,20 @@ use crate::sys::process_table::{self, Process};
 
 /// Returns all descendants. None are seen where `/proc` is missing or is another pid namespace's.
 pub(super) fn members() -> Vec<Process> {
-    let own = std::process::id();
-    if !fs::read_link("/proc/self").is_ok_and(|link| link.as_os_str() == own.to_string().as_str()) {
+    let own_pid = std::process::id();
+    if !fs::read_link("/proc/self")
+        .is_ok_and(|link| link.as_os_str() == own_pid.to_string().as_str())
+    {
         return Vec::new();
     }
     let table = process_table::all();
     // Zombies are included: a process whose first thread has ended looks like a zombie while its other threads run.
-    process_table::descendants(&table, own as i32).iter().map(|pid| table[pid]).collect()
+    process_table::descendants(&table, own_pid as i32).iter().map(|pid| table[pid]).collect()
 }
 
 /// Sends a signal to this process, not to another one that has got its pid since it was listed.
 pub(super) fn signal(process: Process, signal: i32) {
-    if process_table::read(process.pid).is_some_and(|now| now.started == process.started) {
+    if process_table::read(process.pid).is_some_and(|current| current.started == process.started) {
         kernel::signal(process.pid, signal);
     }
 }

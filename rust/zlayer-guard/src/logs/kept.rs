@@ -29,7 +29,7 @@ const RESERVE_SHARE: u64 = 4;
 /// Fence and name of a replica.
 type Key = (u64, Rc<str>);
 
-struct Ended {
+struct EndedLog {
     label: Label,
     /// When it expires, on the boot clock.
     until: u64,
@@ -44,17 +44,17 @@ struct ProjectLogs {
 }
 
 /// The logs of ended replicas.
-pub(crate) struct Kept {
+pub(crate) struct RetainedLogs {
     dir: PathBuf,
-    logs: BTreeMap<Key, Ended>,
+    logs: BTreeMap<Key, EndedLog>,
     by_deadline: BTreeSet<(u64, Key)>,
     projects: BTreeMap<String, ProjectLogs>,
     bytes: u64,
 }
 
-impl Kept {
+impl RetainedLogs {
     /// Scan the folder of logs. A replica without a recorded end time counts as having ended now.
-    pub(crate) fn found(dir: PathBuf, now: Now) -> Self {
+    pub(crate) fn scan(dir: PathBuf, now: Now) -> Self {
         let (by_deadline, projects) = (BTreeSet::new(), BTreeMap::new());
         let mut kept = Self { dir, logs: BTreeMap::new(), by_deadline, projects, bytes: 0 };
         for replica in names(&kept.dir) {
@@ -75,7 +75,7 @@ impl Kept {
         let age = now.unix.saturating_sub(label.ended_unix_ms.unwrap_or(now.unix));
         let until = now.boot.saturating_add(label.keep_ms.saturating_sub(age));
         let bytes = size(&directory(&self.dir, replica, fence));
-        self.insert((fence, replica.into()), Ended { label, until, bytes });
+        self.insert((fence, replica.into()), EndedLog { label, until, bytes });
     }
 
     /// Stop keeping track of a log: it is written to again.
@@ -99,8 +99,8 @@ impl Kept {
 
     /// Return deadline, replica and fence of each log, for the program that follows in an upgrade.
     pub(crate) fn deadlines(&self) -> Vec<(u64, String, u64)> {
-        let all = self.by_deadline.iter();
-        all.map(|(until, (fence, replica))| (*until, replica.to_string(), *fence)).collect()
+        let deadlines = self.by_deadline.iter();
+        deadlines.map(|(until, (fence, replica))| (*until, replica.to_string(), *fence)).collect()
     }
 
     /// Restore the deadlines that were saved before an upgrade.
@@ -108,7 +108,7 @@ impl Kept {
         for (until, replica, fence) in deadlines {
             let key = (fence, replica.into());
             if let Some(log) = self.take(&key) {
-                self.insert(key, Ended { until, ..log });
+                self.insert(key, EndedLog { until, ..log });
             }
         }
     }
@@ -129,15 +129,15 @@ impl Kept {
     /// active logs in `live`. Returns false if it has to be called again.
     pub(crate) fn fit(&mut self, cap: u64, live: impl Iterator<Item = PathBuf>) -> bool {
         let live: Vec<PathBuf> = live.collect();
-        let reserved = self.reserved_for_each(cap, &live);
+        let reserved = self.reserve_per_project(cap, &live);
         let live: Vec<_> = live.iter().map(|dir| files(dir)).collect();
         let lengths: Vec<Vec<u64>> =
             live.iter().map(|files| files.iter().map(|file| file.length).collect()).collect();
-        let room = cap.saturating_sub(lengths.iter().flatten().sum());
+        let available = cap.saturating_sub(lengths.iter().flatten().sum());
         for _ in 0..DELETED_MAX {
             let large = self.projects.values().filter(|project| project.bytes > reserved);
             match large.filter_map(|project| project.by_end.first()).min() {
-                Some((_, key)) if self.bytes > room => self.shorten(&key.clone()),
+                Some((_, key)) if self.bytes > available => self.shorten(&key.clone()),
                 _ => {
                     for (files, count) in
                         live.iter().zip(over_cap(&lengths, cap.saturating_sub(self.bytes)))
@@ -155,10 +155,10 @@ impl Kept {
     }
 
     /// Return the bytes of ended logs that a project keeps, whatever the others write.
-    fn reserved_for_each(&self, cap: u64, live: &[PathBuf]) -> u64 {
+    fn reserve_per_project(&self, cap: u64, live: &[PathBuf]) -> u64 {
         let replicas = live.iter().filter_map(|dir| dir.parent()?.file_name()?.to_str());
         let projects: BTreeSet<&str> =
-            replicas.map(project_of).chain(self.projects.keys().map(String::as_str)).collect();
+            replicas.map(project_name).chain(self.projects.keys().map(String::as_str)).collect();
         if projects.len() > 1 { cap / RESERVE_SHARE / projects.len() as u64 } else { 0 }
     }
 
@@ -168,7 +168,7 @@ impl Kept {
         match &files(&dir)[..] {
             [oldest, _, ..] if fs::remove_file(&oldest.path).is_ok() => {
                 if let Some(log) = self.take(key) {
-                    self.insert(key.clone(), Ended { bytes: size(&dir), ..log });
+                    self.insert(key.clone(), EndedLog { bytes: size(&dir), ..log });
                 }
             }
             _ => self.delete(key),
@@ -183,32 +183,32 @@ impl Kept {
         let _ = fs::remove_dir(self.dir.join(&*key.1));
     }
 
-    fn insert(&mut self, key: Key, log: Ended) {
+    fn insert(&mut self, key: Key, log: EndedLog) {
         self.take(&key);
         self.bytes += log.bytes;
         self.by_deadline.insert((log.until, key.clone()));
-        let project = self.projects.entry(project_of(&key.1).to_owned()).or_default();
+        let project = self.projects.entry(project_name(&key.1).to_owned()).or_default();
         project.bytes += log.bytes;
         project.by_end.insert((log.label.ended_unix_ms, key.clone()));
         self.logs.insert(key, log);
     }
 
-    fn take(&mut self, key: &Key) -> Option<Ended> {
+    fn take(&mut self, key: &Key) -> Option<EndedLog> {
         let log = self.logs.remove(key)?;
         self.bytes -= log.bytes;
         self.by_deadline.remove(&(log.until, key.clone()));
-        let project = self.projects.get_mut(project_of(&key.1))?;
+        let project = self.projects.get_mut(project_name(&key.1))?;
         project.bytes -= log.bytes;
         project.by_end.remove(&(log.label.ended_unix_ms, key.clone()));
         if project.by_end.is_empty() {
-            self.projects.remove(project_of(&key.1));
+            self.projects.remove(project_name(&key.1));
         }
         Some(log)
     }
 }
 
 /// Return the project of a replica such as `vision..train.3.17`; empty for the default one.
-fn project_of(replica: &str) -> &str {
+fn project_name(replica: &str) -> &str {
     replica.split_once("..").map_or("", |(project, _)| project)
 }
 

@@ -26,13 +26,13 @@ pub(crate) struct Loss {
 
 impl Loss {
     /// Merge this loss with a later one.
-    pub(crate) fn and(self, later: Self) -> Self {
-        let both = self.tasks.zip(later.tasks).map(|(a, b)| (a.0.min(b.0), a.1.max(b.1)));
-        let tasks = both.or(self.tasks).or(later.tasks);
+    pub(crate) fn merge(self, later: Self) -> Self {
+        let combined = self.tasks.zip(later.tasks).map(|(a, b)| (a.0.min(b.0), a.1.max(b.1)));
+        let tasks = combined.or(self.tasks).or(later.tasks);
         Self { bytes: self.bytes + later.bytes, tasks, ..later }
     }
 
-    pub(crate) fn why(self) -> io::Error {
+    pub(crate) fn error(self) -> io::Error {
         io::Error::from_raw_os_error(self.errno)
     }
 
@@ -42,16 +42,16 @@ impl Loss {
     }
 
     /// Return the line for the log, and the task that it belongs to if it is only one.
-    pub(crate) fn note(self) -> (String, Option<u32>) {
-        let text = format!("{} bytes of output were dropped: {}", self.bytes, self.why());
+    pub(crate) fn log_line(self) -> (String, Option<u32>) {
+        let text = format!("{} bytes of output were dropped: {}", self.bytes, self.error());
         match self.tasks {
             Some((low, high)) if low < high => (format!("{text}{TASKS}{low} to {high}\n"), None),
-            one => (text + "\n", one.map(|(task, _)| task)),
+            single => (text + "\n", single.map(|(task, _)| task)),
         }
     }
 
     /// Whether a line of the guard is the note on a loss of several tasks that include this one.
-    pub(crate) fn is_noted_for(line: &[u8], task: u32) -> bool {
+    pub(crate) fn is_reported_for(line: &[u8], task: u32) -> bool {
         let range = || {
             let (_, range) = std::str::from_utf8(line).ok()?.trim_end().rsplit_once(TASKS)?;
             let (low, high) = range.split_once(" to ")?;
@@ -81,7 +81,7 @@ impl Default for Label {
 impl Label {
     /// Read the label of a log; a guard before 0.2.0 wrote none.
     pub(crate) fn read(dir: &Path) -> Option<Self> {
-        fs::read_dir(dir).ok()?.flatten().find_map(|one| Self::parse(one.file_name().to_str()?))
+        fs::read_dir(dir).ok()?.flatten().find_map(|entry| Self::parse(entry.file_name().to_str()?))
     }
 
     fn parse(name: &str) -> Option<Self> {

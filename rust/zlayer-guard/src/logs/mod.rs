@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) const MAGIC: [u8; 8] = *b"zlog\0\0\0\x01";
 
 /// The length of a record's header.
-pub(crate) const HEAD: usize = 16;
+pub(crate) const HEADER_BYTES: usize = 16;
 
 /// Maximum bytes of data in one record.
 pub(crate) const MAX_RECORD: usize = 64 << 10;
@@ -48,7 +48,7 @@ impl Stream {
         }
     }
 
-    pub(crate) const fn of(number: u8) -> Option<Self> {
+    pub(crate) const fn from_number(number: u8) -> Option<Self> {
         match number {
             1 => Some(Self::Stdout),
             2 => Some(Self::Stderr),
@@ -92,13 +92,13 @@ impl LogFile {
 /// The files of a log, the oldest first; empty when there are none.
 pub(crate) fn files(dir: &Path) -> Vec<LogFile> {
     let Ok(entries) = fs::read_dir(dir) else { return Vec::new() };
-    let mut found: Vec<LogFile> = entries
+    let mut log_files: Vec<LogFile> = entries
         .filter_map(|entry| {
             let entry = entry.ok()?;
             let base = entry.file_name().to_str()?.strip_suffix(".log")?.parse().ok()?;
             Some(LogFile { path: entry.path(), base, length: entry.metadata().ok()?.len() })
         })
         .collect();
-    found.sort_by_key(|file| file.base);
-    found
+    log_files.sort_by_key(|file| file.base);
+    log_files
 }

@@ -5,7 +5,7 @@ use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
 
 use super::label::Loss;
-use super::{HEAD, LogFile, MAGIC, MAX_RECORD, Stream, files};
+use super::{HEADER_BYTES, LogFile, MAGIC, MAX_RECORD, Stream, files};
 
 /// A chunk has at most one record per this many bytes of [`Query::max`], so that many tiny records also fit into a
 /// response.
@@ -15,10 +15,10 @@ const BYTES_PER_RECORD: usize = 96;
 const RECORDS_MIN: usize = 1_024;
 
 /// Maximum number of other tasks' records that one read skips: the guard does nothing else meanwhile.
-const PASSED_MAX: usize = 20_000;
+const SKIPPED_RECORDS_MAX: usize = 20_000;
 
 /// Maximum bytes of other tasks' records that one read skips.
-const PASSED_BYTES_MAX: usize = 16 << 20;
+const SKIPPED_BYTES_MAX: usize = 16 << 20;
 
 /// One record's place in a [`Chunk`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,7 +46,7 @@ pub(crate) struct Chunk {
 impl Chunk {
     /// Whether the search for a task's records has stopped early, and continues at `next`.
     pub(crate) const fn is_paused(&self) -> bool {
-        self.passed.0 >= PASSED_MAX || self.passed.1 >= PASSED_BYTES_MAX
+        self.passed.0 >= SKIPPED_RECORDS_MAX || self.passed.1 >= SKIPPED_BYTES_MAX
     }
 }
 
@@ -103,31 +103,32 @@ fn read_file(file: &LogFile, query: Query, chunk: &mut Chunk) -> io::Result<bool
     let start = (chunk.next - file.base).max(MAGIC.len() as u64);
     input.seek(SeekFrom::Start(start))?;
     let mut position = start;
-    while position + HEAD as u64 <= file.length {
-        let mut head = [0; HEAD];
-        input.read_exact(&mut head)?;
-        let length = u32::from_le_bytes([head[0], head[1], head[2], head[3]]) as usize;
+    while position + HEADER_BYTES as u64 <= file.length {
+        let mut header = [0; HEADER_BYTES];
+        input.read_exact(&mut header)?;
+        let length = u32::from_le_bytes([header[0], header[1], header[2], header[3]]) as usize;
         let unix_ms = u64::from_le_bytes([
-            head[8], head[9], head[10], head[11], head[12], head[13], head[14], head[15],
+            header[8], header[9], header[10], header[11], header[12], header[13], header[14],
+            header[15],
         ]);
-        let Some(stream) = Stream::of(head[4]).filter(|_| length <= MAX_RECORD) else {
+        let Some(stream) = Stream::from_number(header[4]).filter(|_| length <= MAX_RECORD) else {
             let text = format!("{}: no record at {position}", file.path.display());
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         };
-        if position + (HEAD + length) as u64 > file.length {
+        if position + (HEADER_BYTES + length) as u64 > file.length {
             break;
         }
-        let task = u32::from_le_bytes([head[5], head[6], head[7], 0]).checked_sub(1);
-        let is_asked = match query.task {
-            Some(asked) if (stream, task) == (Stream::Guard, None) => {
+        let task = u32::from_le_bytes([header[5], header[6], header[7], 0]).checked_sub(1);
+        let is_wanted = match query.task {
+            Some(wanted) if (stream, task) == (Stream::Guard, None) => {
                 let mut line = vec![0; length];
                 input.read_exact(&mut line)?;
                 input.seek_relative(-(length as i64))?;
-                Loss::is_noted_for(&line, asked)
+                Loss::is_reported_for(&line, wanted)
             }
-            asked => asked.is_none() || asked == task,
+            wanted => wanted.is_none() || wanted == task,
         };
-        if !is_asked {
+        if !is_wanted {
             if chunk.is_paused() {
                 return Ok(false);
             }
@@ -153,14 +154,14 @@ fn read_file(file: &LogFile, query: Query, chunk: &mut Chunk) -> io::Result<bool
             }
             chunk.records.push(Record { unix_ms, stream, length, task });
         }
-        position += (HEAD + length) as u64;
+        position += (HEADER_BYTES + length) as u64;
         chunk.next = file.base + position;
     }
     Ok(true)
 }
 
 /// All data of one file, whatever it is called.
-pub(crate) fn data_of(path: &Path) -> io::Result<Vec<u8>> {
+pub(crate) fn read_all_data(path: &Path) -> io::Result<Vec<u8>> {
     let file = LogFile { path: path.to_owned(), base: 0, length: path.metadata()?.len() };
     let mut chunk = Chunk::default();
     read_file(

@@ -6,7 +6,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use super::label::{Label, Loss};
-use super::{HEAD, MAGIC, MAX_RECORD, Stream, files};
+use super::{HEADER_BYTES, MAGIC, MAX_RECORD, Stream, files};
 use crate::policy::rotation::LogPolicy;
 
 /// The log of a replica that is written to.
@@ -111,24 +111,24 @@ impl LogWriter {
         bytes: &[u8],
         policy: &LogPolicy,
     ) -> bool {
-        let mut begun = false;
+        let mut rotated = false;
         for part in bytes.chunks(MAX_RECORD) {
-            let done = self.put(unix_ms, stream, part, policy);
-            match done {
-                Ok(new_file) => begun |= new_file,
+            let result = self.put(unix_ms, stream, part, policy);
+            match result {
+                Ok(new_file) => rotated |= new_file,
                 // The guard's own lines are not the replica's output.
                 Err(_) if stream == Stream::Guard => {}
                 Err(error) => {
                     let (bytes, errno) =
                         (part.len() as u64, error.raw_os_error().unwrap_or(libc::EIO));
                     let new = Loss { bytes, errno, unix_ms, tasks: self.task.zip(self.task) };
-                    self.label.loss = Some(self.label.loss.map_or(new, |old| old.and(new)));
+                    self.label.loss = Some(self.label.loss.map_or(new, |old| old.merge(new)));
                     // On failure, the loss is still recorded in memory.
                     let _ = self.save_label();
                 }
             }
         }
-        begun
+        rotated
     }
 
     fn put(
@@ -138,21 +138,21 @@ impl LogWriter {
         part: &[u8],
         policy: &LogPolicy,
     ) -> io::Result<bool> {
-        let mut begun = self.make_room(part.len(), policy)?;
-        if let Some((text, task)) = self.label.loss.map(Loss::note) {
-            begun |= self.make_room(text.len() + HEAD + part.len(), policy)?;
+        let mut rotated = self.rotate_if_full(part.len(), policy)?;
+        if let Some((text, task)) = self.label.loss.map(Loss::log_line) {
+            rotated |= self.rotate_if_full(text.len() + HEADER_BYTES + part.len(), policy)?;
             self.append(unix_ms, Stream::Guard, task, text.as_bytes())?;
             self.label.loss = None;
             // On failure, the next guard reports the loss twice.
             let _ = self.save_label();
         }
         self.append(unix_ms, stream, self.task, part)?;
-        Ok(begun)
+        Ok(rotated)
     }
 
     /// Begins a new file unless the current one has space for `more` bytes; returns whether it did.
-    fn make_room(&mut self, more: usize, policy: &LogPolicy) -> io::Result<bool> {
-        if self.file.is_some() && !policy.is_full(self.length, (more + HEAD) as u64) {
+    fn rotate_if_full(&mut self, more: usize, policy: &LogPolicy) -> io::Result<bool> {
+        if self.file.is_some() && !policy.is_full(self.length, (more + HEADER_BYTES) as u64) {
             return Ok(false);
         }
         let base = self.end();
@@ -166,8 +166,8 @@ impl LogWriter {
             return Err(error);
         }
         (self.file, self.base, self.length) = (Some(file), base, MAGIC.len() as u64);
-        let all = files(&self.dir);
-        for old in &all[..policy.surplus(all.len())] {
+        let log_files = files(&self.dir);
+        for old in &log_files[..policy.surplus(log_files.len())] {
             fs::remove_file(&old.path)?;
         }
         Ok(true)
@@ -181,15 +181,15 @@ impl LogWriter {
         part: &[u8],
     ) -> io::Result<()> {
         let Some(file) = &mut self.file else { return Err(io::ErrorKind::NotFound.into()) };
-        let mut head = [0; HEAD];
-        head[..4].copy_from_slice(&(part.len() as u32).to_le_bytes());
-        head[4] = stream.number();
-        head[5..8].copy_from_slice(&task.map_or(0, |index| index + 1).to_le_bytes()[..3]);
-        head[8..].copy_from_slice(&unix_ms.to_le_bytes());
-        let whole = (HEAD + part.len()) as u64;
-        match file.write_vectored(&[IoSlice::new(&head), IoSlice::new(part)]) {
-            Ok(written) if written as u64 == whole => {
-                self.length += whole;
+        let mut header = [0; HEADER_BYTES];
+        header[..4].copy_from_slice(&(part.len() as u32).to_le_bytes());
+        header[4] = stream.number();
+        header[5..8].copy_from_slice(&task.map_or(0, |index| index + 1).to_le_bytes()[..3]);
+        header[8..].copy_from_slice(&unix_ms.to_le_bytes());
+        let record_bytes = (HEADER_BYTES + part.len()) as u64;
+        match file.write_vectored(&[IoSlice::new(&header), IoSlice::new(part)]) {
+            Ok(written) if written as u64 == record_bytes => {
+                self.length += record_bytes;
                 Ok(())
             }
             // Truncate a partial record, which would make all later records unreadable.

@@ -79,7 +79,7 @@ impl Backoff {
         if ran_ms >= policy.reset_after_ms {
             self.streak = 0;
         }
-        if policy.give_up_after.is_some_and(|most| self.streak >= most) {
+        if policy.give_up_after.is_some_and(|limit| self.streak >= limit) {
             return None;
         }
         let grown = policy.delay_ms as f64 * policy.factor.powi(self.streak.min(1_000) as i32);

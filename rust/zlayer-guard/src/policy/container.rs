@@ -45,15 +45,16 @@ impl Container {
     /// Run the container's processes as another user. Only root gets all capabilities that the configuration allows.
     pub(crate) fn run_as(&mut self, uid: u32, gid: u32, groups: &[u32]) -> serde_json::Result<()> {
         let mut config: Value = serde_json::from_str(&self.config)?;
-        let held = if uid == 0 { "bounding" } else { "ambient" };
-        let held = config.pointer(&format!("/process/capabilities/{held}")).cloned();
-        let held = held.unwrap_or_else(|| json!([]));
+        let capabilities = if uid == 0 { "bounding" } else { "ambient" };
+        let capabilities =
+            config.pointer(&format!("/process/capabilities/{capabilities}")).cloned();
+        let capabilities = capabilities.unwrap_or_else(|| json!([]));
         for (key, value) in [
             ("user/uid", json!(uid)),
             ("user/gid", json!(gid)),
             ("user/additionalGids", json!(groups)),
-            ("capabilities/effective", held.clone()),
-            ("capabilities/permitted", held),
+            ("capabilities/effective", capabilities.clone()),
+            ("capabilities/permitted", capabilities),
         ] {
             let missing = || serde::de::Error::custom(format!("there is no process/{key}"));
             *config.pointer_mut(&format!("/process/{key}")).ok_or_else(missing)? = value;
@@ -63,14 +64,15 @@ impl Container {
     }
 
     /// Return the text of its file `hosts`. The machine's own entries for its names are left out: a resolver would use both.
-    pub(crate) fn hosts_file(&self, of_machine: &str) -> String {
-        let is_other = |name: &&str| !self.hosts.keys().any(|own| own.eq_ignore_ascii_case(name));
-        let others = of_machine.lines().filter_map(|line| {
+    pub(crate) fn hosts_file(&self, machine_hosts: &str) -> String {
+        let is_other =
+            |name: &&str| !self.hosts.keys().any(|declared| declared.eq_ignore_ascii_case(name));
+        let others = machine_hosts.lines().filter_map(|line| {
             let mut words = line.split('#').next()?.split_whitespace();
             let (address, names) = (words.next()?, words.filter(is_other).collect::<Vec<_>>());
             (!names.is_empty()).then(|| format!("{address} {}\n", names.join(" ")))
         });
-        others.chain(self.hosts.iter().map(|(name, at)| format!("{at} {name}\n"))).collect()
+        others.chain(self.hosts.iter().map(|(name, ip)| format!("{ip} {name}\n"))).collect()
     }
 
     /// Return the link that appears once the program runs. Its target is the launcher's pid.

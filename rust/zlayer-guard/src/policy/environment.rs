@@ -51,11 +51,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_name_and_value_comes_back_as_it_was() {
+    fn names_and_values_survive_a_round_trip() {
         let json = r#"{"":"","A":"","B=":"x=\u0000y","Ü":"größe"}"#;
         let environment: Environment = serde_json::from_str(json).unwrap();
-        let all: Vec<_> = environment.iter().collect();
-        assert_eq!(all, [("", ""), ("A", ""), ("B=", "x=\0y"), ("Ü", "größe")]);
+        let variables: Vec<_> = environment.iter().collect();
+        assert_eq!(variables, [("", ""), ("A", ""), ("B=", "x=\0y"), ("Ü", "größe")]);
         assert_eq!(serde_json::to_string(&environment).unwrap(), json);
     }
 }

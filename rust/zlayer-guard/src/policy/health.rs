@@ -27,32 +27,32 @@ pub(crate) enum Probe {
 pub(crate) struct HealthSpec {
     pub(crate) probe: Probe,
     /// Milliseconds between the starts of two probes.
-    #[serde(default = "five_seconds")]
+    #[serde(default = "default_every_ms")]
     pub(crate) every_ms: u64,
     /// Milliseconds after which a probe without an answer has failed.
-    #[serde(default = "two_seconds")]
+    #[serde(default = "default_timeout_ms")]
     pub(crate) timeout_ms: u64,
     /// Milliseconds after the start within which the first probe must succeed; failures until then do not count.
-    #[serde(default = "two_minutes")]
+    #[serde(default = "default_start_within_ms")]
     pub(crate) start_within_ms: u64,
     /// Failures in a row that make a healthy replica unhealthy.
-    #[serde(default = "three")]
+    #[serde(default = "default_failures")]
     pub(crate) failures: u32,
     /// Headers of an HTTP request; they replace the default ones of the same name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) headers: BTreeMap<String, String>,
 }
 
-const fn five_seconds() -> u64 {
+const fn default_every_ms() -> u64 {
     5_000
 }
-const fn two_seconds() -> u64 {
+const fn default_timeout_ms() -> u64 {
     2_000
 }
-const fn two_minutes() -> u64 {
+const fn default_start_within_ms() -> u64 {
     120_000
 }
-const fn three() -> u32 {
+const fn default_failures() -> u32 {
     3
 }
 
@@ -173,9 +173,9 @@ impl Health {
     }
 
     /// Records a probe that could not be started. That says nothing about the replica, so it is no failure.
-    pub(crate) fn not_probed(&mut self, why: &str) {
+    pub(crate) fn not_probed(&mut self, reason: &str) {
         self.in_flight_until = None;
-        self.detail = Some(format!("its health check can't start: {why}"));
+        self.detail = Some(format!("its health check can't start: {reason}"));
         self.is_unprobed = true;
     }
 

@@ -68,7 +68,7 @@ impl Lane {
     }
 
     /// Apply the current assignment. A stale list, as from a lagging server, restarts no task and loses no outcome.
-    pub(crate) fn hand(&mut self, handed: &Handed) {
+    pub(crate) fn assign(&mut self, handed: &Handed) {
         let tasks = handed.ranges.iter().flat_map(|range| range.tasks());
         let listed: BTreeMap<u64, Task> = tasks.map(|task| (task.seq, task)).collect();
         self.outcomes.retain(|seq, outcome| match listed.get(seq) {
@@ -83,7 +83,7 @@ impl Lane {
             if task.seq >= self.cursor {
                 self.waiting.push_back(task);
             } else if self.running.is_none_or(|running| running.seq != task.seq) {
-                let returned = || Outcome::of(task, TaskEnd::Returned, 0);
+                let returned = || Outcome::single(task, TaskEnd::Returned, 0);
                 self.outcomes.entry(task.seq).or_insert_with(returned);
             }
         }
@@ -111,16 +111,17 @@ impl Lane {
     pub(crate) fn return_waiting(&mut self) {
         for task in self.waiting.drain(..) {
             self.cursor = task.seq.saturating_add(1);
-            self.outcomes.insert(task.seq, Outcome::of(task, TaskEnd::Returned, 0));
+            self.outcomes.insert(task.seq, Outcome::single(task, TaskEnd::Returned, 0));
         }
     }
 
     /// Note the end of the running task.
     pub(crate) fn finish(&mut self, end: TaskEnd, busy_ms: u64) {
         if let Some(task) = self.running.take() {
-            let of_task = |used| Usage { slowest_ms: busy_ms, slowest_task: task.index, ..used };
-            let usage = self.usage.take().map(of_task);
-            let outcome = Outcome { usage, ..Outcome::of(task, end, busy_ms) };
+            let with_slowest =
+                |used| Usage { slowest_ms: busy_ms, slowest_task: task.index, ..used };
+            let usage = self.usage.take().map(with_slowest);
+            let outcome = Outcome { usage, ..Outcome::single(task, end, busy_ms) };
             self.unsaved = Some(outcome.clone());
             self.outcomes.insert(task.seq, outcome);
         }

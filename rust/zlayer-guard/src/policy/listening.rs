@@ -40,7 +40,7 @@ impl Listening {
     }
 
     /// Build the state from a check's result. The longer the run has lasted, the later the next check is.
-    pub(crate) fn found(
+    pub(crate) fn from_scopes(
         now: u64,
         started: u64,
         ports: &BTreeMap<String, u16>,

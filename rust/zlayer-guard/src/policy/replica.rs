@@ -15,13 +15,13 @@ use super::task::TaskEnd;
 use super::{Chance, Now};
 
 /// Interval for killing a tree again that is not empty yet, in milliseconds.
-const KILL_AGAIN: u64 = 100;
+const KILL_INTERVAL_MS: u64 = 100;
 
 /// Shortest time between two checks of the processes that outlive the main one, in milliseconds.
-const LOOK_AGAIN: u64 = 50;
+const POLL_MIN_MS: u64 = 50;
 
 /// Time until a start that failed because of the machine is tried again, in milliseconds.
-const RETRY: u64 = 1_000;
+const RETRY_MS: u64 = 1_000;
 
 /// One replica.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -122,12 +122,13 @@ impl Replica {
 
     /// When `Event::Tick` has something to do.
     pub(crate) fn deadline(&self, lease: Lease) -> Option<u64> {
-        let own = match self.phase {
+        let phase_deadline = match self.phase {
             Phase::Starting | Phase::Ended => None,
             Phase::Running { .. } if self.start.is_some() => self.timeout_at(),
             Phase::Running { .. } => {
-                let own = self.health.as_ref().map(Health::deadline).or(self.timeout_at());
-                own.into_iter().chain(self.listening.check_at).min()
+                let probe_or_timeout =
+                    self.health.as_ref().map(Health::deadline).or(self.timeout_at());
+                probe_or_timeout.into_iter().chain(self.listening.check_at).min()
             }
             // Due immediately, but through the event loop, so that tasks that fail to start can't starve other work.
             Phase::Idle => self.has_waiting().then_some(0),
@@ -136,7 +137,7 @@ impl Replica {
             Phase::Killing { again_at, .. } => Some(again_at),
             Phase::Backoff { until } => Some(until),
         };
-        [own, self.start_due(), self.fence_at(lease), self.return_at(lease)]
+        [phase_deadline, self.start_due(), self.fence_at(lease), self.return_at(lease)]
             .into_iter()
             .flatten()
             .min()
@@ -251,12 +252,12 @@ impl Replica {
                 }
             }
             ReplicaEvent::Probed(result) => self.probed(now, result, out),
-            ReplicaEvent::NotProbed(why) => {
-                self.health.iter_mut().for_each(|health| health.not_probed(&why));
+            ReplicaEvent::NotProbed(reason) => {
+                self.health.iter_mut().for_each(|health| health.not_probed(&reason));
             }
             ReplicaEvent::Listening(scopes) => {
                 let (started, ports) = (self.started.boot, &self.spec.ports);
-                self.listening = Listening::found(now.boot, started, ports, &scopes);
+                self.listening = Listening::from_scopes(now.boot, started, ports, &scopes);
             }
             ReplicaEvent::Tick => self.tick(now, lease, out),
         }
@@ -269,9 +270,9 @@ impl Replica {
 
     /// Applies new policies without restarting the program.
     pub(crate) fn amend(&mut self, now: Now, spec: Spec) {
-        let health = spec.health != self.spec.health;
+        let health_changed = spec.health != self.spec.health;
         self.spec = spec;
-        if health && matches!(self.phase, Phase::Running { .. }) {
+        if health_changed && matches!(self.phase, Phase::Running { .. }) {
             self.health = self.spec.health.as_ref().map(|spec| Health::new(now.boot, spec));
         }
     }
@@ -324,7 +325,8 @@ impl Replica {
             }
             _ => return,
         };
-        self.phase = Phase::Finishing { kill_at, again_at: now.boot + LOOK_AGAIN, since: now.boot };
+        self.phase =
+            Phase::Finishing { kill_at, again_at: now.boot + POLL_MIN_MS, since: now.boot };
         out.extend([Action::CancelProbe, Action::SignalRest]);
     }
 
@@ -332,8 +334,11 @@ impl Replica {
         if let Some(Reason::Stopped { killed }) = &mut self.cause {
             *killed = true;
         }
-        self.phase =
-            Phase::Killing { pid: self.pid(), again_at: now.boot + KILL_AGAIN, since: now.boot };
+        self.phase = Phase::Killing {
+            pid: self.pid(),
+            again_at: now.boot + KILL_INTERVAL_MS,
+            since: now.boot,
+        };
         out.extend([Action::CancelProbe, Action::Kill]);
     }
 
@@ -398,13 +403,13 @@ impl Replica {
                 self.kill(now, out);
             }
             Phase::Finishing { kill_at, again_at, since } if now.boot >= again_at => {
-                let wait = ((now.boot - since) / 4).clamp(LOOK_AGAIN, 10 * LOOK_AGAIN);
+                let wait = ((now.boot - since) / 4).clamp(POLL_MIN_MS, 10 * POLL_MIN_MS);
                 self.phase = Phase::Finishing { kill_at, again_at: now.boot + wait, since };
                 out.push(Action::SignalOrphans);
             }
             Phase::Killing { pid, again_at, since } if now.boot >= again_at => {
                 // A process that survives SIGKILL is blocked in the kernel, so back off: more signals would not help.
-                let wait = (now.boot - since).clamp(KILL_AGAIN, 10 * KILL_AGAIN);
+                let wait = (now.boot - since).clamp(KILL_INTERVAL_MS, 10 * KILL_INTERVAL_MS);
                 self.phase = Phase::Killing { pid, again_at: now.boot + wait, since };
                 out.push(Action::Kill);
             }
@@ -493,7 +498,7 @@ impl Replica {
         let delay = match &reason {
             _ if self.last_run => None,
             // The program is not at fault, so its restart policy does not apply.
-            Reason::Machine { .. } => Some(RETRY),
+            Reason::Machine { .. } => Some(RETRY_MS),
             _ if self.lane.is_none() && self.spec.restart.on.wants(&reason) => {
                 self.backoff.next(&self.spec.restart, ran_ms, chance)
             }
@@ -501,7 +506,7 @@ impl Replica {
         };
         let exit = Exit { reason, code, signal, at_unix_ms: now.unix, ran_ms };
         if let Some(lane) = &mut self.lane
-            && let Some(end) = TaskEnd::of(&exit)
+            && let Some(end) = TaskEnd::from_exit(&exit)
         {
             lane.finish(end, ran_ms);
         }
@@ -523,10 +528,11 @@ impl Replica {
     pub(crate) fn verdict(&self) -> Option<Verdict> {
         let Phase::Running { .. } = self.phase else { return None };
         let required = self.spec.listening.as_ref().and_then(|policy| policy.required.as_ref());
-        let is_hidden = required.is_some_and(|port| self.listening.on_loopback.contains_key(port));
+        let is_loopback_only =
+            required.is_some_and(|port| self.listening.on_loopback.contains_key(port));
         Some(match self.health.as_ref().map_or(Verdict::Healthy, |health| health.verdict) {
             _ if self.start.is_some() => Verdict::Starting,
-            Verdict::Healthy if is_hidden => Verdict::Unhealthy,
+            Verdict::Healthy if is_loopback_only => Verdict::Unhealthy,
             verdict => verdict,
         })
     }

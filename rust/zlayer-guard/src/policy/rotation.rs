@@ -38,14 +38,14 @@ impl LogPolicy {
 /// The largest log loses a file first. The file that a log is written to stays.
 pub(crate) fn over_cap(logs: &[Vec<u64>], cap: u64) -> Vec<usize> {
     let mut total: u64 = logs.iter().flatten().sum();
-    let mut gone = vec![0; logs.len()];
+    let mut deleted = vec![0; logs.len()];
     while total > cap {
         let largest = (0..logs.len())
-            .filter(|&index| logs[index].len() > gone[index] + 1)
-            .max_by_key(|&index| logs[index][gone[index]..].iter().sum::<u64>());
+            .filter(|&index| logs[index].len() > deleted[index] + 1)
+            .max_by_key(|&index| logs[index][deleted[index]..].iter().sum::<u64>());
         let Some(index) = largest else { break };
-        total -= logs[index][gone[index]];
-        gone[index] += 1;
+        total -= logs[index][deleted[index]];
+        deleted[index] += 1;
     }
-    gone
+    deleted
 }

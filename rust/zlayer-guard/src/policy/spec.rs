@@ -39,12 +39,12 @@ pub(crate) struct Limits {
 impl Limits {
     /// The names of the limits that are set.
     pub(crate) fn names(&self) -> Vec<String> {
-        let all = [
+        let limits = [
             ("memory_bytes", self.memory_bytes),
             ("cpu_millis", self.cpu_millis),
             ("pids", self.pids),
         ];
-        all.into_iter().filter_map(|(name, limit)| limit.map(|_| name.to_owned())).collect()
+        limits.into_iter().filter_map(|(name, limit)| limit.map(|_| name.to_owned())).collect()
     }
 }
 
@@ -152,7 +152,7 @@ impl Spec {
         match (&self.tasks, &self.health) {
             (None, _) => self.check_strings()?,
             (Some(_), None) => {
-                self.of_task(Task { seq: 0, index: 0, attempt: 1, restarts: 0 }, "")
+                self.for_task(Task { seq: 0, index: 0, attempt: 1, restarts: 0 }, "")
                     .check_strings()?;
             }
             (Some(_), Some(_)) => {
@@ -182,11 +182,11 @@ impl Spec {
     }
 
     /// Return what a lane runs for one of its tasks.
-    pub(crate) fn of_task(&self, task: Task, input: &str) -> Self {
+    pub(crate) fn for_task(&self, task: Task, input: &str) -> Self {
         let mut spec = self.clone();
         let mut env = self.env.to_map();
         spec.argv.iter_mut().chain(env.values_mut()).for_each(|text| task.fill(text, input));
-        env.extend(self.tmp_of(task).map(|path| ("TMPDIR".into(), path)));
+        env.extend(self.task_tmp_dir(task).map(|path| ("TMPDIR".into(), path)));
         spec.env = env.into();
         for (mut name, shown) in std::mem::take(&mut spec.written) {
             task.fill(&mut name, input);
@@ -217,15 +217,15 @@ impl Spec {
     }
 
     /// Return the temporary folder of a task, if it gets one.
-    pub(crate) fn tmp_of(&self, task: Task) -> Option<String> {
+    pub(crate) fn task_tmp_dir(&self, task: Task) -> Option<String> {
         Some(format!("{}{}", self.tasks.as_ref()?.tmp_prefix.as_ref()?, task.seq))
     }
 
     fn check_strings(&self) -> Result<(), String> {
         let env = self.env.iter().flat_map(|(key, value)| [key, value]);
-        let all = self.argv.iter().map(String::as_str).chain(env).chain(self.workdir.as_deref());
+        let texts = self.argv.iter().map(String::as_str).chain(env).chain(self.workdir.as_deref());
         let (mut count, mut bytes) = (0, 0);
-        for text in all {
+        for text in texts {
             if text.contains('\0') {
                 // Not quoted: it may be a secret.
                 return Err("argv, env or workdir: contains a NUL byte".into());
@@ -313,11 +313,11 @@ impl Spec {
 
 /// A replica's id becomes the name of a directory and of a cgroup.
 pub(crate) fn check_name(name: &str) -> Result<(), String> {
-    let good = !name.is_empty()
+    let is_valid = !name.is_empty()
         && name.len() <= MAX_NAME
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
         && !name.starts_with('.');
-    if good {
+    if is_valid {
         Ok(())
     } else {
         Err(format!(

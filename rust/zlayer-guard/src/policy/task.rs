@@ -124,7 +124,7 @@ pub(crate) enum TaskEnd {
 
 impl TaskEnd {
     /// Return the task's result for a run's exit; `None` if a machine fault or a port conflict ended the run.
-    pub(crate) fn of(exit: &Exit) -> Option<Self> {
+    pub(crate) fn from_exit(exit: &Exit) -> Option<Self> {
         Some(match &exit.reason {
             Reason::Code { code: 0 } => Self::Succeeded,
             Reason::Code { code } => Self::Exit(*code),
@@ -155,7 +155,7 @@ pub(crate) struct Outcome {
 }
 
 impl Outcome {
-    pub(crate) const fn of(task: Task, end: TaskEnd, busy_ms: u64) -> Self {
+    pub(crate) const fn single(task: Task, end: TaskEnd, busy_ms: u64) -> Self {
         Self { seq: task.seq, first: task.index, count: 1, end, busy_ms, usage: None }
     }
 
@@ -168,11 +168,11 @@ impl Outcome {
             self.count += next.count;
             self.busy_ms = self.busy_ms.saturating_add(next.busy_ms);
             if let Some(other) = next.usage {
-                let own = self.usage.unwrap_or_default();
+                let current = self.usage.unwrap_or_default();
                 self.usage = Some(Usage {
-                    cpu_ms: own.cpu_ms.saturating_add(other.cpu_ms),
-                    peak_bytes: own.peak_bytes.max(other.peak_bytes),
-                    ..if other.slowest_ms >= own.slowest_ms { other } else { own }
+                    cpu_ms: current.cpu_ms.saturating_add(other.cpu_ms),
+                    peak_bytes: current.peak_bytes.max(other.peak_bytes),
+                    ..if other.slowest_ms >= current.slowest_ms { other } else { current }
                 });
             }
         }

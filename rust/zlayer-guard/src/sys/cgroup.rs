@@ -43,7 +43,7 @@ impl Subtree {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             Err(error) => return Err(failed(error)),
         }
-        let controllers = hand_on_controllers(&path).map_err(failed)?;
+        let controllers = enable_controllers(&path).map_err(failed)?;
         Ok(Self { path, controllers })
     }
 
@@ -115,9 +115,9 @@ impl Cgroup {
 
     /// The processes in it and below.
     pub(crate) fn pids(&self) -> Vec<i32> {
-        let mut found = Vec::new();
-        visit(&self.path, &mut |path| found.extend(pids(path)));
-        found
+        let mut members = Vec::new();
+        visit(&self.path, &mut |path| members.extend(pids(path)));
+        members
     }
 
     /// Removes the group, with those that the replica made in it.
@@ -144,14 +144,14 @@ impl Cgroup {
         let mut missing = Vec::new();
         for (name, file, value) in wanted {
             if write(&self.path.join(file), &value).is_err()
-                && !missing.iter().any(|one| one == name)
+                && !missing.iter().any(|limit| limit == name)
             {
                 missing.push(name.to_owned());
             }
         }
         // Swap has a limit of its own. Without it a replica would swap at its limit instead of ending.
         if limits.memory_bytes.is_some()
-            && !missing.iter().any(|one| one == "memory_bytes")
+            && !missing.iter().any(|limit| limit == "memory_bytes")
             && write(&self.path.join("memory.swap.max"), "0").is_err()
             && has_swap()
         {
@@ -182,14 +182,14 @@ fn has_swap() -> bool {
 /// The cgroup to make the subtree in, for a guard in `own`: that of its unit, if systemd made `own` in it.
 ///
 /// A cgroup that hands on controllers may hold no process itself, so limits need a parent that the guard is not in.
-fn parent_of_subtree(own: PathBuf) -> PathBuf {
-    match own.parent() {
-        Some(unit) if own.ends_with(OWN_SUBGROUP) && is_delegated(unit) => {
+fn parent_of_subtree(guard_cgroup: PathBuf) -> PathBuf {
+    match guard_cgroup.parent() {
+        Some(unit) if guard_cgroup.ends_with(OWN_SUBGROUP) && is_delegated(unit) => {
             // On failure there are no controllers, and limits are reported as missing.
-            let _ = hand_on_controllers(unit);
+            let _ = enable_controllers(unit);
             unit.to_owned()
         }
-        _ => own,
+        _ => guard_cgroup,
     }
 }
 
@@ -201,7 +201,7 @@ fn is_delegated(path: &Path) -> bool {
 }
 
 /// Enables the available controllers for this cgroup's children; returns their names.
-fn hand_on_controllers(path: &Path) -> io::Result<Vec<String>> {
+fn enable_controllers(path: &Path) -> io::Result<Vec<String>> {
     let offered = fs::read_to_string(path.join("cgroup.controllers"))?;
     let known = offered.split_ascii_whitespace().filter(|name| CONTROLLERS.contains(name));
     let control = path.join("cgroup.subtree_control");
@@ -218,13 +218,13 @@ fn own_cgroup() -> Result<PathBuf, String> {
     let (root, mount) =
         mounts.lines().find_map(cgroup2_mount).ok_or("no cgroup2 file system is mounted")?;
     let groups = fs::read_to_string("/proc/self/cgroup").map_err(|error| error.to_string())?;
-    let own = groups
+    let cgroup = groups
         .lines()
         .find_map(|line| line.strip_prefix("0::"))
         .ok_or("this process is in no cgroup2")?;
-    let below = Path::new(own)
+    let below = Path::new(cgroup)
         .strip_prefix(&root)
-        .map_err(|_| format!("{own} is outside of the mounted {root}"))?;
+        .map_err(|_| format!("{cgroup} is outside of the mounted {root}"))?;
     Ok(Path::new(&mount).join(below))
 }
 
@@ -259,10 +259,10 @@ fn pids(path: &Path) -> Vec<i32> {
     text.lines().filter_map(|line| line.parse().ok()).filter(|&pid| pid > 0).collect()
 }
 
-fn visit(path: &Path, each: &mut dyn FnMut(&Path)) {
-    each(path);
+fn visit(path: &Path, visitor: &mut dyn FnMut(&Path)) {
+    visitor(path);
     for child in children(path) {
-        visit(&child, each);
+        visit(&child, visitor);
     }
 }
 
@@ -300,7 +300,7 @@ mod tests {
     use super::{Cgroup, Limits, cgroup2_mount, parent_of_subtree};
 
     #[test]
-    fn a_limit_of_memory_leaves_no_swap() {
+    fn a_memory_limit_disables_swap() {
         let dir = tempfile::tempdir().expect("a directory");
         for name in
             ["cgroup.events", "memory.max", "memory.oom.group", "memory.swap.max", "pids.max"]
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn controllers_are_handed_on_by_a_delegated_unit_alone() {
+    fn only_a_delegated_unit_gets_its_controllers_enabled() {
         let unit = tempfile::tempdir().expect("a directory");
         let unit = unit.path();
         // A plain directory takes one name: each write of the kernel's file adds to it.

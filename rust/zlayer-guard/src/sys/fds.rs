@@ -34,7 +34,7 @@ pub(crate) fn inherit(number: RawFd) -> std::io::Result<OwnedFd> {
 
 /// Marks every descriptor but the standard ones close-on-exec: a daemon may have left some open, and would wait for
 /// ever for the end of a pipe that a replica holds.
-pub(crate) fn keep_to_self() -> std::io::Result<()> {
+pub(crate) fn close_all_on_exec() -> std::io::Result<()> {
     for number in above_standard()? {
         // SAFETY: a plain system call; the directory's own descriptor is gone already, which is no error.
         unsafe { libc::fcntl(number, libc::F_SETFD, libc::FD_CLOEXEC) };

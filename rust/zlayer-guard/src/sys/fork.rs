@@ -21,7 +21,7 @@ pub(super) fn fork(group: Option<&File>, child: impl FnOnce(io::Result<()>)) -> 
     let (pid, move_into) = match clone(group) {
         // A kernel before 5.7, or a sandbox that does not know the call.
         Err(_) if group.is_some() => (clone(None)?, group),
-        made => (made?, None),
+        result => (result?, None),
     };
     if pid == 0 {
         let _ = catch_unwind(AssertUnwindSafe(|| child(move_into.map_or(Ok(()), move_to))));
@@ -65,7 +65,7 @@ mod tests {
     use crate::sys::process::{OpenFiles, Start};
 
     #[test]
-    fn without_a_cgroup_nothing_is_started() {
+    fn a_child_that_cannot_join_its_cgroup_does_not_start() {
         let argv = ["/bin/true".to_owned()];
         let mut start = Start::helper(&argv, OpenFiles::raise());
         start.cgroup = Some(File::open("/proc/self").unwrap());

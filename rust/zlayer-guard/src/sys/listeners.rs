@@ -18,7 +18,7 @@ pub(crate) const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 /// The listening sockets of this machine.
 #[derive(Default)]
 pub(crate) struct Listeners {
-    found: Vec<SocketAddr>,
+    sockets: Vec<SocketAddr>,
     read_at: Option<u64>,
 }
 
@@ -28,17 +28,17 @@ impl Listeners {
     pub(crate) fn within<T>(
         &mut self,
         namespace: Option<&Path>,
-        look: impl FnOnce(&mut Self) -> T,
+        inspect: impl FnOnce(&mut Self) -> T,
     ) -> Option<T> {
         let listeners = if namespace.is_some() { &mut Self::default() } else { self };
-        super::network::within(namespace, || look(listeners)).ok()
+        super::network::within(namespace, || inspect(listeners)).ok()
     }
 
     /// The addresses at which the port may answer, the likeliest first; 127.0.0.1 if nothing listens on it.
     pub(crate) fn addresses(&mut self, now: u64, port: u16) -> Vec<IpAddr> {
         self.refresh(now, 0);
         let mut addresses = Vec::new();
-        for socket in self.found.iter().filter(|socket| socket.port() == port) {
+        for socket in self.sockets.iter().filter(|socket| socket.port() == port) {
             match socket.ip().to_canonical() {
                 IpAddr::V4(Ipv4Addr::UNSPECIFIED) => addresses.push(LOOPBACK),
                 // The table does not say whether it takes IPv4 too.
@@ -59,17 +59,19 @@ impl Listeners {
     /// Where the port listens. The socket tables are reread unless they were read after `since`.
     pub(crate) fn scope(&mut self, now: u64, since: u64, port: u16) -> Scope {
         self.refresh(now, since);
-        let own = || self.found.iter().filter(|socket| socket.port() == port);
-        match own().next() {
+        let on_port = || self.sockets.iter().filter(|socket| socket.port() == port);
+        match on_port().next() {
             None => Scope::Nowhere,
-            Some(_) if own().all(|one| one.ip().to_canonical().is_loopback()) => Scope::Loopback,
+            Some(_) if on_port().all(|socket| socket.ip().to_canonical().is_loopback()) => {
+                Scope::Loopback
+            }
             Some(_) => Scope::Network,
         }
     }
 
     fn refresh(&mut self, now: u64, since: u64) {
         if self.read_at.is_none_or(|at| at <= since || now >= at + FRESH_MS) {
-            self.found = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().flat_map(read).collect();
+            self.sockets = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().flat_map(read).collect();
             self.read_at = Some(now);
         }
     }

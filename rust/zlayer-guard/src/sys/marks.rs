@@ -23,7 +23,7 @@ const PREFIXES: [&str; 4] =
     ["ZLAYER_GUARD=", "ZLAYER_REPLICA=", "ZLAYER_FENCE=", "ZLAYER_COMMAND="];
 
 /// How long to wait for the reading child. A late result is used by later calls.
-const PATIENCE: Timespec = Timespec { tv_sec: 0, tv_nsec: 500_000_000 };
+const READ_TIMEOUT: Timespec = Timespec { tv_sec: 0, tv_nsec: 500_000_000 };
 
 /// Whenever the number of readings is a multiple of this, those of processes that have ended are dropped.
 const PRUNE_EVERY: usize = 64;
@@ -35,12 +35,12 @@ thread_local! {
 
 /// Whether a process was started with all of these marks.
 pub(crate) fn has_all(process: Process, wanted: &[String]) -> bool {
-    let found = of(process);
-    wanted.iter().all(|mark| found.contains(mark))
+    let marks = for_process(process);
+    wanted.iter().all(|mark| marks.contains(mark))
 }
 
 /// Return the marks of a process, each as `NAME=VALUE`; none while they can't be read.
-pub(crate) fn of(process: Process) -> Vec<String> {
+pub(crate) fn for_process(process: Process) -> Vec<String> {
     let Ok(environ) = File::open(format!("/proc/{}/environ", process.pid)) else {
         return Vec::new();
     };
@@ -54,8 +54,8 @@ pub(crate) fn of(process: Process) -> Vec<String> {
         }
         match readings.entry(key) {
             Entry::Occupied(known) => known.into_mut().marks(&Timespec::default()),
-            Entry::Vacant(place) => Reading::begin(&environ)
-                .map(|reading| place.insert(reading).marks(&PATIENCE))
+            Entry::Vacant(slot) => Reading::begin(&environ)
+                .map(|reading| slot.insert(reading).marks(&READ_TIMEOUT))
                 .unwrap_or_default(),
         }
     })
@@ -79,10 +79,10 @@ struct Reading {
 
 impl Reading {
     fn begin(environ: &File) -> io::Result<Self> {
-        let (pipe, mut answer) = io::pipe()?;
+        let (pipe, mut writer) = io::pipe()?;
         // The pipe is read only after the child's end.
-        rustix::io::ioctl_fionbio(&answer, true)?;
-        let mut kept = [environ.as_raw_fd(), answer.as_raw_fd()];
+        rustix::io::ioctl_fionbio(&writer, true)?;
+        let mut kept = [environ.as_raw_fd(), writer.as_raw_fd()];
         kept.sort_unstable();
         fork::fork(None, |_| {
             // SAFETY: the child uses no other descriptor. The daemon waits for the end of a new guard's output.
@@ -90,14 +90,14 @@ impl Reading {
                 let _ = fds::close_others(&kept);
                 libc::close(libc::STDOUT_FILENO);
             }
-            let _ = answer.write_all(read(environ).join("\0").as_bytes());
+            let _ = writer.write_all(read(environ).join("\0").as_bytes());
         })?;
         Ok(Self { pipe: Some(pipe), marks: Vec::new() })
     }
 
-    fn marks(&mut self, patience: &Timespec) -> Vec<String> {
+    fn marks(&mut self, timeout: &Timespec) -> Vec<String> {
         let is_closed = |pipe: &mut PipeReader| {
-            poll(&mut [PollFd::new(&*pipe, PollFlags::empty())], Some(patience)) == Ok(1)
+            poll(&mut [PollFd::new(&*pipe, PollFlags::empty())], Some(timeout)) == Ok(1)
         };
         if let Some(pipe) = self.pipe.take_if(is_closed) {
             self.marks = read(pipe);
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reading_that_hangs_is_not_waited_for_and_its_late_answer_is_used() {
+    fn a_hung_read_does_not_block_and_its_late_result_is_used() {
         let (environ, mut memory) = io::pipe().unwrap();
         let mut reading = Reading::begin(&File::from(OwnedFd::from(environ))).unwrap();
         assert!(reading.marks(&Timespec::default()).is_empty());

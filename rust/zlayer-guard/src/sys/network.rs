@@ -18,13 +18,13 @@ pub(crate) fn enter(namespace: &Path) -> io::Result<()> {
 /// Do some work in a namespace, if there is one. Sockets and children that it makes stay there.
 pub(crate) fn within<T>(namespace: Option<&Path>, work: impl FnOnce() -> T) -> io::Result<T> {
     let Some(namespace) = namespace else { return Ok(work()) };
-    let own = File::open("/proc/self/ns/net")?;
+    let original = File::open("/proc/self/ns/net")?;
     // Check that this process can return to its own namespace before it leaves.
-    set(&own)?;
+    set(&original)?;
     enter(namespace)?;
     let result = work();
     // This can now fail only for lack of memory. Retry, or other replicas would start in this replica's network.
-    while set(&own).is_err() {
+    while set(&original).is_err() {
         std::thread::yield_now();
     }
     Ok(result)

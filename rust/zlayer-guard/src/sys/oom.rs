@@ -10,10 +10,10 @@ const FILE: &str = "/proc/self/oom_score_adj";
 const MARGIN: i32 = 500;
 
 /// Return the adjustment for replicas. They never inherit the protection of a unit.
-pub(super) fn of_replicas() -> &'static str {
+pub(super) fn replica_adjustment() -> &'static str {
     static TEXT: LazyLock<String> = LazyLock::new(|| {
-        let own = fs::read_to_string(FILE).ok().and_then(|text| text.trim().parse().ok());
-        (own.unwrap_or(0) + MARGIN).clamp(0, 1_000).to_string()
+        let guard_score = fs::read_to_string(FILE).ok().and_then(|text| text.trim().parse().ok());
+        (guard_score.unwrap_or(0) + MARGIN).clamp(0, 1_000).to_string()
     });
     &TEXT
 }

@@ -24,7 +24,7 @@ impl From<NotOpened> for io::Error {
     }
 }
 
-const PLACE: OFlags = OFlags::PATH.union(OFlags::CLOEXEC);
+const PATH_ONLY: OFlags = OFlags::PATH.union(OFlags::CLOEXEC);
 
 /// Open a file or folder without reading it. The descriptor stays that file, whatever happens to the path.
 pub(crate) fn open(path: &Path) -> Result<OwnedFd, NotOpened> {
@@ -61,9 +61,10 @@ impl<'a> Anchored<'a> {
 
 /// Open a path in a folder, which errors call `shown`.
 fn open_in(folder: BorrowedFd<'_>, shown: &Path, path: &Path) -> Result<OwnedFd, NotOpened> {
-    let at_once = |flags| openat2(folder, path, flags, Mode::empty(), ResolveFlags::NO_SYMLINKS);
+    let open_whole_path =
+        |flags| openat2(folder, path, flags, Mode::empty(), ResolveFlags::NO_SYMLINKS);
     // Linux before 5.6 has no openat2. After any other error, the walk finds the part to blame.
-    folder_or_file(at_once).or_else(|_| open_part_by_part(folder, shown, path))
+    folder_or_file(open_whole_path).or_else(|_| open_part_by_part(folder, shown, path))
 }
 
 /// Return a path of exactly this file, for calls that take no descriptor.
@@ -73,8 +74,8 @@ pub(crate) fn by_descriptor(file: &OwnedFd) -> String {
 
 /// Try to open a directory first: only that triggers an automount.
 fn folder_or_file(open: impl Fn(OFlags) -> Result<OwnedFd, Errno>) -> Result<OwnedFd, Errno> {
-    match open(PLACE | OFlags::DIRECTORY) {
-        Err(Errno::NOTDIR) => open(PLACE),
+    match open(PATH_ONLY | OFlags::DIRECTORY) {
+        Err(Errno::NOTDIR) => open(PATH_ONLY),
         other => other,
     }
 }
@@ -100,10 +101,10 @@ fn open_part_by_part(
 /// Open one name in a folder; nothing if it is a link.
 fn open_part(parent: BorrowedFd<'_>, part: Component<'_>) -> Result<Option<OwnedFd>, Errno> {
     let name = part.as_os_str();
-    let found =
+    let file =
         folder_or_file(|flags| openat(parent, name, flags | OFlags::NOFOLLOW, Mode::empty()))?;
-    let is_link = FileType::from_raw_mode(fstat(&found)?.st_mode) == FileType::Symlink;
-    Ok((!is_link).then_some(found))
+    let is_link = FileType::from_raw_mode(fstat(&file)?.st_mode) == FileType::Symlink;
+    Ok((!is_link).then_some(file))
 }
 
 #[cfg(test)]
@@ -123,18 +124,21 @@ mod tests {
         fs::write(root.join("folder/file"), "").unwrap();
         symlink("folder", root.join("link")).unwrap();
         symlink("file", root.join("folder/last")).unwrap();
-        for way in [open, |path: &Path| open_part_by_part(CWD, Path::new(""), path)] {
+        for open_path in [open, |path: &Path| open_part_by_part(CWD, Path::new(""), path)] {
             for path in ["folder", "folder/file"].map(|name| root.join(name)) {
-                assert_eq!(fs::read_link(by_descriptor(&way(&path).unwrap())).unwrap(), path);
+                assert_eq!(fs::read_link(by_descriptor(&open_path(&path).unwrap())).unwrap(), path);
             }
             for (name, link) in
                 [("link", "link"), ("link/file", "link"), ("folder/last", "folder/last")]
             {
-                let error = way(&root.join(name)).unwrap_err();
+                let error = open_path(&root.join(name)).unwrap_err();
                 assert!(matches!(&error, NotOpened::Link(at) if *at == root.join(link)), "{error}");
             }
             for name in ["missing", "folder/file/below"] {
-                assert!(matches!(way(&root.join(name)), Err(NotOpened::Failed(..))), "{name}");
+                assert!(
+                    matches!(open_path(&root.join(name)), Err(NotOpened::Failed(..))),
+                    "{name}"
+                );
             }
         }
     }

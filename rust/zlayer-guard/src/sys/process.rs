@@ -59,7 +59,12 @@ pub(crate) struct Start<'a> {
 
 impl<'a> Start<'a> {
     /// The start of the replica's own program.
-    pub(crate) fn of(spec: &'a Spec, argv: &'a [String], instance: &str, files: OpenFiles) -> Self {
+    pub(crate) fn for_replica(
+        spec: &'a Spec,
+        argv: &'a [String],
+        instance: &str,
+        files: OpenFiles,
+    ) -> Self {
         let mut env = spec.env.to_map();
         let has_path =
             env.contains_key("PATH") || spec.env_bytes.iter().any(|(name, _)| name == "PATH");
@@ -145,7 +150,8 @@ impl<'a> Start<'a> {
             let file = File::from(rustix::fs::memfd_create("zlayer-launch", flags)?);
             file.write_all_at(&serde_json::to_vec(&launch)?, 0).map(|()| file)
         };
-        let failed = |error| NotStarted { detail: format!("container: {error}"), is_passing: true };
+        let failed =
+            |error| NotStarted { detail: format!("container: {error}"), is_transient: true };
         let input = write().map_err(failed)?;
         let argv = &[SELF.into(), "launch".into(), input.as_raw_fd().to_string()];
         let (written, workdir, umask, user) = (None, None, None, None);
@@ -156,10 +162,10 @@ impl<'a> Start<'a> {
     /// Makes the child, and returns at once with its pid. The report says later whether its program has started.
     pub(crate) fn spawn(self) -> Result<(i32, StartReport), NotStarted> {
         if self.argv.is_empty() {
-            return Err(NotStarted { detail: "there is no program".into(), is_passing: false });
+            return Err(NotStarted { detail: "there is no program".into(), is_transient: false });
         }
         let (report, reporter) =
-            StartReport::pair().map_err(|error| NotStarted::of("pipe", &error))?;
+            StartReport::pair().map_err(|error| NotStarted::from_io("pipe", &error))?;
         let pid = match self.container {
             Some(container) => self.spawn_launcher(container, &reporter),
             None => self.fork(&reporter, None),
@@ -179,12 +185,12 @@ impl<'a> Start<'a> {
         let mut kept: Vec<RawFd> =
             stdio.chain([&reporter.0]).map(AsRawFd::as_raw_fd).chain(passed).collect();
         kept.sort_unstable();
-        let (guard, oom_score) = (std::process::id() as i32, oom::of_replicas());
+        let (guard, oom_score) = (std::process::id() as i32, oom::replica_adjustment());
         let cgroup = self.cgroup.take();
-        let failed = |error: io::Error| NotStarted::of(name, &error);
+        let failed = |error: io::Error| NotStarted::from_io(name, &error);
         let child = |joined: io::Result<()>| {
             let prepared = joined
-                .map_err(|error| NotStarted::of("cgroup", &error))
+                .map_err(|error| NotStarted::from_io("cgroup", &error))
                 .and_then(|()| self.detach(&kept, oom_score).map_err(failed))
                 .and_then(|()| self.enter(name, reporter))
                 // Do this last: changing the user clears the parent-death signal.
@@ -222,7 +228,7 @@ impl<'a> Start<'a> {
         let mut path =
             self.workdir.and_then(|dir| Anchored::new(dir, self.anchor.unwrap_or(dir)).ok());
         let has_entered = path.take_if(|_| self.anchor.is_none()).is_some_and(enter);
-        self.user.map_or(Ok(()), become_user).map_err(|error| NotStarted::of(name, &error))?;
+        self.user.map_or(Ok(()), become_user).map_err(|error| NotStarted::from_io(name, &error))?;
         let Some(workdir) = self.workdir else { return Ok(()) };
         if !has_entered && !path.is_some_and(enter) {
             std::env::set_current_dir(workdir).map_err(|error| unusable(workdir, &error))?;
@@ -234,20 +240,20 @@ impl<'a> Start<'a> {
 
 /// Say why a working directory can't be entered.
 fn unusable(workdir: &str, error: &io::Error) -> NotStarted {
-    let way = match (error.kind(), paths::open(Path::new(workdir))) {
+    let via_link = match (error.kind(), paths::open(Path::new(workdir))) {
         (io::ErrorKind::PermissionDenied, Err(NotOpened::Link(link))) => {
             format!(", through the link {}", link.display())
         }
         _ => String::new(),
     };
-    NotStarted::of(&format!("working directory {workdir}{way}"), error)
+    NotStarted::from_io(&format!("working directory {workdir}{via_link}"), error)
 }
 
 /// Have this process killed when its parent, the guard, ends.
 fn die_with(guard: i32) -> io::Result<()> {
     rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;
-    let is_there = std::os::unix::process::parent_id() as i32 == guard;
-    if is_there { Ok(()) } else { Err(io::Error::other("the guard has ended")) }
+    let is_guard_alive = std::os::unix::process::parent_id() as i32 == guard;
+    if is_guard_alive { Ok(()) } else { Err(io::Error::other("the guard has ended")) }
 }
 
 /// The environment variables that identify a replica's processes.
@@ -278,7 +284,7 @@ fn reset_signals() -> io::Result<()> {
 
 fn become_user(user: &User) -> io::Result<()> {
     // SAFETY: plain system calls; the list lives until they are done.
-    let done = unsafe {
+    let succeeded = unsafe {
         // A process that already is this user changes nothing, and so needs no privilege.
         (libc::geteuid() == user.uid
             && libc::getegid() == user.gid
@@ -288,7 +294,7 @@ fn become_user(user: &User) -> io::Result<()> {
                 && libc::setgid(user.gid) == 0
                 && libc::setuid(user.uid) == 0)
     };
-    if done { Ok(()) } else { Err(io::Error::last_os_error()) }
+    if succeeded { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
 /// A limit of open files.
@@ -299,9 +305,9 @@ impl OpenFiles {
     /// Raises the guard's own limit as far as it may; returns the one before, which its children get.
     pub(crate) fn raise() -> Self {
         let before = getrlimit(Resource::Nofile);
-        let most = Rlimit { current: before.maximum, maximum: before.maximum };
+        let raised = Rlimit { current: before.maximum, maximum: before.maximum };
         // On failure, keep the old limit.
-        let _ = setrlimit(Resource::Nofile, most);
+        let _ = setrlimit(Resource::Nofile, raised);
         Self(before)
     }
 
@@ -317,19 +323,19 @@ impl OpenFiles {
 }
 
 /// A reaped child: its pid, its wait status, and its resource usage, including that of the children it reaped.
-pub(crate) type Ended = (i32, WaitStatus, Usage);
+pub(crate) type ReapedChild = (i32, WaitStatus, Usage);
 
 /// Reaps all exited children, including replicas' orphans that were reparented to the guard.
-pub(crate) fn reap() -> Vec<Ended> {
+pub(crate) fn reap() -> Vec<ReapedChild> {
     std::iter::from_fn(|| reap_one(-1)).collect()
 }
 
 /// Reaps the child `pid`, or any child for -1, if it has exited.
-pub(crate) fn reap_one(pid: i32) -> Option<Ended> {
+pub(crate) fn reap_one(pid: i32) -> Option<ReapedChild> {
     // SAFETY: a plain system call that fills two plain values.
-    let (pid, status, used) = unsafe {
-        let (mut status, mut used) = (0, std::mem::zeroed::<libc::rusage>());
-        (libc::wait4(pid, &raw mut status, libc::WNOHANG, &raw mut used), status, used)
+    let (pid, status, rusage) = unsafe {
+        let (mut status, mut rusage) = (0, std::mem::zeroed::<libc::rusage>());
+        (libc::wait4(pid, &raw mut status, libc::WNOHANG, &raw mut rusage), status, rusage)
     };
     let status = if libc::WIFEXITED(status) {
         WaitStatus::Code(libc::WEXITSTATUS(status))
@@ -337,8 +343,8 @@ pub(crate) fn reap_one(pid: i32) -> Option<Ended> {
         WaitStatus::Signal(libc::WTERMSIG(status))
     };
     let micros = |time: libc::timeval| time.tv_sec as u64 * 1_000_000 + time.tv_usec as u64;
-    let cpu_ms = (micros(used.ru_utime) + micros(used.ru_stime) + 500) / 1_000;
-    let peak_bytes = used.ru_maxrss as u64 * 1_024;
+    let cpu_ms = (micros(rusage.ru_utime) + micros(rusage.ru_stime) + 500) / 1_000;
+    let peak_bytes = rusage.ru_maxrss as u64 * 1_024;
     (pid > 0).then_some((pid, status, Usage { cpu_ms, peak_bytes, ..Usage::default() }))
 }
 

@@ -69,16 +69,16 @@ pub(crate) fn descendants(table: &BTreeMap<i32, Process>, root: i32) -> BTreeSet
     for process in table.values() {
         children.entry(process.parent).or_default().push(process.pid);
     }
-    let mut found = BTreeSet::new();
-    let mut open = vec![root];
-    while let Some(parent) = open.pop() {
+    let mut descendants = BTreeSet::new();
+    let mut pending = vec![root];
+    while let Some(parent) = pending.pop() {
         for &child in children.get(&parent).into_iter().flatten() {
-            if found.insert(child) {
-                open.push(child);
+            if descendants.insert(child) {
+                pending.push(child);
             }
         }
     }
-    found
+    descendants
 }
 
 /// Kills exactly this process, never another one that has got its pid since.
@@ -90,7 +90,7 @@ pub(crate) fn kill(process: Process) {
 pub(crate) fn signal(process: Process, signal: i32) {
     let Some(pid) = Pid::from_raw(process.pid) else { return };
     let Ok(fd) = pidfd_open(pid, PidfdFlags::empty()) else { return };
-    if read(process.pid).is_none_or(|now| now.started != process.started) {
+    if read(process.pid).is_none_or(|current| current.started != process.started) {
         return;
     }
     match Signal::from_named_raw(signal) {
@@ -103,7 +103,7 @@ pub(crate) fn signal(process: Process, signal: i32) {
 
 /// Whether the process with this pid and this start has not ended.
 pub(crate) fn is_alive(pid: i32, started: u64) -> bool {
-    read(pid).is_some_and(|found| found.started == started && found.state != 'Z')
+    read(pid).is_some_and(|process| process.started == started && process.state != 'Z')
 }
 
 /// Whether the process runs a guard's executable, as a child does until it starts its program.
@@ -127,8 +127,8 @@ mod tests {
 
     #[test]
     fn the_own_process_is_found() {
-        let own = std::process::id() as i32;
-        assert_eq!(read(own).map(|process| process.pid), Some(own));
-        assert!(super::all().contains_key(&own));
+        let own_pid = std::process::id() as i32;
+        assert_eq!(read(own_pid).map(|process| process.pid), Some(own_pid));
+        assert!(super::all().contains_key(&own_pid));
     }
 }

@@ -6,7 +6,7 @@
 use std::os::fd::{AsFd, BorrowedFd, FromRawFd, OwnedFd};
 
 /// The signals that the guard takes as events.
-const TAKEN: [i32; 4] = [libc::SIGCHLD, libc::SIGTERM, libc::SIGINT, libc::SIGHUP];
+const HANDLED: [i32; 4] = [libc::SIGCHLD, libc::SIGTERM, libc::SIGINT, libc::SIGHUP];
 
 /// The blocked signals of this process.
 pub(crate) struct Signals {
@@ -16,7 +16,7 @@ pub(crate) struct Signals {
 impl Signals {
     /// Blocks the signals. `process::Start` gives a program an empty mask again.
     pub(crate) fn block() -> std::io::Result<Self> {
-        Self::block_these(TAKEN)
+        Self::block_these(HANDLED)
     }
 
     /// Blocks all signals that can be blocked.
@@ -46,12 +46,12 @@ impl Signals {
 
     /// Returns the pending signals. The kernel may merge repeats of a signal.
     pub(crate) fn take(&self) -> Vec<i32> {
-        let mut found = Vec::new();
+        let mut pending = Vec::new();
         let mut info = [0_u8; size_of::<libc::signalfd_siginfo>()];
         while matches!(rustix::io::read(&self.fd, &mut info), Ok(length) if length == info.len()) {
-            found.push(i32::from_ne_bytes([info[0], info[1], info[2], info[3]]));
+            pending.push(i32::from_ne_bytes([info[0], info[1], info[2], info[3]]));
         }
-        found
+        pending
     }
 }
 

@@ -14,7 +14,7 @@ use crate::policy::exit::Reason;
 const ENTERED: &[u8] = b".";
 
 /// Transient start errors, which are not the program's fault. `ETXTBSY`: its file is being written.
-const PASSING: [i32; 9] = [
+const TRANSIENT_ERRORS: [i32; 9] = [
     libc::EAGAIN,
     libc::EDQUOT,
     libc::EIO,
@@ -32,24 +32,27 @@ const PASSING: [i32; 9] = [
 pub(crate) struct NotStarted {
     pub(crate) detail: String,
     /// The cause is the machine's state, not the program: the same start may succeed later.
-    pub(crate) is_passing: bool,
+    pub(crate) is_transient: bool,
 }
 
 impl NotStarted {
     /// Describe an error in the use of `what`.
-    pub(crate) fn of(what: &str, error: &io::Error) -> Self {
+    pub(crate) fn from_io(context: &str, error: &io::Error) -> Self {
         let number = error.raw_os_error().unwrap_or(0);
         let advice = match number {
             libc::ENOEXEC => ": build it for this machine's processor, or begin a script with #!",
             _ => "",
         };
-        Self { detail: format!("{what}: {error}{advice}"), is_passing: PASSING.contains(&number) }
+        Self {
+            detail: format!("{context}: {error}{advice}"),
+            is_transient: TRANSIENT_ERRORS.contains(&number),
+        }
     }
 }
 
 impl From<NotStarted> for Reason {
-    fn from(NotStarted { detail, is_passing }: NotStarted) -> Self {
-        if is_passing { Self::Machine { detail } } else { Self::Spawn { detail } }
+    fn from(NotStarted { detail, is_transient }: NotStarted) -> Self {
+        if is_transient { Self::Machine { detail } } else { Self::Spawn { detail } }
     }
 }
 
@@ -61,9 +64,11 @@ impl Reporter {
         let _ = rustix::io::write(&self.0, ENTERED);
     }
 
-    pub(crate) fn failed(&self, why: &NotStarted) {
-        let _ =
-            rustix::io::write(&self.0, &[&[why.is_passing.into()], why.detail.as_bytes()].concat());
+    pub(crate) fn failed(&self, failure: &NotStarted) {
+        let _ = rustix::io::write(
+            &self.0,
+            &[&[failure.is_transient.into()], failure.detail.as_bytes()].concat(),
+        );
     }
 }
 
@@ -90,11 +95,11 @@ impl StartReport {
     pub(crate) fn failure(&self) -> Option<NotStarted> {
         let mut buffer = [0; 8_192];
         let length = rustix::io::read(&self.0, &mut buffer).ok()?;
-        let said = &buffer[..length];
-        let (&kind, text) = said.strip_prefix(ENTERED).unwrap_or(said).split_first()?;
+        let message = &buffer[..length];
+        let (&kind, text) = message.strip_prefix(ENTERED).unwrap_or(message).split_first()?;
         Some(NotStarted {
             detail: String::from_utf8_lossy(text).into_owned(),
-            is_passing: kind != 0,
+            is_transient: kind != 0,
         })
     }
 

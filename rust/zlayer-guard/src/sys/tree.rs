@@ -51,7 +51,7 @@ impl Tree {
         let Self::Session(session) = self else { return false };
         // Other replicas may have orphans. The list is whole only if none of them ended while it was read.
         let is_older =
-            |pid| process_table::read(pid).is_some_and(|one| one.started < session.since);
+            |pid| process_table::read(pid).is_some_and(|process| process.started < session.since);
         children.contains(&guard)
             && children.iter().all(|&pid| pid == guard || is_older(pid))
             && children == process_table::children(reaper)
@@ -90,14 +90,14 @@ impl Tree {
 }
 
 /// Maximum number of process table scans for one kill. The kill is repeated soon anyway.
-const LOOKS: usize = 8;
+const KILL_SCANS_MAX: usize = 8;
 
 /// Consecutive scans without an orphan that show that none is left. One scan may miss an orphan. Scans are counted, not
 /// milliseconds, because a busy machine gives the guard little CPU time.
-const QUIET_LOOKS: u32 = 40;
+const QUIET_SCANS: u32 = 40;
 
 /// Maximum number of orphan scans in one call: the guard does nothing else meanwhile.
-const ORPHAN_LOOKS_MAX: u32 = 300;
+const ORPHAN_SCANS_MAX: u32 = 300;
 
 /// Interval between orphan scans.
 const ORPHAN_INTERVAL: Duration = Duration::from_micros(200);
@@ -130,7 +130,7 @@ impl Session {
     }
 
     /// The tree of these processes, which another guard has started; none without any.
-    pub(crate) fn of(members: &[Process], marks: Vec<String>) -> Option<Self> {
+    pub(crate) fn from_members(members: &[Process], marks: Vec<String>) -> Option<Self> {
         let oldest = members.iter().min_by_key(|process| process.started)?;
         let seen = members.iter().map(|process| (process.pid, process.started)).collect();
         Some(Self { seen, ..Self::new(oldest.pid, marks) })
@@ -187,20 +187,20 @@ impl Session {
 
     /// Scans the orphans until none has appeared for a while, calling `each` for every one; returns whether there were
     /// any.
-    fn watch_orphans(&self, mut each: impl FnMut(Process)) -> bool {
-        let (mut quiet, mut any) = (0, false);
-        for _ in 0..ORPHAN_LOOKS_MAX {
+    fn watch_orphans(&self, mut on_orphan: impl FnMut(Process)) -> bool {
+        let (mut quiet, mut saw_orphan) = (0, false);
+        for _ in 0..ORPHAN_SCANS_MAX {
             quiet += 1;
             for orphan in self.orphans() {
-                each(orphan);
-                (quiet, any) = (0, true);
+                on_orphan(orphan);
+                (quiet, saw_orphan) = (0, true);
             }
-            if quiet == QUIET_LOOKS {
+            if quiet == QUIET_SCANS {
                 break;
             }
             std::thread::sleep(ORPHAN_INTERVAL);
         }
-        any
+        saw_orphan
     }
 
     /// Whether no member is left: a scan finds none, and either nothing forked during the scan, or no orphan appears
@@ -215,16 +215,16 @@ impl Session {
 
     fn kill(&mut self) {
         // Repeat while new members appear: a process may fork between the scan and the signal.
-        for _ in 0..LOOKS {
+        for _ in 0..KILL_SCANS_MAX {
             let before = process_table::forks();
             let members = self.members();
             let known = self.killed.len();
             self.killed.extend(members.iter().map(|process| (process.pid, process.started)));
-            let were_none = self.killed.len() == known;
+            let no_new_members = self.killed.len() == known;
             members.into_iter().for_each(process_table::kill);
-            let is_calm = before.is_some() && before == process_table::forks();
-            let is_over = is_calm || !self.watch_orphans(process_table::kill);
-            if were_none && is_over {
+            let nothing_forked = before.is_some() && before == process_table::forks();
+            let is_over = nothing_forked || !self.watch_orphans(process_table::kill);
+            if no_new_members && is_over {
                 return;
             }
         }
