@@ -1,7 +1,9 @@
-//! The guard of a worker: the one parent of its replicas, which outlive the daemon and end with the guard.
+//! The guard of a worker: the parent process of all its replicas. Replicas outlive the daemon, but
+//! not the guard.
 //!
-//! A worker's daemon starts it, and talks to it over a socket: README.md. It has one thread and one loop. Its decisions
-//! are in `policy`, which reads no clock and makes no system call.
+//! A worker's daemon starts the guard, and talks to it over a socket; README.md describes the
+//! protocol. The guard has one thread and one event loop. Its decisions are in `policy`, which
+//! reads no clock and makes no system call.
 
 mod container;
 mod guard;

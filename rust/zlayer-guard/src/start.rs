@@ -1,8 +1,8 @@
-//! `start`: the guard in the background, under a process that watches it.
+//! The `start` subcommand: runs the guard in the background, under a watching process.
 //!
-//! `start` begins `watch`, which begins `run`. `run` says on its standard output that it listens, and `start` ends.
-//! `watch` is the reaper of all orphans below it: when the guard dies, however, every process of every replica becomes a
-//! descendant of `watch` or is one already, and is killed.
+//! `start` spawns `watch`, which spawns `run`. `run` reports on its standard output that it is
+//! listening, and `start` exits. `watch` is the subreaper of all its descendants: however the guard
+//! dies, every process of every replica remains a descendant of `watch`, which kills it.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Read};
@@ -40,7 +40,8 @@ pub(crate) fn start(dir: &Path, arguments: &[String]) -> Result<(), String> {
     let failed = |error: io::Error| format!("{}: {error}", dir.display());
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(failed)?;
     let path = dir.join("guard.log");
-    // If an administrator has put a pipe in its place, neither a missing nor a slow reader blocks the guard.
+    // If an administrator has put a pipe in its place, neither a missing nor a slow reader blocks
+    // the guard.
     let mut options = OpenOptions::new();
     options.read(true).append(true).create(true).mode(0o600).custom_flags(libc::O_NONBLOCK);
     let output = options.open(&path).map_err(failed)?;
@@ -75,7 +76,7 @@ pub(crate) fn start(dir: &Path, arguments: &[String]) -> Result<(), String> {
 
 /// Runs the guard, and kills all remaining descendants after it exits.
 pub(crate) fn watch(dir: &Path, arguments: &[String]) -> Result<u8, String> {
-    // Not a part of the daemon's session: a terminal's signals end the daemon alone.
+    // Leave the daemon's session, so that a terminal's signals reach only the daemon.
     let _ = setsid();
     adopt_orphans()?;
     let signals = Signals::block().map_err(|error| error.to_string())?;
@@ -113,7 +114,7 @@ fn adopt_orphans() -> Result<(), String> {
     })
 }
 
-/// Say why this program could not start itself again.
+/// Describe why this executable could not spawn another copy of itself.
 fn not_started(process: &str, error: &io::Error) -> String {
     match error.raw_os_error() {
         Some(libc::ENOEXEC) => format!("{process}: {SELF}: {error}: {RUN_NATIVELY}"),
@@ -137,7 +138,8 @@ fn clean(dir: &Path) {
     let began = now().boot;
     let cgroup = watched_cgroup(dir);
     loop {
-        // Without a child there is no descendant at all: each orphan becomes a child of this process.
+        // Without a child there is no descendant at all: each orphan becomes a child of this
+        // process.
         let childless = loop {
             match wait(WaitOptions::NOHANG) {
                 Ok(Some(_)) | Err(rustix::io::Errno::INTR) => {}

@@ -1,5 +1,5 @@
-//! Keeps a container's user out of volume folders that it has no permission for, although the launcher and crun run as
-//! root.
+//! Keeps a container's user out of volume folders that it has no permission for, although the
+//! launcher and crun run as root.
 
 use std::os::fd::OwnedFd;
 use std::path::Path;
@@ -14,8 +14,8 @@ use crate::sys::paths::by_descriptor;
 
 const FOLDER: OFlags = OFlags::PATH.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
 
-/// Return the user whose rights apply to anchored mounts. `None` without such mounts, or if the launcher has no more
-/// rights than that user.
+/// Return the user whose rights apply to anchored mounts. `None` without such mounts, or if the
+/// launcher has no more rights than that user.
 pub(super) fn confined_user(config: &Value, is_rootless: bool) -> io::Result<Option<User>> {
     let mut mounts = config["mounts"].as_array().into_iter().flatten();
     let user = &config["process"]["user"];
@@ -42,7 +42,8 @@ pub(super) fn open_workdir(path: &str, user: &User) -> io::Result<OwnedFd> {
     check(&folder, user).map(|()| folder)
 }
 
-/// Check that the user may enter a folder and those above it, up to the container's own files.
+/// Check that the user may enter a folder and its ancestors, up to the container's root file
+/// system.
 ///
 /// Walking up through `..` gives the same result whichever symlinks led to the folder.
 fn check(folder: &OwnedFd, user: &User) -> io::Result<()> {

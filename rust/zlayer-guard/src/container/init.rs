@@ -1,9 +1,11 @@
 //! Process 1 of a container.
 //!
-//! The program does not run as PID 1, because PID 1 ignores the signals that it does not handle, and its exit kills all
-//! other processes. This init is a fork of the launcher, so it needs no file in the image.
+//! The program does not run as PID 1, because PID 1 ignores the signals that it does not handle,
+//! and its exit kills all other processes. This init is a fork of the launcher, so it needs no file
+//! in the image.
 //!
-//! With `init: false` the program gets a PID namespace of its own, and this process only holds the user namespace.
+//! With `init: false` the program gets a PID namespace of its own, and this process only holds the
+//! user namespace.
 
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
@@ -60,7 +62,8 @@ fn wait_for_children() {
 fn serve(mut channel: UnixStream) -> io::Result<()> {
     kernel::set_name(INIT_NAME);
     kernel::detach();
-    // The container sees this process, and must find nothing of the host through it.
+    // This process is visible in the container, so its root and working directory must not expose
+    // the host's files.
     std::env::set_current_dir("empty")?;
     std::os::unix::fs::chroot(".")?;
     // Block until the program or the launcher has exited.

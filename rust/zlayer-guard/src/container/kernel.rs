@@ -1,6 +1,6 @@
 //! The launcher's system calls: namespaces, mounts, and exiting by a signal.
 
-// They have no safe wrappers among the features of rustix that are built.
+// The enabled features of rustix have no safe wrappers for these calls.
 #![allow(unsafe_code)]
 
 use std::ffi::CString;
@@ -35,7 +35,7 @@ pub(super) fn become_root() -> io::Result<()> {
     map_ids("self", (0, 0), outer)
 }
 
-/// Give the user namespace of a process its one user and its one group.
+/// Map a single user and a single group into the user namespace of a process.
 pub(super) fn map_ids(process: &str, inner: (u32, u32), outer: (u32, u32)) -> io::Result<()> {
     let write = |file: &str, text: String| {
         fs::write(format!("/proc/{process}/{file}"), text)
@@ -53,7 +53,7 @@ pub(super) fn with_user_permissions<T>(user: &User, work: impl FnOnce() -> T) ->
     let death_signal = parent_process_death_signal()?;
     let result = set_file_rights(user).map(|()| work());
     set_file_rights(&original)?;
-    // The kernel resets both whenever the rights change.
+    // The kernel resets both settings whenever the credentials change.
     set_parent_process_death_signal(death_signal)?;
     set_dumpable_behavior(DumpableBehavior::Dumpable)?;
     result
@@ -77,7 +77,7 @@ fn set_file_rights(User { uid, gid, groups }: &User) -> io::Result<()> {
 
 /// Give a command an open file as its descriptor 3.
 pub(super) fn pass_as_fd3(command: &mut Command, file: OwnedFd) {
-    // SAFETY: the closure makes plain system calls alone.
+    // SAFETY: the closure makes only plain system calls.
     unsafe {
         command.pre_exec(move || {
             let is_passed =
@@ -87,7 +87,7 @@ pub(super) fn pass_as_fd3(command: &mut Command, file: OwnedFd) {
     }
 }
 
-/// Enter a new mount namespace, whose mounts the host does not get.
+/// Enter a new mount namespace, whose mounts do not propagate to the host.
 pub(super) fn unshare_mounts() -> io::Result<()> {
     // SAFETY: a plain system call.
     checked("a new mount namespace", unsafe { libc::unshare(libc::CLONE_NEWNS) })?;
@@ -133,12 +133,13 @@ pub(super) fn unmount(target: &Path) {
 pub(super) fn fork_into_namespaces(with_users: bool) -> io::Result<i32> {
     let users = if with_users { libc::CLONE_NEWUSER } else { 0 };
     let (flags, null) = ((libc::CLONE_NEWPID | users | libc::SIGCHLD) as usize, 0_usize);
-    // SAFETY: without a stack of its own the child continues here, as after `fork`; the launcher has one thread so far.
+    // SAFETY: without a stack of its own the child continues here, as after `fork`; the launcher
+    // has one thread so far.
     let pid = unsafe { libc::syscall(libc::SYS_clone, flags, null, null, null, null) };
     checked("a new PID namespace", pid as i32)
 }
 
-/// Set the name that lists of processes show.
+/// Set this process's name, as `ps` shows it.
 pub(super) fn set_name(name: &str) {
     let _ = fs::write("/proc/self/comm", name);
 }

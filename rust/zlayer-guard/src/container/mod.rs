@@ -1,13 +1,13 @@
-//! The launcher: runs one program in a container, and stands in for it.
+//! The launcher: runs one program in a container, and acts as its proxy towards the guard.
 //!
 //! ```text
 //! guard ── launcher ─┬─ init       process 1 of the container; adopts its orphans
 //!                    └─ program    started by crun, which has exited
 //! ```
 //!
-//! The launcher forwards signals, and exits with the program's status. So the guard treats it like any other main
-//! process. All mounts and crun's state are in the launcher's own mount namespace, and vanish when its processes exit,
-//! for whatever reason.
+//! The launcher forwards signals, and exits with the program's status. So the guard treats it like
+//! any other main process. All mounts and crun's state are in the launcher's own mount namespace,
+//! and vanish when its processes exit, for whatever reason.
 
 mod account;
 mod init;
@@ -34,7 +34,7 @@ use crate::sys::process::{OpenFiles, reap, signal};
 use crate::sys::signals::Signals;
 use crate::sys::start_report::{NotStarted, Reporter};
 
-/// How long a command waits for a container that is being made.
+/// How long a command waits for its container to be created.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The shell's exit code for a program that can't be started.
@@ -73,7 +73,8 @@ pub(crate) fn launch(descriptor: &str) -> Result<u8, String> {
         Failure::Program(_) => return Ok(NOT_STARTED),
         Failure::Machine(text) => return Err(text),
     };
-    // If the disk is full, return the text as an error, so that it may still reach the replica's log.
+    // If the disk is full, return the text as an error, so that it may still reach the replica's
+    // log.
     fs::write(container.failure_file(), &text).map(|()| NOT_STARTED).map_err(|_| text)
 }
 
@@ -82,7 +83,8 @@ pub(crate) fn discard(guard_dir: &Path, folders: &[String]) -> u8 {
     // Each level of a tree takes a descriptor.
     OpenFiles::raise();
     if !geteuid().is_root() {
-        // Root can delete folders that lack permissions. If this fails, most folders can still be deleted.
+        // Root can delete folders that lack permissions. If this fails, most folders can still be
+        // deleted.
         let _ = kernel::become_root();
     }
     for folder in folders.iter().map(Path::new) {
@@ -102,7 +104,7 @@ fn read(descriptor: &str) -> io::Result<Launch> {
     Ok(serde_json::from_str(&io::read_to_string(fs::File::from(file))?)?)
 }
 
-/// Run the program to its end. The reporter is closed as soon as it has started.
+/// Run the program until it exits. The reporter is closed as soon as the program has started.
 fn run(launch: &Launch, reporter: &mut Option<Reporter>) -> Result<WaitStatus, Failure> {
     let (container, is_rootless) = (&launch.container, !geteuid().is_root());
     let signals = Signals::block_all()?;
@@ -146,14 +148,15 @@ fn main_launcher(container: &Container) -> io::Result<i32> {
     }
 }
 
-/// Kill a process's group. The group is looked up, because `crun exec` does not make the process its leader.
+/// Kill a process's group. The group is looked up, because `crun exec` does not make the process
+/// its leader.
 fn kill_group(pid: i32) {
     if let Ok(group) = getpgid(Pid::from_raw(pid)) {
         signal(group.as_raw_nonzero().get(), libc::SIGKILL, true);
     }
 }
 
-/// Pass signals and the terminal's output on until the program ends.
+/// Forward signals and the terminal's output until the program exits.
 fn supervise(Program { pid, mut terminal }: Program, signals: &Signals, role: Role) -> WaitStatus {
     loop {
         if let Some((_, status, _)) = reap().into_iter().find(|ended| ended.0 == pid) {

@@ -1,7 +1,8 @@
-//! Makes the mount points and the working directory that are missing in a host's volumes, as the container's user.
+//! Makes the mount points and the working directory that are missing in a host's volumes, as the
+//! container's user.
 //!
-//! crun would make them as root, wherever the container's links lead. So each path is first followed here, through the mounts
-//! that crun will have made by then.
+//! crun would create them as root, wherever the container's symlinks lead. So each path is first
+//! resolved here, through the mounts that crun will have set up by then.
 
 use std::fs;
 use std::io;
@@ -19,7 +20,7 @@ const LINKS_MAX: u32 = 40;
 struct Mount {
     /// The mount point in the container, with symlinks resolved.
     at: PathBuf,
-    /// None for a new file system.
+    /// The source on the host; `None` for a new file system.
     source: Option<PathBuf>,
     /// The mount is writable, and is accessed with the user's permissions only.
     is_confined: bool,
@@ -49,7 +50,8 @@ impl<'a> MountPoints<'a> {
         Ok(())
     }
 
-    /// Make the parts of a path that are missing in a volume; return it without links.
+    /// Create the components of a path that are missing in a volume; return the path with symlinks
+    /// resolved.
     pub(super) fn make(&self, path: &str, is_folder: bool) -> io::Result<PathBuf> {
         let (mut resolved, mut remaining, mut links) = (PathBuf::from("/"), PathBuf::from(path), 0);
         loop {
@@ -73,7 +75,8 @@ impl<'a> MountPoints<'a> {
         }
     }
 
-    /// Return the target of a path if its last part is a link. Make that part if it is missing in a volume.
+    /// Return the target of a path if its last component is a symlink. Create that component if it
+    /// is missing in a volume.
     fn visit(
         &self,
         path: &Path,
@@ -90,8 +93,8 @@ impl<'a> MountPoints<'a> {
         let (Some(folder), Some(name)) = (on_host.parent(), below.file_name()) else {
             return Ok(None);
         };
-        // The worker's own mounts may be in a folder that the user can't enter. The daemon has already checked the
-        // user's mounts, unless a symlink leads to them.
+        // The worker's own mounts may be in a folder that the user can't enter. The daemon has
+        // already checked the user's mounts, unless a symlink leads to them.
         if !is_confined || (!is_behind_link && on_host.symlink_metadata().is_ok()) {
             return Ok(fs::read_link(&on_host).ok());
         }

@@ -13,12 +13,14 @@ use crate::sys::paths::{self, by_descriptor};
 /// The mount point of cgroup v2 on a machine that also has v1.
 const HYBRID: &str = "/sys/fs/cgroup/unified";
 
-/// Return the folder of crun's input and state. It is in memory, since both have the program's variables.
+/// Return the directory of crun's input and state. It is kept in memory, since both contain the
+/// program's environment variables.
 pub(super) fn bundle(container: &Container) -> PathBuf {
     container.folder.join("bundle")
 }
 
-/// Enter new namespaces, and make the bundle there, with the container's `root`. It becomes the working directory.
+/// Enter new namespaces, and make the bundle there, with the container's `root`. It becomes the
+/// working directory.
 pub(super) fn mount(container: &Container, is_rootless: bool) -> io::Result<()> {
     let bundle = bundle(container);
     DirBuilder::new().recursive(true).mode(0o700).create(&bundle)?;
@@ -27,7 +29,7 @@ pub(super) fn mount(container: &Container, is_rootless: bool) -> io::Result<()> 
     }
     kernel::unshare_mounts()?;
     if Path::new(HYBRID).join("cgroup.procs").exists() {
-        // crun refuses such a machine, even if it is to leave cgroups alone.
+        // crun rejects a hybrid cgroup layout, even if it is told not to manage cgroups.
         kernel::mount(HYBRID, Path::new("/sys/fs/cgroup"), libc::MS_BIND, "")?;
     }
     kernel::mount("tmpfs", &bundle, libc::MS_NODEV, "mode=700")?;
@@ -43,7 +45,8 @@ pub(super) fn mount(container: &Container, is_rootless: bool) -> io::Result<()> 
     if container.layers.is_empty() { Ok(()) } else { mount_layers(container, is_rootless) }
 }
 
-/// Mount an open file or folder in the bundle, where no replica can replace it; return its path there.
+/// Mount an open file or folder in the bundle, where no replica can replace it; return its path
+/// there.
 pub(super) fn pin(source: &OwnedFd, index: usize) -> io::Result<PathBuf> {
     let (source, target) = (by_descriptor(source), PathBuf::from(format!("mount-{index}")));
     if fs::metadata(&source)?.is_dir() {
@@ -61,13 +64,15 @@ pub(super) fn unmount(container: &Container) {
 }
 
 fn mount_layers(container: &Container, is_rootless: bool) -> io::Result<()> {
-    // Name the layers by short symlinks: mount options are limited to one page, and can't quote every path.
+    // Name the layers by short symlinks: mount options are limited to one page, and can't quote
+    // every path.
     let names: Vec<String> = (0..container.layers.len()).map(|index| index.to_string()).collect();
     for (layer, name) in container.layers.iter().zip(&names) {
         symlink(layer, name)?;
     }
     let changes = container.changes.clone().unwrap_or_else(|| container.folder.join("changes"));
-    // Its parent belongs to the task's user, who can't replace that parent itself.
+    // The parent directory belongs to the task's user, who can replace its entries but not the
+    // directory itself.
     let parent = changes.parent().unwrap_or(&changes).canonicalize()?;
     let changes = parent.join(changes.file_name().unwrap_or_default());
     make_folder(&changes, 0o755)?;
@@ -80,12 +85,13 @@ fn mount_layers(container: &Container, is_rootless: bool) -> io::Result<()> {
         names.join(":"),
         if is_rootless { ",userxattr" } else { "" }
     );
-    // No device filter applies, so the devices that an image brings must not work.
+    // No device filter applies, so device files in the image must be disabled.
     kernel::mount("overlay", Path::new("root"), libc::MS_NODEV, &options)?;
     make_folder(Path::new("root/tmp"), 0o1777)
 }
 
-/// Make a folder with exactly this mode, unless something has the name. No link is followed to change a mode.
+/// Create a directory with exactly this mode, unless the path exists. Setting the mode follows no
+/// symlink.
 fn make_folder(path: &Path, mode: u32) -> io::Result<()> {
     match fs::create_dir(path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),

@@ -1,4 +1,4 @@
-//! The calls of crun, from within the bundle.
+//! Invokes crun to start processes in a container. The working directory is the bundle.
 
 use std::io::{self, IsTerminal, Write};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -54,7 +54,8 @@ pub(super) fn run(launch: &Launch, init: i32, is_rootless: bool) -> Result<Progr
     let pids = if launch.container.init { init_namespace("pid") } else { json!({"type": "pid"}) };
     let mut namespaces = vec![json!({"type": "mount"}), json!({"type": "ipc"}), pids];
     if is_rootless {
-        // The worker's account is the program's user, so all that it writes is the worker's.
+        // Map the program's user to the worker's account, so that the worker owns every file that
+        // the program writes.
         let id = |key| config["process"]["user"][key].as_u64().unwrap_or(0) as u32;
         let (uid, gid) = (id("uid"), id("gid"));
         kernel::map_ids(&init.to_string(), (uid, gid), (0, 0))?;
@@ -65,7 +66,8 @@ pub(super) fn run(launch: &Launch, init: i32, is_rootless: bool) -> Result<Progr
     }
     config["linux"]["namespaces"] = namespaces.into();
     fs::write("config.json", config.to_string())?;
-    // Keyrings have a quota for each user; the filter of system calls keeps the program from them.
+    // Create no keyring: keyrings have a per-user quota, and the seccomp filter denies the program
+    // access to them anyway.
     let Some(user) = confined else {
         return start_process(
             launch,
@@ -86,8 +88,8 @@ fn mounts(config: &Value) -> impl Iterator<Item = &Value> {
     config["mounts"].as_array().into_iter().flatten()
 }
 
-/// Create missing paths in the host's volumes before crun does. `anchored` tells for each mount whether it is such a
-/// volume.
+/// Create missing paths in the host's volumes before crun does. `anchored` tells for each mount
+/// whether it is such a volume.
 fn make_mount_points(config: &Value, anchored: &[bool], user: &User) -> Result<(), Failure> {
     let failure = |context: String, error: io::Error| match NotStarted::from_io(&context, &error) {
         NotStarted { detail, is_transient: true } => Failure::Machine(detail),
@@ -115,14 +117,15 @@ fn unusable_workdir(config: &Value, error: &io::Error) -> Failure {
     program_failure(format!("working directory {}: {error}", workdir(config)))
 }
 
-/// Blame the program, and say why on standard error, as crun does.
+/// Return a failure that is the program's fault, and print the reason on standard error, as crun
+/// does.
 fn program_failure(reason: String) -> Failure {
     let _ = writeln!(io::stderr(), "{reason}");
     Failure::Program(reason)
 }
 
-/// Replace each mount source that a replica can change with a private bind mount, since crun would follow symlinks to
-/// it.
+/// Replace each mount source that a replica can change with a private bind mount, since crun would
+/// follow symlinks to it.
 fn pin_mounts(config: &mut Value, confined: Option<&User>) -> Result<(), Failure> {
     let mounts = config["mounts"].as_array_mut().into_iter().flatten();
     for (index, mount) in mounts.filter_map(Value::as_object_mut).enumerate() {
@@ -191,7 +194,7 @@ fn crun(launch: &Launch, folder: &str, subcommand: &[&str]) -> io::Result<proces
     Ok(command)
 }
 
-/// Run a command of crun to its end.
+/// Run a crun command, and wait for it to exit.
 fn run_to_completion(
     launch: &Launch,
     folder: &str,
@@ -207,7 +210,7 @@ fn run_to_completion(
     Err(failure(launch, text.unwrap_or_else(|| format!("crun has ended with {status}"))))
 }
 
-/// Run a command of crun that makes a process.
+/// Run a crun command that creates a process in the container.
 fn start_process(
     launch: &Launch,
     folder: &str,
@@ -229,7 +232,8 @@ fn start_process(
     })
 }
 
-/// Put pipes in place of the host's `/dev/null`: `crun exec` before 1.24 gives its standard streams to the program's user.
+/// Replace standard streams that are the host's `/dev/null` with pipes: `crun exec` before 1.24
+/// changes the owner of its standard streams to the program's user.
 fn protect_null_device(command: &mut process::Command) -> io::Result<()> {
     let is_null = |stream: BorrowedFd<'_>| {
         let kind = fstat(stream).map(|stat| FileType::from_raw_mode(stat.st_mode));

@@ -1,7 +1,7 @@
-//! Connects the launcher's terminal to the one that crun creates in the container. Only the latter can be the program's
-//! controlling terminal.
+//! Connects the launcher's terminal to the one that crun creates in the container. Only the latter
+//! can be the program's controlling terminal.
 
-// The settings of a terminal have no safe wrappers among the features of rustix that are built.
+// The enabled features of rustix have no safe wrappers for terminal settings.
 #![allow(unsafe_code)]
 
 use std::fs::File;
@@ -20,7 +20,7 @@ const LAST_READS: usize = 256;
 pub(super) struct Terminal(File);
 
 impl Terminal {
-    /// Take the terminal that crun has sent, and pass all input on to it from now on.
+    /// Receive the terminal that crun has sent, and forward all input to it from now on.
     pub(super) fn receive(console: &UnixListener) -> io::Result<Self> {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let (mut control, mut name) = (RecvAncillaryBuffer::new(&mut space), [0; 256]);
@@ -36,12 +36,12 @@ impl Terminal {
         Ok(Self(file))
     }
 
-    /// Copy one piece of output; false when there will be no more.
+    /// Copy one chunk of output; return false at the end of the output.
     pub(super) fn copy_output(&self) -> bool {
         copy(&self.0, io::stdout())
     }
 
-    /// Copy what the program has written before its end.
+    /// Copy the output that the program wrote before it exited.
     pub(super) fn drain(&self) {
         for _ in 0..LAST_READS {
             let ready = poll(&mut [PollFd::new(self, PollFlags::IN)], Some(&Timespec::default()));
@@ -79,7 +79,7 @@ pub(super) fn size() -> libc::winsize {
     size
 }
 
-/// Have the launcher's terminal, if there is one, pass all bytes unchanged.
+/// Put the launcher's terminal, if there is one, into raw mode.
 pub(super) fn make_raw() {
     // SAFETY: plain calls that fill and read a plain value.
     unsafe {

@@ -1,4 +1,5 @@
-//! Hung starts that were killed but have not exited: the kernel may block a process until its file system responds.
+//! Hung starts that were killed but have not exited: the kernel may block a process until its file
+//! system responds.
 //!
 //! They run no further code. Each still takes a pid and some memory, so their number is limited.
 
@@ -7,13 +8,15 @@ use crate::sys::process_table::{self, Process};
 use crate::sys::start_report::NotStarted;
 use crate::sys::tree::Tree;
 
-/// Number of abandoned starts of one kind at which a service or job gets no further start of that kind.
+/// Number of abandoned starts of one kind at which a service or job gets no further start of that
+/// kind.
 const PER_JOB_MAX: usize = 8;
 
 /// Interval for polling abandoned starts, in milliseconds.
 const POLL_MS: u64 = 1_000;
 
-/// What was to be started. Probes and commands that hang must not keep a replica from starting.
+/// The kind of process that was being started. Kinds are counted separately, so that hung probes
+/// and commands do not keep a replica from starting.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum StartKind {
     Main,
@@ -21,7 +24,8 @@ pub(super) enum StartKind {
     Command,
     /// A cancelled probe whose program did start. It has a result, so it blocks no other probe.
     CancelledProbe,
-    /// A service's run with only abandoned processes left. It counts as `Main`, but the next run gets another cgroup.
+    /// A service's run with only abandoned processes left. It counts as `Main`, but the next run
+    /// gets another cgroup.
     Run,
 }
 
@@ -65,7 +69,8 @@ impl Abandoned {
             .collect()
     }
 
-    /// Refuse a start while too many of its job hang, or while the last one of this replica still has its cgroup.
+    /// Reject a start if its job has too many hung starts, or if this replica's previous start
+    /// still occupies its cgroup.
     pub(super) fn admit(&self, replica: &str, kind: StartKind) -> Result<(), NotStarted> {
         let is_same_job_and_kind = |start: &&AbandonedStart| {
             (start.kind == kind || (start.kind, kind) == (StartKind::Run, StartKind::Main))

@@ -9,7 +9,8 @@ use crate::policy::phase::ReplicaEvent;
 use crate::sys::listeners::Listeners;
 
 impl Guard {
-    /// Give all later processes this address, and restart the replicas that listen on one that the machine has lost.
+    /// Give all later processes this address, and restart the replicas that listen on one that the
+    /// machine has lost.
     pub(super) fn change_address(&mut self, now: Now, ip: &str) {
         self.listeners = Listeners::default(); // The last reading may be a second old.
         let mut stranded = Vec::new();

@@ -1,5 +1,5 @@
-//! Commands that callers run inside replicas, and interactive tasks that callers attach to. Both stop when their caller
-//! disconnects.
+//! Commands that callers run inside replicas, and interactive tasks that callers attach to. Both
+//! stop when their caller disconnects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
@@ -33,12 +33,14 @@ const POLL_MS: u64 = 50;
 struct Ended {
     #[serde(flatten)]
     status: WaitStatus,
-    /// Number of its processes that were sent the stop signal, such as those that outlived the main one.
+    /// Number of its processes that were sent the stop signal, such as those that outlived the main
+    /// one.
     #[serde(skip_serializing_if = "Option::is_none")]
     stopped: Option<NonZeroUsize>,
 }
 
-/// Time in which a command has to obey its stop signal, in milliseconds. A replica's own stop may wait for it.
+/// Time in which a command has to obey its stop signal, in milliseconds. A replica's own stop may
+/// wait for it.
 const STOP_MS: u64 = 10_000;
 
 impl Guard {
@@ -115,8 +117,8 @@ impl Guard {
             return Err(Refusal::new("not_waiting", "its task does not wait for a caller"));
         }
         entry.attached = Some(Box::new(Attached { caller, stdio, env }));
-        // Respond now, and again when the task ends: the daemon waits for this first response before it assigns the
-        // task.
+        // Respond now, and again when the task ends: the daemon waits for this first response
+        // before it assigns the task.
         self.answer(caller.0, caller.1, ());
         Ok(())
     }
@@ -145,7 +147,7 @@ impl Guard {
         }
     }
 
-    /// Begins to stop the commands that match `which`.
+    /// Starts stopping the commands for which `matches` is true.
     pub(super) fn stop_commands(&mut self, now: Now, matches: impl Fn(&Command) -> bool) {
         for command in self.commands.values_mut().filter(|command| matches(command)) {
             command.ending.get_or_insert((now.boot + STOP_MS, now.boot));
@@ -153,7 +155,8 @@ impl Guard {
         }
     }
 
-    /// Records a child's exit, if it is the main process of a command. The command's remaining processes are stopped.
+    /// Records a child's exit, if it is the main process of a command. The command's remaining
+    /// processes are stopped.
     pub(super) fn command_ended(&mut self, now: Now, pid: i32, status: WaitStatus) {
         let Some(command) = self.commands.get_mut(&pid) else { return };
         (command.status, command.start_deadline) = (Some(status), None);
@@ -201,7 +204,8 @@ impl Guard {
         }
     }
 
-    /// Signals or kills the commands that are ending, and answers the callers of those that are gone.
+    /// Signals or kills the commands that are ending, and answers the callers of those that are
+    /// gone.
     pub(super) fn tick_commands(&mut self, now: Now) {
         self.abandon_commands(now);
         let mut ended = Vec::new();
@@ -236,8 +240,8 @@ impl Guard {
         }
     }
 
-    /// Kills all commands before the guard re-executes for an upgrade. Their callers disconnected when the daemon
-    /// exited.
+    /// Kills all commands before the guard re-executes for an upgrade. Their callers disconnected
+    /// when the daemon exited.
     pub(super) fn kill_commands(&mut self) {
         self.commands.values_mut().for_each(|command| command.tree.kill(None));
     }

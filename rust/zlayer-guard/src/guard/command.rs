@@ -23,7 +23,8 @@ pub(super) struct Command {
     pub(super) signalled: BTreeSet<(i32, u64)>,
     /// How its main process has ended.
     pub(super) status: Option<WaitStatus>,
-    /// Set while the command is stopping: when all its processes are killed, and when it is polled next.
+    /// Set while the command is stopping: when all its processes are killed, and when it is polled
+    /// next.
     pub(super) ending: Option<(u64, u64)>,
 }
 

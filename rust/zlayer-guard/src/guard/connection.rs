@@ -12,7 +12,8 @@ use serde::Serialize;
 use crate::wire::frame;
 use crate::wire::message::{Answer, LogRequest, Refusal, Refused};
 
-/// Unsent bytes above which no more requests are read, so that a daemon that does not read can't use up memory.
+/// Unsent bytes above which no more requests are read, so that a daemon that does not read can't
+/// use up memory.
 const FULL: usize = 256 << 10;
 
 /// Maximum number of requests per connection that wait for a replica's output.
@@ -36,7 +37,8 @@ pub(crate) struct Connection {
     pub(super) output: Vec<u8>,
     /// The descriptors most recently received with a request.
     pub(super) descriptors: Vec<OwnedFd>,
-    /// Replicas with an unsent change. Changes are coalesced: each replica is sent once, in its state at that time.
+    /// Replicas with an unsent change. Changes are coalesced: each replica is sent once, in its
+    /// state at that time.
     pub(super) changed: BTreeSet<String>,
     pub(super) follows: Vec<Follow>,
     /// Requests are paused until the output buffer has space for their responses.
@@ -96,7 +98,8 @@ impl Connection {
                 Ok(0) => return false,
                 Ok(length) => {
                     self.input.extend(&buffer[..length]);
-                    // Leave the rest in the socket: an oversized frame is rejected before it is complete.
+                    // Leave the rest in the socket: an oversized frame is rejected before it is
+                    // complete.
                     if self.input.len() > frame::MAX + 8 {
                         return true;
                     }

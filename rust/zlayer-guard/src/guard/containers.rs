@@ -1,4 +1,5 @@
-//! The guard's handling of replicas in containers. Their main process is a launcher: see `crate::container`.
+//! The guard's handling of replicas in containers. Their main process is a launcher: see
+//! `crate::container`.
 
 use std::fs;
 use std::os::fd::AsFd;
@@ -11,7 +12,8 @@ use crate::policy::exit::Reason;
 use crate::sys::process::{OpenFiles, SELF, Start};
 
 impl Guard {
-    /// Begin to delete the folders of all containers, none of which may run; return the process that does it.
+    /// Start deleting the folders of all containers; return the pid of the helper process. No
+    /// container may be running.
     pub(super) fn discard_containers(&self) -> Option<i32> {
         let entries = fs::read_dir(self.settings.dir.join("containers")).ok()?;
         let folders: Vec<PathBuf> = entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
@@ -41,7 +43,8 @@ impl Entry {
     }
 }
 
-/// Rename the folders now to free their names, and delete them in a helper process, since the guard must not block.
+/// Rename the folders now to free their names, and delete them in a helper process, since the guard
+/// must not block.
 fn discard(guard_dir: &Path, folders: &[PathBuf], files: OpenFiles) -> Option<i32> {
     let mut argv = vec![SELF.to_owned(), "discard".to_owned(), guard_dir.display().to_string()];
     argv.extend(folders.iter().filter(|folder| folder.exists()).map(|folder| set_aside(folder)));

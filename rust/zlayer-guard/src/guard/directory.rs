@@ -1,4 +1,4 @@
-//! The guard's directory: one guard at a time.
+//! Opens the guard's directory, and locks it so that only one guard uses it at a time.
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Read, Write};
@@ -20,7 +20,8 @@ use crate::wire::message::Isolation;
 
 const SOCKET: &str = "guard.sock";
 
-/// The file with the pid of the process that watches this directory's guard. It is written before `cgroup`.
+/// The file with the pid of the process that watches this directory's guard. It is written before
+/// `cgroup`.
 const WATCHER: &str = "watcher";
 
 /// The longest path that a socket's address holds.
@@ -80,15 +81,16 @@ impl Guard {
     }
 }
 
-/// Returns the cgroup of the guard that this process watched. Empty if it had none, or if the directory belongs to
-/// another guard, which either held the lock first or started after ours.
+/// Returns the cgroup of the guard that this process watched. Empty if it had none, or if the
+/// directory belongs to another guard, which either held the lock first or started after ours.
 pub(crate) fn watched_cgroup(dir: &Path) -> String {
     let cgroup = read(&dir.join("cgroup"));
     let is_own = read(&dir.join(WATCHER)) == std::process::id().to_string();
     if is_own { cgroup } else { String::new() }
 }
 
-/// Binds the socket of a directory. A path that is too long for an address is reached through a descriptor.
+/// Binds the socket of a directory. A path that is too long for an address is reached through a
+/// descriptor.
 fn listen(dir: &Path) -> io::Result<UnixListener> {
     let path = dir.join(SOCKET);
     if path.as_os_str().len() <= MAX_SOCKET_PATH {

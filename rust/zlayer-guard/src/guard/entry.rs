@@ -16,7 +16,8 @@ use crate::sys::start_report::StartReport;
 use crate::sys::tree::Tree;
 use crate::wire::message::Status;
 
-/// How long tasks wait for a log reader after the lane's start or the reader's last request, in milliseconds.
+/// How long tasks wait for a log reader after the lane's start or the reader's last request, in
+/// milliseconds.
 pub(super) const HOLD_MS: u64 = 30_000;
 
 /// The reading end of a replica's output.
@@ -27,7 +28,7 @@ pub(super) struct Output {
 
 /// A probe in flight.
 pub(super) enum ProbeRun {
-    /// A connection; `sent` tells whether the HTTP request is out.
+    /// A TCP or HTTP probe; `sent` is true once the HTTP request has been sent.
     Socket {
         fd: OwnedFd,
         token: Token,
@@ -36,26 +37,28 @@ pub(super) enum ProbeRun {
         sent: bool,
         answer: Vec<u8>,
     },
-    /// A process, and the pipe on which it says why it failed.
+    /// A probe process, and the pipe on which it reports a failed start.
     Exec { pid: i32, report: StartReport, output: Option<OwnedFd> },
 }
 
-/// One replica.
+/// The guard's record of one replica: its state machine and its kernel resources.
 pub(super) struct Entry {
     pub(super) replica: Replica,
     pub(super) log: LogWriter,
     /// Only a lane has a journal.
     pub(super) journal: Option<Box<Journal>>,
-    /// Where the log of the present run begins.
+    /// The log position at which the current run starts.
     pub(super) log_run: u64,
     pub(super) stdout: Option<Output>,
     pub(super) stderr: Option<Output>,
     pub(super) tree: Option<Tree>,
     pub(super) tree_token: Option<Token>,
     pub(super) probe: Option<ProbeRun>,
-    /// The address of the last probe. It is kept for the rest of the run once the replica is healthy.
+    /// The address of the last probe. It is kept for the rest of the run once the replica is
+    /// healthy.
     pub(super) probed_at: Option<IpAddr>,
-    /// Processes that outlived the main one and got the stop signal, each with the time of its start.
+    /// Processes that outlived the main one and got the stop signal, each with the time of its
+    /// start.
     pub(super) signalled: BTreeSet<(i32, u64)>,
     /// Limits that could not be set on the replica's cgroup.
     pub(super) limits_missing: Vec<String>,
@@ -112,8 +115,8 @@ impl Entry {
         }
     }
 
-    /// The state whose changes are sent to watchers: the phase, the verdict, the start's or last probe's error, and the
-    /// ports on loopback.
+    /// The state whose changes are sent to watchers: the phase, the verdict, the start's or last
+    /// probe's error, and the ports on loopback.
     pub(super) fn watched_state(&self) -> (Phase, Option<Verdict>, Option<String>, Vec<u16>) {
         let detail = self.replica.health.as_ref().and_then(|health| health.detail.clone());
         let detail = self.replica.start_fault().cloned().or(detail);

@@ -1,7 +1,8 @@
 //! The input of each task of a job with `each`.
 //!
-//! The worker writes one file for a lane: the offset of each input and that of the file's end, as 32-bit little-endian numbers,
-//! and then the inputs. So a task costs two reads, however many there are.
+//! The worker writes one file per lane: the offset of each input and of the file's end, as 32-bit
+//! little-endian numbers, followed by the inputs. So finding a task's input takes two reads,
+//! however many inputs there are.
 
 use std::fs::File;
 use std::io::{Error, ErrorKind, Result};
@@ -13,10 +14,11 @@ use crate::policy::task::{INPUT_MARK, Task};
 /// Maximum size of an input in bytes: Linux's limit for one environment variable.
 const BYTES_MAX: u32 = 128 << 10;
 
-/// Maximum total size of an input's copies in one task, in bytes: Linux starts no program with more.
+/// Maximum total size of an input's copies in one task, in bytes: Linux starts no program with
+/// more.
 const FILLED_BYTES_MAX: usize = 6 << 20;
 
-/// Return what a replica runs now: for a lane, the spec of its task.
+/// Return the spec to run now: the replica's own or, for a lane, the spec filled in for `task`.
 pub(super) fn spec_for(spec: &Spec, task: Option<Task>) -> std::result::Result<Spec, String> {
     let Some(task) = task else { return Ok(spec.clone()) };
     let path = spec.tasks.as_ref().and_then(|tasks| tasks.inputs.as_deref());
@@ -33,7 +35,8 @@ pub(super) fn spec_for(spec: &Spec, task: Option<Task>) -> std::result::Result<S
 }
 
 fn read(path: &str, index: u32) -> Result<String> {
-    // A task with the worker's account could put a pipe in its place.
+    // Non-blocking, because a task that runs as the worker's user could replace the file with a
+    // pipe.
     let file = File::options().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;
     let mut offsets = [[0; 4]; 2];
     file.read_exact_at(offsets.as_flattened_mut(), 4 * u64::from(index))?;

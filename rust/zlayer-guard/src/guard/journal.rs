@@ -1,7 +1,7 @@
 //! The outcomes of a lane on disk, so that the next guard does not run its tasks again.
 //!
-//! `lanes/<replica>.<run>` has lines of JSON, and the last one about a task counts. It is never synced: it outlives the guard, and a crash of the
-//! machine may cost its last lines.
+//! `lanes/<replica>.<run>` holds JSON lines, and the last line about a task wins. The file is never
+//! synced: it survives the guard's death, but a crash of the machine may lose its last lines.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
@@ -15,7 +15,8 @@ use crate::policy::task::Outcome;
 
 const FOLDER: &str = "lanes";
 
-/// Lines after which the file is replaced by one without the recorded outcomes.
+/// Number of lines after which the file is rewritten without the outcomes that the cluster has
+/// recorded.
 const LINES_MAX: usize = 2_048;
 
 /// Age at which the journal of a lane that never came back is deleted.
@@ -24,20 +25,21 @@ const MAX_AGE: Duration = Duration::from_secs(7 * 24 * 3_600);
 /// The journal of one lane.
 pub(super) struct Journal {
     path: PathBuf,
-    /// None before the first line, and after an error: the next line begins a new file.
+    /// `None` before the first line and after an error; the next line then starts a new file.
     file: Option<File>,
     lines: usize,
     has_failed: bool,
 }
 
 impl Journal {
-    /// Name the journal of a replica in the guard's directory; none unless it is a lane.
+    /// Return the journal of a replica in the guard's directory; `None` unless the replica is a
+    /// lane.
     pub(super) fn for_lane(dir: &Path, spec: &Spec) -> Option<Self> {
         let path = dir.join(FOLDER).join(format!("{}.{}", spec.replica, spec.tasks.as_ref()?.run));
         Some(Self { path, file: None, lines: 0, has_failed: false })
     }
 
-    /// Return what an earlier guard wrote, without a torn line.
+    /// Return the outcomes that an earlier guard wrote, skipping any torn line.
     pub(super) fn read(&self) -> Vec<Outcome> {
         let bytes = fs::read(&self.path).unwrap_or_default();
         let lines = bytes.split(|byte| *byte == b'\n');

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-/// Lanes that have changed, and when watchers are told.
+/// The lanes that have changed, and when watchers are next notified.
 #[derive(Debug, Default)]
 pub(super) struct LaneChanges {
     pub(super) names: BTreeSet<String>,

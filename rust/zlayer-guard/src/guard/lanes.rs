@@ -1,5 +1,5 @@
-//! The guard's handling of lanes. A short task costs a process, three pipes, a folder and two lines of the journal, and
-//! nothing else.
+//! The guard's handling of lanes. A short task costs a process, three pipes, a folder and two lines
+//! of the journal, and nothing else.
 
 use std::collections::BTreeMap;
 use std::fs::DirBuilder;
@@ -20,7 +20,8 @@ use crate::sys::start_report::NotStarted;
 use crate::sys::tree::Tree;
 use crate::wire::message::Refusal;
 
-/// Time for which the changes of busy lanes are batched, in milliseconds. Each event wakes the daemon's Python.
+/// Time for which the changes of busy lanes are batched, in milliseconds. Each event wakes the
+/// daemon's Python.
 const BATCH_MS: u64 = 25;
 
 impl Guard {
@@ -51,8 +52,8 @@ impl Guard {
         }
     }
 
-    /// Record a change of a lane. Watchers are notified immediately if the lane has no work left, and otherwise with
-    /// the next batch.
+    /// Record a change of a lane. Watchers are notified immediately if the lane has no work left,
+    /// and otherwise with the next batch.
     pub(super) fn lane_changed(&mut self, now: Now, name: &str) {
         let Some(Entry { replica, spare_tmp, .. }) = self.replicas.get_mut(name).map(Box::as_mut)
         else {
@@ -78,7 +79,8 @@ impl Guard {
 }
 
 impl Entry {
-    /// Make the temporary folder of the task that is about to start; return the descriptors of its caller, if it is interactive.
+    /// Make the temporary folder of the task that is about to start; return the descriptors of its
+    /// caller, if it is interactive.
     pub(super) fn prepare_task(
         &mut self,
         env: &mut BTreeMap<String, String>,
@@ -89,10 +91,11 @@ impl Entry {
                 detail: format!("TMPDIR {path}: {error}"),
                 is_transient: true,
             };
-            // Don't chown a reused folder: the user already owns it, and may have replaced it with something else.
+            // Don't chown a reused folder: the user already owns it, and may have replaced it with
+            // something else.
             let is_new = !self.spare_tmp.take().is_some_and(|spare| spare.move_to(&path));
             if is_new {
-                // Fails if anything has the name, so nobody else's folder is ever used or removed.
+                // Fails if the path exists, so another owner's folder is never used or removed.
                 DirBuilder::new().mode(0o700).create(&path).map_err(failed)?;
             }
             self.tmp = Some(path.clone());
@@ -113,8 +116,8 @@ impl Entry {
         stdio.map(Some).ok_or(NotStarted { detail, is_transient: false })
     }
 
-    /// Remove the temporary folder of the task that has ended. A helper process deletes a non-empty folder, since the
-    /// guard must not block.
+    /// Remove the temporary folder of the task that has ended. A helper process deletes a non-empty
+    /// folder, since the guard must not block.
     pub(super) fn remove_tmp(&mut self, guard_dir: &Path, files: OpenFiles) {
         let Some(path) = self.tmp.take() else { return };
         if self.replica.has_waiting() && self.replica.phase == Phase::Idle {
@@ -130,8 +133,9 @@ impl Entry {
         }
     }
 
-    /// Save the task that is about to start as interrupted, which is true if this guard does not see its end. The next guard
-    /// must not start it again: it would have the same fence, and the member of a gang would be alone.
+    /// Record the task that is about to start as interrupted, in case this guard dies before the
+    /// task ends. The next guard must not start it again: it would reuse the same fence, and a
+    /// member of a gang would run alone.
     pub(super) fn save_start(&mut self) {
         if let (Some(lane), Some(journal)) = (&self.replica.lane, &mut self.journal)
             && let Some(task) = lane.running()
@@ -140,7 +144,8 @@ impl Entry {
         }
     }
 
-    /// Save the outcome of the task that has just ended, if one has; return whether it has succeeded.
+    /// Save the outcome of the task that has just ended, if one has; return whether it has
+    /// succeeded.
     pub(super) fn save_outcome(&mut self) -> bool {
         let (Some(lane), Some(journal)) = (&mut self.replica.lane, &mut self.journal) else {
             return false;
@@ -150,13 +155,14 @@ impl Entry {
         outcome.end == TaskEnd::Succeeded
     }
 
-    /// Whether a task exited on its own and certainly left no process. This check is much cheaper than listing
-    /// processes.
+    /// Whether a task exited on its own and certainly left no process. This check is much cheaper
+    /// than listing processes.
     pub(super) fn exited_without_orphans(&self) -> bool {
         self.replica.has_task_exited() && self.tree.as_ref().is_some_and(Tree::has_no_orphans)
     }
 
-    /// Whether the next task can use the cgroup of the last one: nothing in it was killed, which the kernel would remember.
+    /// Whether the next task can reuse the previous task's cgroup. That requires that no process in
+    /// it was killed, because the kernel would keep that state.
     pub(super) fn can_keep_cgroup(&self) -> bool {
         self.replica.phase == Phase::Idle
             && matches!(self.tree, Some(Tree::Cgroup(_)))

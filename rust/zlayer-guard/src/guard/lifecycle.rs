@@ -66,13 +66,14 @@ impl Guard {
         if let Some(Entry { replica, .. }) = self.replicas.get(name).map(Box::as_ref)
             && replica.is_survivor
         {
-            // This fails until the survivor has ended. The daemon then finds the replica missing, and starts it again.
+            // This fails until the survivor has ended. The daemon then finds the replica missing,
+            // and starts it again.
             let fence = replica.spec.fence;
             let _ = self.forget(name, fence);
         }
     }
 
-    /// Puts the replica's next deadline into the list.
+    /// Updates the replica's entry in the set of deadlines.
     pub(super) fn refresh(&mut self, name: &str) {
         let Some(entry) = self.replicas.get_mut(name) else { return };
         let due = entry.replica.deadline(self.lease);
@@ -155,7 +156,8 @@ impl Guard {
             }
             start.cgroup = Some(group.directory().map_err(|error| transient("cgroup", error))?);
         } else if let Some(entry) = self.replicas.get_mut(name).filter(|_| !reuses_cgroup) {
-            // Keep reporting the missing limits between a lane's tasks, which may end before any report is sent.
+            // Keep reporting the missing limits between a lane's tasks, which may end before any
+            // report is sent.
             entry.limits_missing = spec.limits.names();
         }
         let user = spec.user.as_ref();
@@ -314,7 +316,8 @@ impl Guard {
         }
     }
 
-    /// Starts the log's retention time for a replica that has ended permanently, possibly between two runs.
+    /// Starts the log's retention time for a replica that has ended permanently, possibly between
+    /// two runs.
     fn retire(&mut self, now: Now, name: &str) {
         self.release_tree(name);
         let Some(entry) = self.replicas.get_mut(name) else { return };
@@ -354,7 +357,8 @@ impl Guard {
 /// Returns the first of the replica's ports that another process listens on.
 fn taken_port(spec: &Spec) -> Option<Reason> {
     spec.ports.iter().filter(|_| spec.network().is_none()).find_map(|(name, &port)| {
-        // The standard library sets SO_REUSEADDR: connections that are closing are not in the way.
+        // The standard library sets `SO_REUSEADDR`, so connections that are closing do not block
+        // the bind.
         let taken = ["0.0.0.0", "::"].into_iter().any(|address| {
             let bound = TcpListener::bind((address, port));
             bound.is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse)
@@ -363,10 +367,10 @@ fn taken_port(spec: &Spec) -> Option<Reason> {
     })
 }
 
-/// A pipe whose reading end does not block; no other program gets either end by accident.
+/// Creates a close-on-exec pipe whose read end is non-blocking.
 ///
-/// Opening `/dev/stdout` is checked against the pipe's owner and mode. So it belongs to the replica's user, and processes that
-/// change their user later may write to it.
+/// Opening `/dev/stdout` is checked against the pipe's owner and mode. So the replica's user owns
+/// the pipe, and its mode lets processes that change their user write to it.
 pub(super) fn pipe(user: Option<&User>) -> std::io::Result<(OwnedFd, OwnedFd)> {
     use rustix::pipe::{PipeFlags, pipe_with};
     let (read, write) = pipe_with(PipeFlags::CLOEXEC)?;

@@ -41,7 +41,8 @@ impl Guard {
         Ok(())
     }
 
-    /// Appends the daemon's text. The log of a replica that never starts is kept for `keep_ms`, or as long as by default.
+    /// Appends the daemon's text. If the replica never starts, its log is retained for `keep_ms`,
+    /// or for the default time.
     pub(super) fn write_log(
         &mut self,
         now: Now,
@@ -97,7 +98,7 @@ impl Guard {
             read(&dir, query).map_err(|error| Refusal::new("log_unreadable", error.to_string()))?;
         let is_at_end = chunk.records.is_empty() && chunk.skipped == 0 && !chunk.is_paused();
         match loss.filter(|loss| loss.concerns(query.task) && loss.unix_ms >= query.since_unix_ms) {
-            // Without the number of bytes, so that a follower gets the same text each time.
+            // Omit the number of bytes, so that a follower gets the same text each time.
             Some(loss) if is_at_end => {
                 let text =
                     format!("output that the node could not write was dropped: {}", loss.error());
@@ -121,8 +122,8 @@ impl Guard {
         let ended = ended && chunk.records.is_empty() && !paused;
         let head = Logs { fence, next, skipped, records, tasks, paused, ended };
         if chunk.data.len() > MAX_DATA / 2 {
-            // Freeing one large block makes glibc reuse memory for blocks of this size, instead of mapping new pages
-            // each time.
+            // Freeing one large block makes glibc reuse memory for blocks of this size, instead of
+            // mapping new pages each time.
             drop(std::hint::black_box(Vec::<u8>::with_capacity(2 * MAX_DATA)));
         }
         if let Some(connection) = self.connections.get_mut(&token) {
@@ -130,8 +131,8 @@ impl Guard {
         }
     }
 
-    /// Responds to the requests that follow this replica's log. A connection with a full buffer is skipped until the
-    /// next output.
+    /// Responds to the requests that follow this replica's log. A connection with a full buffer is
+    /// skipped until the next output.
     pub(super) fn answer_followers(&mut self, name: &str) {
         self.answer_follows(|follow, full| !full && follow.request.replica == name);
     }

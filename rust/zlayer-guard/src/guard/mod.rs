@@ -53,7 +53,7 @@ use crate::sys::process::{OpenFiles, reap};
 use crate::sys::signals::Signals;
 use crate::wire::message::Isolation;
 
-/// What the guard was started with.
+/// The guard's command-line settings.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Settings {
     /// The directory of the guard's socket, its lock and the logs.
@@ -66,7 +66,8 @@ pub(crate) struct Settings {
     pub(crate) idle_ms: u64,
 }
 
-/// The default idle time. A restarting daemon normally reconnects sooner, and otherwise starts a new guard.
+/// The default idle time. A restarting daemon normally reconnects sooner, and otherwise starts a
+/// new guard.
 pub(crate) const fn idle_default() -> u64 {
     60_000
 }
@@ -104,7 +105,7 @@ enum Child {
     Check,
 }
 
-/// The guard.
+/// The guard's state: its replicas, its connections and the sources of its event loop.
 pub(crate) struct Guard {
     settings: Settings,
     instance: String,
@@ -278,9 +279,10 @@ impl Guard {
     }
 
     fn tick(&mut self, now: Now) {
-        // Handle each deadline once per round: one that is due again immediately waits until after the pending events.
+        // Handle each deadline once per round: one that is due again immediately waits until after
+        // the pending events.
         let later = self.due.split_off(&(now.boot + 1, String::new()));
-        // Taken off the list here, so that the deadline of a replica that is gone can't stay due.
+        // Remove the deadlines here, so that a removed replica's deadline can't stay due for ever.
         for (at, name) in std::mem::replace(&mut self.due, later) {
             let Some(entry) = self.replicas.get_mut(&name) else { continue };
             entry.due.take_if(|due| *due == at);
@@ -322,13 +324,15 @@ impl Guard {
         if !ended.is_empty() {
             self.check_sessions_empty(now);
         }
-        // Upgrade last: the new executable could not reap the children that were already reaped here.
+        // Upgrade last: the new executable could not reap the children that were already reaped
+        // here.
         if let Some(status) = checked {
             self.check_ended(status);
         }
     }
 
-    /// Stops all replicas after the watching process has exited: nothing would kill them if this guard died too.
+    /// Stops all replicas after the watching process has exited: nothing would kill them if this
+    /// guard died too.
     fn watcher_ended(&mut self, now: Now) {
         log_line("the watching process is gone: every replica is stopped");
         self.poller.remove(&self.watcher);

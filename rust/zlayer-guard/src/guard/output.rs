@@ -14,12 +14,12 @@ use crate::sys::poller::READ;
 /// Maximum number of reads from one stream before other streams get a turn.
 const READS_PER_TURN: usize = 4;
 
-/// Maximum bytes that a log may run ahead of the reader that tasks wait for. Far less than a log retains, because a
-/// reader that loses its server rereads the data that was in flight.
+/// Maximum bytes that a log may run ahead of the reader that tasks wait for. Far less than a log
+/// retains, because a reader that loses its server rereads the data that was in flight.
 const AHEAD_MAX: u64 = 8 << 20;
 
 impl Entry {
-    /// Whether its task has to wait for its reader.
+    /// Whether the lane's task must pause until the log's reader catches up.
     fn is_held(&self, now: Now) -> bool {
         let (spec, (position, until)) = (&self.replica.spec, self.hold);
         let retained_bytes = spec.logs.max_bytes.saturating_mul((spec.logs.files - 1).into());
@@ -69,8 +69,8 @@ impl Guard {
     /// Reads both streams to their end and closes them.
     pub(super) fn drain_output(&mut self, now: Now, name: &str) {
         for stream in [Stream::Stdout, Stream::Stderr] {
-            // No writer is left, and a pipe holds a megabyte at most. The limit matters only if the pipe was passed to
-            // an outside process.
+            // No writer is left, and a pipe holds a megabyte at most. The limit matters only if the
+            // pipe was passed to an outside process.
             self.read_up_to(now, name, stream, 64);
             self.close_output(name, stream);
         }

@@ -5,13 +5,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::sys::clock::now;
 
-/// The size at which `guard.log` starts over.
+/// The size in bytes above which `guard.log` is truncated.
 const MAX_OWN_LOG: u64 = 1 << 20;
 
-/// Lines that could not be written since the last line that was.
+/// Number of lines dropped since the last successful write.
 static DROPPED: AtomicU64 = AtomicU64::new(0);
 
-/// Write one line to `guard.log`, which is standard error. If the disk or a pipe in that place is full, the line is dropped and counted.
+/// Write one line to standard error, which is `guard.log`. If the disk is full, or the log is a
+/// full pipe, the line is dropped and counted.
 pub(crate) fn log_line(text: &str) {
     if rustix::fs::fstat(std::io::stderr()).is_ok_and(|file| file.st_size as u64 > MAX_OWN_LOG) {
         let _ = rustix::fs::ftruncate(std::io::stderr(), 0);

@@ -59,7 +59,8 @@ impl Guard {
         }
     }
 
-    /// Finds the addresses on which the replica's ports listen, using socket tables read at `since` or later.
+    /// Finds the addresses on which the replica's ports listen, using socket tables read at `since`
+    /// or later.
     pub(super) fn find_listeners(
         &mut self,
         now: Now,
@@ -76,8 +77,8 @@ impl Guard {
         Some(ReplicaEvent::Listening(scopes.collect()))
     }
 
-    /// Returns the address to probe: the declared one, else the one that last responded, else each of the port's
-    /// listeners in turn.
+    /// Returns the address to probe: the declared one, else the one that last responded, else each
+    /// of the port's listeners in turn.
     fn target(
         &mut self,
         now: Now,
@@ -143,7 +144,8 @@ impl Guard {
         Ok(ProbeRun::Exec { pid, report, output: None })
     }
 
-    /// Starts the client of an HTTPS probe. It is the guard's own: the replica's user and limits do not apply.
+    /// Starts the client of an HTTPS probe. It runs as a helper of the guard, so the replica's user
+    /// and limits do not apply.
     fn spawn_client(&mut self, name: &str, argv: &[String]) -> Result<ProbeRun, String> {
         let (output, stdout) = pipe(None).map_err(|error| format!("pipe: {error}"))?;
         let mut start = Start::helper(argv, self.files);
@@ -282,7 +284,7 @@ fn request(target: SocketAddr, path: &str, headers: &BTreeMap<String, String>) -
     format!("GET {path} HTTP/1.0\r\n{lines}\r\n")
 }
 
-/// The beginning of what is in a pipe; none if it is empty.
+/// Reads the first bytes in a pipe as text; `None` if the pipe is empty.
 fn read_text(pipe: &OwnedFd) -> Option<String> {
     let mut buffer = [0; 160];
     let length = rustix::io::read(pipe, &mut buffer).ok().filter(|&length| length > 0)?;
@@ -301,7 +303,7 @@ fn read_status(fd: &OwnedFd, response: &mut Vec<u8>) -> Option<Result<(), String
     (response.contains(&b'\n') || response.len() > 256).then(|| verdict(response))
 }
 
-/// What a status line says: 200 to 399 is healthy.
+/// Evaluates an HTTP status line: 200 to 399 is healthy.
 fn verdict(response: &[u8]) -> Result<(), String> {
     let line = response.split(|&byte| byte == b'\r' || byte == b'\n').next().unwrap_or_default();
     let text = String::from_utf8_lossy(&line[..line.len().min(80)]).into_owned();

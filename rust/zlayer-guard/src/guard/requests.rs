@@ -184,8 +184,8 @@ impl Guard {
             Request::Upgrade { path } => self.check_upgrade(now, token, id, path)?,
             Request::Shutdown { timeout_ms } => {
                 self.answer(token, id, ());
-                // Count tasks that have already exited as finished. SIGTERM skips this, because the tasks may have got
-                // the signal too, as when the machine shuts down.
+                // Count tasks that have already exited as finished. SIGTERM skips this, because the
+                // tasks may have got the signal too, as when the machine shuts down.
                 for name in self.replicas.keys().cloned().collect::<Vec<_>>() {
                     self.reap_exited_task(now, &name);
                 }
@@ -270,7 +270,8 @@ impl Guard {
         Ok(self.find_by_name(&name)?.status())
     }
 
-    /// Handles a repeated start of the same assignment: applies new policies, and keeps the program running.
+    /// Handles a repeated start of the same assignment: applies new policies, and keeps the program
+    /// running.
     fn start_again(&mut self, now: Now, name: &str, spec: Spec) -> Result<Status, Refusal> {
         let entry = self.find_by_name(name)?;
         if entry.replica.spec == spec {

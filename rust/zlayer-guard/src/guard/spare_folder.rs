@@ -1,4 +1,5 @@
-//! A task's unused `TMPDIR`, kept for the next task of its lane. On ext4, a new folder is a third of the guard's work for a task.
+//! A task's unused `TMPDIR`, kept for the next task of its lane. On ext4, creating a folder is a
+//! third of the guard's work per task.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -10,7 +11,7 @@ use rustix::fs::{CWD, Mode, OFlags, RenameFlags, ResolveFlags, openat2, renameat
 pub(super) struct SpareFolder(String);
 
 impl SpareFolder {
-    /// Keep a folder, if it is still empty and only for this user.
+    /// Keep a folder for reuse, if it is still empty and private to the user `uid`.
     pub(super) fn keep(path: &str, uid: u32) -> Option<Self> {
         // The task may have left a mount there, which must not be entered: it may hang.
         let (parent, name) =

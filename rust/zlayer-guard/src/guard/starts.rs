@@ -1,4 +1,5 @@
-//! Following a main process until it has started its program. `policy::start` has the deadlines.
+//! Tracks a main process from its fork until it has started its program. `policy::start` has the
+//! deadlines.
 
 use rustix::event::epoll::EventFlags;
 
@@ -11,7 +12,8 @@ use crate::sys::start_report::StartReport;
 use crate::sys::tree::Tree;
 
 impl Guard {
-    /// Have the poller report when a replica's start is over. If that fails, the start is checked at its deadline.
+    /// Have the poller report when a replica's start is over. If that fails, the start is checked
+    /// at its deadline.
     pub(super) fn watch_start(&mut self, name: &str) {
         let start = self.replicas.get_mut(name).and_then(|entry| entry.start.as_mut());
         let Some((report, token)) = start.filter(|(_, token)| token.is_none()) else { return };
@@ -29,7 +31,8 @@ impl Guard {
         Some(report)
     }
 
-    /// Notify a replica if its program has started. A failed start is handled when the process exits.
+    /// Notify a replica if its program has started. A failed start is handled when the process
+    /// exits.
     pub(super) fn check_started(&mut self, now: Now, name: &str) {
         if let Some(entry) = self.replicas.get(name)
             && let (Some((report, _)), Some(pid)) = (&entry.start, entry.replica.pid())
@@ -42,7 +45,7 @@ impl Guard {
         }
     }
 
-    /// Say what a slow start waits for, also in the replica's log.
+    /// Find out what a slow start is blocked on, and write that to the replica's log.
     pub(super) fn examine_start(&mut self, now: Now, name: &str) -> Option<ReplicaEvent> {
         let entry = self.replicas.get(name)?;
         let spec = &entry.replica.spec;

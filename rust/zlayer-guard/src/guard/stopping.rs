@@ -1,4 +1,5 @@
-//! The signals of a stop: to the main process, to those that outlive it, and SIGKILL to all.
+//! Sends the signals that stop a replica: the stop signal to the main process, then to the
+//! processes that outlive it, and finally SIGKILL to all.
 
 use std::collections::BTreeSet;
 
@@ -15,14 +16,16 @@ impl Guard {
     pub(super) fn signal(&mut self, name: &str) {
         let Some(entry) = self.replicas.get_mut(name) else { return };
         let Some(pid) = entry.replica.pid() else { return };
-        // Record the tree's members now, while they still descend from the main process and are easy to find.
+        // Record the tree's members now, while they still descend from the main process and are
+        // easy to find.
         entry.processes();
         signal(pid, entry.replica.spec.stop.signal, false);
         // A suspended process could not handle the stop signal.
         signal(pid, libc::SIGCONT, false);
     }
 
-    /// Begins to stop the processes that have outlived the main one; returns an event if there are none.
+    /// Begins to stop the processes that have outlived the main one; returns an event if there are
+    /// none.
     pub(super) fn signal_rest(&mut self, now: Now, name: &str) -> Option<ReplicaEvent> {
         let entry = self.replicas.get_mut(name)?;
         if entry.exited_without_orphans()
@@ -45,9 +48,11 @@ impl Guard {
         self.signal_orphans(name)
     }
 
-    /// Sends the stop signal to orphans that did not get it; an event if no process is left.
+    /// Sends the stop signal to orphans that have not received it; returns an event if no process
+    /// is left.
     ///
-    /// A process whose parent still runs is left to that parent: the pool of a Celery worker would drop its tasks.
+    /// A process whose parent still runs is left to that parent: a Celery worker would lose its
+    /// tasks if its pool were signalled.
     pub(super) fn signal_orphans(&mut self, name: &str) -> Option<ReplicaEvent> {
         let entry = self.replicas.get_mut(name)?;
         let rest = entry.processes();
@@ -61,7 +66,7 @@ impl Guard {
         None
     }
 
-    /// Kills every process; an event if none is left.
+    /// Kills every process; returns an event if none is left.
     pub(super) fn kill(&mut self, name: &str) -> Option<ReplicaEvent> {
         let entry = self.replicas.get_mut(name)?;
         let leader = entry.replica.pid();
@@ -69,7 +74,8 @@ impl Guard {
         entry.event_if_empty()
     }
 
-    /// Ends a run whose only remaining processes are abandoned probes and commands that are blocked in the kernel.
+    /// Ends a run whose only remaining processes are abandoned probes and commands that are blocked
+    /// in the kernel.
     pub(super) fn abandon_rest(&mut self, now: Now, name: &str) -> Option<ReplicaEvent> {
         let entry =
             self.replicas.get_mut(name).filter(|entry| entry.replica.awaits_empty_tree())?;
@@ -104,7 +110,8 @@ impl Entry {
         self.tree.as_mut()?.is_empty().then_some(ReplicaEvent::Empty)
     }
 
-    /// Sends the stop signal at most once: many programs treat a second signal as an order to exit immediately.
+    /// Sends the stop signal at most once: many programs treat a second signal as an order to exit
+    /// immediately.
     fn signal_once(&mut self, process: Process) {
         if self.signalled.insert((process.pid, process.started)) {
             process_table::signal(process, self.replica.spec.stop.signal);

@@ -1,7 +1,9 @@
-//! Kills the processes that earlier guards left, and adopts the replicas whose processes survive SIGKILL.
+//! Kills the processes that earlier guards left, and adopts the replicas whose processes survive
+//! SIGKILL.
 //!
-//! The kernel may hold a killed process until its file system answers, and it keeps its ports, devices and files. Its replica is
-//! listed as `killing` for that long, so it does not run twice, and all others can start.
+//! The kernel may block a killed process until its file system responds, and the process keeps its
+//! ports, devices and files meanwhile. Its replica is listed as `killing` for that long, so that it
+//! does not run twice while other replicas can start.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -23,7 +25,8 @@ use crate::sys::process_table::{self, Process};
 use crate::sys::tree::{Session, Tree};
 use crate::sys::{marks, process};
 
-/// How long a new guard waits for killed processes to exit before it starts anyway, in milliseconds.
+/// How long a new guard waits for killed processes to exit before it starts anyway, in
+/// milliseconds.
 const SWEEP_MS: u64 = 3_000;
 
 /// The file that lists the earlier guards that still had processes at the last sweep.
@@ -102,7 +105,7 @@ fn replica_of_group(path: &Path) -> Option<(String, u64)> {
     Some((name.to_owned(), fence.parse().ok()?))
 }
 
-/// Kill what the last guard of a directory and those before it have left; return what does not end.
+/// Kill the processes that the directory's earlier guards left; return those that do not exit.
 pub(super) fn sweep(dir: &Path, last: EarlierGuard) -> Survivors {
     let file = dir.join(FILE);
     let mut guards: Vec<EarlierGuard> =
@@ -133,7 +136,8 @@ impl Guard {
             self.kept.remove(&name, fence);
             let log = LogWriter::open(directory(&self.logs_dir(), &name, fence));
             let logs = json!({"keep_stopped_ms": log.label().keep_ms});
-            // Parse from text like any other spec: a second deserializer would enlarge the executable.
+            // Parse from text like any other spec: a second deserializer would enlarge the
+            // executable.
             let spec =
                 json!({"replica": name, "fence": fence, "argv": [], "logs": logs}).to_string();
             let replica = Replica::survivor(now(), serde_json::from_slice(spec.as_bytes())?);

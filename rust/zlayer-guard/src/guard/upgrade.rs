@@ -1,4 +1,5 @@
-//! Upgrading the guard by re-executing it: the pid, the children and all open descriptors are preserved.
+//! Upgrading the guard by re-executing it: the pid, the children and all open descriptors are
+//! preserved.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Seek, Write};
@@ -31,7 +32,8 @@ use crate::sys::start_report::StartReport;
 use crate::sys::tree::{Session, Tree};
 use crate::wire::message::{Isolation, Refusal};
 
-/// The version of the state that is passed to the new executable in an upgrade. All earlier versions can be read too.
+/// The version of the state that is passed to the new executable in an upgrade. All earlier
+/// versions can be read too.
 pub(crate) const STATE_VERSION: u32 = 5;
 
 /// Timeout for the new executable to confirm that it can read this state.
@@ -106,12 +108,13 @@ struct ConnectionState {
     watching: bool,
     input: Vec<u8>,
     output: Vec<u8>,
-    /// The request for the upgrade, on the connection that asked for it.
+    /// The id of the upgrade request, if it came on this connection.
     upgrade: Option<u64>,
 }
 
 impl Guard {
-    /// Asks the new program whether it reads this state; the upgrade follows when it says so.
+    /// Starts checking whether the new executable can read this state. The upgrade follows if it
+    /// can.
     pub(super) fn check_upgrade(
         &mut self,
         now: Now,

@@ -1,4 +1,5 @@
-//! Messages between the holder of a lock, the relay and the supervisor: one JSON document a packet.
+//! Messages between the holder of a lock, the relay and the supervisor. Each packet is one JSON
+//! document.
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
@@ -24,8 +25,8 @@ pub(super) enum Request {
     Signal(i32),
     /// The holder's whole process group got this signal.
     GroupSignal(i32),
-    /// Sent by the supervisor, and echoed by the relay once it has forwarded every signal that the group has received
-    /// so far.
+    /// Sent by the supervisor, and echoed by the relay once it has forwarded every signal that the
+    /// group has received so far.
     Flush,
 }
 
@@ -41,7 +42,8 @@ pub(super) enum Report {
     Killing,
     /// Last report: the command could not be started.
     NotStarted { reason: String },
-    /// Last report: the tree is empty. The code is the main process's, as a shell gives it.
+    /// Last report: the tree is empty. `code` is the main process's exit code, as a shell would
+    /// report it.
     Ended { code: i32 },
     /// Last report: the supervisor was killed, and the relay has killed the tree.
     SupervisorKilled,

@@ -15,7 +15,8 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use super::channel::Channel;
 use crate::sys::clock;
 
-/// Milliseconds within which a signal counts as the same one that the holder got.
+/// A signal that arrived here at most this many milliseconds ago counts as the same signal that the
+/// holder received.
 const SAME_SIGNAL_MS: u64 = 2_000;
 
 /// All signals of this process, blocked and read from a descriptor.
@@ -79,7 +80,8 @@ impl Signals {
         }
     }
 
-    /// Starts the command with all that this process inherited; returns its pid. It dies with this process.
+    /// Starts the command with the signal settings that this process inherited; returns its pid.
+    /// The command is killed if this process dies.
     pub(super) fn spawn(&self, program: &OsString, arguments: &[OsString]) -> io::Result<i32> {
         let (mask, on_child) = self.inherited;
         let parent = std::process::id() as i32;
@@ -96,8 +98,8 @@ impl Signals {
             Ok(())
         };
         let mut command = Command::new(program);
-        // SAFETY: this process has one thread, so the child's memory is consistent; the closure makes system calls
-        // alone.
+        // SAFETY: this process has one thread, so the child's memory is consistent; the closure
+        // makes system calls alone.
         unsafe { command.args(arguments).pre_exec(prepare) };
         command.spawn().map(|child| child.id() as i32)
     }
@@ -105,7 +107,8 @@ impl Signals {
 
 /// Makes this process the parent of every orphan below it.
 pub(super) fn adopt_orphans() {
-    // SAFETY: a plain system call. Where an emulator lacks it, the command still runs, and its orphans are not seen.
+    // SAFETY: a plain system call. Where an emulator lacks it, the command still runs, and its
+    // orphans are not seen.
     unsafe { libc::prctl(libc::PR_SET_CHILD_SUBREAPER, 1) };
 }
 
@@ -119,7 +122,7 @@ pub(super) fn fork() -> io::Result<Option<i32>> {
     }
 }
 
-/// Sends a signal to one process. That it is gone already is no error.
+/// Sends a signal to one process. A process that has already exited is not an error.
 pub(super) fn signal(pid: i32, signal: i32) {
     if pid > 0 {
         // SAFETY: a plain system call.
@@ -127,14 +130,14 @@ pub(super) fn signal(pid: i32, signal: i32) {
     }
 }
 
-/// Returns the process group of a process; 0 names this one.
+/// Returns the process group of a process; pid 0 means this process.
 pub(super) fn process_group(pid: i32) -> i32 {
     // SAFETY: a plain system call.
     unsafe { libc::getpgid(pid) }
 }
 
-/// Collects the children that have ended. Returns the exit code of `pid` if it is among them, as a shell gives it, and
-/// whether any child is left.
+/// Reaps the children that have exited. Returns the exit code of `pid`, as a shell would report it,
+/// if it is among them, and whether any child is left.
 pub(super) fn reap(pid: i32) -> (Option<i32>, bool) {
     let mut code = None;
     loop {

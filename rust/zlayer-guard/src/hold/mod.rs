@@ -1,8 +1,10 @@
-//! `zlayer-guard hold`: runs the command of `zlayerd lock`, and ends it before its lock can pass to another holder.
+//! `zlayer-guard hold`: runs the command of `zlayerd lock`, and ends it before its lock can pass to
+//! another holder.
 //!
-//! There are two processes between the holder and its command. The relay stays in the holder's process group, with the
-//! command, which so keeps its terminal and job control. The supervisor, the command's parent, has a session of its own:
-//! no signal to the group can stop or kill it. Both adopt orphans, so no process can leave the tree.
+//! There are two processes between the holder and its command. The relay stays in the holder's
+//! process group, as does the command, which therefore keeps its terminal and job control. The
+//! supervisor, the command's parent, has its own session, so no signal to the group can stop or
+//! kill it. Both adopt orphans, so no process can leave the tree.
 
 mod channel;
 mod kernel;
@@ -22,7 +24,8 @@ use stop::Stop;
 
 const USAGE: &str = "hold: expected DESCRIPTOR STOP-TIMEOUT-MS STOP-AT-MS KILL-AT-MS COMMAND...";
 
-/// Runs the mode; README.md has its arguments and messages. The command's arguments need not be UTF-8.
+/// Runs the `hold` subcommand; README.md describes its arguments and messages. The command's
+/// arguments need not be UTF-8.
 pub(crate) fn run(arguments: &[OsString]) -> Result<u8, String> {
     let [descriptor, timeout, stop_at, kill_at, program, rest @ ..] = arguments else {
         return Err(USAGE.into());

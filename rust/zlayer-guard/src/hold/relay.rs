@@ -1,7 +1,9 @@
-//! The relay: passes the holder's requests to the supervisor, and kills the tree if the supervisor is killed.
+//! The relay: passes the holder's requests to the supervisor, and kills the tree if the supervisor
+//! is killed.
 //!
-//! It is in the holder's process group. A signal that it got too went to the whole group, as Ctrl-C and `kill %1` do: the
-//! command has that one already, and must not get it twice.
+//! The relay is in the holder's process group. If it receives the same signal as the holder, the
+//! signal was sent to the whole group, as by Ctrl-C or `kill %1`. The command has then received it
+//! already, and must not get it twice.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,14 +13,15 @@ use super::kernel::{self, Signals};
 use super::stop::ENDING;
 use super::tree;
 
-/// Time for the group's signal to follow the holder's: timeout(1) sends one and then the other.
+/// How long to wait for a signal to reach the group after it reached the holder: timeout(1) signals
+/// its child first, and then the group.
 const GROUP_DELAY: Duration = Duration::from_millis(20);
 /// Polling interval while idle, in milliseconds.
 const IDLE_MS: u64 = 200;
 /// Milliseconds between two rounds of SIGKILL.
 pub(super) const KILL_INTERVAL_MS: u64 = 20;
 
-/// Runs until the supervisor and all below it have ended.
+/// Runs until the supervisor and all its descendants have exited.
 pub(super) fn run(
     mut signals: Signals,
     holder: &Channel,

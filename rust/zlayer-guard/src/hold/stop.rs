@@ -1,4 +1,5 @@
-//! When the command is stopped and killed, and with which signal. This module reads no clock and makes no system call.
+//! When the command is stopped and killed, and with which signal. This module reads no clock and
+//! makes no system call.
 
 use super::channel::Lease;
 
@@ -45,8 +46,9 @@ impl Stop {
         is_new
     }
 
-    /// Records a signal that the holder received; returns whether it requests a stop. SIGINT does not if the main
-    /// process got it from the terminal: a shell, a debugger or psql handles Ctrl-C and continues.
+    /// Records a signal that the holder received; returns whether it requests a stop. SIGINT does
+    /// not if the main process got it from the terminal: a shell, a debugger or psql handles Ctrl-C
+    /// and continues.
     pub(super) fn signalled(&mut self, cause: Cause, is_typed: bool, now: u64) -> bool {
         let is_stop = cause.signal == libc::SIGTERM || (cause.signal == libc::SIGINT && !is_typed);
         if is_stop {
@@ -56,8 +58,8 @@ impl Stop {
         is_stop
     }
 
-    /// Records the exit of the main process. Its children may keep running, as a daemon does, only if it succeeded
-    /// without being signalled.
+    /// Records the exit of the main process. Its children may keep running, as a daemon does, only
+    /// if it succeeded without being signalled.
     pub(super) fn main_ended(&mut self, code: i32, now: u64) {
         match self.last.filter(|(_, at)| now <= at.saturating_add(self.timeout)) {
             Some((cause, _)) if ENDING.contains(&cause.signal) => self.begin(cause, now),
@@ -65,7 +67,8 @@ impl Stop {
         };
     }
 
-    /// When everything is killed: at the stop's timeout, and before the lock can pass on in any case.
+    /// When all processes are killed: at the stop's timeout, and in any case before another holder
+    /// can get the lock.
     pub(super) fn kill_at(&self) -> u64 {
         let timeout = self.begun.map_or(u64::MAX, |(_, at)| at.saturating_add(self.timeout));
         timeout.min(self.lease.kill_at)

@@ -1,4 +1,5 @@
-//! The supervisor: the command's parent. It delivers signals, watches the lease, and waits until the tree is empty.
+//! The supervisor: the command's parent. It delivers signals, watches the lease, and waits until
+//! the tree is empty.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -11,7 +12,8 @@ use super::tree;
 use crate::sys::clock;
 use crate::sys::process_table::Process;
 
-/// Maximum interval between clock checks, in milliseconds: the timeout of `poll` does not advance during a suspend.
+/// Maximum interval between clock checks, in milliseconds: the timeout of `poll` does not advance
+/// during a suspend.
 const POLL_MS: u64 = 100;
 
 struct Supervisor<'a> {
@@ -22,9 +24,10 @@ struct Supervisor<'a> {
     main: i32,
     /// The exit code of the main process, once it has ended.
     code: Option<i32>,
-    /// The processes that outlived the main one and got the stop's signal, by pid and start.
+    /// The processes that outlived the main one and got the stop signal, by pid and start time.
     stop_requested: BTreeSet<(i32, u64)>,
-    /// The main process has just ended, perhaps of a signal to the group that the relay has not reported yet.
+    /// The main process has just ended, perhaps of a signal to the group that the relay has not
+    /// reported yet.
     awaits_flush: bool,
     is_lost: bool,
     is_killing: bool,
@@ -48,7 +51,7 @@ pub(super) fn run(
         Ok(pid) => pid,
         Err(error) => return Report::NotStarted { reason: error.to_string() },
     };
-    // It fails only for the leader of a group, which a forked process is not.
+    // `setsid` fails only for the leader of a process group, which a forked process is not.
     let _ = rustix::process::setsid();
     let mut supervisor = Supervisor {
         holder,
@@ -69,8 +72,8 @@ pub(super) fn run(
             match request {
                 Request::Lease(lease) => supervisor.stop.lease = lease,
                 Request::Signal(signal) => supervisor.forward_signal(signal, false, now),
-                // If this process got the signal too, it was sent by name, as `pkill zlayer` does, and not to the
-                // group.
+                // If this process got the signal too, it was sent by name, as `pkill zlayer` does,
+                // and not to the group.
                 Request::GroupSignal(signal) => {
                     supervisor.forward_signal(signal, !signals.take(signal), now)
                 }
@@ -150,7 +153,8 @@ impl Supervisor<'_> {
         let main_runs = self.code.is_none();
         let mut cause = Cause { signal, reached_group };
         let was_stopping = self.stop.cause().is_some();
-        // Send keyboard signals to the whole group, as a terminal does: a shell acts on them only after its child has.
+        // Send keyboard signals to the whole group, as a terminal does: a shell acts on them only
+        // after its child has.
         if !reached_group && [libc::SIGINT, libc::SIGQUIT].contains(&signal) {
             let members = tree::members();
             cause.reached_group = !members.is_empty();
@@ -166,7 +170,8 @@ impl Supervisor<'_> {
                 kernel::signal(self.main, signal);
             }
         } else if !self.awaits_flush && (was_stopping || !is_stop) {
-            // The orphans stand in for the main process: a daemon gets its SIGHUP.
+            // The main process has exited, so signal its orphans instead. For example, a daemon
+            // gets its SIGHUP this way.
             for orphan in tree::members().into_iter().filter(is_child) {
                 if !self.already_received(orphan.pid, cause) {
                     tree::signal(orphan, signal);
@@ -175,8 +180,8 @@ impl Supervisor<'_> {
         }
     }
 
-    /// Sends the stop's signal to each process whose parent has ended. Other processes are left to their parent: a
-    /// Celery worker finishes its tasks only if its pool is not signalled.
+    /// Sends the stop's signal to each process whose parent has ended. Other processes are left to
+    /// their parent: a Celery worker finishes its tasks only if its pool is not signalled.
     fn stop_orphans(&mut self, cause: Cause) {
         for process in tree::members().into_iter().filter(is_child) {
             if self.stop_requested.insert((process.pid, process.started)) {

@@ -1,4 +1,4 @@
-//! The processes below this one, from `/proc`.
+//! Lists and signals the descendants of this process, using `/proc`.
 
 use std::fs;
 
@@ -14,18 +14,19 @@ pub(super) fn members() -> Vec<Process> {
         return Vec::new();
     }
     let table = process_table::all();
-    // Zombies are included: a process whose first thread has ended looks like a zombie while its other threads run.
+    // Zombies are included: a process whose first thread has ended looks like a zombie while its
+    // other threads run.
     process_table::descendants(&table, own_pid as i32).iter().map(|pid| table[pid]).collect()
 }
 
-/// Sends a signal to this process, not to another one that has got its pid since it was listed.
+/// Sends a signal to `process`, unless its pid has been reused since it was listed.
 pub(super) fn signal(process: Process, signal: i32) {
     if process_table::read(process.pid).is_some_and(|current| current.started == process.started) {
         kernel::signal(process.pid, signal);
     }
 }
 
-/// Kills all descendants. One that forks meanwhile is left for the next call.
+/// Kills all descendants. A process that is forked meanwhile is left for the next call.
 pub(super) fn kill() {
     for process in members() {
         signal(process, libc::SIGKILL);

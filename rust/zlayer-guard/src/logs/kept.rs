@@ -1,6 +1,6 @@
 //! The logs of ended replicas: when each expires, and which go first when all logs exceed the cap.
 //!
-//! The disk is scanned once, when the guard starts. After that nothing here costs more because many logs are kept.
+//! The disk is scanned once, when the guard starts. No later operation scans all retained logs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -14,7 +14,7 @@ use crate::policy::Now;
 use crate::policy::rotation::over_cap;
 use crate::sys::deletion::delete_or_defer;
 
-/// The unit in which file systems hand out space.
+/// The block size in which file systems allocate space, in bytes.
 const BLOCK: u64 = 4_096;
 
 /// Maximum number of logs deleted before the event loop serves replicas again.
@@ -23,7 +23,8 @@ const DELETED_MAX: usize = 100;
 /// The retention time that means "until the log is released": a century.
 pub(crate) const UNTIL_RELEASED_MS: u64 = 36_500 * 86_400_000;
 
-/// One part in this many of the cap is reserved, in equal shares, for the ended logs of each project.
+/// The cap divided by this number is reserved for ended logs, and shared equally among the
+/// projects.
 const RESERVE_SHARE: u64 = 4;
 
 /// Fence and name of a replica.
@@ -70,7 +71,7 @@ impl RetainedLogs {
         kept
     }
 
-    /// Keep a log for as long as its label says.
+    /// Retain a log for the time given in its label.
     pub(crate) fn add(&mut self, now: Now, replica: &str, fence: u64, label: Label) {
         let age = now.unix.saturating_sub(label.ended_unix_ms.unwrap_or(now.unix));
         let until = now.boot.saturating_add(label.keep_ms.saturating_sub(age));
@@ -78,12 +79,13 @@ impl RetainedLogs {
         self.insert((fence, replica.into()), EndedLog { label, until, bytes });
     }
 
-    /// Stop keeping track of a log: it is written to again.
+    /// Stop tracking a log, because it is being written again.
     pub(crate) fn remove(&mut self, replica: &str, fence: u64) {
         self.take(&(fence, replica.into()));
     }
 
-    /// Delete a log that can no longer be requested, unless its replica set an explicit retention time.
+    /// Delete a log that can no longer be requested, unless its replica set an explicit retention
+    /// time.
     pub(crate) fn release(&mut self, replica: &str, fence: u64) {
         let key = (fence, replica.into());
         let open_ended = [UNTIL_RELEASED_MS, Label::default().keep_ms];
@@ -97,7 +99,7 @@ impl RetainedLogs {
         self.logs.get(&(fence, replica.into()))?.label.loss
     }
 
-    /// Return deadline, replica and fence of each log, for the program that follows in an upgrade.
+    /// Return the deadline, replica and fence of each log, for the new executable in an upgrade.
     pub(crate) fn deadlines(&self) -> Vec<(u64, String, u64)> {
         let deadlines = self.by_deadline.iter();
         deadlines.map(|(until, (fence, replica))| (*until, replica.to_string(), *fence)).collect()
@@ -125,8 +127,8 @@ impl RetainedLogs {
         }
     }
 
-    /// Delete files until all logs fit into `cap` bytes: first from the logs that ended longest ago, then from the
-    /// active logs in `live`. Returns false if it has to be called again.
+    /// Delete files until all logs fit into `cap` bytes: first from the logs that ended longest
+    /// ago, then from the active logs in `live`. Returns false if it has to be called again.
     pub(crate) fn fit(&mut self, cap: u64, live: impl Iterator<Item = PathBuf>) -> bool {
         let live: Vec<PathBuf> = live.collect();
         let reserved = self.reserve_per_project(cap, &live);
@@ -154,7 +156,8 @@ impl RetainedLogs {
         false
     }
 
-    /// Return the bytes of ended logs that a project keeps, whatever the others write.
+    /// Return how many bytes of ended logs each project may keep, however much other projects
+    /// write.
     fn reserve_per_project(&self, cap: u64, live: &[PathBuf]) -> u64 {
         let replicas = live.iter().filter_map(|dir| dir.parent()?.file_name()?.to_str());
         let projects: BTreeSet<&str> =
@@ -162,7 +165,7 @@ impl RetainedLogs {
         if projects.len() > 1 { cap / RESERVE_SHARE / projects.len() as u64 } else { 0 }
     }
 
-    /// Delete the oldest file of a log, or the log if that is its last.
+    /// Delete the oldest file of a log, or the whole log if it has only one file.
     fn shorten(&mut self, key: &Key) {
         let dir = directory(&self.dir, &key.1, key.0);
         match &files(&dir)[..] {
@@ -177,7 +180,8 @@ impl RetainedLogs {
 
     fn delete(&mut self, key: &Key) {
         self.take(key);
-        // The next guard finds what can't be deleted. The replica's folder stays if it has another log.
+        // If deletion fails, the next guard finds the log again. The replica's folder stays if it
+        // has another log.
         let guard_dir = self.dir.parent().unwrap_or(&self.dir);
         let _ = delete_or_defer(guard_dir, &directory(&self.dir, &key.1, key.0));
         let _ = fs::remove_dir(self.dir.join(&*key.1));
@@ -212,7 +216,8 @@ fn project_name(replica: &str) -> &str {
     replica.split_once("..").map_or("", |(project, _)| project)
 }
 
-/// Return the space that a log takes with its two folders, so that the cap also bounds the number of small logs.
+/// Return the space that a log takes with its two folders, so that the cap also bounds the number
+/// of small logs.
 fn size(dir: &Path) -> u64 {
     2 * BLOCK + files(dir).iter().map(|file| file.length.next_multiple_of(BLOCK)).sum::<u64>()
 }

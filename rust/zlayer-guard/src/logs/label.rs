@@ -1,6 +1,8 @@
-//! A log's metadata for the next guard: its retention time, and whether output is missing at its end.
+//! A log's metadata for the next guard: its retention time, and whether output is missing at its
+//! end.
 //!
-//! The label is stored as the name of an empty file beside the log's files, because a full disk still allows a rename.
+//! The label is stored as the name of an empty file beside the log's files, because a full disk
+//! still allows a rename.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -18,7 +20,7 @@ const TASKS: &str = "; tasks ";
 pub(crate) struct Loss {
     pub(crate) bytes: u64,
     pub(crate) errno: i32,
-    /// When the last of it was dropped.
+    /// When output was last dropped.
     pub(crate) unix_ms: u64,
     /// The lowest and the highest index of the tasks that wrote it.
     pub(crate) tasks: Option<(u32, u32)>,
@@ -41,7 +43,7 @@ impl Loss {
         task.is_none_or(|task| self.tasks.is_some_and(|(low, high)| (low..=high).contains(&task)))
     }
 
-    /// Return the line for the log, and the task that it belongs to if it is only one.
+    /// Return the log line that reports this loss, and the affected task if there is only one.
     pub(crate) fn log_line(self) -> (String, Option<u32>) {
         let text = format!("{} bytes of output were dropped: {}", self.bytes, self.error());
         match self.tasks {
@@ -50,7 +52,7 @@ impl Loss {
         }
     }
 
-    /// Whether a line of the guard is the note on a loss of several tasks that include this one.
+    /// Whether `line` reports a loss in a range of tasks that includes `task`.
     pub(crate) fn is_reported_for(line: &[u8], task: u32) -> bool {
         let range = || {
             let (_, range) = std::str::from_utf8(line).ok()?.trim_end().rsplit_once(TASKS)?;
@@ -64,7 +66,7 @@ impl Loss {
 /// The label of one log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Label {
-    /// How long the log is kept after its end, milliseconds.
+    /// How long the log is retained after its replica ends, in milliseconds.
     pub(crate) keep_ms: u64,
     /// When its replica ended.
     pub(crate) ended_unix_ms: Option<u64>,

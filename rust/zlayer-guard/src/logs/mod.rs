@@ -1,9 +1,10 @@
 //! The output of replicas on disk: records in numbered files, with stable positions.
 //!
-//! `logs/<replica>/<fence>/<position>.log`: a file is named by the position of its first byte in the whole log of the
-//! replica, so a cursor stays right across rotations. Each file starts with [`MAGIC`], then come records: length of the
-//! data (4 bytes, little-endian), stream (1 byte), the index of its task plus one, or 0 (3 bytes), Unix milliseconds
-//! (8 bytes), data. An empty file beside them is the log's [`label`].
+//! `logs/<replica>/<fence>/<position>.log`: a file is named by the position of its first byte in
+//! the whole log of the replica, so a cursor stays right across rotations. Each file starts with
+//! [`MAGIC`], then come records: length of the data (4 bytes, little-endian), stream (1 byte), the
+//! index of its task plus one, or 0 (3 bytes), Unix milliseconds (8 bytes), data. An empty file
+//! beside them is the log's [`label`].
 
 pub(crate) mod kept;
 pub(crate) mod label;

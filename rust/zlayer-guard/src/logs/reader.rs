@@ -1,4 +1,4 @@
-//! Reading a log from a cursor or a time on.
+//! Reads a log, starting at a cursor or at a timestamp.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -7,14 +7,15 @@ use std::path::Path;
 use super::label::Loss;
 use super::{HEADER_BYTES, LogFile, MAGIC, MAX_RECORD, Stream, files};
 
-/// A chunk has at most one record per this many bytes of [`Query::max`], so that many tiny records also fit into a
-/// response.
+/// A chunk has at most one record per this many bytes of [`Query::max`], so that many tiny records
+/// also fit into a response.
 const BYTES_PER_RECORD: usize = 96;
 
 /// The lowest limit on a chunk's records, however small the query's size limit is.
 const RECORDS_MIN: usize = 1_024;
 
-/// Maximum number of other tasks' records that one read skips: the guard does nothing else meanwhile.
+/// Maximum number of other tasks' records that one read skips: the guard does nothing else
+/// meanwhile.
 const SKIPPED_RECORDS_MAX: usize = 20_000;
 
 /// Maximum bytes of other tasks' records that one read skips.
@@ -143,7 +144,8 @@ fn read_file(file: &LogFile, query: Query, chunk: &mut Chunk) -> io::Result<bool
                 return Ok(false);
             }
             if chunk.records.is_empty() && chunk.passed.0 > 0 {
-                // The task's first record comes after the rotated files, so none of its output is lost.
+                // The task's first record comes after the rotated files, so none of its output is
+                // lost.
                 chunk.skipped = 0;
             }
             if chunk.data.is_empty() {
@@ -160,7 +162,7 @@ fn read_file(file: &LogFile, query: Query, chunk: &mut Chunk) -> io::Result<bool
     Ok(true)
 }
 
-/// All data of one file, whatever it is called.
+/// Reads all data of one log file, whatever its name.
 pub(crate) fn read_all_data(path: &Path) -> io::Result<Vec<u8>> {
     let file = LogFile { path: path.to_owned(), base: 0, length: path.metadata()?.len() };
     let mut chunk = Chunk::default();

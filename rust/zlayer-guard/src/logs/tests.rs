@@ -1,4 +1,4 @@
-//! Logs written and read again.
+//! Tests of writing, reading, rotating and retaining logs.
 
 use std::fs;
 use std::path::Path;
@@ -136,7 +136,7 @@ const fn on_day(day: u64) -> Now {
     Now { boot: 5, unix: day * DAY }
 }
 
-/// Write a log of three files, whose replica has ended on a day or not at all.
+/// Write a log of three files. `ended` is the day on which its replica ended, if it has.
 fn write_log(logs: &Path, name: &str, keep_ms: u64, ended: Option<u64>) {
     let mut log = LogWriter::open(directory(logs, name, 1));
     for _ in 0..24 {
@@ -187,7 +187,7 @@ fn the_cap_deletes_the_oldest_ended_logs_first_and_live_logs_last() {
     write_log(logs, "live", DAY, None);
     let mut kept = RetainedLogs::scan(logs.to_owned(), on_day(2));
     kept.remove("live", 1);
-    // An ended log counts for a block for each file, and two more.
+    // An ended log is charged one block per file, plus two blocks.
     for (cap, counts) in
         [(50_000, [3, 3, 3]), (40_000, [3, 3, 2]), (25_000, [3, 3, 0]), (1_000, [1, 0, 0])]
     {

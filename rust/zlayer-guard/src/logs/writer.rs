@@ -9,7 +9,7 @@ use super::label::{Label, Loss};
 use super::{HEADER_BYTES, MAGIC, MAX_RECORD, Stream, files};
 use crate::policy::rotation::LogPolicy;
 
-/// The log of a replica that is written to.
+/// Appends records to the log of one replica.
 #[derive(Debug)]
 pub(crate) struct LogWriter {
     dir: PathBuf,
@@ -39,8 +39,8 @@ impl LogWriter {
         }
     }
 
-    /// Reopens the last file after an upgrade, when it ends with a complete record. With a new file each time, many
-    /// upgrades would rotate out earlier output.
+    /// Reopens the last file after an upgrade, when it ends with a complete record. With a new file
+    /// each time, many upgrades would rotate out earlier output.
     pub(crate) fn resume(dir: PathBuf) -> Self {
         let last = files(&dir).pop();
         let opened = last.and_then(|last| {
@@ -102,8 +102,8 @@ impl LogWriter {
         self.base + self.length
     }
 
-    /// Appends output; returns whether a new file was begun. Output that can't be written is dropped, and counted in
-    /// the label until a line about the loss can be written.
+    /// Appends output; returns whether a new file was begun. Output that can't be written is
+    /// dropped, and counted in the label until a line about the loss can be written.
     pub(crate) fn write(
         &mut self,
         unix_ms: u64,

@@ -8,13 +8,14 @@ use serde_json::Value;
 #[serde(deny_unknown_fields)]
 pub(crate) struct NodeAddress {
     pub(crate) ip: String,
-    /// For each string that contains the address: its JSON pointer in the spec, and its parts around the address. The
-    /// same digits elsewhere, such as in the address of another service, are not the replica's own.
+    /// For each string that contains the address: its JSON pointer in the spec, and its parts
+    /// around the address. The same digits elsewhere, such as in the address of another service,
+    /// are not the replica's own.
     pub(crate) uses: Vec<(String, Vec<String>)>,
 }
 
 impl NodeAddress {
-    /// Write another address into the JSON of a spec; `None` if a use names no part of it.
+    /// Write a new address into the JSON of a spec; `None` if a pointer in `uses` does not resolve.
     pub(crate) fn replace(&self, spec: &mut Value, ip: &str) -> Option<()> {
         for (pointer, parts) in &self.uses {
             *spec.pointer_mut(pointer)? = Value::String(parts.join(ip));

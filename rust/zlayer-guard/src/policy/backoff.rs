@@ -29,7 +29,8 @@ impl RestartOn {
     }
 }
 
-/// How restarts are spaced: the delay grows by `factor` up to a cap, and starts over after a good run.
+/// How restarts are spaced: the delay grows by `factor` up to a cap, and starts over after a good
+/// run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct RestartPolicy {
@@ -40,11 +41,13 @@ pub(crate) struct RestartPolicy {
     pub(crate) factor: f64,
     /// The longest delay in milliseconds, before jitter.
     pub(crate) max_delay_ms: u64,
-    /// The fraction by which a delay varies up or down, so that replicas that failed together do not restart together.
+    /// The fraction by which a delay varies up or down, so that replicas that failed together do
+    /// not restart together.
     pub(crate) jitter: f64,
     /// A run of at least this many milliseconds resets the backoff.
     pub(crate) reset_after_ms: u64,
-    /// After so many restarts in a row without a good run the replica stays ended; null never gives up.
+    /// Number of consecutive restarts without a long enough run after which the replica stays
+    /// ended; null for no limit.
     pub(crate) give_up_after: Option<u32>,
 }
 
@@ -62,7 +65,7 @@ impl Default for RestartPolicy {
     }
 }
 
-/// Failures in a row without a good run between them.
+/// The number of consecutive failures since the last run that reset the backoff.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Backoff {
     pub(crate) streak: u32,

@@ -14,9 +14,10 @@ pub(crate) struct Container {
     pub(crate) runtime: PathBuf,
     /// The folder of one run. The launcher makes it, and the guard deletes it.
     pub(crate) folder: PathBuf,
-    /// The text of an OCI configuration, without namespaces, and without the process's arguments and variables.
-    /// A mount with the key `pinned` has a source without links, and none is followed to it. If the key's value is a path,
-    /// that is the source's anchor: the rest is opened as the container's user.
+    /// The text of an OCI configuration, without namespaces, and without the process's arguments
+    /// and variables. The source of a mount with the key `pinned` is opened without following
+    /// symlinks. If the key's value is a path, it is the source's anchor: the part below it is
+    /// opened as the container's user.
     pub(crate) config: String,
     /// The folders of the image's layers, the top one first. Without any, the root is empty.
     pub(crate) layers: Vec<PathBuf>,
@@ -29,7 +30,8 @@ pub(crate) struct Container {
     /// Process 1 is a fork of the launcher. If false, it is the program.
     #[serde(default = "yes")]
     pub(crate) init: bool,
-    /// IP addresses by name. If not empty, the bundle gets a `hosts` file with these entries and the machine's.
+    /// IP addresses by name. If not empty, the bundle gets a `hosts` file with these entries and
+    /// the machine's.
     #[serde(default)]
     pub(crate) hosts: BTreeMap<String, String>,
     /// The path of its network namespace; none for the machine's network.
@@ -42,7 +44,8 @@ const fn yes() -> bool {
 }
 
 impl Container {
-    /// Run the container's processes as another user. Only root gets all capabilities that the configuration allows.
+    /// Run the container's processes as another user. Only root gets all capabilities that the
+    /// configuration allows.
     pub(crate) fn run_as(&mut self, uid: u32, gid: u32, groups: &[u32]) -> serde_json::Result<()> {
         let mut config: Value = serde_json::from_str(&self.config)?;
         let capabilities = if uid == 0 { "bounding" } else { "ambient" };
@@ -63,7 +66,8 @@ impl Container {
         Ok(())
     }
 
-    /// Return the text of its file `hosts`. The machine's own entries for its names are left out: a resolver would use both.
+    /// Return the text of the container's `hosts` file. The machine's entries for the same names
+    /// are omitted, since a resolver would use both.
     pub(crate) fn hosts_file(&self, machine_hosts: &str) -> String {
         let is_other =
             |name: &&str| !self.hosts.keys().any(|declared| declared.eq_ignore_ascii_case(name));
@@ -94,11 +98,13 @@ pub(crate) enum Role {
     Main,
     /// A probe or a caller's command, in the container of a main process.
     Beside,
-    /// A main process without a guard: the launcher ends the container with it, and deletes the folder.
+    /// A main process without a guard: the launcher ends the container with it, and deletes the
+    /// folder.
     Alone,
 }
 
-/// The input of a launcher. The program's variables must not be the launcher's own: that runs outside, maybe as root.
+/// The input of a launcher. The program's variables are passed here, and not in the launcher's
+/// environment, because the launcher runs outside the container, possibly as root.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Launch {

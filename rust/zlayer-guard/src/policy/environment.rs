@@ -1,4 +1,5 @@
-//! The environment of a replica, packed: it is kept for as long as the replica, and read only when a process starts.
+//! The environment of a replica, packed: it is kept for as long as the replica, and read only when
+//! a process starts.
 
 use std::collections::BTreeMap;
 

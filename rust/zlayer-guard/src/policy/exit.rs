@@ -22,7 +22,7 @@ pub(crate) struct OutOfMemory {
     pub(crate) peak: Option<u64>,
 }
 
-/// The reason for an end.
+/// Why a run ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "reason", rename_all = "snake_case")]
 pub(crate) enum Reason {
@@ -42,7 +42,8 @@ pub(crate) enum Reason {
     Stopped { killed: bool },
     /// The program could not be started.
     Spawn { detail: String },
-    /// A transient fault of the machine, such as a lack of memory, prevented the start. The start is retried.
+    /// A transient fault of the machine, such as a lack of memory, prevented the start. The start
+    /// is retried.
     Machine { detail: String },
     /// Another process listens on one of the replica's ports.
     PortTaken { port: u16, name: String },
@@ -66,7 +67,7 @@ pub(crate) struct Exit {
     /// The signal that ended the main process, where there is one.
     #[serde(skip_serializing_if = "Option::is_none", default, rename = "exit_signal")]
     pub(crate) signal: Option<i32>,
-    /// When, in Unix milliseconds.
+    /// When the run ended, in Unix milliseconds.
     pub(crate) at_unix_ms: u64,
     /// How long it ran.
     pub(crate) ran_ms: u64,

@@ -5,15 +5,16 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-/// The kind and target of a probe. Without an `address`, a port is probed at the addresses that it listens on.
+/// The kind and target of a probe. Without an `address`, a port is probed at the addresses that it
+/// listens on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub(crate) enum Probe {
     /// `GET path`; a status of 200 to 399 is healthy.
     Http { port: u16, path: String, address: Option<IpAddr> },
-    /// `GET path` over TLS, which the guard does not implement. The guard runs `client` with the address, the port, the
-    /// path and, if there are headers, the whole request as further arguments: exit code 0 is healthy, and otherwise
-    /// the output says why.
+    /// `GET path` over TLS, which the guard does not implement. The guard runs `client` with the
+    /// address, the port, the path and, if there are headers, the whole request as further
+    /// arguments: exit code 0 is healthy, and otherwise the output says why.
     Https { port: u16, path: String, address: Option<IpAddr>, client: Vec<String> },
     /// A successful TCP connection is healthy.
     Tcp { port: u16, address: Option<IpAddr> },
@@ -32,7 +33,8 @@ pub(crate) struct HealthSpec {
     /// Milliseconds after which a probe without an answer has failed.
     #[serde(default = "default_timeout_ms")]
     pub(crate) timeout_ms: u64,
-    /// Milliseconds after the start within which the first probe must succeed; failures until then do not count.
+    /// Milliseconds after the start within which the first probe must succeed; failures until then
+    /// do not count.
     #[serde(default = "default_start_within_ms")]
     pub(crate) start_within_ms: u64,
     /// Failures in a row that make a healthy replica unhealthy.
@@ -85,7 +87,7 @@ pub(crate) struct Health {
     pub(crate) verdict: Verdict,
     /// Failures in a row.
     pub(crate) failures: u32,
-    /// What the last probe found, when it failed.
+    /// The error of the last probe, if it failed.
     pub(crate) detail: Option<String>,
     /// The last probe could not be started, so the verdict may be out of date.
     #[serde(default)]
@@ -120,7 +122,8 @@ impl Health {
         self.in_flight_until.is_some_and(|until| now >= until)
     }
 
-    /// Returns the step that is due at `now`. A caller that can't finish a probe in flight must call `forget`.
+    /// Returns the step that is due at `now`. A caller that can't finish a probe in flight must
+    /// call `forget`.
     pub(crate) fn due(&mut self, now: u64, spec: &HealthSpec) -> Option<Due> {
         if self.is_overdue(now) {
             return Some(Due::TimedOut);
@@ -172,14 +175,15 @@ impl Health {
         }
     }
 
-    /// Records a probe that could not be started. That says nothing about the replica, so it is no failure.
+    /// Records a probe that could not be started. That says nothing about the replica, so it is no
+    /// failure.
     pub(crate) fn not_probed(&mut self, reason: &str) {
         self.in_flight_until = None;
         self.detail = Some(format!("its health check can't start: {reason}"));
         self.is_unprobed = true;
     }
 
-    /// Turns a replica unhealthy that did not become healthy in time.
+    /// Marks the replica unhealthy because it did not become healthy in time.
     pub(crate) fn start_expired(&mut self) {
         self.verdict = Verdict::Unhealthy;
     }

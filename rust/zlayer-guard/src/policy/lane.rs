@@ -1,4 +1,5 @@
-//! The tasks of a lane: those that wait, the one that runs, and the outcomes that the cluster has not recorded yet.
+//! The tasks of a lane: those that wait, the one that runs, and the outcomes that the cluster has
+//! not recorded yet.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,7 +10,7 @@ use super::task::{Outcome, Task, TaskEnd, TaskRange, Usage};
 /// Maximum number of tasks assigned to a lane at a time.
 const TASKS_MAX: u64 = 1_024;
 
-/// Highest index of a task: what fits into the head of a log record.
+/// Highest index of a task: the largest that fits into the header of a log record.
 const INDEX_MAX: u64 = 0xff_fffe;
 
 /// The tasks that the cluster has assigned to a lane, and has recorded no outcome for yet.
@@ -67,7 +68,8 @@ impl Lane {
         }
     }
 
-    /// Apply the current assignment. A stale list, as from a lagging server, restarts no task and loses no outcome.
+    /// Apply the current assignment. A stale list, as from a lagging server, restarts no task and
+    /// loses no outcome.
     pub(crate) fn assign(&mut self, handed: &Handed) {
         let tasks = handed.ranges.iter().flat_map(|range| range.tasks());
         let listed: BTreeMap<u64, Task> = tasks.map(|task| (task.seq, task)).collect();
@@ -115,7 +117,7 @@ impl Lane {
         }
     }
 
-    /// Note the end of the running task.
+    /// Record the end of the running task.
     pub(crate) fn finish(&mut self, end: TaskEnd, busy_ms: u64) {
         if let Some(task) = self.running.take() {
             let with_slowest =

@@ -4,8 +4,9 @@ use serde::{Deserialize, Serialize};
 
 /// The moment up to which the worker holds its lease. It only ever moves forward.
 ///
-/// The daemon names an absolute `CLOCK_BOOTTIME`, so a message that waited in a paused daemon or in a socket can not
-/// stretch the lease, and one of a daemon that was replaced meanwhile can not shorten it.
+/// The daemon sends an absolute `CLOCK_BOOTTIME`. So a message that was delayed in a paused daemon
+/// or in a socket can't extend the lease, and a late message from a replaced daemon can't shorten
+/// it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Lease {
     until: u64,

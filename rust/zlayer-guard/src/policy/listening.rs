@@ -27,19 +27,20 @@ pub(crate) enum Scope {
 /// What is known of the ports of one run.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Listening {
-    /// The ports that are listened on at loopback addresses alone, by name.
+    /// The ports that listen only on loopback addresses, by name.
     pub(crate) on_loopback: BTreeMap<String, u16>,
-    /// When they are checked again; none once all are open to the network.
+    /// When the ports are next checked; `None` once all are reachable from the network.
     pub(crate) check_at: Option<u64>,
 }
 
 impl Listening {
-    /// Begin for a run that starts now.
+    /// Return the initial state of a run that starts now.
     pub(crate) fn begin(now: u64) -> Self {
         Self { on_loopback: BTreeMap::new(), check_at: Some(now + CHECK_MS.0) }
     }
 
-    /// Build the state from a check's result. The longer the run has lasted, the later the next check is.
+    /// Build the state from a check's result. The longer the run has lasted, the later the next
+    /// check is.
     pub(crate) fn from_scopes(
         now: u64,
         started: u64,

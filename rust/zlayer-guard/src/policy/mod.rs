@@ -24,7 +24,8 @@ use serde::{Deserialize, Serialize};
 /// A timestamp on two clocks: one for deadlines, and one for display.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Now {
-    /// Milliseconds of `CLOCK_BOOTTIME`, which also runs while the machine is suspended. Every deadline is on it.
+    /// Milliseconds of `CLOCK_BOOTTIME`, which also runs while the machine is suspended. Every
+    /// deadline is on it.
     pub(crate) boot: u64,
     /// Milliseconds of the wall clock since 1970. For display; no deadline uses it.
     pub(crate) unix: u64,

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::exit::{OutOfMemory, Reason, WaitStatus};
 use super::listening::Scope;
 
-/// Where a replica is in its life.
+/// The lifecycle phase of a replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "phase", rename_all = "snake_case")]
 pub(crate) enum Phase {
@@ -19,7 +19,8 @@ pub(crate) enum Phase {
     Stopping { pid: i32, kill_at: u64 },
     /// Its main process has ended. The others got the stop signal, and have until `kill_at`.
     Finishing { kill_at: u64, again_at: u64, since: u64 },
-    /// Its processes are killed; it ends when none is left. `pid` is the main process until that was waited for.
+    /// Its processes are killed; it ends when none is left. `pid` is the main process until that
+    /// was waited for.
     Killing { pid: Option<i32>, again_at: u64, since: u64 },
     /// The run has ended, and the replica is restarted at `until`.
     Backoff { until: u64 },
@@ -71,9 +72,11 @@ pub(crate) enum Action {
     AbandonStart,
     /// Send the stop signal to the main process.
     Signal,
-    /// The main process has ended: send the stop signal to the processes that it leaves without a parent.
+    /// The main process has ended: send the stop signal to the processes that it leaves without a
+    /// parent.
     SignalRest,
-    /// Send the stop signal to processes that have lost their parent since then, unless they already got it.
+    /// Send the stop signal to processes that have lost their parent since then, unless they
+    /// already got it.
     SignalOrphans,
     /// Kill every process of the replica.
     Kill,
@@ -81,6 +84,7 @@ pub(crate) enum Action {
     Probe,
     /// Cancel the probe in flight.
     CancelProbe,
-    /// Find out where the replica's ports listen. Socket tables read at `since` or earlier are too old.
+    /// Find out where the replica's ports listen. Socket tables read at `since` or earlier are too
+    /// old.
     FindListeners { since: u64 },
 }

@@ -14,7 +14,7 @@ use super::start::{ABANDON_MS, PendingStart, SLOW_MS};
 use super::task::TaskEnd;
 use super::{Chance, Now};
 
-/// Interval for killing a tree again that is not empty yet, in milliseconds.
+/// Interval for repeating SIGKILL while a tree is not empty, in milliseconds.
 const KILL_INTERVAL_MS: u64 = 100;
 
 /// Shortest time between two checks of the processes that outlive the main one, in milliseconds.
@@ -23,7 +23,7 @@ const POLL_MIN_MS: u64 = 50;
 /// Time until a start that failed because of the machine is tried again, in milliseconds.
 const RETRY_MS: u64 = 1_000;
 
-/// One replica.
+/// The state machine of one replica.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Replica {
     pub(crate) spec: Spec,
@@ -56,7 +56,8 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
-    /// A replica that is to be started: the caller carries out `Action::Spawn`. A lane waits for its tasks instead.
+    /// A replica that is to be started: the caller carries out `Action::Spawn`. A lane waits for
+    /// its tasks instead.
     pub(crate) fn new(now: Now, spec: Spec) -> Self {
         let lane = spec.tasks.as_ref().map(|_| Box::default());
         Self {
@@ -102,12 +103,13 @@ impl Replica {
         !matches!(self.phase, Phase::Ended | Phase::Backoff { .. } | Phase::Idle)
     }
 
-    /// Whether its main process has ended, and the run ends with the last of the others.
+    /// Whether the main process has exited, and the run ends once the remaining processes have.
     pub(crate) const fn awaits_empty_tree(&self) -> bool {
         matches!(self.phase, Phase::Finishing { .. } | Phase::Killing { pid: None, .. })
     }
 
-    /// Whether this is a lane that is not stopping, and its task's main process has exited on its own.
+    /// Whether this is a lane that is not stopping, and its task's main process has exited on its
+    /// own.
     pub(crate) const fn has_task_exited(&self) -> bool {
         self.lane.is_some()
             && !self.last_run
@@ -120,7 +122,7 @@ impl Replica {
         matches!(self.phase, Phase::Ended)
     }
 
-    /// When `Event::Tick` has something to do.
+    /// When `ReplicaEvent::Tick` is next due.
     pub(crate) fn deadline(&self, lease: Lease) -> Option<u64> {
         let phase_deadline = match self.phase {
             Phase::Starting | Phase::Ended => None,
@@ -130,7 +132,8 @@ impl Replica {
                     self.health.as_ref().map(Health::deadline).or(self.timeout_at());
                 probe_or_timeout.into_iter().chain(self.listening.check_at).min()
             }
-            // Due immediately, but through the event loop, so that tasks that fail to start can't starve other work.
+            // Due immediately, but through the event loop, so that tasks that fail to start can't
+            // starve other work.
             Phase::Idle => self.has_waiting().then_some(0),
             Phase::Stopping { kill_at, .. } => Some(kill_at),
             Phase::Finishing { kill_at, again_at, .. } => Some(kill_at.min(again_at)),
@@ -158,8 +161,8 @@ impl Replica {
         matches!(self.start, Some(PendingStart::Slow(_)))
     }
 
-    /// The machine fault that delays the pending start. The previous attempt's fault applies until this attempt gets
-    /// further.
+    /// The machine fault that delays the pending start. The previous attempt's fault applies until
+    /// this attempt gets further.
     pub(crate) fn start_fault(&self) -> Option<&String> {
         match (self.start.as_ref()?, self.exit.as_ref().map(|exit| &exit.reason)) {
             (PendingStart::Slow(detail), _) | (_, Some(Reason::Machine { detail })) => Some(detail),
@@ -183,7 +186,8 @@ impl Replica {
         Some(self.started.boot.saturating_add(self.spec.tasks.as_ref()?.timeout_ms?))
     }
 
-    /// When the end of the lease next affects it: the stop begins, or the time for the stop is over.
+    /// The next deadline that the lease sets for this replica: the start of its stop, or the end of
+    /// its grace period.
     fn fence_at(&self, lease: Lease) -> Option<u64> {
         let stop_at = lease.fence_at(self.spec.fence_after_ms?);
         match self.phase {
@@ -301,7 +305,7 @@ impl Replica {
         self.cause = Some(cause);
         self.phase = Phase::Stopping { pid, kill_at: now.boot.saturating_add(timeout_ms) };
         out.extend([Action::CancelProbe, Action::Signal]);
-        // After SIGKILL, a start that hangs can never get to its program.
+        // Kill a hung start immediately, so that it can never reach its program.
         if timeout_ms == 0 || self.is_start_slow() {
             self.kill(now, out);
         }
@@ -348,7 +352,8 @@ impl Replica {
         else {
             return;
         };
-        // Check the listeners before the replica is reported healthy: the probe may have reached it over loopback.
+        // Check the listeners before the replica is reported healthy: the probe may have reached it
+        // over loopback.
         if result.is_ok()
             && health.verdict == Verdict::Starting
             && self.listening.check_at.is_some()
@@ -408,7 +413,8 @@ impl Replica {
                 out.push(Action::SignalOrphans);
             }
             Phase::Killing { pid, again_at, since } if now.boot >= again_at => {
-                // A process that survives SIGKILL is blocked in the kernel, so back off: more signals would not help.
+                // A process that survives SIGKILL is blocked in the kernel, so back off: more
+                // signals would not help.
                 let wait = (now.boot - since).clamp(KILL_INTERVAL_MS, 10 * KILL_INTERVAL_MS);
                 self.phase = Phase::Killing { pid, again_at: now.boot + wait, since };
                 out.push(Action::Kill);
@@ -438,7 +444,8 @@ impl Replica {
                 self.phase = Phase::Ended;
                 if let Some(exit) = &mut self.exit {
                     exit.reason = cause;
-                    // The daemon must not take a lane's last task for one that was stopped.
+                    // Clear the exit code, so that the daemon does not mistake a lane's last task
+                    // for a stopped task.
                     exit.code = exit.code.filter(|_| self.lane.is_none());
                 }
             }
@@ -522,9 +529,9 @@ impl Replica {
         }
     }
 
-    /// The health of a running replica; one without a probe counts as healthy. A replica is unhealthy while its
-    /// required port listens only on loopback, but is not stopped for that: an entrypoint may listen there during its
-    /// setup.
+    /// The health of a running replica; one without a probe counts as healthy. A replica is
+    /// unhealthy while its required port listens only on loopback, but is not stopped for that: an
+    /// entrypoint may listen there during its setup.
     pub(crate) fn verdict(&self) -> Option<Verdict> {
         let Phase::Running { .. } = self.phase else { return None };
         let required = self.spec.listening.as_ref().and_then(|policy| policy.required.as_ref());

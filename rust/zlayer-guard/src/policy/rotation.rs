@@ -21,19 +21,19 @@ impl Default for LogPolicy {
 }
 
 impl LogPolicy {
-    /// Whether `more` bytes go into a new file rather than one of `length`.
+    /// Whether a file of `length` bytes has no space for `more` bytes.
     pub(crate) const fn is_full(&self, length: u64, more: u64) -> bool {
         length.saturating_add(more) > self.max_bytes
     }
 
-    /// How many of `count` files, the oldest first, are too many.
+    /// How many of `count` files exceed the limit. The oldest are deleted.
     pub(crate) const fn surplus(&self, count: usize) -> usize {
         count.saturating_sub(self.files as usize)
     }
 }
 
-/// Returns how many of each live log's oldest files to delete so that all fit into `cap`; `logs` has the size of each
-/// file.
+/// Returns how many of each live log's oldest files to delete so that all fit into `cap`; `logs`
+/// has the size of each file.
 ///
 /// The largest log loses a file first. The file that a log is written to stays.
 pub(crate) fn over_cap(logs: &[Vec<u64>], cap: u64) -> Vec<usize> {

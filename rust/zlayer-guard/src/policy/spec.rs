@@ -13,7 +13,8 @@ use super::listening::ListeningPolicy;
 use super::rotation::LogPolicy;
 use super::task::{Task, TaskPolicy};
 
-/// The user that a replica runs as, in numbers: names are looked up by the daemon, never between fork and exec.
+/// The user that a replica runs as, in numbers: names are looked up by the daemon, never between
+/// fork and exec.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct User {
@@ -69,11 +70,13 @@ impl Default for StopPolicy {
 pub(crate) struct Spec {
     /// The replica's id, such as `web.7`.
     pub(crate) replica: String,
-    /// The number of this assignment; of two with one id the higher is the newer.
+    /// The fencing token of this assignment. Of two assignments with the same id, the newer has the
+    /// higher fence.
     pub(crate) fence: u64,
     /// The program and its arguments; no shell reads them.
     pub(crate) argv: Vec<String>,
-    /// Names to show in errors for the program of `argv` or of the probe, whose real name may contain a secret.
+    /// Names to show in errors for the program of `argv` or of the probe, whose real name may
+    /// contain a secret.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) written: BTreeMap<String, String>,
     /// The whole environment; only a `PATH` is added where there is none.
@@ -82,7 +85,8 @@ pub(crate) struct Spec {
     /// Further variables, whose values are not UTF-8. A container does not get them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) env_bytes: Vec<(String, Vec<u8>)>,
-    /// Where the node's address occurs in the spec's strings. Without this, an address change leaves them as they are.
+    /// Where the node's address occurs in the spec's strings. Without this, an address change
+    /// leaves them as they are.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) address: Option<Box<NodeAddress>>,
     /// Ports by name: each is checked to be free before the start and handed in as `PORT_<NAME>`.
@@ -90,8 +94,8 @@ pub(crate) struct Spec {
     pub(crate) ports: BTreeMap<String, u16>,
     #[serde(default)]
     pub(crate) workdir: Option<String>,
-    /// For each path that a project has named, the ancestor folder below which it is opened with only the user's
-    /// permissions.
+    /// For each path that a project has named, the ancestor folder below which it is opened with
+    /// only the user's permissions.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) anchors: BTreeMap<String, String>,
     #[serde(default)]
@@ -100,7 +104,8 @@ pub(crate) struct Spec {
     pub(crate) user: Option<User>,
     #[serde(default)]
     pub(crate) limits: Limits,
-    /// Milliseconds after which a process that has not started its program is killed; null for the default.
+    /// Milliseconds after which a process that has not started its program is killed; null for the
+    /// default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) start_timeout_ms: Option<u64>,
     #[serde(default)]
@@ -113,24 +118,29 @@ pub(crate) struct Spec {
     pub(crate) listening: Option<ListeningPolicy>,
     #[serde(default)]
     pub(crate) logs: LogPolicy,
-    /// Milliseconds after the end of the worker's lease at which it is stopped; null lets it outlive the lease.
+    /// Milliseconds after the end of the worker's lease at which it is stopped; null lets it
+    /// outlive the lease.
     #[serde(default)]
     pub(crate) fence_after_ms: Option<u64>,
-    /// Milliseconds after that at which it is killed at the latest, whatever `stop.timeout_ms` allows.
+    /// Milliseconds after that at which it is killed at the latest, whatever `stop.timeout_ms`
+    /// allows.
     #[serde(default)]
     pub(crate) fence_grace_ms: u64,
-    /// Makes it a lane of a job; `restart` is not used then.
+    /// Makes the replica a lane, which runs a job's tasks one after another. `restart` is then
+    /// ignored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) tasks: Option<TaskPolicy>,
-    /// The container that the replica runs in. Its configuration replaces `workdir`, `umask` and `user`.
+    /// The container that the replica runs in. Its configuration replaces `workdir`, `umask` and
+    /// `user`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) container: Option<Box<Container>>,
 }
 
-/// The version of [`Spec`]. 2 brought `fence_grace_ms`, `written`, `tasks`, the `address` of probes, and HTTPS probes;
-/// 3 brought `container`, and `wait_for_reader`, `interactive` and `tmp_prefix` of `tasks`; 4 brought `listening`, and `init`
-/// and `hosts` of `container`; 5 brought `address`, `anchors`, `env_bytes`, `start_timeout_ms`, `pids` of `limits`, and
-/// `network` of `container`.
+/// The version of [`Spec`]. 2 brought `fence_grace_ms`, `written`, `tasks`, the `address` of
+/// probes, and HTTPS probes; 3 brought `container`, and `wait_for_reader`, `interactive` and
+/// `tmp_prefix` of `tasks`; 4 brought `listening`, and `init` and `hosts` of `container`; 5 brought
+/// `address`, `anchors`, `env_bytes`, `start_timeout_ms`, `pids` of `limits`, and `network` of
+/// `container`.
 pub(crate) const SPEC_VERSION: u32 = 5;
 
 const MAX_NAME: usize = 128;
@@ -181,7 +191,7 @@ impl Spec {
         self.check_policies()
     }
 
-    /// Return what a lane runs for one of its tasks.
+    /// Return the spec that a lane runs for one of its tasks.
     pub(crate) fn for_task(&self, task: Task, input: &str) -> Self {
         let mut spec = self.clone();
         let mut env = self.env.to_map();
@@ -195,7 +205,8 @@ impl Spec {
         spec
     }
 
-    /// Return this spec with another address of the node; `None` if it has none, or would not be valid.
+    /// Return this spec with another address of the node; `None` if it has none, or would not be
+    /// valid.
     pub(crate) fn at_address(&self, ip: &str) -> Option<Self> {
         let mut json = serde_json::to_value(self).ok()?;
         self.address.as_ref()?.replace(&mut json, ip)?;
@@ -311,7 +322,7 @@ impl Spec {
     }
 }
 
-/// A replica's id becomes the name of a directory and of a cgroup.
+/// Validates a replica's id, which becomes the name of a directory and of a cgroup.
 pub(crate) fn check_name(name: &str) -> Result<(), String> {
     let is_valid = !name.is_empty()
         && name.len() <= MAX_NAME

@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Time after which a start counts as slow, in milliseconds. This is far more than a container takes on a busy machine.
+/// Time after which a start counts as slow, in milliseconds. This is far more than a container
+/// takes on a busy machine.
 pub(crate) const SLOW_MS: u64 = 3_000;
 
 /// Time after which a start is killed, in milliseconds. An automount may take half of it.

@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::exit::{Exit, Reason};
 
-/// Placeholder for the task's index in `argv` and `env`. No other text can have a NUL byte, so it needs no escape.
+/// Placeholder for the task's index in `argv` and `env`. No other text can have a NUL byte, so it
+/// needs no escape.
 const INDEX_MARK: &str = "\0index\0";
 
 /// Placeholder for the number of the attempt.
@@ -28,23 +29,26 @@ pub(crate) struct TaskPolicy {
     /// Milliseconds after which a task is stopped; null for never.
     #[serde(default)]
     pub(crate) timeout_ms: Option<u64>,
-    /// Milliseconds after the end of the worker's lease from which on no task starts; null for never. The cluster may have
-    /// given the waiting tasks to others by then, and recorded their success.
+    /// Milliseconds after the end of the worker's lease after which no task starts; null for no
+    /// limit. By then the cluster may have reassigned the waiting tasks, and recorded their
+    /// success.
     #[serde(default)]
     pub(crate) return_after_ms: Option<u64>,
-    /// Its task is a member of a gang. Only earlier guards need to know: they started other tasks again after a guard's death.
+    /// The task is a member of a gang. Only older guards use this: after a guard's death they
+    /// restarted all other tasks.
     #[serde(default)]
     pub(crate) gang: bool,
     /// Pause reading a task's output while the log is far ahead of its reader.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) wait_for_reader: bool,
-    /// A task starts only with the descriptors of a request `attach`.
+    /// A task starts only with the descriptors from an `attach` request.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) interactive: bool,
     /// The file with the input of each task.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) inputs: Option<String>,
-    /// A path that, with a task's position appended, is its `TMPDIR`. The guard makes and removes that folder.
+    /// A path that, with a task's position appended, is its `TMPDIR`. The guard makes and removes
+    /// that folder.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) tmp_prefix: Option<String>,
 }
@@ -62,7 +66,7 @@ pub(crate) struct Usage {
 /// One attempt at one task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Task {
-    /// Its position among all that the lane is handed.
+    /// The task's position in the sequence of tasks assigned to the lane.
     pub(crate) seq: u64,
     pub(crate) index: u32,
     pub(crate) attempt: u32,
@@ -123,7 +127,8 @@ pub(crate) enum TaskEnd {
 }
 
 impl TaskEnd {
-    /// Return the task's result for a run's exit; `None` if a machine fault or a port conflict ended the run.
+    /// Return the task's result for a run's exit; `None` if a machine fault or a port conflict
+    /// ended the run.
     pub(crate) fn from_exit(exit: &Exit) -> Option<Self> {
         Some(match &exit.reason {
             Reason::Code { code: 0 } => Self::Succeeded,
@@ -132,7 +137,8 @@ impl TaskEnd {
             Reason::Oom(_) => Self::OutOfMemory,
             Reason::Timeout { .. } => Self::TimedOut,
             Reason::Spawn { detail } => Self::NotStarted(detail.chars().take(DETAIL_MAX).collect()),
-            // Whatever its exit code: many programs save their state on the signal, and exit with 0.
+            // Whatever its exit code: many programs save their state on the signal, and exit with
+            // 0.
             Reason::Stopped { .. } | Reason::Fence { .. } | Reason::Probe { .. } => {
                 Self::Interrupted
             }
@@ -159,7 +165,8 @@ impl Outcome {
         Self { seq: task.seq, first: task.index, count: 1, end, busy_ms, usage: None }
     }
 
-    /// Merge `next` into this outcome if it follows directly and ended in the same way; return whether it was merged.
+    /// Merge `next` into this outcome if it follows directly and ended in the same way; return
+    /// whether it was merged.
     pub(crate) fn join(&mut self, next: &Self) -> bool {
         let follows = next.seq.checked_sub(self.seq) == Some(self.count.into())
             && next.first.checked_sub(self.first) == Some(self.count)

@@ -1,4 +1,4 @@
-//! The decisions, driven by seeds.
+//! Tests of the guard's decisions, with simulated time and seeded randomness.
 
 use super::backoff::{Backoff, RestartOn, RestartPolicy};
 use super::exit::{OutOfMemory, Reason, WaitStatus};
@@ -26,7 +26,7 @@ const fn at(boot: u64) -> Now {
     Now { boot, unix: 1_000_000 + boot }
 }
 
-/// A replica with what drives it.
+/// A replica, with the lease and the random generator that its events need.
 struct Harness {
     replica: Replica,
     lease: Lease,
@@ -370,8 +370,9 @@ proptest! {
         }
     }
 
-    /// Whatever happens in whatever order: there is at most one main process, a spawn comes only when nothing is left
-    /// of the run before, nothing is started after a stop, and nothing runs past its fence.
+    /// Whatever happens in whatever order: there is at most one main process, a spawn comes only
+    /// when nothing is left of the run before, nothing is started after a stop, and nothing runs
+    /// past its fence.
     #[test]
     fn no_event_order_runs_a_replica_twice_or_restarts_a_stopped_one(seed: u64, steps in proptest::collection::vec((0_u8..9, 0_u64..3_000), 1..120)) {
         let mut fenced = spec();
@@ -387,7 +388,7 @@ proptest! {
         let (mut now, mut processes, mut main, mut stopped) = (0, 0_u32, false, false);
         for (kind, gap) in steps {
             now += gap;
-            // Timers fire as they are due, as the loop of the guard sees to.
+            // Fire each timer when it is due, as the guard's event loop does.
             while let Some(due) = harness.replica.deadline(harness.lease).filter(|&due| due <= now) {
                 let before = harness.replica.phase.clone();
                 wanted.extend(harness.on(due, ReplicaEvent::Tick));
@@ -465,7 +466,8 @@ fn container_hosts_override_the_machines_entries() {
     assert_eq!(text, "127.0.0.1 localhost\n::1 ip6\n10.0.0.5 db\n");
 }
 
-/// A replica whose start has been found to be slow, after being asked to stop at once or not.
+/// Returns a replica whose start was found to be slow. If `is_stopped`, a stop was requested right
+/// after the fork.
 fn slow_start(is_stopped: bool) -> (Harness, Vec<Action>) {
     let mut harness = Harness::new(spec());
     harness.on(0, ReplicaEvent::Forked { pid: 5 });

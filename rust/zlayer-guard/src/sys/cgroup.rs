@@ -25,7 +25,8 @@ pub(crate) struct Subtree {
 impl Subtree {
     /// Makes the subtree below `parent`, or below the cgroup that this process is in.
     ///
-    /// A guard that systemd started in a subgroup of its unit creates the subtree next to that subgroup.
+    /// A guard that systemd started in a subgroup of its unit creates the subtree next to that
+    /// subgroup.
     pub(crate) fn create(parent: Option<&Path>, instance: &str) -> Result<Self, String> {
         let parent = match parent {
             Some(path) => path.to_owned(),
@@ -50,9 +51,11 @@ impl Subtree {
     /// Makes the group of one run, or takes over the one that is there.
     pub(crate) fn group(&self, name: &str) -> io::Result<Cgroup> {
         let path = self.path.join(name);
-        // Recreate the subtree too: systemd removes an empty one when the daemon that shares the guard's unit restarts.
+        // Recreate the subtree too: systemd removes an empty one when the daemon that shares the
+        // guard's unit restarts.
         fs::create_dir_all(&path)?;
-        // Override the guard's umask: runtimes such as Java's read their limits here, whatever their user.
+        // Override the guard's umask: runtimes such as Java's read their limits here, whatever
+        // their user.
         for folder in [&self.path, &path] {
             let _ = fs::set_permissions(folder, fs::Permissions::from_mode(0o755));
         }
@@ -97,13 +100,14 @@ impl Cgroup {
         File::open(&self.path)
     }
 
-    /// Whether no process is left in it; reading also arms the poller anew.
+    /// Whether the group has no processes. Reading the file also rearms the poller.
     pub(crate) fn is_empty(&mut self) -> bool {
         let mut text = String::new();
         let read = self.events.rewind().and_then(|()| self.events.read_to_string(&mut text));
         match read {
             Ok(_) => text.lines().any(|line| line == "populated 0"),
-            // The group was removed by somebody else, which the kernel allows only when it is empty.
+            // The group was removed by somebody else, which the kernel allows only when it is
+            // empty.
             Err(error) => error.raw_os_error() == Some(libc::ENODEV),
         }
     }
@@ -130,7 +134,8 @@ impl Cgroup {
         let mut wanted: Vec<(&str, &str, String)> = Vec::new();
         if let Some(bytes) = limits.memory_bytes {
             wanted.push(("memory_bytes", "memory.max", bytes.to_string()));
-            // Else the kernel may kill one process of many, and leave the rest without it.
+            // Otherwise the kernel may kill just one of the replica's processes, and leave the
+            // others running.
             wanted.push(("memory_bytes", "memory.oom.group", "1".into()));
         }
         if let Some(millis) = limits.cpu_millis {
@@ -149,7 +154,8 @@ impl Cgroup {
                 missing.push(name.to_owned());
             }
         }
-        // Swap has a limit of its own. Without it a replica would swap at its limit instead of ending.
+        // Swap has a limit of its own. Without it a replica would swap at its limit instead of
+        // ending.
         if limits.memory_bytes.is_some()
             && !missing.iter().any(|limit| limit == "memory_bytes")
             && write(&self.path.join("memory.swap.max"), "0").is_err()
@@ -160,7 +166,8 @@ impl Cgroup {
         missing
     }
 
-    /// The OOM kills in this group; `None` if there were none, or if the memory controller is not enabled.
+    /// The OOM kills in this group; `None` if there were none, or if the memory controller is not
+    /// enabled.
     pub(crate) fn out_of_memory(&self) -> Option<OutOfMemory> {
         let events = fs::read_to_string(self.path.join("memory.events")).ok()?;
         let kills = events.lines().find_map(|line| line.strip_prefix("oom_kill "))?.parse().ok()?;
@@ -179,9 +186,11 @@ fn has_swap() -> bool {
     fs::read_to_string("/proc/swaps").is_ok_and(|text| text.lines().count() > 1)
 }
 
-/// The cgroup to make the subtree in, for a guard in `own`: that of its unit, if systemd made `own` in it.
+/// Returns the parent for the subtree: the unit's cgroup if systemd put the guard into a subgroup
+/// of it, otherwise `guard_cgroup`.
 ///
-/// A cgroup that hands on controllers may hold no process itself, so limits need a parent that the guard is not in.
+/// A cgroup that enables controllers for its children may hold no process itself, so limits need a
+/// parent that the guard is not in.
 fn parent_of_subtree(guard_cgroup: PathBuf) -> PathBuf {
     match guard_cgroup.parent() {
         Some(unit) if guard_cgroup.ends_with(OWN_SUBGROUP) && is_delegated(unit) => {
@@ -193,8 +202,8 @@ fn parent_of_subtree(guard_cgroup: PathBuf) -> PathBuf {
     }
 }
 
-/// Whether systemd has delegated this cgroup to the unit. Write access proves nothing, since root may write to any
-/// cgroup.
+/// Whether systemd has delegated this cgroup to the unit. Write access proves nothing, since root
+/// may write to any cgroup.
 fn is_delegated(path: &Path) -> bool {
     let mut value = [0_u8; 1];
     rustix::fs::getxattr(path, "user.delegate", &mut value).is_ok() && value == *b"1"
@@ -242,7 +251,8 @@ fn kill(path: &Path) {
     if write(&path.join("cgroup.kill"), "1").is_ok() {
         return;
     }
-    // Linux before 5.14 has no `cgroup.kill`. Freeze the group, so that no process escapes the signals by forking.
+    // Linux before 5.14 has no `cgroup.kill`. Freeze the group, so that no process escapes the
+    // signals by forking.
     let _ = write(&path.join("cgroup.freeze"), "1");
     visit(path, &mut |path| {
         for pid in pids(path) {
@@ -286,7 +296,7 @@ fn remove(path: &Path) -> io::Result<()> {
 }
 
 fn write(path: &Path, text: &str) -> io::Result<()> {
-    // Never created: in a cgroup a missing file is a missing controller.
+    // Never create the file: in a cgroup, a missing file means a missing controller.
     OpenOptions::new().write(true).open(path)?.write_all(text.as_bytes())
 }
 
@@ -320,7 +330,8 @@ mod tests {
     fn only_a_delegated_unit_gets_its_controllers_enabled() {
         let unit = tempfile::tempdir().expect("a directory");
         let unit = unit.path();
-        // A plain directory takes one name: each write of the kernel's file adds to it.
+        // Offer only one usable controller: a write replaces a plain file's content, whereas the
+        // kernel's file accumulates writes.
         fs::write(unit.join("cgroup.controllers"), "cpuset memory\n").expect("it can be written");
         let control = unit.join("cgroup.subtree_control");
         let (subgroup, other) = (unit.join("zlayer-guard"), unit.join("other"));

@@ -20,7 +20,7 @@ pub(crate) fn now() -> Now {
     }
 }
 
-/// A timer on `CLOCK_BOOTTIME`: after a suspend it fires at once, not as much later as the suspend took.
+/// A timer on `CLOCK_BOOTTIME`, so that time spent in a suspend counts towards its deadline.
 pub(crate) struct Timer {
     fd: OwnedFd,
     armed: Option<u64>,
@@ -49,7 +49,7 @@ impl Timer {
         Ok(())
     }
 
-    /// Takes note that the timer fired.
+    /// Acknowledges that the timer has fired.
     pub(crate) fn fired(&mut self) {
         let mut ticks = [0_u8; 8];
         // Nothing to read means that it was armed anew meanwhile.

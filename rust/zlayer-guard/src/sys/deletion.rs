@@ -1,7 +1,9 @@
-//! Deleting a folder without following a link or crossing a mount point. The daemon's twin is `Folder.delete`.
+//! Deleting a folder without following a link or crossing a mount point. The daemon's twin is
+//! `Folder.delete`.
 //!
-//! Device numbers can't tell a bind mount from its surroundings, and Linux 5.3 has neither `openat2` nor mount ids in `statx`.
-//! So the table of mounts is read before anything is deleted, and [`is_same_mount`] catches a mount that is made afterwards.
+//! Device numbers can't tell a bind mount from its surroundings, and Linux 5.3 has neither
+//! `openat2` nor mount ids in `statx`. So the table of mounts is read before anything is deleted,
+//! and [`is_same_mount`] catches a mount that is made afterwards.
 
 use std::ffi::{OsStr, OsString};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -14,7 +16,8 @@ use std::{fs, io};
 use rustix::fs::{AtFlags, Dir, Mode, OFlags, open, openat, renameat, unlinkat};
 use rustix::io::Errno;
 
-/// The folder, in the guard's directory, with a link to each folder whose deletion waits for an unmount.
+/// The folder, in the guard's directory, with a link to each folder whose deletion waits for an
+/// unmount.
 const DEFERRED: &str = "deferred";
 
 const FOLDER: OFlags = OFlags::DIRECTORY.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
@@ -34,7 +37,8 @@ impl From<Errno> for NotDeleted {
     }
 }
 
-/// Delete a path, if it exists, with everything below it. A folder that contains a mount is left as it is.
+/// Delete a path, if it exists, with everything below it. A folder that contains a mount is left as
+/// it is.
 ///
 /// Only the links among its parents are followed. Each level of the tree takes a descriptor.
 pub(crate) fn delete_tree(path: &Path) -> Result<(), NotDeleted> {
@@ -49,7 +53,7 @@ pub(crate) fn delete_tree(path: &Path) -> Result<(), NotDeleted> {
     if remove(parent.as_fd(), &path)? {
         return Ok(());
     }
-    // Without /proc, the checks of each folder remain.
+    // Without `/proc`, the check of each folder in `enter` still applies.
     let table = fs::read("/proc/self/mountinfo").unwrap_or_default();
     if let Some(mount) = mount_points(&table).find(|mount| mount.starts_with(&path)) {
         return Err(NotDeleted::Mount(mount));
@@ -57,8 +61,8 @@ pub(crate) fn delete_tree(path: &Path) -> Result<(), NotDeleted> {
     delete_folder(parent.as_fd(), path)
 }
 
-/// Delete a path that nothing will use again. If it contains a mount, leave a record for the daemon, which reports the folder and
-/// deletes it after the unmount.
+/// Delete a path that nothing will use again. If it contains a mount, leave a record for the
+/// daemon, which reports the folder and deletes it after the unmount.
 pub(crate) fn delete_or_defer(guard_dir: &Path, path: &Path) -> Result<(), NotDeleted> {
     let outcome = delete_tree(path);
     if matches!(outcome, Err(NotDeleted::Mount(_))) {
@@ -74,7 +78,7 @@ pub(crate) fn delete_or_defer(guard_dir: &Path, path: &Path) -> Result<(), NotDe
     outcome
 }
 
-/// Delete the folder in `parent` that has the last name of `path`, depth first.
+/// Delete the folder in `parent` that is named by the last component of `path`, depth first.
 fn delete_folder(parent: BorrowedFd<'_>, mut path: PathBuf) -> Result<(), NotDeleted> {
     let mut open_folders = vec![enter(parent, &path)?];
     while let Some(folder) = open_folders.last_mut() {
@@ -102,7 +106,7 @@ fn delete_folder(parent: BorrowedFd<'_>, mut path: PathBuf) -> Result<(), NotDel
     Ok(())
 }
 
-/// Remove the last name of `path` from `parent`; return false if it is a folder that is not empty.
+/// Remove the last component of `path` from `parent`; return false if it is a non-empty folder.
 ///
 /// The kernel refuses a mount point without calling the mounted file system, which may hang.
 fn remove(parent: BorrowedFd<'_>, path: &Path) -> Result<bool, NotDeleted> {
@@ -119,7 +123,8 @@ fn remove(parent: BorrowedFd<'_>, path: &Path) -> Result<bool, NotDeleted> {
     }
 }
 
-/// Open the folder in `parent` that has the last name of `path`, unless it is a mount point.
+/// Open the folder in `parent` that is named by the last component of `path`, unless it is a mount
+/// point.
 fn enter(parent: BorrowedFd<'_>, path: &Path) -> Result<Dir, NotDeleted> {
     let folder = openat(parent, path.file_name().ok_or(Errno::INVAL)?, FOLDER, Mode::empty())?;
     if !is_same_mount(parent, folder.as_fd())? {
@@ -128,7 +133,8 @@ fn enter(parent: BorrowedFd<'_>, path: &Path) -> Result<Dir, NotDeleted> {
     Ok(Dir::new(folder)?)
 }
 
-/// Whether two open folders are on the same mount. Renaming `.` always fails, and Linux checks the mounts first.
+/// Whether two open folders are on the same mount. Renaming `.` always fails, and Linux checks the
+/// mounts first.
 fn is_same_mount(first: BorrowedFd<'_>, second: BorrowedFd<'_>) -> Result<bool, Errno> {
     match renameat(first, ".", second, ".") {
         Err(Errno::XDEV) => Ok(false),
@@ -143,7 +149,8 @@ fn mount_points(table: &[u8]) -> impl Iterator<Item = PathBuf> {
     lines.filter_map(|line| line.split(|byte| *byte == b' ').nth(4)).map(unescape)
 }
 
-/// Decode a path in which each blank and backslash is written as a backslash and three octal digits.
+/// Decode a path in which each blank and backslash is written as a backslash and three octal
+/// digits.
 fn unescape(field: &[u8]) -> PathBuf {
     let mut parts = field.split(|byte| *byte == b'\\');
     let mut bytes = parts.next().unwrap_or_default().to_vec();

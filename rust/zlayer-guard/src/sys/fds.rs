@@ -14,13 +14,14 @@ pub(crate) fn keep_on_exec(fd: impl AsFd, keep: bool) -> std::io::Result<()> {
     Ok(fcntl_setfd(&fd, flags)?)
 }
 
-/// Takes over a descriptor that the program before this one kept open.
+/// Takes ownership of a descriptor that was inherited across `exec`.
 pub(crate) fn inherit(number: RawFd) -> std::io::Result<OwnedFd> {
     if number < 0 {
         return Err(std::io::Error::from_raw_os_error(libc::EBADF));
     }
-    // SAFETY: the number comes from the state that the program before this one left, which names each descriptor once;
-    // nothing else in this process owns it. That it is open at all is checked by the next line.
+    // SAFETY: the number comes from the state that the program before this one left, which names
+    // each descriptor once; nothing else in this process owns it. That it is open at all is checked
+    // by the next line.
     let fd = unsafe { OwnedFd::from_raw_fd(number) };
     match fcntl_getfd(&fd) {
         Ok(flags) => fcntl_setfd(&fd, flags | FdFlags::CLOEXEC)?,
@@ -32,11 +33,12 @@ pub(crate) fn inherit(number: RawFd) -> std::io::Result<OwnedFd> {
     Ok(fd)
 }
 
-/// Marks every descriptor but the standard ones close-on-exec: a daemon may have left some open, and would wait for
-/// ever for the end of a pipe that a replica holds.
+/// Marks every descriptor but the standard ones close-on-exec: a daemon may have left some open,
+/// and would wait for ever for the end of a pipe that a replica holds.
 pub(crate) fn close_all_on_exec() -> std::io::Result<()> {
     for number in above_standard()? {
-        // SAFETY: a plain system call; the directory's own descriptor is gone already, which is no error.
+        // SAFETY: a plain system call; the directory's own descriptor is gone already, which is no
+        // error.
         unsafe { libc::fcntl(number, libc::F_SETFD, libc::FD_CLOEXEC) };
     }
     Ok(())

@@ -1,7 +1,7 @@
-//! Making a child, maybe in a cgroup, without waiting for anything that it does.
+//! Forks a child, optionally into a cgroup, without waiting for the child.
 //!
-//! A process that moves to another cgroup makes the kernel wait for all processors, 10 ms and more if that was not done
-//! a moment ago. Creating the process in the cgroup avoids that wait.
+//! Moving a process to another cgroup makes the kernel synchronise all processors, which takes 10
+//! ms or more unless it happened recently. Creating the process in the cgroup avoids that wait.
 
 // The system call has no safe wrapper.
 #![allow(unsafe_code)]
@@ -25,7 +25,7 @@ pub(super) fn fork(group: Option<&File>, child: impl FnOnce(io::Result<()>)) -> 
     };
     if pid == 0 {
         let _ = catch_unwind(AssertUnwindSafe(|| child(move_into.map_or(Ok(()), move_to))));
-        // SAFETY: a plain system call. Nothing of the guard's may run in its child.
+        // SAFETY: a plain system call. The guard's own code must not continue in the child.
         unsafe { libc::_exit(127) };
     }
     Ok(pid)
@@ -38,13 +38,14 @@ fn clone(group: Option<&File>) -> io::Result<i32> {
         let pid = unsafe { libc::fork() };
         return if pid < 0 { Err(io::Error::last_os_error()) } else { Ok(pid) };
     };
-    // SAFETY: plain numbers, of which 0 is always a value.
+    // SAFETY: the struct holds only integers, for which 0 is valid.
     let mut arguments: libc::clone_args = unsafe { std::mem::zeroed() };
     arguments.flags = INTO_CGROUP;
     arguments.exit_signal = libc::SIGCHLD as u64;
     arguments.cgroup = group.as_raw_fd() as u64;
     let size = size_of::<libc::clone_args>();
-    // SAFETY: without a stack of its own the child continues here, as after `fork`; the guard has one thread.
+    // SAFETY: without a stack of its own the child continues here, as after `fork`; the guard has
+    // one thread.
     let pid = unsafe { libc::syscall(libc::SYS_clone3, &raw mut arguments, size) };
     if pid < 0 { Err(io::Error::last_os_error()) } else { Ok(pid as i32) }
 }

@@ -1,4 +1,4 @@
-//! The addresses on which TCP ports are listened on, from `/proc/net`.
+//! Finds the addresses on which TCP ports are listening, using `/proc/net`.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -7,7 +7,8 @@ use std::path::Path;
 
 use crate::policy::listening::Scope;
 
-/// How long one reading is used, in milliseconds: many replicas may be starting at once.
+/// How long the socket tables are cached, in milliseconds: many replicas may be starting
+/// concurrently.
 const FRESH_MS: u64 = 1_000;
 
 /// The state `LISTEN`.
@@ -23,8 +24,8 @@ pub(crate) struct Listeners {
 }
 
 impl Listeners {
-    /// Run `look` on the machine's listeners, or on those of a replica's network namespace. `None` if that namespace is
-    /// gone.
+    /// Run `inspect` on the machine's listeners, or on those of a replica's network namespace.
+    /// `None` if that namespace is gone.
     pub(crate) fn within<T>(
         &mut self,
         namespace: Option<&Path>,
@@ -34,14 +35,15 @@ impl Listeners {
         super::network::within(namespace, || inspect(listeners)).ok()
     }
 
-    /// The addresses at which the port may answer, the likeliest first; 127.0.0.1 if nothing listens on it.
+    /// The addresses at which the port may answer, the likeliest first; 127.0.0.1 if nothing
+    /// listens on it.
     pub(crate) fn addresses(&mut self, now: u64, port: u16) -> Vec<IpAddr> {
         self.refresh(now, 0);
         let mut addresses = Vec::new();
         for socket in self.sockets.iter().filter(|socket| socket.port() == port) {
             match socket.ip().to_canonical() {
                 IpAddr::V4(Ipv4Addr::UNSPECIFIED) => addresses.push(LOOPBACK),
-                // The table does not say whether it takes IPv4 too.
+                // The table does not show whether the socket also accepts IPv4.
                 IpAddr::V6(Ipv6Addr::UNSPECIFIED) => {
                     addresses.extend([LOOPBACK, Ipv6Addr::LOCALHOST.into()]);
                 }
@@ -77,13 +79,15 @@ impl Listeners {
     }
 }
 
-/// Reads a table up to its first connection: listeners come first, and connections can be very many.
+/// Reads a table up to its first connection: listeners come first, and connections can be very
+/// many.
 fn read(path: &str) -> Vec<SocketAddr> {
     let Ok(file) = File::open(path) else { return Vec::new() };
     BufReader::new(file).lines().skip(1).map_while(|line| listener(&line.ok()?)).collect()
 }
 
-/// The local address of a line that describes a listener. It is written as 32-bit words in the machine's byte order.
+/// The local address of a line that describes a listener. It is written as 32-bit words in the
+/// machine's byte order.
 fn listener(line: &str) -> Option<SocketAddr> {
     let mut fields = line.split_ascii_whitespace();
     let (words, port) = fields.nth(1)?.split_once(':')?;

@@ -1,8 +1,8 @@
 //! Reads the variables that mark a process as a replica's.
 //!
-//! The variables are in the process's memory, which one of its threads may keep locked while it waits for a file
-//! system. A reader would block just as long. So a child process reads them, once, unless the process has a single
-//! thread that is not blocked.
+//! The variables are in the process's memory, which one of its threads may keep locked while it
+//! waits for a file system. A reader would block just as long. So a child process reads them, once,
+//! unless the process has a single thread that is not blocked.
 
 // Closing the guard's descriptors in that child is unsafe.
 #![allow(unsafe_code)]
@@ -25,7 +25,8 @@ const PREFIXES: [&str; 4] =
 /// How long to wait for the reading child. A late result is used by later calls.
 const READ_TIMEOUT: Timespec = Timespec { tv_sec: 0, tv_nsec: 500_000_000 };
 
-/// Whenever the number of readings is a multiple of this, those of processes that have ended are dropped.
+/// Whenever the number of readings is a multiple of this, those of processes that have ended are
+/// dropped.
 const PRUNE_EVERY: usize = 64;
 
 thread_local! {
@@ -70,7 +71,7 @@ fn read(mut environ: impl Read) -> Vec<String> {
     marks.map(str::to_owned).collect()
 }
 
-/// A child's reading of one process.
+/// The marks of one process, read by a child process.
 struct Reading {
     /// Open until the child has exited.
     pipe: Option<PipeReader>,
@@ -80,12 +81,13 @@ struct Reading {
 impl Reading {
     fn begin(environ: &File) -> io::Result<Self> {
         let (pipe, mut writer) = io::pipe()?;
-        // The pipe is read only after the child's end.
+        // Non-blocking, because the pipe is read only after the child has exited.
         rustix::io::ioctl_fionbio(&writer, true)?;
         let mut kept = [environ.as_raw_fd(), writer.as_raw_fd()];
         kept.sort_unstable();
         fork::fork(None, |_| {
-            // SAFETY: the child uses no other descriptor. The daemon waits for the end of a new guard's output.
+            // SAFETY: the child uses no other descriptor. The daemon waits for the end of a new
+            // guard's output.
             unsafe {
                 let _ = fds::close_others(&kept);
                 libc::close(libc::STDOUT_FILENO);

@@ -1,6 +1,6 @@
 //! Entering the network namespace of a replica. The daemon makes it, and names it in the spec.
 
-// The system call has no safe wrapper among the features of rustix that are built.
+// The enabled features of rustix have no safe wrapper for `setns`.
 #![allow(unsafe_code)]
 
 use std::fs::File;
@@ -15,7 +15,8 @@ pub(crate) fn enter(namespace: &Path) -> io::Result<()> {
     })
 }
 
-/// Do some work in a namespace, if there is one. Sockets and children that it makes stay there.
+/// Run `work` in `namespace`, if one is given. Sockets and children that it creates stay in that
+/// namespace.
 pub(crate) fn within<T>(namespace: Option<&Path>, work: impl FnOnce() -> T) -> io::Result<T> {
     let Some(namespace) = namespace else { return Ok(work()) };
     let original = File::open("/proc/self/ns/net")?;
@@ -23,7 +24,8 @@ pub(crate) fn within<T>(namespace: Option<&Path>, work: impl FnOnce() -> T) -> i
     set(&original)?;
     enter(namespace)?;
     let result = work();
-    // This can now fail only for lack of memory. Retry, or other replicas would start in this replica's network.
+    // This can now fail only for lack of memory. Retry, or other replicas would start in this
+    // replica's network.
     while set(&original).is_err() {
         std::thread::yield_now();
     }

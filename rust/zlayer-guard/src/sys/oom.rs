@@ -5,11 +5,12 @@ use std::sync::LazyLock;
 
 const FILE: &str = "/proc/self/oom_score_adj";
 
-/// How much a replica's OOM score is raised above the guard's, in thousandths of the machine's memory. Raising needs no
-/// privilege.
+/// How much a replica's OOM score is raised above the guard's, in thousandths of the machine's
+/// memory. Raising needs no privilege.
 const MARGIN: i32 = 500;
 
-/// Return the adjustment for replicas. They never inherit the protection of a unit.
+/// Return the OOM score adjustment for replicas. It is never negative, so replicas do not inherit a
+/// systemd unit's protection.
 pub(super) fn replica_adjustment() -> &'static str {
     static TEXT: LazyLock<String> = LazyLock::new(|| {
         let guard_score = fs::read_to_string(FILE).ok().and_then(|text| text.trim().parse().ok());

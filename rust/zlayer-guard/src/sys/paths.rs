@@ -1,6 +1,7 @@
 //! Opening a path that a replica can change, without following any link.
 //!
-//! The daemon has replaced the links of an administrator by their targets. Any link that is found here was made later.
+//! The daemon has already resolved the administrator's symlinks, so any symlink that is found here
+//! was created later.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
@@ -26,7 +27,8 @@ impl From<NotOpened> for io::Error {
 
 const PATH_ONLY: OFlags = OFlags::PATH.union(OFlags::CLOEXEC);
 
-/// Open a file or folder without reading it. The descriptor stays that file, whatever happens to the path.
+/// Open a file or folder without reading it. The descriptor stays that file, whatever happens to
+/// the path.
 pub(crate) fn open(path: &Path) -> Result<OwnedFd, NotOpened> {
     open_in(CWD, Path::new(""), path)
 }
@@ -39,7 +41,8 @@ pub(crate) struct Anchored<'a> {
 }
 
 impl<'a> Anchored<'a> {
-    /// Open the anchor of a path. If an administrator's symlink has led the path out of its anchor, `/` is the anchor.
+    /// Open the anchor of a path. If an administrator's symlink has led the path out of its anchor,
+    /// `/` is the anchor.
     pub(crate) fn new<P: AsRef<Path> + ?Sized>(
         path: &'a P,
         anchor: &'a P,
@@ -59,11 +62,12 @@ impl<'a> Anchored<'a> {
     }
 }
 
-/// Open a path in a folder, which errors call `shown`.
+/// Open `path` relative to `folder`. Errors name that folder as `shown`.
 fn open_in(folder: BorrowedFd<'_>, shown: &Path, path: &Path) -> Result<OwnedFd, NotOpened> {
     let open_whole_path =
         |flags| openat2(folder, path, flags, Mode::empty(), ResolveFlags::NO_SYMLINKS);
-    // Linux before 5.6 has no openat2. After any other error, the walk finds the part to blame.
+    // Linux before 5.6 has no `openat2`. After any other error, opening each component finds the
+    // one that failed.
     folder_or_file(open_whole_path).or_else(|_| open_part_by_part(folder, shown, path))
 }
 

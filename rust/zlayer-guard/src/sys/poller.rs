@@ -9,7 +9,8 @@ pub(crate) const READ: EventFlags = EventFlags::IN;
 /// A kernel file such as `cgroup.events` has changed.
 pub(crate) const CHANGE: EventFlags = EventFlags::PRI;
 
-/// Names a watched descriptor. A token is never used again, so a late event can not reach a wrong one.
+/// Names a watched descriptor. A token is never used again, so a late event can not reach a wrong
+/// one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Token(u64);
 

@@ -1,6 +1,7 @@
 //! Starting a program as a child that dies with the guard, and waiting for children.
 //!
-//! Only the child touches the paths of a program, since any of them may be on a file system that hangs.
+//! Only the child touches the paths of a program, since any of them may be on a file system that
+//! hangs.
 
 // What happens between fork and exec has no safe wrapper.
 #![allow(unsafe_code)]
@@ -58,7 +59,7 @@ pub(crate) struct Start<'a> {
 }
 
 impl<'a> Start<'a> {
-    /// The start of the replica's own program.
+    /// Prepares the start of a program with a replica's settings.
     pub(crate) fn for_replica(
         spec: &'a Spec,
         argv: &'a [String],
@@ -99,7 +100,7 @@ impl<'a> Start<'a> {
         }
     }
 
-    /// The start of a program of the guard's own, in the guard's environment.
+    /// Prepares the start of a helper program, which runs in the guard's environment.
     pub(crate) fn helper(argv: &'a [String], files: OpenFiles) -> Self {
         Self {
             argv,
@@ -121,8 +122,8 @@ impl<'a> Start<'a> {
         }
     }
 
-    /// Give the child a caller's standard input, output and error, which then belong to its user, so that it can open
-    /// them by name.
+    /// Give the child a caller's standard input, output and error, which then belong to its user,
+    /// so that it can open them by name.
     pub(crate) fn attach(&mut self, stdio: [OwnedFd; 3]) {
         for (fd, user) in stdio.iter().zip(self.user.into_iter().cycle()) {
             // A sandbox may refuse this. The descriptors themselves work all the same.
@@ -131,7 +132,8 @@ impl<'a> Start<'a> {
         [self.stdin, self.stdout, self.stderr] = stdio.map(Some);
     }
 
-    /// Starts a launcher instead of the program. The launcher's environment has only the marks of its process tree.
+    /// Starts a launcher instead of the program. The launcher's environment has only the marks of
+    /// its process tree.
     fn spawn_launcher(self, container: &Container, reporter: &Reporter) -> Result<i32, NotStarted> {
         let mut env = self.env.clone();
         env.retain(|name, _| name.starts_with("ZLAYER_"));
@@ -144,7 +146,8 @@ impl<'a> Start<'a> {
             report: Some(reporter.0.as_raw_fd()),
         };
         let write = || -> io::Result<File> {
-            // Keep both descriptors open across `exec`. No other child is started before they are closed.
+            // Keep both descriptors open across `exec`. No other child is started before they are
+            // closed.
             fds::keep_on_exec(&reporter.0, true)?;
             let flags = rustix::fs::MemfdFlags::empty();
             let file = File::from(rustix::fs::memfd_create("zlayer-launch", flags)?);
@@ -159,7 +162,8 @@ impl<'a> Start<'a> {
             .fork(reporter, Some(input.as_raw_fd()))
     }
 
-    /// Makes the child, and returns at once with its pid. The report says later whether its program has started.
+    /// Forks the child, and returns its pid immediately. The report shows later whether its program
+    /// has started.
     pub(crate) fn spawn(self) -> Result<(i32, StartReport), NotStarted> {
         if self.argv.is_empty() {
             return Err(NotStarted { detail: "there is no program".into(), is_transient: false });
@@ -203,10 +207,11 @@ impl<'a> Start<'a> {
         fork::fork(cgroup.as_ref(), child).map_err(failed)
     }
 
-    /// In the child: drop the descriptors, session, signal settings and limits inherited from the guard.
+    /// In the child: drop the descriptors, session, signal settings and limits inherited from the
+    /// guard.
     fn detach(&self, kept: &[RawFd], oom_score: &str) -> io::Result<()> {
-        // A child that hangs must not hold the guard's lock, its connections, or the terminals of others.
-        // SAFETY: the child never returns to the code that owns them.
+        // A child that hangs must not hold the guard's lock, its connections, or the terminals of
+        // others. SAFETY: the child never returns to the code that owns them.
         unsafe { fds::close_others(kept) }?;
         rustix::process::setsid()?;
         if let Some(terminal) = self.stdin.as_ref().filter(|stdin| stdin.is_terminal()) {
@@ -221,7 +226,8 @@ impl<'a> Start<'a> {
         Ok(setrlimit(Resource::Nofile, self.files.0)?)
     }
 
-    /// In the child: change the user and the working directory. Links, and all below an anchor, are followed as that user.
+    /// In the child: change the user and the working directory. Symlinks, and paths below an
+    /// anchor, are resolved as that user.
     fn enter(&self, name: &str, reporter: &Reporter) -> Result<(), NotStarted> {
         let enter =
             |path: Anchored<'_>| path.open().is_ok_and(|dir| rustix::process::fchdir(dir).is_ok());
@@ -265,7 +271,8 @@ pub(crate) fn marks(instance: &str, replica: &str, fence: u64) -> Vec<String> {
     ]
 }
 
-/// Gives the program signals as it expects them: none blocked, none ignored, whatever the guard and its daemon do with theirs.
+/// Unblocks all signals and restores their default actions, whatever the guard and its daemon have
+/// set.
 fn reset_signals() -> io::Result<()> {
     // SAFETY: plain system calls; `none` is a plain value that sigemptyset initialises.
     unsafe {
@@ -302,7 +309,8 @@ fn become_user(user: &User) -> io::Result<()> {
 pub(crate) struct OpenFiles(Rlimit);
 
 impl OpenFiles {
-    /// Raises the guard's own limit as far as it may; returns the one before, which its children get.
+    /// Raises the guard's soft limit to the hard limit; returns the previous limit, which its
+    /// children get.
     pub(crate) fn raise() -> Self {
         let before = getrlimit(Resource::Nofile);
         let raised = Rlimit { current: before.maximum, maximum: before.maximum };
@@ -316,13 +324,14 @@ impl OpenFiles {
         self.0.current
     }
 
-    /// The limit with the soft limit that was noted before an upgrade.
+    /// Restores a limit from the soft limit that was saved before an upgrade.
     pub(crate) fn with_soft(soft: Option<u64>) -> Self {
         Self(Rlimit { current: soft, maximum: getrlimit(Resource::Nofile).maximum })
     }
 }
 
-/// A reaped child: its pid, its wait status, and its resource usage, including that of the children it reaped.
+/// A reaped child: its pid, its wait status, and its resource usage, including that of the children
+/// it reaped.
 pub(crate) type ReapedChild = (i32, WaitStatus, Usage);
 
 /// Reaps all exited children, including replicas' orphans that were reparented to the guard.
@@ -351,7 +360,7 @@ pub(crate) fn reap_one(pid: i32) -> Option<ReapedChild> {
 /// Sends a signal to a process that was not waited for yet, or to its group.
 pub(crate) fn signal(pid: i32, signal: i32, group: bool) {
     if pid > 1 {
-        // SAFETY: a plain system call. That it is gone already is no error.
+        // SAFETY: plain system calls. A process that has already exited is not an error.
         unsafe {
             // A child that was only just made has no group of its own yet.
             if !group || libc::kill(-pid, signal) != 0 {
@@ -361,8 +370,8 @@ pub(crate) fn signal(pid: i32, signal: i32, group: bool) {
     }
 }
 
-/// Replaces this process's program; returns only on failure. Unlike `Command::exec` it keeps the signal mask, so that
-/// no signal is lost or fatal before the new program reads signals.
+/// Replaces this process's program; returns only on failure. Unlike `Command::exec` it keeps the
+/// signal mask, so that no signal is lost or fatal before the new program reads signals.
 pub(crate) fn exec(argv: &[String]) -> io::Error {
     let strings: Result<Vec<std::ffi::CString>, _> =
         argv.iter().map(|text| std::ffi::CString::new(text.as_str())).collect();

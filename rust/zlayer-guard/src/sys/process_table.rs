@@ -29,7 +29,7 @@ pub(crate) fn read(pid: i32) -> Option<Process> {
 }
 
 fn parse(pid: i32, stat: &str) -> Option<Process> {
-    // The program's name stands in parentheses and may hold anything, also parentheses and blanks.
+    // The program's name is in parentheses, and may itself contain parentheses and spaces.
     let mut fields = stat[stat.rfind(')')? + 1..].split_ascii_whitespace();
     let state = fields.next()?.chars().next()?;
     let parent = fields.next()?.parse().ok()?;
@@ -50,14 +50,15 @@ pub(crate) fn all() -> BTreeMap<i32, Process> {
         .collect()
 }
 
-/// Pids of the children of a process with one thread, orphans that it inherited included: much faster than [`all`]. Empty
-/// where the kernel does not tell.
+/// Pids of the children of a single-threaded process, including adopted orphans. Much faster than
+/// [`all`], but empty if the kernel does not provide the list.
 pub(crate) fn children(pid: i32) -> Vec<i32> {
     let text = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap_or_default();
     text.split_ascii_whitespace().filter_map(|pid| pid.parse().ok()).collect()
 }
 
-/// Number of forks since boot. If it is the same before and after a scan, the scan missed no process.
+/// Number of forks since boot. If it is the same before and after a scan, the scan missed no
+/// process.
 pub(crate) fn forks() -> Option<u64> {
     let text = fs::read_to_string("/proc/stat").ok()?;
     text.lines().find_map(|line| line.strip_prefix("processes "))?.trim().parse().ok()
@@ -81,12 +82,12 @@ pub(crate) fn descendants(table: &BTreeMap<i32, Process>, root: i32) -> BTreeSet
     descendants
 }
 
-/// Kills exactly this process, never another one that has got its pid since.
+/// Kills `process`, unless its pid has been reused.
 pub(crate) fn kill(process: Process) {
     signal(process, libc::SIGKILL);
 }
 
-/// Sends a signal to exactly this process, never to another one that has got its pid since.
+/// Sends a signal to `process`, unless its pid has been reused.
 pub(crate) fn signal(process: Process, signal: i32) {
     let Some(pid) = Pid::from_raw(process.pid) else { return };
     let Ok(fd) = pidfd_open(pid, PidfdFlags::empty()) else { return };
@@ -101,7 +102,7 @@ pub(crate) fn signal(process: Process, signal: i32) {
     }
 }
 
-/// Whether the process with this pid and this start has not ended.
+/// Whether the process with this pid and start time is still running.
 pub(crate) fn is_alive(pid: i32, started: u64) -> bool {
     read(pid).is_some_and(|process| process.started == started && process.state != 'Z')
 }

@@ -25,7 +25,8 @@ impl Signals {
     }
 
     fn block_these(signals: impl IntoIterator<Item = i32>) -> std::io::Result<Self> {
-        // SAFETY: `set` is a plain value that sigemptyset initialises; the calls only read and write it.
+        // SAFETY: `set` is a plain value that sigemptyset initialises; the calls only read and
+        // write it.
         let fd = unsafe {
             let mut set: libc::sigset_t = std::mem::zeroed();
             libc::sigemptyset(&raw mut set);

@@ -2,7 +2,8 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Holds the soft limits that the daemon was started with, such as `core=0,nofile=1024`; -1 is no limit.
+/// Holds the soft limits that the daemon was started with, such as `core=0,nofile=1024`; -1 is no
+/// limit.
 const VARIABLE: &str = "ZLAYER_GUARD_SOFT_LIMITS";
 
 /// Gives this process the limits that [`VARIABLE`] names.

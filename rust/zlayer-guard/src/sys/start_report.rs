@@ -1,7 +1,7 @@
 //! The pipe on which a child reports the progress of its start. The guard never blocks on it.
 //!
-//! The child writes one byte once it is in its working directory, and then the reason if it fails. The start of the program
-//! closes the pipe.
+//! The child writes one byte once it is in its working directory, and then the reason if it fails.
+//! The start of the program closes the pipe.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -36,7 +36,7 @@ pub(crate) struct NotStarted {
 }
 
 impl NotStarted {
-    /// Describe an error in the use of `what`.
+    /// Describe an I/O error. `context` names the file or the step that failed.
     pub(crate) fn from_io(context: &str, error: &io::Error) -> Self {
         let number = error.raw_os_error().unwrap_or(0);
         let advice = match number {

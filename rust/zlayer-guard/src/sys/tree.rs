@@ -38,9 +38,11 @@ impl Tree {
         }
     }
 
-    /// Whether a run whose main process was reaped certainly left no process. False if only a full scan could tell.
+    /// Whether a run whose main process was reaped certainly left no process. False if only a full
+    /// scan could tell.
     ///
-    /// Whatever is left descends from an orphan, and each orphan is a child of the watching process.
+    /// Whatever is left descends from an orphan, and each orphan is a child of the watching
+    /// process.
     pub(crate) fn has_no_orphans(&self) -> bool {
         let (reaper, guard) =
             (std::os::unix::process::parent_id() as i32, std::process::id() as i32);
@@ -49,7 +51,8 @@ impl Tree {
             return true;
         }
         let Self::Session(session) = self else { return false };
-        // Other replicas may have orphans. The list is whole only if none of them ended while it was read.
+        // Other replicas may have orphans. The list is whole only if none of them ended while it
+        // was read.
         let is_older =
             |pid| process_table::read(pid).is_some_and(|process| process.started < session.since);
         children.contains(&guard)
@@ -57,7 +60,8 @@ impl Tree {
             && children == process_table::children(reaper)
     }
 
-    /// The processes that are there now. Without a cgroup they are remembered, and found again when they lose their parent.
+    /// The current processes. Without a cgroup they are remembered, so that they are still found
+    /// after their parent exits.
     pub(crate) fn processes(&mut self) -> Vec<Process> {
         match self {
             Self::Cgroup(group) => {
@@ -92,8 +96,8 @@ impl Tree {
 /// Maximum number of process table scans for one kill. The kill is repeated soon anyway.
 const KILL_SCANS_MAX: usize = 8;
 
-/// Consecutive scans without an orphan that show that none is left. One scan may miss an orphan. Scans are counted, not
-/// milliseconds, because a busy machine gives the guard little CPU time.
+/// Consecutive scans without an orphan that show that none is left. One scan may miss an orphan.
+/// Scans are counted, not milliseconds, because a busy machine gives the guard little CPU time.
 const QUIET_SCANS: u32 = 40;
 
 /// Maximum number of orphan scans in one call: the guard does nothing else meanwhile.
@@ -102,17 +106,19 @@ const ORPHAN_SCANS_MAX: u32 = 300;
 /// Interval between orphan scans.
 const ORPHAN_INTERVAL: Duration = Duration::from_micros(200);
 
-/// A tree without a cgroup. All of it descends from the watching process, which is the reaper of orphans.
+/// A tree without a cgroup. All of it descends from the watching process, which is the reaper of
+/// orphans.
 #[derive(Debug)]
 pub(crate) struct Session {
     leader: i32,
     reaper: i32,
     marks: Vec<String>,
-    /// The start of the leader: no older process is a member.
+    /// The leader's start time: no older process is a member.
     since: u64,
-    /// Processes that were seen to belong to it, with their start.
+    /// The known members, each with its start time.
     seen: BTreeMap<i32, u64>,
-    /// Processes that were killed, with their start. They fork no more, however long they take to end.
+    /// Killed processes, each with its start time. They can't fork any more, however long they take
+    /// to exit.
     killed: BTreeSet<(i32, u64)>,
 }
 
@@ -129,7 +135,7 @@ impl Session {
         }
     }
 
-    /// The tree of these processes, which another guard has started; none without any.
+    /// Builds the tree of processes that an earlier guard started; `None` if `members` is empty.
     pub(crate) fn from_members(members: &[Process], marks: Vec<String>) -> Option<Self> {
         let oldest = members.iter().min_by_key(|process| process.started)?;
         let seen = members.iter().map(|process| (process.pid, process.started)).collect();
@@ -140,7 +146,8 @@ impl Session {
         self.leader
     }
 
-    /// Returns the current members. One scan can miss a process whose parent exits while the table is read.
+    /// Returns the current members. One scan can miss a process whose parent exits while the table
+    /// is read.
     fn members(&mut self) -> Vec<Process> {
         let table = process_table::all();
         let below = process_table::descendants(&table, self.reaper);
@@ -154,8 +161,8 @@ impl Session {
                 self.seen.contains_key(&process.pid)
                     || (process.session == self.leader && below.contains(&process.pid))
                     || (process.started >= self.since
-                        // The marks of a blocked process are slow to read. Unless it is an orphan, it is found through
-                        // its parent.
+                        // The marks of a blocked process are slow to read. Unless it is an orphan,
+                        // it is found through its parent.
                         && (process.state != 'D' || process.parent == self.reaper)
                         && marks::has_all(*process, &self.marks))
             })
@@ -169,8 +176,8 @@ impl Session {
         self.seen.keys().map(|pid| table[pid]).filter(|process| process.state != 'Z').collect()
     }
 
-    /// Returns the members among the orphans. This scan is fast enough to catch a process that keeps forking and
-    /// exiting, which a scan of the whole table misses.
+    /// Returns the members among the orphans. This scan is fast enough to catch a process that
+    /// keeps forking and exiting, which a scan of the whole table misses.
     fn orphans(&self) -> Vec<Process> {
         let children =
             process_table::children(self.reaper).into_iter().filter_map(process_table::read);
@@ -185,8 +192,8 @@ impl Session {
         children.filter(is_member).collect()
     }
 
-    /// Scans the orphans until none has appeared for a while, calling `each` for every one; returns whether there were
-    /// any.
+    /// Scans the orphans until none has appeared for a while, calling `on_orphan` for each; returns
+    /// whether there were any.
     fn watch_orphans(&self, mut on_orphan: impl FnMut(Process)) -> bool {
         let (mut quiet, mut saw_orphan) = (0, false);
         for _ in 0..ORPHAN_SCANS_MAX {
@@ -203,8 +210,8 @@ impl Session {
         saw_orphan
     }
 
-    /// Whether no member is left: a scan finds none, and either nothing forked during the scan, or no orphan appears
-    /// after it.
+    /// Whether no member is left: a scan finds none, and either nothing forked during the scan, or
+    /// no orphan appears after it.
     fn is_empty(&mut self) -> bool {
         let before = process_table::forks();
         if !self.members().is_empty() {

@@ -1,5 +1,5 @@
-//! Frames: the length of the rest, the length of the JSON, the JSON, and bytes as they are. Lengths are 4 bytes,
-//! big-endian.
+//! The framing of the guard's protocol. A frame has the length of the rest, the length of the JSON,
+//! the JSON, and raw bytes. Lengths are 4 bytes, big-endian.
 
 use serde::Serialize;
 

@@ -43,9 +43,9 @@ pub(crate) enum Request {
     Write { replica: String, fence: u64, stream: Stream, text: String, keep_ms: Option<u64> },
     /// Delete the log of an ended replica, unless the replica set a retention time.
     Release { replica: String, fence: u64 },
-    /// Run a command in a running replica, with the three descriptors sent with the request. The response is its exit
-    /// status, once all its processes have exited; they are stopped if the connection closes first. `user` overrides
-    /// the replica's user.
+    /// Run a command in a running replica, with the three descriptors sent with the request. The
+    /// response is its exit status, once all its processes have exited; they are stopped if the
+    /// connection closes first. `user` overrides the replica's user.
     Exec {
         replica: String,
         fence: u64,
@@ -53,8 +53,9 @@ pub(crate) enum Request {
         env: BTreeMap<String, String>,
         user: Option<User>,
     },
-    /// Give the three descriptors that come with the request to a lane's next task. Responds immediately, and again
-    /// when the task has ended; the lane is stopped if the connection ends first.
+    /// Give the three descriptors that come with the request to a lane's next task. Responds
+    /// immediately, and again when the task has ended; the lane is stopped if the connection ends
+    /// first.
     Attach { replica: String, fence: u64, env: BTreeMap<String, String> },
     /// Re-execute as the executable at `path`, keeping all replicas.
     Upgrade { path: String },
@@ -70,7 +71,7 @@ pub(crate) struct LogRequest {
     /// The fence of the assignment; null for the newest one.
     #[serde(default)]
     pub(crate) fence: Option<u64>,
-    /// The position to begin at: 0, or `next` of the answer before.
+    /// The position to start at: 0, or `next` of the previous response.
     #[serde(default)]
     pub(crate) cursor: u64,
     #[serde(default)]
@@ -138,7 +139,8 @@ pub(crate) struct Hello {
     pub(crate) program: &'static str,
     /// The latest version of a replica's specification that it reads.
     pub(crate) spec_version: u32,
-    /// The `logs.keep_stopped_ms` that keeps a log until `release`. A guard without this field has no such request.
+    /// The `logs.keep_stopped_ms` that keeps a log until `release`. A guard without this field has
+    /// no such request.
     pub(crate) until_released_ms: u64,
     pub(crate) pid: u32,
     /// A random id of this guard process, which an upgrade preserves.
@@ -168,7 +170,7 @@ pub(crate) struct Status {
     pub(crate) phase: Phase,
     /// Null while it does not run.
     pub(crate) health: Option<Verdict>,
-    /// What the last failed probe found.
+    /// The error of the last failed probe.
     pub(crate) health_detail: Option<String>,
     /// The last probe could not be started; `health_detail` says why.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -179,7 +181,7 @@ pub(crate) struct Status {
     /// The fault of the machine that keeps the main process from starting its program.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) start_fault: Option<String>,
-    /// Ports of the present run that are listened on at loopback addresses alone, by name.
+    /// Ports of the current run that listen only on loopback addresses, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) on_loopback: BTreeMap<String, u16>,
     pub(crate) restarts: u64,
@@ -188,13 +190,15 @@ pub(crate) struct Status {
     pub(crate) cause: Option<Reason>,
     /// The end of the last run.
     pub(crate) exit: Option<Exit>,
-    /// Copied from the spec. It tells a daemon that adopts the replica that the lease must be renewed.
+    /// Copied from the spec. It tells a daemon that adopts the replica that the lease must be
+    /// renewed.
     pub(crate) fence_after_ms: Option<u64>,
     /// Limits that were asked for and are not in force.
     pub(crate) limits_missing: Vec<String>,
-    /// Processes that outlive the main one, or a kill, each with its state's letter.
+    /// Processes that outlive the main process or survive SIGKILL, each with its state letter.
     pub(crate) left: Vec<(i32, char)>,
-    /// How many processes of this run, or of the last one, outlived the main process and got the stop signal.
+    /// How many processes of this run, or of the last one, outlived the main process and got the
+    /// stop signal.
     pub(crate) outlived: usize,
     /// Where the log of the present run begins.
     pub(crate) log_run: u64,
@@ -205,7 +209,7 @@ pub(crate) struct Status {
     pub(crate) outcomes: Option<Vec<Outcome>>,
 }
 
-/// The head of a part of a log; its data follows the JSON.
+/// The header of a chunk of a log. The chunk's data follows the JSON.
 #[derive(Debug, Serialize)]
 pub(crate) struct Logs {
     pub(crate) fence: u64,
