@@ -109,7 +109,9 @@ fn run_guard(settings: Settings) -> Result<u8, String> {
 }
 
 fn settings(arguments: &[String]) -> Result<Settings, String> {
-    let (mut dir, mut cgroup, mut logs_cap) = (None, CgroupChoice::Auto, 1 << 30);
+    let mut dir = None;
+    let mut cgroup = CgroupChoice::Auto;
+    let mut logs_cap = 1 << 30;
     let mut idle_ms = guard::idle_default();
     let mut rest = arguments.iter();
     while let Some(name) = rest.next() {

@@ -47,7 +47,8 @@ pub(super) fn open_workdir(path: &str, user: &User) -> io::Result<OwnedFd> {
 ///
 /// Walking up through `..` gives the same result whichever symlinks led to the folder.
 fn check(folder: &OwnedFd, user: &User) -> io::Result<()> {
-    let (root_device, mut folder) = (stat("root")?.st_dev, folder.try_clone()?);
+    let root_device = stat("root")?.st_dev;
+    let mut folder = folder.try_clone()?;
     kernel::with_user_permissions(user, || {
         while fstat(&folder)?.st_dev != root_device
             && fs::read_link(by_descriptor(&folder))? != Path::new("/")

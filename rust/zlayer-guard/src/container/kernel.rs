@@ -112,7 +112,8 @@ pub(super) fn mount(
     data: &str,
 ) -> io::Result<()> {
     let operation = format!("mounting {source}");
-    let (source, data) = (CString::new(source)?, CString::new(data)?);
+    let source = CString::new(source)?;
+    let data = CString::new(data)?;
     let target = CString::new(target.as_os_str().as_bytes())?;
     // SAFETY: the strings live until the call returns.
     let result = unsafe {
@@ -132,7 +133,8 @@ pub(super) fn unmount(target: &Path) {
 /// Make a child like `fork` does, as process 1 of a new PID namespace. Returns 0 in the child.
 pub(super) fn fork_into_namespaces(with_users: bool) -> io::Result<i32> {
     let users = if with_users { libc::CLONE_NEWUSER } else { 0 };
-    let (flags, null) = ((libc::CLONE_NEWPID | users | libc::SIGCHLD) as usize, 0_usize);
+    let flags = (libc::CLONE_NEWPID | users | libc::SIGCHLD) as usize;
+    let null = 0_usize;
     // SAFETY: without a stack of its own the child continues here, as after `fork`; the launcher
     // has one thread so far.
     let pid = unsafe { libc::syscall(libc::SYS_clone, flags, null, null, null, null) };

@@ -106,7 +106,8 @@ fn read(descriptor: &str) -> io::Result<Launch> {
 
 /// Run the program until it exits. The reporter is closed as soon as the program has started.
 fn run(launch: &Launch, reporter: &mut Option<Reporter>) -> Result<WaitStatus, Failure> {
-    let (container, is_rootless) = (&launch.container, !geteuid().is_root());
+    let container = &launch.container;
+    let is_rootless = !geteuid().is_root();
     let signals = Signals::block_all()?;
     terminal::make_raw();
     kernel::set_name(LAUNCHER_NAME);

@@ -53,7 +53,9 @@ impl<'a> MountPoints<'a> {
     /// Create the components of a path that are missing in a volume; return the path with symlinks
     /// resolved.
     pub(super) fn make(&self, path: &str, is_folder: bool) -> io::Result<PathBuf> {
-        let (mut resolved, mut remaining, mut links) = (PathBuf::from("/"), PathBuf::from(path), 0);
+        let mut resolved = PathBuf::from("/");
+        let mut remaining = PathBuf::from(path);
+        let mut links = 0;
         loop {
             let mut parts = remaining.components();
             let Some(part) = parts.next() else { return Ok(resolved) };
@@ -65,7 +67,8 @@ impl<'a> MountPoints<'a> {
                 let is_folder = is_folder || !rest.as_os_str().is_empty();
                 if let Some(target) = self.visit(&resolved, is_folder, links > 0)? {
                     resolved.pop();
-                    (rest, links) = (target.join(rest), links + 1);
+                    rest = target.join(rest);
+                    links = links + 1;
                 }
             }
             if links > LINKS_MAX {

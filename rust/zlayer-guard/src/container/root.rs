@@ -48,7 +48,8 @@ pub(super) fn mount(container: &Container, is_rootless: bool) -> io::Result<()> 
 /// Mount an open file or folder in the bundle, where no replica can replace it; return its path
 /// there.
 pub(super) fn pin(source: &OwnedFd, index: usize) -> io::Result<PathBuf> {
-    let (source, target) = (by_descriptor(source), PathBuf::from(format!("mount-{index}")));
+    let source = by_descriptor(source);
+    let target = PathBuf::from(format!("mount-{index}"));
     if fs::metadata(&source)?.is_dir() {
         fs::create_dir(&target)?;
     } else {

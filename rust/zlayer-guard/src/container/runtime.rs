@@ -57,7 +57,8 @@ pub(super) fn run(launch: &Launch, init: i32, is_rootless: bool) -> Result<Progr
         // Map the program's user to the worker's account, so that the worker owns every file that
         // the program writes.
         let id = |key| config["process"]["user"][key].as_u64().unwrap_or(0) as u32;
-        let (uid, gid) = (id("uid"), id("gid"));
+        let uid = id("uid");
+        let gid = id("gid");
         kernel::map_ids(&init.to_string(), (uid, gid), (0, 0))?;
         for (key, id) in [("uidMappings", uid), ("gidMappings", gid)] {
             config["linux"][key] = json!([{"containerID": id, "hostID": 0, "size": 1}]);

@@ -23,7 +23,8 @@ impl Terminal {
     /// Receive the terminal that crun has sent, and forward all input to it from now on.
     pub(super) fn receive(console: &UnixListener) -> io::Result<Self> {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-        let (mut control, mut name) = (RecvAncillaryBuffer::new(&mut space), [0; 256]);
+        let mut control = RecvAncillaryBuffer::new(&mut space);
+        let mut name = [0; 256];
         let parts = &mut [IoSliceMut::new(&mut name)];
         recvmsg(console.accept()?.0, parts, &mut control, RecvFlags::CMSG_CLOEXEC)?;
         let sent = control.drain().find_map(|message| match message {

@@ -54,8 +54,9 @@ impl Guard {
         env: BTreeMap<String, String>,
         user: Option<User>,
     ) -> Result<(), Refusal> {
-        let (stdio, files, instance) =
-            (self.take_stdio(caller.0)?, self.files, self.instance.clone());
+        let stdio = self.take_stdio(caller.0)?;
+        let files = self.files;
+        let instance = self.instance.clone();
         self.abandoned
             .admit(name, StartKind::Command)
             .map_err(|error| Refusal::new("spawn", error.detail))?;
@@ -63,8 +64,8 @@ impl Guard {
         if !matches!(entry.replica.phase, Phase::Running { .. }) {
             return Err(Refusal::new("not_running", "its program is not running"));
         }
-        let (spec, task) =
-            (&entry.replica.spec, entry.replica.lane.as_deref().and_then(Lane::running));
+        let spec = &entry.replica.spec;
+        let task = entry.replica.lane.as_deref().and_then(Lane::running);
         let mut spec = super::inputs::spec_for(spec, task)
             .map_err(|reason| Refusal::new("not_running", reason))?;
         if let Some(user) = user {
@@ -159,7 +160,8 @@ impl Guard {
     /// processes are stopped.
     pub(super) fn command_ended(&mut self, now: Now, pid: i32, status: WaitStatus) {
         let Some(command) = self.commands.get_mut(&pid) else { return };
-        (command.status, command.start_deadline) = (Some(status), None);
+        command.status = Some(status);
+        command.start_deadline = None;
         command.ending = Some((command.ending.map_or(now.boot + STOP_MS, |(at, _)| at), now.boot));
         // In a container, the launcher has already reported the failure to the caller.
         let is_plain = self
@@ -189,13 +191,15 @@ impl Guard {
             {
                 continue;
             }
-            let (replica, argv) = (command.replica.clone(), [command.program.clone()]);
+            let replica = command.replica.clone();
+            let argv = [command.program.clone()];
             let spec = self.replicas.get(&replica).map(|entry| &entry.replica.spec);
             let detail = spec
                 .map(|spec| describe_stuck_start(spec, &argv, &command.report))
                 .unwrap_or_default();
             refused.push((pid, detail.clone()));
-            let (kind, processes) = (StartKind::Command, command.tree.processes());
+            let kind = StartKind::Command;
+            let processes = command.tree.processes();
             self.abandoned
                 .add(now, AbandonedStart { replica, kind, detail, processes, tree: None });
         }

@@ -25,12 +25,14 @@ impl Guard {
         let mut events = vec![event];
         while let Some(event) = events.pop() {
             let Some(entry) = self.replicas.get_mut(name) else { return };
-            let (was_live, was_ended) = (entry.replica.is_live(), entry.replica.is_ended());
+            let was_live = entry.replica.is_live();
+            let was_ended = entry.replica.is_ended();
             let before = (entry.watched_state(), entry.replica.has_waiting());
             let mut actions = Vec::new();
             entry.replica.handle(now, self.lease, event, &mut self.chance, &mut actions);
             let changed = before != (entry.watched_state(), entry.replica.has_waiting());
-            let (is_lane, has_ended) = (entry.replica.lane.is_some(), entry.replica.is_ended());
+            let is_lane = entry.replica.lane.is_some();
+            let has_ended = entry.replica.is_ended();
             if was_live && !entry.replica.is_live() {
                 self.finish_run(now, name);
             }
@@ -164,7 +166,8 @@ impl Guard {
         let piped = pipe(user).and_then(|out| Ok((out, pipe(user)?)));
         let ((out_read, out_write), (err_read, err_write)) =
             piped.map_err(|error| transient("pipe", error))?;
-        (start.stdout, start.stderr) = (Some(out_write), Some(err_write));
+        start.stdout = Some(out_write);
+        start.stderr = Some(err_write);
         if let Some(stdio) = stdio.flatten() {
             start.attach(stdio);
         }
@@ -186,7 +189,8 @@ impl Guard {
         let stdout = self.watch_output(name, Stream::Stdout, out_read);
         let stderr = self.watch_output(name, Stream::Stderr, err_read);
         if let Some(entry) = self.replicas.get_mut(name) {
-            (entry.stdout, entry.stderr) = (stdout, stderr);
+            entry.stdout = stdout;
+            entry.stderr = stderr;
             entry.start = Some((report, None));
         }
         // Nothing waits for the start of a task, so the guard is woken for it only once it is slow.
@@ -230,7 +234,8 @@ impl Guard {
             self.sources.insert(token, Source::Tree { replica: name.to_owned() });
         }
         if let Some(entry) = self.replicas.get_mut(name) {
-            (entry.tree, entry.tree_token) = (Some(tree), token);
+            entry.tree = Some(tree);
+            entry.tree_token = token;
         }
     }
 

@@ -118,7 +118,9 @@ impl Guard {
         if tasks.iter().all(Option::is_none) {
             tasks.clear();
         }
-        let (next, skipped, paused) = (chunk.next, chunk.skipped, chunk.is_paused());
+        let next = chunk.next;
+        let skipped = chunk.skipped;
+        let paused = chunk.is_paused();
         let ended = ended && chunk.records.is_empty() && !paused;
         let head = Logs { fence, next, skipped, records, tasks, paused, ended };
         if chunk.data.len() > MAX_DATA / 2 {

@@ -163,7 +163,8 @@ pub(crate) struct Parts {
 impl Guard {
     /// A guard without replicas.
     pub(crate) fn new(parts: Parts) -> std::io::Result<Self> {
-        let (timer, mut poller) = (Timer::new()?, Poller::new()?);
+        let timer = Timer::new()?;
+        let mut poller = Poller::new()?;
         let mut sources = BTreeMap::new();
         sources.insert(poller.add(&parts.listener, READ)?, Source::Listener);
         sources.insert(poller.add(&parts.signals, READ)?, Source::Signals);

@@ -17,7 +17,8 @@ pub(crate) fn log_line(text: &str) {
     if rustix::fs::fstat(std::io::stderr()).is_ok_and(|file| file.st_size as u64 > MAX_OWN_LOG) {
         let _ = rustix::fs::ftruncate(std::io::stderr(), 0);
     }
-    let (time, dropped) = (now().unix, DROPPED.load(Ordering::Relaxed));
+    let time = now().unix;
+    let dropped = DROPPED.load(Ordering::Relaxed);
     let lines = match dropped {
         0 => format!("{time} {text}\n"),
         _ => format!("{time} lines of this log were dropped: {dropped}\n{time} {text}\n"),

@@ -162,7 +162,8 @@ impl Guard {
     pub(super) fn abandon_probe(&mut self, now: Now, name: &str) {
         let Some(entry) = self.replicas.get(name) else { return };
         let Some(ProbeRun::Exec { pid, report, .. }) = &entry.probe else { return };
-        let (spec, health) = (&entry.replica.spec, entry.replica.health.as_ref());
+        let spec = &entry.replica.spec;
+        let health = entry.replica.health.as_ref();
         if !health.is_some_and(|health| health.is_overdue(now.boot)) || report.has_begun() {
             return;
         }
@@ -173,7 +174,8 @@ impl Guard {
         };
         let detail = format!("no answer within {timeout_ms} ms from {source}");
         let processes = with_descendants(*pid);
-        let (replica, kind) = (name.to_owned(), StartKind::Probe);
+        let replica = name.to_owned();
+        let kind = StartKind::Probe;
         self.abandoned.add(
             now,
             AbandonedStart { replica, kind, detail: detail.clone(), processes, tree: None },

@@ -222,7 +222,8 @@ impl Guard {
         }
         let name = spec.replica.clone();
         if let Some(entry) = self.replicas.get_mut(&name) {
-            let (current_fence, ended) = (entry.replica.spec.fence, entry.replica.is_ended());
+            let current_fence = entry.replica.spec.fence;
+            let ended = entry.replica.is_ended();
             if spec.fence < current_fence {
                 let text = format!(
                     "{name}: fence {} is older than {current_fence}, which is here",
@@ -379,7 +380,8 @@ impl Guard {
                 self.handle_requests(now(), token);
             }
             let Some(connection) = self.connections.get_mut(&token) else { continue };
-            let (wants_writable, full) = (!connection.output.is_empty(), connection.is_full());
+            let wants_writable = !connection.output.is_empty();
+            let full = connection.is_full();
             if wants_writable != connection.wants_writable {
                 connection.wants_writable = wants_writable;
                 let mut flags = rustix::event::epoll::EventFlags::empty();

@@ -14,8 +14,8 @@ impl SpareFolder {
     /// Keep a folder for reuse, if it is still empty and private to the user `uid`.
     pub(super) fn keep(path: &str, uid: u32) -> Option<Self> {
         // The task may have left a mount there, which must not be entered: it may hang.
-        let (parent, name) =
-            (fs::File::open(Path::new(path).parent()?).ok()?, Path::new(path).file_name()?);
+        let parent = fs::File::open(Path::new(path).parent()?).ok()?;
+        let name = Path::new(path).file_name()?;
         let resolve_flags = ResolveFlags::NO_XDEV | ResolveFlags::NO_SYMLINKS;
         openat2(parent, name, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), resolve_flags).ok()?;
         let metadata = fs::symlink_metadata(path).ok()?;

@@ -93,7 +93,8 @@ impl Guard {
         let kind = if entry.replica.lane.is_some() { StartKind::Main } else { StartKind::Run };
         let mut tree = self.take_tree(name)?;
         tree.kill(None);
-        let (replica, processes) = (name.to_owned(), tree.processes());
+        let replica = name.to_owned();
+        let processes = tree.processes();
         self.abandoned
             .follow(now, AbandonedStart { replica, kind, detail, processes, tree: Some(tree) });
         Some(ReplicaEvent::Empty)

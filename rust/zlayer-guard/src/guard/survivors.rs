@@ -45,8 +45,8 @@ pub(super) struct EarlierGuard {
 
 impl EarlierGuard {
     fn marked(&self) -> Vec<Process> {
-        let (own_pid, mark) =
-            (std::process::id() as i32, [format!("ZLAYER_GUARD={}", self.instance)]);
+        let own_pid = std::process::id() as i32;
+        let mark = [format!("ZLAYER_GUARD={}", self.instance)];
         let processes = process_table::all().into_values();
         processes
             .filter(|process| {
@@ -57,7 +57,8 @@ impl EarlierGuard {
 
     /// Kill its processes; return whether there were any.
     fn kill(&self) -> bool {
-        let (is_gone, marked) = (Subtree::destroy(&self.cgroup), self.marked());
+        let is_gone = Subtree::destroy(&self.cgroup);
+        let marked = self.marked();
         marked.iter().copied().for_each(process_table::kill);
         !(is_gone && marked.is_empty())
     }

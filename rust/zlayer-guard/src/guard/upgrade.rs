@@ -301,8 +301,10 @@ impl Guard {
         }
         for connection in state.connections {
             let mut restored = Connection::new(UnixStream::from(inherit(connection.fd)?));
-            (restored.greeted, restored.watching) = (connection.greeted, connection.watching);
-            (restored.input, restored.output) = (connection.input, connection.output);
+            restored.greeted = connection.greeted;
+            restored.watching = connection.watching;
+            restored.input = connection.input;
+            restored.output = connection.output;
             if restored.watching {
                 restored.changed.extend(guard.replicas.keys().cloned());
             }
@@ -332,8 +334,10 @@ impl Guard {
             self.children.insert(pid, Child::Main { replica: name.clone() });
         }
         let mut entry = Entry::new(state.replica, log, journal);
-        (entry.log_run, entry.limits_missing) = (state.log_run, state.limits_missing);
-        (entry.probed_at, entry.signalled) = (state.probed_at, state.signalled);
+        entry.log_run = state.log_run;
+        entry.limits_missing = state.limits_missing;
+        entry.probed_at = state.probed_at;
+        entry.signalled = state.signalled;
         entry.start =
             state.start_report.map(inherit).transpose()?.map(|fd| (StartReport(fd), None));
         self.replicas.insert(name.clone(), Box::new(entry));
@@ -342,7 +346,8 @@ impl Guard {
         let stderr = state.stderr.map(inherit).transpose()?;
         let stderr = stderr.and_then(|fd| self.watch_output(&name, Stream::Stderr, fd));
         if let Some(entry) = self.replicas.get_mut(&name) {
-            (entry.stdout, entry.stderr) = (stdout, stderr);
+            entry.stdout = stdout;
+            entry.stderr = stderr;
         }
         self.watch_start(&name);
         if let Some(path) = state.cgroup {

@@ -56,7 +56,8 @@ pub(crate) struct RetainedLogs {
 impl RetainedLogs {
     /// Scan the folder of logs. A replica without a recorded end time counts as having ended now.
     pub(crate) fn scan(dir: PathBuf, now: Now) -> Self {
-        let (by_deadline, projects) = (BTreeSet::new(), BTreeMap::new());
+        let by_deadline = BTreeSet::new();
+        let projects = BTreeMap::new();
         let mut kept = Self { dir, logs: BTreeMap::new(), by_deadline, projects, bytes: 0 };
         for replica in names(&kept.dir) {
             for fence in fences(&kept.dir, &replica) {

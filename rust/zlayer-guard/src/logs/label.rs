@@ -89,9 +89,12 @@ impl Label {
     fn parse(name: &str) -> Option<Self> {
         let mut numbers = name.strip_prefix(PREFIX)?.split('-').map(str::parse::<u64>);
         let mut next = || numbers.next()?.ok();
-        let (keep_ms, ended) = (next()?, next()?);
+        let keep_ms = next()?;
+        let ended = next()?;
         let mut loss = || {
-            let (bytes, errno, unix_ms) = (next()?, next()? as i32, next()?);
+            let bytes = next()?;
+            let errno = next()? as i32;
+            let unix_ms = next()?;
             let tasks = next().zip(next()).map(|(low, high)| (low as u32, high as u32));
             Some(Loss { bytes, errno, unix_ms, tasks })
         };

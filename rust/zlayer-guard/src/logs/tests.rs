@@ -223,7 +223,9 @@ proptest! {
             log.write(index as u64, Stream::Stdout, &bytes, &policy);
             expected.extend(bytes);
         }
-        let (mut cursor, mut received, mut turns) = (0, Vec::new(), 0);
+        let mut cursor = 0;
+        let mut received = Vec::new();
+        let mut turns = 0;
         while cursor < log.end() {
             let chunk = read(log.dir(), Query { max, ..from(cursor) }).expect("it is there");
             prop_assert!(chunk.data.len() <= max.max(400));

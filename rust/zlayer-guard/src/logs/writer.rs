@@ -119,8 +119,8 @@ impl LogWriter {
                 // The guard's own lines are not the replica's output.
                 Err(_) if stream == Stream::Guard => {}
                 Err(error) => {
-                    let (bytes, errno) =
-                        (part.len() as u64, error.raw_os_error().unwrap_or(libc::EIO));
+                    let bytes = part.len() as u64;
+                    let errno = error.raw_os_error().unwrap_or(libc::EIO);
                     let new = Loss { bytes, errno, unix_ms, tasks: self.task.zip(self.task) };
                     self.label.loss = Some(self.label.loss.map_or(new, |old| old.merge(new)));
                     // On failure, the loss is still recorded in memory.
@@ -165,7 +165,9 @@ impl LogWriter {
             let _ = fs::remove_file(&path);
             return Err(error);
         }
-        (self.file, self.base, self.length) = (Some(file), base, MAGIC.len() as u64);
+        self.file = Some(file);
+        self.base = base;
+        self.length = MAGIC.len() as u64;
         let log_files = files(&self.dir);
         for old in &log_files[..policy.surplus(log_files.len())] {
             fs::remove_file(&old.path)?;

@@ -73,7 +73,8 @@ impl Container {
             |name: &&str| !self.hosts.keys().any(|declared| declared.eq_ignore_ascii_case(name));
         let others = machine_hosts.lines().filter_map(|line| {
             let mut words = line.split('#').next()?.split_whitespace();
-            let (address, names) = (words.next()?, words.filter(is_other).collect::<Vec<_>>());
+            let address = words.next()?;
+            let names = words.filter(is_other).collect::<Vec<_>>();
             (!names.is_empty()).then(|| format!("{address} {}\n", names.join(" ")))
         });
         others.chain(self.hosts.iter().map(|(name, ip)| format!("{ip} {name}\n"))).collect()

@@ -152,7 +152,8 @@ impl Health {
         spec: &HealthSpec,
         result: Result<(), String>,
     ) -> bool {
-        (self.in_flight_until, self.is_unprobed) = (None, false);
+        self.in_flight_until = None;
+        self.is_unprobed = false;
         match result {
             Ok(()) => {
                 if self.verdict != Verdict::Healthy {

@@ -210,7 +210,9 @@ impl Replica {
     ) {
         match event {
             ReplicaEvent::Forked { pid } => {
-                (self.started, self.start, self.health) = (now, Some(PendingStart::Fresh), None);
+                self.started = now;
+                self.start = Some(PendingStart::Fresh);
+                self.health = None;
                 self.phase = Phase::Running { pid };
             }
             ReplicaEvent::Slow { detail } => {
@@ -260,7 +262,8 @@ impl Replica {
                 self.health.iter_mut().for_each(|health| health.not_probed(&reason));
             }
             ReplicaEvent::Listening(scopes) => {
-                let (started, ports) = (self.started.boot, &self.spec.ports);
+                let started = self.started.boot;
+                let ports = &self.spec.ports;
                 self.listening = Listening::from_scopes(now.boot, started, ports, &scopes);
             }
             ReplicaEvent::Tick => self.tick(now, lease, out),
@@ -517,7 +520,8 @@ impl Replica {
         {
             lane.finish(end, ran_ms);
         }
-        (self.exit, self.start) = (Some(exit), None);
+        self.exit = Some(exit);
+        self.start = None;
         self.listening = Listening::default();
         self.phase = match delay {
             Some(delay) => Phase::Backoff { until: now.boot.saturating_add(delay) },

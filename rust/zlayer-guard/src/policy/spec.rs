@@ -235,7 +235,8 @@ impl Spec {
     fn check_strings(&self) -> Result<(), String> {
         let env = self.env.iter().flat_map(|(key, value)| [key, value]);
         let texts = self.argv.iter().map(String::as_str).chain(env).chain(self.workdir.as_deref());
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         for text in texts {
             if text.contains('\0') {
                 // Not quoted: it may be a secret.

@@ -289,8 +289,10 @@ fn hung_probes_time_out_until_the_start_deadline_ends_the_run() {
 fn every_end_signals_the_main_process_then_the_rest_and_kills_at_the_timeout() {
     let mut policy = spec();
     policy.health = Some(HealthSpec { failures: 1, every_ms: u64::MAX, ..health() });
-    (policy.fence_after_ms, policy.fence_grace_ms) = (Some(0), 5000);
-    let (passed, failed) = (ReplicaEvent::Probed(Ok(())), ReplicaEvent::Probed(Err("500".into())));
+    policy.fence_after_ms = Some(0);
+    policy.fence_grace_ms = 5000;
+    let passed = ReplicaEvent::Probed(Ok(()));
+    let failed = ReplicaEvent::Probed(Err("500".into()));
     // What the first probe finds, and the event that ends the run, with its time.
     for (first, now, event) in [
         (&passed, 10, ReplicaEvent::Stop { timeout_ms: 5000 }),
@@ -315,7 +317,8 @@ fn every_end_signals_the_main_process_then_the_rest_and_kills_at_the_timeout() {
 #[test]
 fn the_fence_grace_period_overrides_the_stop_timeout() {
     let mut fenced = spec();
-    (fenced.fence_after_ms, fenced.fence_grace_ms) = (Some(0), 100);
+    fenced.fence_after_ms = Some(0);
+    fenced.fence_grace_ms = 100;
     let mut harness = Harness::new(fenced);
     harness.on(0, ReplicaEvent::Spawned { pid: 5 });
     assert!(!harness.on(1_000_000, ReplicaEvent::Tick).contains(&Action::Kill));
@@ -362,7 +365,8 @@ proptest! {
     #[test]
     fn a_delay_stays_within_its_jitter(seed: u64, runs in 1_u32..200, jitter in 0.0..1.0_f64) {
         let policy = RestartPolicy { jitter, ..RestartPolicy::default() };
-        let (mut backoff, mut chance) = (Backoff::default(), Chance::new(seed));
+        let mut backoff = Backoff::default();
+        let mut chance = Chance::new(seed);
         for run in 0..runs {
             let delay = backoff.next(&policy, 0, &mut chance).expect("it never gives up") as f64;
             let plain = (1000.0 * 2.0_f64.powi(run as i32)).min(60_000.0);
@@ -385,7 +389,10 @@ proptest! {
         harness.lease.renew(20_000);
         harness.chance = Chance::new(seed);
         let mut wanted = vec![Action::Spawn];
-        let (mut now, mut processes, mut main, mut stopped) = (0, 0_u32, false, false);
+        let mut now = 0;
+        let mut processes = 0_u32;
+        let mut main = false;
+        let mut stopped = false;
         for (kind, gap) in steps {
             now += gap;
             // Fire each timer when it is due, as the guard's event loop does.

@@ -334,7 +334,8 @@ mod tests {
         // kernel's file accumulates writes.
         fs::write(unit.join("cgroup.controllers"), "cpuset memory\n").expect("it can be written");
         let control = unit.join("cgroup.subtree_control");
-        let (subgroup, other) = (unit.join("zlayer-guard"), unit.join("other"));
+        let subgroup = unit.join("zlayer-guard");
+        let other = unit.join("other");
         assert_eq!(parent_of_subtree(subgroup.clone()), subgroup);
 
         if setxattr(unit, "user.delegate", b"1", XattrFlags::empty()).is_err() {

@@ -66,7 +66,8 @@ pub(crate) fn delete_tree(path: &Path) -> Result<(), NotDeleted> {
 pub(crate) fn delete_or_defer(guard_dir: &Path, path: &Path) -> Result<(), NotDeleted> {
     let outcome = delete_tree(path);
     if matches!(outcome, Err(NotDeleted::Mount(_))) {
-        let (records, mut hasher) = (guard_dir.join(DEFERRED), DefaultHasher::new());
+        let records = guard_dir.join(DEFERRED);
+        let mut hasher = DefaultHasher::new();
         path.hash(&mut hasher);
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&records)?;
         // A link is written atomically. A truncated path would name another folder.

@@ -47,7 +47,8 @@ impl<'a> Anchored<'a> {
         path: &'a P,
         anchor: &'a P,
     ) -> Result<Self, NotOpened> {
-        let (path, anchor) = (path.as_ref(), anchor.as_ref());
+        let path = path.as_ref();
+        let anchor = anchor.as_ref();
         let anchor = if path.starts_with(anchor) { anchor } else { Path::new("/") };
         let rest = path.strip_prefix(anchor).unwrap_or(path);
         Ok(Self { folder: open(anchor)?, anchor, rest })
@@ -89,7 +90,8 @@ fn open_part_by_part(
     shown: &Path,
     path: &Path,
 ) -> Result<OwnedFd, NotOpened> {
-    let (mut reached, mut opened) = (shown.to_owned(), None::<OwnedFd>);
+    let mut reached = shown.to_owned();
+    let mut opened = None::<OwnedFd>;
     for part in path.components() {
         reached.push(part);
         let parent = opened.as_ref().map_or(folder, AsFd::as_fd);

@@ -157,7 +157,10 @@ impl<'a> Start<'a> {
             |error| NotStarted { detail: format!("container: {error}"), is_transient: true };
         let input = write().map_err(failed)?;
         let argv = &[SELF.into(), "launch".into(), input.as_raw_fd().to_string()];
-        let (written, workdir, umask, user) = (None, None, None, None);
+        let written = None;
+        let workdir = None;
+        let umask = None;
+        let user = None;
         Start { argv, written, env, env_bytes: &[], workdir, umask, user, container: None, ..self }
             .fork(reporter, Some(input.as_raw_fd()))
     }
@@ -189,7 +192,8 @@ impl<'a> Start<'a> {
         let mut kept: Vec<RawFd> =
             stdio.chain([&reporter.0]).map(AsRawFd::as_raw_fd).chain(passed).collect();
         kept.sort_unstable();
-        let (guard, oom_score) = (std::process::id() as i32, oom::replica_adjustment());
+        let guard = std::process::id() as i32;
+        let oom_score = oom::replica_adjustment();
         let cgroup = self.cgroup.take();
         let failed = |error: io::Error| NotStarted::from_io(name, &error);
         let child = |joined: io::Result<()>| {
@@ -343,7 +347,8 @@ pub(crate) fn reap() -> Vec<ReapedChild> {
 pub(crate) fn reap_one(pid: i32) -> Option<ReapedChild> {
     // SAFETY: a plain system call that fills two plain values.
     let (pid, status, rusage) = unsafe {
-        let (mut status, mut rusage) = (0, std::mem::zeroed::<libc::rusage>());
+        let mut status = 0;
+        let mut rusage = std::mem::zeroed::<libc::rusage>();
         (libc::wait4(pid, &raw mut status, libc::WNOHANG, &raw mut rusage), status, rusage)
     };
     let status = if libc::WIFEXITED(status) {

@@ -44,8 +44,8 @@ impl Tree {
     /// Whatever is left descends from an orphan, and each orphan is a child of the watching
     /// process.
     pub(crate) fn has_no_orphans(&self) -> bool {
-        let (reaper, guard) =
-            (std::os::unix::process::parent_id() as i32, std::process::id() as i32);
+        let reaper = std::os::unix::process::parent_id() as i32;
+        let guard = std::process::id() as i32;
         let children = process_table::children(reaper);
         if children == [guard] {
             return true;
@@ -195,12 +195,14 @@ impl Session {
     /// Scans the orphans until none has appeared for a while, calling `on_orphan` for each; returns
     /// whether there were any.
     fn watch_orphans(&self, mut on_orphan: impl FnMut(Process)) -> bool {
-        let (mut quiet, mut saw_orphan) = (0, false);
+        let mut quiet = 0;
+        let mut saw_orphan = false;
         for _ in 0..ORPHAN_SCANS_MAX {
             quiet += 1;
             for orphan in self.orphans() {
                 on_orphan(orphan);
-                (quiet, saw_orphan) = (0, true);
+                quiet = 0;
+                saw_orphan = true;
             }
             if quiet == QUIET_SCANS {
                 break;
