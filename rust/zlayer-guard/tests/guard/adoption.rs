@@ -22,7 +22,7 @@ fn a_new_daemon_finds_all_replicas_as_they_are() {
 }
 
 #[test]
-fn what_ends_while_no_daemon_is_there_is_restarted_and_told_of_later() {
+fn restarts_continue_without_a_daemon_and_are_reported_later() {
     let guarded = Guarded::start();
     let mut first = guarded.connect();
     let restart = json!({"delay_ms": 1, "max_delay_ms": 1, "give_up_after": 3});
@@ -34,7 +34,7 @@ fn what_ends_while_no_daemon_is_there_is_restarted_and_told_of_later() {
 }
 
 #[test]
-fn a_watcher_is_told_of_all_and_then_of_each_change() {
+fn a_watcher_gets_all_replicas_and_then_each_change() {
     let guarded = Guarded::start();
     let mut daemon = guarded.connect();
     daemon.start(script("web.1", 1, "echo up; exec sleep 1000"));
@@ -59,7 +59,7 @@ fn a_watcher_is_told_of_all_and_then_of_each_change() {
 }
 
 #[test]
-fn a_daemon_that_does_not_read_holds_up_nobody_and_costs_no_memory() {
+fn a_daemon_that_does_not_read_neither_blocks_nor_bloats_the_guard() {
     let guarded = Guarded::start();
     let mut deaf = guarded.connect();
     deaf.ask(json!({"do": "watch"}));
@@ -118,7 +118,7 @@ fn a_guard_outlives_the_process_that_started_it() {
 }
 
 #[test]
-fn a_guard_without_replicas_and_daemon_ends_by_itself() {
+fn an_idle_guard_exits() {
     // The guard is idle from its start, so the test has this long to connect.
     let guarded = Guarded::with(&["--idle-ms", "3000"]);
     let mut client = guarded.connect();

@@ -47,7 +47,7 @@ fn group_of(pid: &Value) -> String {
 }
 
 #[test]
-fn in_the_subgroup_of_a_delegated_unit_replicas_are_beside_the_guard() {
+fn in_a_delegated_unit_the_subtree_is_a_sibling_of_the_guards_cgroup() {
     let Some(unit) = Unit::new("delegated") else { return };
     unit.delegate();
     let mut guarded = Guarded::in_group(&unit.subgroup);
@@ -80,7 +80,7 @@ fn in_the_subgroup_of_a_delegated_unit_replicas_are_beside_the_guard() {
 }
 
 #[test]
-fn a_group_that_was_not_delegated_is_left_alone() {
+fn without_delegation_the_subtree_is_below_the_guards_cgroup() {
     let Some(unit) = Unit::new("plain") else { return };
     let guarded = Guarded::in_group(&unit.subgroup);
     let path = subtree(&guarded.connect().hello).expect("it has one");

@@ -22,7 +22,7 @@ fn both(test: impl Fn(Guarded, &[&str])) {
 }
 
 #[test]
-fn a_dead_guard_leaves_none() {
+fn a_killed_guard_leaves_no_processes() {
     both(|guarded, _| {
         let (main, grandchild) = family(&guarded, 1);
         kill(guarded.pid);
@@ -33,7 +33,7 @@ fn a_dead_guard_leaves_none() {
 }
 
 #[test]
-fn a_guard_that_is_refused_leaves_the_replicas_of_the_running_one() {
+fn a_refused_second_guard_does_not_kill_the_running_replicas() {
     both(|guarded, options| {
         let (main, grandchild) = family(&guarded, 1);
         // Unlike `start`, this returns only when it has cleaned up.
@@ -46,7 +46,7 @@ fn a_guard_that_is_refused_leaves_the_replicas_of_the_running_one() {
 }
 
 #[test]
-fn a_dead_watching_process_ends_the_guard_and_all() {
+fn killing_the_watching_process_ends_the_guard_and_its_replicas() {
     both(|guarded, _| {
         let (main, grandchild) = family(&guarded, 1);
         kill(guarded.watcher);
@@ -58,7 +58,7 @@ fn a_dead_watching_process_ends_the_guard_and_all() {
 }
 
 #[test]
-fn what_survives_both_is_ended_by_the_next_guard_before_it_listens() {
+fn the_next_guard_kills_leftover_processes_before_it_listens() {
     both(|mut guarded, options| {
         let (main, grandchild) = family(&guarded, 1);
         // Both at once: stopped first, so that neither sees the other's end.
@@ -78,7 +78,7 @@ fn what_survives_both_is_ended_by_the_next_guard_before_it_listens() {
 }
 
 #[test]
-fn a_guard_killed_at_any_point_leaves_none_and_can_be_started_again() {
+fn a_guard_killed_at_any_point_leaves_no_processes_and_can_restart() {
     both(|mut guarded, options| {
         let mark = format!("zlayer-any-point-{}", guarded.pid);
         for round in 0..12_u64 {
@@ -126,7 +126,7 @@ fn marked(mark: &str) -> Vec<i32> {
 }
 
 #[test]
-fn a_terminated_guard_stops_all_in_good_order() {
+fn sigterm_stops_all_replicas_gracefully() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     let out = file(&guarded, "out");

@@ -17,7 +17,7 @@ fn both(test: impl Fn(&Guarded)) {
 }
 
 #[test]
-fn one_that_ignores_the_signal_is_killed_in_time() {
+fn a_replica_that_ignores_the_stop_signal_is_killed_in_time() {
     both(|guarded| {
         let mut client = guarded.connect();
         client.start(script(
@@ -86,7 +86,7 @@ fn a_port_held_by_a_grandchild_is_free_at_the_end() {
 }
 
 #[test]
-fn a_crowd_that_forks_all_the_time_ends() {
+fn a_stop_kills_processes_that_keep_forking() {
     both(|guarded| {
         let mut client = guarded.connect();
         let mark = format!("zlayer-crowd-{}", guarded.pid);
@@ -101,7 +101,7 @@ fn a_crowd_that_forks_all_the_time_ends() {
 }
 
 #[test]
-fn a_flood_blocks_nobody_and_its_log_stays_small() {
+fn an_output_flood_blocks_no_other_replica_and_its_log_stays_small() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     let logs = json!({"max_bytes": 200_000, "files": 3});
@@ -138,7 +138,7 @@ fn a_flood_blocks_nobody_and_its_log_stays_small() {
 const SMALL_DISK: &str = "ZLAYER_TEST_SMALL_DISK";
 
 #[test]
-fn one_that_fills_the_disk_stops_nobody_else() {
+fn a_replica_that_fills_the_disk_stops_no_other_replica() {
     let name = "hostile::one_that_fills_the_disk_stops_nobody_else";
     if std::env::var_os(SMALL_DISK).is_some() {
         return fill_the_disk();
@@ -205,7 +205,7 @@ fn every_line_before_a_kill_is_in_the_log() {
 }
 
 #[test]
-fn binary_output_and_a_closed_stdout_are_no_trouble() {
+fn binary_output_and_a_closed_stdout_are_handled() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     client.start(script(
@@ -219,7 +219,7 @@ fn binary_output_and_a_closed_stdout_are_no_trouble() {
 }
 
 #[test]
-fn children_that_nobody_waits_for_do_not_pile_up() {
+fn orphaned_children_are_reaped() {
     both(|guarded| {
         let mut client = guarded.connect();
         // The main process starts children that start others and end: the orphans come to the guard.
@@ -244,7 +244,7 @@ fn children_that_nobody_waits_for_do_not_pile_up() {
 }
 
 #[test]
-fn a_replica_that_is_killed_by_its_pid_is_seen_and_its_tree_ended() {
+fn killing_the_main_process_is_noticed_and_ends_its_tree() {
     both(|guarded| {
         let mut client = guarded.connect();
         let away = file(guarded, "away");

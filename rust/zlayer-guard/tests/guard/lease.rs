@@ -30,7 +30,7 @@ fn start_under_lease(client: &mut Client, lease_ms: u64) -> (u64, i32) {
 }
 
 #[test]
-fn it_is_not_started_without_a_lease() {
+fn a_fenced_replica_is_not_started_without_a_lease() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     assert_eq!(client.refused(json!({"do": "start", "spec": fenced("lone.1")})), "no_lease");
@@ -41,7 +41,7 @@ fn it_is_not_started_without_a_lease() {
 }
 
 #[test]
-fn it_is_killed_at_the_deadline_whatever_became_of_the_daemon() {
+fn a_fenced_replica_is_killed_at_its_deadline_without_a_daemon() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     let (until_boot_ms, one) = start_under_lease(&mut client, 3_000);
@@ -60,7 +60,7 @@ fn it_is_killed_at_the_deadline_whatever_became_of_the_daemon() {
 }
 
 #[test]
-fn a_late_word_of_an_old_daemon_neither_stretches_nor_shortens_it() {
+fn a_late_renewal_from_an_old_daemon_does_not_change_the_lease() {
     let guarded = Guarded::start();
     let (mut old, mut new) = (guarded.connect(), guarded.connect());
     let far = boot_ms() + 3_600_000;
@@ -70,7 +70,7 @@ fn a_late_word_of_an_old_daemon_neither_stretches_nor_shortens_it() {
 
 /// The daemon is another process, which is stopped in the middle of its renewals, fifty at a time.
 #[test]
-fn a_paused_daemon_does_not_keep_it_alive() {
+fn a_paused_daemon_does_not_keep_a_fenced_replica_alive() {
     let guarded = Guarded::start();
     let socket = guarded.dir.path().join("guard.sock");
     let program = format!(
@@ -117,7 +117,7 @@ fn a_paused_daemon_does_not_keep_it_alive() {
 
 /// The guard itself was stopped past the deadline: it acts first of all when it goes on.
 #[test]
-fn a_guard_that_was_stopped_fences_as_soon_as_it_goes_on() {
+fn a_suspended_guard_fences_as_soon_as_it_resumes() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     let (end, one) = start_under_lease(&mut client, 700);
@@ -130,7 +130,7 @@ fn a_guard_that_was_stopped_fences_as_soon_as_it_goes_on() {
 }
 
 #[test]
-fn a_lane_that_is_gone_leaves_no_deadline_that_keeps_the_guard_busy() {
+fn a_removed_lane_leaves_no_deadline_that_keeps_the_guard_busy() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     let other = client.start(script("free.1", 1, "exec sleep 1000"));

@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::harness::{Guarded, file, free_port, pid_in, script, with};
 
 #[test]
-fn a_replica_gets_its_program_environment_and_place() {
+fn a_replica_gets_its_arguments_environment_and_working_directory() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     let out = file(&guarded, "out");
@@ -61,7 +61,7 @@ fn a_replica_runs_as_its_user() {
 }
 
 #[test]
-fn a_program_gets_its_signals_as_it_expects_them() {
+fn a_program_starts_with_default_signal_handling() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     // A shell clears the mask by itself.
@@ -78,7 +78,7 @@ fn a_program_gets_its_signals_as_it_expects_them() {
 }
 
 #[test]
-fn a_stop_signals_and_the_replica_may_end_in_good_order() {
+fn a_stop_lets_the_replica_exit_gracefully() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     let spec =
@@ -107,7 +107,7 @@ fn a_failure_is_restarted_after_a_growing_delay() {
 }
 
 #[test]
-fn a_success_is_not_restarted_on_failure_alone() {
+fn the_policy_on_failure_does_not_restart_a_clean_exit() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     client.start(with(script("job.1", 1, "exit 0"), json!({"restart": {"on": "failure"}})));
@@ -132,7 +132,7 @@ fn a_working_directory_that_can_not_be_used_is_named() {
 }
 
 #[test]
-fn a_program_that_is_not_there_is_named() {
+fn a_missing_program_is_named_in_the_error() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     let spec = with(script("no.1", 1, ""), json!({"argv": ["/no/such/program"]}));
@@ -164,7 +164,7 @@ fn a_taken_port_is_named_and_nothing_is_started() {
 }
 
 #[test]
-fn a_signal_from_elsewhere_is_the_reason() {
+fn an_external_signal_is_reported_as_the_exit_reason() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     client.start(script("web.1", 1, "kill -USR1 $$"));
@@ -176,7 +176,7 @@ fn a_signal_from_elsewhere_is_the_reason() {
 }
 
 #[test]
-fn a_stop_during_the_delay_ends_it_at_once() {
+fn a_stop_during_backoff_ends_the_replica_immediately() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     let restart = json!({"delay_ms": 3_600_000, "max_delay_ms": 3_600_000});
@@ -203,7 +203,7 @@ fn a_shutdown_stops_all_and_ends_the_guard_and_its_watcher() {
 }
 
 #[test]
-fn limits_are_set_where_the_controllers_are_and_told_of_where_not() {
+fn limits_without_a_cgroup_controller_are_reported_as_missing() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     let controllers =

@@ -39,7 +39,7 @@ fn both_streams_come_in_order_with_their_times() {
 }
 
 #[test]
-fn a_follower_waits_for_more_and_is_told_of_the_end() {
+fn a_log_follower_gets_new_output_and_the_end_of_the_log() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     let go = guarded.dir.path().join("go");
@@ -69,7 +69,7 @@ fn a_follower_waits_for_more_and_is_told_of_the_end() {
 }
 
 #[test]
-fn a_wait_ends_when_nothing_comes() {
+fn a_log_request_times_out_without_new_output() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     let end = client.start(script("quiet.1", 1, "exec sleep 1000"))["log_end"].clone();
@@ -82,7 +82,7 @@ fn a_wait_ends_when_nothing_comes() {
 }
 
 #[test]
-fn logs_stay_after_the_end_for_as_long_as_was_asked() {
+fn logs_of_an_ended_replica_are_kept_for_their_retention_time() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     let keep = |ms: u64| json!({"logs": {"keep_stopped_ms": ms}});
@@ -105,7 +105,7 @@ fn logs_stay_after_the_end_for_as_long_as_was_asked() {
 }
 
 #[test]
-fn output_that_is_dropped_to_the_end_is_reported() {
+fn output_dropped_at_the_end_of_a_log_is_reported() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     // A file where the folder of logs should be: not even root can write there.
@@ -149,7 +149,7 @@ fn all_logs_together_stay_under_the_cap() {
 }
 
 #[test]
-fn a_person_reads_a_log_without_the_guard() {
+fn the_cat_subcommand_prints_a_log_file() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     client.start(script("web.1", 1, "echo to read"));

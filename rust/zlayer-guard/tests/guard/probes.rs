@@ -33,7 +33,7 @@ fn server(answers: &'static [&'static str]) -> u16 {
 }
 
 #[test]
-fn http_tcp_and_exec_find_what_is_healthy() {
+fn http_tcp_and_exec_probes_detect_healthy_replicas() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     let port = server(&["HTTP/1.1 200 OK\r\n\r\n"]);
@@ -55,7 +55,7 @@ fn http_tcp_and_exec_find_what_is_healthy() {
 }
 
 #[test]
-fn an_answer_that_is_not_well_ends_it_and_the_policy_decides() {
+fn an_http_error_ends_the_run_and_the_restart_policy_applies() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     let port = server(&["HTTP/1.1 200 OK\r\n\r\n", "HTTP/1.1 503 Busy\r\n\r\n"]);
@@ -68,7 +68,7 @@ fn an_answer_that_is_not_well_ends_it_and_the_policy_decides() {
 }
 
 #[test]
-fn a_probe_without_an_answer_times_out_and_holds_up_nobody() {
+fn an_unanswered_probe_times_out_without_blocking_the_guard() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     let port = server(&[""]);
@@ -89,7 +89,7 @@ fn a_probe_without_an_answer_times_out_and_holds_up_nobody() {
 }
 
 #[test]
-fn a_port_is_probed_where_it_is_listened_on_unless_an_address_is_given() {
+fn a_port_is_probed_at_its_listening_address_unless_one_is_given() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     let listener = TcpListener::bind(("127.0.0.5", free_port())).expect("a port");
@@ -102,7 +102,7 @@ fn a_port_is_probed_where_it_is_listened_on_unless_an_address_is_given() {
 }
 
 #[test]
-fn a_required_port_on_loopback_alone_is_unhealthy_and_another_one_is_named() {
+fn loopback_ports_are_reported_and_a_required_one_is_unhealthy() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     let (web, admin) = (free_port(), free_port());

@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::harness::{Client, Guarded, PROGRAM, script, with};
 
 #[test]
-fn the_first_word_is_hello_in_a_version_that_both_speak() {
+fn the_first_request_must_be_a_hello_with_a_supported_version() {
     let guarded = Guarded::start();
     let mut client = Client::raw(guarded.dir.path());
     assert_eq!(client.refused(json!({"do": "list"})), "hello_first");
@@ -19,7 +19,7 @@ fn the_first_word_is_hello_in_a_version_that_both_speak() {
 }
 
 #[test]
-fn what_is_wrong_with_a_spec_is_named() {
+fn an_invalid_spec_is_rejected_with_its_reason() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     let good = script("web.1", 1, "exit 0");
@@ -60,7 +60,7 @@ fn what_is_wrong_with_a_spec_is_named() {
 }
 
 #[test]
-fn fences_order_what_has_one_name() {
+fn fences_order_the_starts_of_one_replica_name() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     let spec = script("web.1", 5, "exec sleep 1000");
@@ -96,7 +96,7 @@ fn fences_order_what_has_one_name() {
 }
 
 #[test]
-fn new_policies_are_taken_without_a_restart() {
+fn new_policies_apply_without_a_restart() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     let spec = script("web.1", 5, "trap '' TERM; echo up; while :; do sleep 0.01; done");
@@ -108,7 +108,7 @@ fn new_policies_are_taken_without_a_restart() {
 }
 
 #[test]
-fn bytes_that_are_no_frame_end_that_connection_alone() {
+fn an_invalid_frame_closes_only_its_own_connection() {
     let guarded = Guarded::start();
     for bytes in [&[255_u8; 16][..], &[0, 0, 0, 1, 0, 0, 0, 0], &[0, 0, 0, 5, 0, 0, 0, 9, 1]] {
         let mut client = Client::raw(guarded.dir.path());

@@ -47,12 +47,12 @@ fn a_stop_reaches_the_program_behind_a_start_script() {
 }
 
 #[test]
-fn so_does_the_death_of_the_main_process() {
+fn the_main_process_dying_signals_the_program_behind_a_start_script() {
     saves_when(|_, _, state| kill(pid_of(state)));
 }
 
 #[test]
-fn so_does_a_failed_probe() {
+fn a_failed_probe_signals_the_program_behind_a_start_script() {
     saves_when(|guarded, client, _| {
         fs::write(file(guarded, "ill"), "").expect("it can be written");
         let state = client.until("web.1", |state| state["phase"] == "ended");
@@ -61,7 +61,7 @@ fn so_does_a_failed_probe() {
 }
 
 #[test]
-fn so_does_the_death_of_the_watching_process() {
+fn the_watcher_dying_signals_the_program_behind_a_start_script() {
     saves_when(|guarded, _, _| kill(guarded.watcher));
 }
 
@@ -77,7 +77,7 @@ fn suspended_processes_are_continued() {
 }
 
 #[test]
-fn one_that_outlives_the_main_process_is_killed_at_the_timeout() {
+fn a_process_that_outlives_the_main_one_is_killed_at_the_timeout() {
     for guarded in [Guarded::start(), Guarded::without_cgroup()] {
         let mut client = guarded.connect();
         let text = "sh -c 'trap \"\" TERM; echo $$ >pid; exec sleep 1000'; exit";

@@ -55,7 +55,7 @@ fn an_upgrade_keeps_replicas_connections_and_the_lease() {
 }
 
 #[test]
-fn a_guard_that_was_upgraded_still_leaves_none() {
+fn an_upgraded_guard_leaves_no_processes_when_it_dies() {
     for guarded in [Guarded::start(), Guarded::without_cgroup()] {
         let mut client = guarded.connect();
         let away = file(&guarded, "away");
@@ -73,7 +73,7 @@ fn a_guard_that_was_upgraded_still_leaves_none() {
 }
 
 #[test]
-fn under_load_nothing_is_lost() {
+fn upgrades_under_load_lose_nothing() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     let mut names = Vec::new();
@@ -111,7 +111,7 @@ fn under_load_nothing_is_lost() {
 }
 
 #[test]
-fn a_program_that_can_not_go_on_changes_nothing() {
+fn a_failed_upgrade_changes_nothing() {
     let guarded = Guarded::start();
     let mut client = guarded.connect();
     let started = client.start(script("web.1", 1, "exec sleep 1000"));
