@@ -13,7 +13,7 @@ use rustix::io::Errno;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use tokio::runtime::Handle;
 
-use crate::descriptors::is_of_reserve;
+use crate::descriptors::is_reserved;
 use crate::error::NodeError;
 use crate::inherited::ForkEntry;
 use crate::port_metrics::PortMetrics;
@@ -141,7 +141,7 @@ impl Listener {
                 Err(error) => Err(error),
             };
             match accepted {
-                Ok((stream, _)) if is_of_reserve(stream.as_raw_fd()) => {
+                Ok((stream, _)) if is_reserved(stream.as_raw_fd()) => {
                     metrics.refused_connections.add(NO_DESCRIPTORS);
                 }
                 Ok(accepted) => return accepted,
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_sends_six_probes_before_it_gives_its_server_up() {
+    fn a_worker_sends_six_keepalive_probes_before_giving_up() {
         let listener = bind("127.0.0.1:0").unwrap();
         let stream = TcpStream::connect(listener.local_addr()).unwrap();
         let timeout_ms = crate::session::Timing::default().tcp_user_timeout_ms;
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_name_is_listened_on_at_all_its_addresses_that_are_here() {
+    async fn all_local_addresses_of_a_name_are_bound() {
         let port = bind("127.77.1.1:0").unwrap().local_addr().port();
         // The last one is for documentation: no machine has it.
         let hosts = ["127.77.1.1", "127.77.1.2", "192.0.2.1"];
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shortage_differs_from_a_lost_peer() {
+    fn an_aborted_connection_is_not_a_descriptor_shortage() {
         assert!(is_shortage(&io::Error::from_raw_os_error(24)), "EMFILE");
         assert!(!is_shortage(&io::Error::from_raw_os_error(103)), "ECONNABORTED");
     }

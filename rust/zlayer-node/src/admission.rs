@@ -29,12 +29,12 @@ pub(crate) fn source_of(address: IpAddr) -> IpAddr {
 pub(crate) struct Admission {
     total_max: usize,
     source_max: usize,
-    open: Mutex<Open>,
+    open: Mutex<Admitted>,
 }
 
 /// The admitted connections. Ids rise, so the first of a source is its oldest.
 #[derive(Debug, Default)]
-struct Open {
+struct Admitted {
     total: usize,
     last_id: u64,
     by_source: HashMap<IpAddr, BTreeMap<u64, oneshot::Sender<&'static str>>>,
@@ -60,13 +60,13 @@ impl Admission {
         let source = source_of(address);
         let (close, closed) = oneshot::channel();
         let mut open = self.open();
-        let of_source = open.by_source.get(&source).map_or(0, BTreeMap::len);
-        if of_source >= self.source_max {
+        let source_count = open.by_source.get(&source).map_or(0, BTreeMap::len);
+        if source_count >= self.source_max {
             open.close_oldest(source, SOURCE_LIMIT);
         } else if open.total >= self.total_max
-            && let Some(greediest) = open.greediest()
+            && let Some(busiest_source) = open.busiest_source()
         {
-            open.close_oldest(greediest, PORT_LIMIT);
+            open.close_oldest(busiest_source, PORT_LIMIT);
         }
         open.last_id += 1;
         open.total += 1;
@@ -80,14 +80,14 @@ impl Admission {
         self.open().total
     }
 
-    fn open(&self) -> MutexGuard<'_, Open> {
+    fn open(&self) -> MutexGuard<'_, Admitted> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Open {
+impl Admitted {
     /// Return the source with the most connections; on a tie, the one with the oldest connection.
-    fn greediest(&self) -> Option<IpAddr> {
+    fn busiest_source(&self) -> Option<IpAddr> {
         let rank = |open: &BTreeMap<u64, _>| {
             let oldest = open.first_key_value().map_or(0, |(id, _)| *id);
             (open.len(), std::cmp::Reverse(oldest))
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_of_a_source_goes_at_its_limit() {
+    fn the_source_limit_evicts_the_oldest_connection_of_that_source() {
         let admission = Admission::new(9, 2);
         let mut first = admission.admit(source(1));
         let mut second = admission.admit(source(1));
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_of_the_greediest_source_goes_at_the_ports_limit() {
+    fn the_port_limit_evicts_from_the_source_with_the_most_connections() {
         let admission = Admission::new(4, 3);
         let mut single = admission.admit(source(1));
         let mut flood: Vec<_> = (0..3).map(|_| admission.admit(source(2))).collect();
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn one_of_each_source_goes_by_age() {
+    fn the_oldest_connection_is_evicted_when_sources_tie() {
         let admission = Admission::new(3, 3);
         let mut places: Vec<_> = (1..=4).map(|last| admission.admit(source(last))).collect();
         assert_eq!(closed(&mut places[0]), Some(PORT_LIMIT));

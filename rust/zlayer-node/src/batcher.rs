@@ -111,7 +111,7 @@ impl<T: Clone + Send + 'static, A: Send + 'static> Batcher<T, A> {
 
     /// Stop batching on this connection, whose server is too old for batches. Such a server rejects a batch unread, and
     /// HTTP/2 closes a connection on which that happens often.
-    pub(crate) fn note_unsupported(&self, connection: u64) {
+    pub(crate) fn mark_unsupported(&self, connection: u64) {
         self.unsupported.store(connection, Ordering::Relaxed);
     }
 
@@ -200,27 +200,27 @@ mod tests {
         (batcher, calls)
     }
 
-    fn sizes(all: Vec<Batched<usize>>) -> Vec<Option<usize>> {
-        let size = |one| match one {
+    fn sizes(results: Vec<Batched<usize>>) -> Vec<Option<usize>> {
+        let size = |result| match result {
             Batched::Answered(size) => Some(size),
             Batched::Alone(_) => None,
             Batched::Lost => panic!("lost"),
         };
-        all.into_iter().map(size).collect()
+        results.into_iter().map(size).collect()
     }
 
     #[tokio::test(start_paused = true)]
-    async fn items_go_together_as_soon_as_an_earlier_call_ends() {
+    async fn a_batch_is_sent_as_soon_as_an_earlier_call_ends() {
         let (batcher, mut calls) = busy().await;
         let began = Instant::now();
-        let all = join_all([1, 0, 2].map(|item| submit(&batcher, item, 1)));
-        let (all, ()) = tokio::join!(all, async { drop(calls.pop()) });
-        assert_eq!(sizes(all), [Some(3), None, Some(3)]);
+        let results = join_all([1, 0, 2].map(|item| submit(&batcher, item, 1)));
+        let (results, ()) = tokio::join!(results, async { drop(calls.pop()) });
+        assert_eq!(sizes(results), [Some(3), None, Some(3)]);
         assert_eq!(began.elapsed(), Duration::ZERO);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn calls_that_hang_hold_up_a_batch_for_a_moment_only() {
+    async fn hung_calls_delay_a_batch_by_at_most_the_wait_limit() {
         let (batcher, _calls) = busy().await;
         let began = Instant::now();
         assert_eq!(sizes(vec![submit(&batcher, 1, 1).await]), [Some(1)]);
@@ -247,14 +247,14 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_caller_that_gives_up_sends_nothing_and_takes_nobody_with_it() {
+    async fn a_cancelled_item_is_not_sent_and_does_not_cancel_its_batch() {
         let (batcher, _calls) = busy().await;
         assert!(submit(&batcher, 1, 1).now_or_never().is_none(), "it begins the batch");
         assert_eq!(sizes(vec![submit(&batcher, 2, 1).await]), [Some(1)]);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_batch_ends_with_its_last_caller() {
+    async fn a_batch_is_cancelled_when_its_last_caller_is() {
         let (batcher, _calls) = busy().await;
         let (held, released) = oneshot::channel::<()>();
         let hang = |_| async move {
@@ -266,9 +266,9 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_connection_without_batches_gets_none_and_the_next_one_does() {
+    async fn batching_is_disabled_only_on_the_unsupported_connection() {
         let (batcher, _calls) = busy().await;
-        batcher.note_unsupported(1);
+        batcher.mark_unsupported(1);
         assert_eq!(sizes(vec![submit(&batcher, 1, 1).await]), [None]);
         let next = batcher.submit(&1, 1, 2, |_| async { vec![Some(1)] }).await;
         assert_eq!(sizes(vec![next]), [Some(1)]);

@@ -18,7 +18,7 @@ use crate::requests::{AdminError, AdminResponse};
 const NUMBERS: [&str; 6] = ["fence", "level", "limit", "needed", "node_id", "revision"];
 
 /// Return the code of a refusal, and after which time a repeat may succeed.
-fn class(refusal: &Refusal) -> (Code, Option<u64>) {
+fn code_and_retry_delay(refusal: &Refusal) -> (Code, Option<u64>) {
     match refusal {
         Refusal::Invalid { .. } => (Code::InvalidArgument, None),
         Refusal::NotGranted { .. } | Refusal::NotAssigned { .. } => (Code::PermissionDenied, None),
@@ -31,7 +31,7 @@ fn class(refusal: &Refusal) -> (Code, Option<u64>) {
 
 /// Return the status of a refusal.
 pub(crate) fn of_refusal(refused: &Refusal) -> Status {
-    let (code, retry_after_ms) = class(refused);
+    let (code, retry_after_ms) = code_and_retry_delay(refused);
     // An enum with a tag is an object.
     let mut fields = match serde_json::to_value(refused) {
         Ok(Value::Object(fields)) => fields,
@@ -139,8 +139,8 @@ pub(crate) fn read_result(
         Some(transact_result::Result::Status(details)) => details,
         None => Vec::new(),
     };
-    let found = tonic_types::pb::Status::decode(&*details).unwrap_or_default();
-    let status = Status::with_details(found.code.into(), found.message, details.into());
+    let decoded = tonic_types::pb::Status::decode(&*details).unwrap_or_default();
+    let status = Status::with_details(decoded.code.into(), decoded.message, details.into());
     if status.get_details_error_info().is_none() {
         return Ok(Err(ProposeError::Unknown { why: "the server gave no reason".into() }.into()));
     }
@@ -157,7 +157,7 @@ mod tests {
     use crate::refusal::KEY;
 
     #[test]
-    fn a_refusal_survives_the_wire_under_a_name_of_the_contract() {
+    fn refusals_round_trip_with_a_reason_from_the_proto_file() {
         let (name, key) = ("7".to_owned(), "k".to_owned());
         let grant = "lock:7".parse().unwrap();
         for refusal in [
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_certainly_not_done_may_be_repeated() {
+    fn only_calls_that_were_certainly_not_executed_are_retried() {
         let unknown = AdminError::Log(ProposeError::Unknown { why: "x".into() });
         assert!(matches!(read(&of_error(&unknown)), Ok(Err(_))));
         let stopped = ProposeError::stopped(&"x").into();

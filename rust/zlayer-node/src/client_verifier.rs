@@ -36,7 +36,7 @@ pub(crate) fn of_workers(
     cluster_id: &str,
     ca_pem: &str,
 ) -> Result<Arc<dyn ClientCertVerifier>, NodeError> {
-    of_role(cluster_id, ca_pem, |leaf, cluster_id| {
+    for_role(cluster_id, ca_pem, |leaf, cluster_id| {
         peer_identity::caller_identity(Some(std::slice::from_ref(leaf)), cluster_id).map(drop)
     })
 }
@@ -49,12 +49,12 @@ pub(crate) fn of_servers(
     cluster_id: &str,
     ca_pem: &str,
 ) -> Result<Arc<dyn ClientCertVerifier>, NodeError> {
-    of_role(cluster_id, ca_pem, |leaf, cluster_id| {
+    for_role(cluster_id, ca_pem, |leaf, cluster_id| {
         peer_identity::server_identity(Some(std::slice::from_ref(leaf)), cluster_id).map(drop)
     })
 }
 
-fn of_role(
+fn for_role(
     cluster_id: &str,
     ca_pem: &str,
     profile: Profile,
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_leaf_of_the_ca_itself_with_a_key_on_p256_is_accepted() {
+    fn only_p256_leaves_signed_directly_by_the_ca_are_accepted() {
         let key = KeyPair::generate().unwrap();
         let pem = authority("CA").self_signed(&key).unwrap().pem();
         let ca = Issuer::new(authority("CA"), key);

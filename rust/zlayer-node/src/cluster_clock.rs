@@ -80,15 +80,15 @@ struct Inner {
 /// The cluster's time.
 #[derive(Debug)]
 pub(crate) struct ClusterClock {
-    own: NodeId,
+    own_id: NodeId,
     clock: Clock,
     inner: Mutex<Inner>,
 }
 
 impl ClusterClock {
-    /// Make the clock of the server `own`.
-    pub(crate) fn new(own: NodeId, clock: Clock) -> Self {
-        Self { own, clock, inner: Mutex::default() }
+    /// Make the clock of the server `own_id`.
+    pub(crate) fn new(own_id: NodeId, clock: Clock) -> Self {
+        Self { own_id, clock, inner: Mutex::default() }
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
@@ -135,7 +135,7 @@ impl ClusterClock {
     pub(crate) fn evaluate(&self, voters: &BTreeSet<NodeId>) -> Vec<ClockChange> {
         let now = self.clock.now();
         let mut inner = self.inner();
-        inner.readings.insert(self.own, Reading::new(Clock::unix(), now, 0));
+        inner.readings.insert(self.own_id, Reading::new(Clock::unix(), now, 0));
         inner.evaluate(now, voters)
     }
 
@@ -251,11 +251,11 @@ impl Inner {
         if has_majority && self.candidate.is_none() {
             self.is_guessed = false;
         }
-        self.note_wrong(now, &mut changes);
+        self.update_wrong_clocks(now, &mut changes);
         changes
     }
 
-    fn note_wrong(&mut self, now: MonoMs, changes: &mut Vec<ClockChange>) {
+    fn update_wrong_clocks(&mut self, now: MonoMs, changes: &mut Vec<ClockChange>) {
         let Some(offset) = self.reference() else { return };
         let wrong: BTreeMap<NodeId, i64> = self
             .fresh(now)
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn one_wrong_clock_of_three_moves_nothing_and_is_told() {
+    fn one_wrong_clock_of_three_is_reported_and_ignored() {
         for jump in JUMPS {
             for wrong in 1..=3 {
                 let mut servers = Servers::new(3, START - 10);
@@ -330,8 +330,11 @@ mod tests {
                 servers.wrong.insert(wrong, jump);
                 servers.run(60_000, &[1, 2, 3]);
                 assert_eq!(servers.error(), 0, "server {wrong} by {jump}");
-                let told = servers.changes.clone();
-                assert!(matches!(told[..], [ClockChange::Wrong(id, _)] if id == wrong), "{told:?}");
+                let changes = servers.changes.clone();
+                assert!(
+                    matches!(changes[..], [ClockChange::Wrong(id, _)] if id == wrong),
+                    "{changes:?}"
+                );
                 servers.wrong.clear();
                 servers.run(1_000, &[1, 2, 3]);
                 assert_eq!(servers.error(), 0);
@@ -353,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn two_of_three_that_disagree_go_on_by_the_monotonic_clock() {
+    fn without_agreement_time_follows_the_monotonic_clock() {
         for jump in JUMPS {
             let mut servers = Servers::new(3, START - 10);
             servers.run(2_000, &[1, 2, 3]);
@@ -365,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_alone_follows_its_clock_both_ways_and_not_for_a_moment() {
+    fn a_single_server_follows_only_lasting_jumps_of_its_clock() {
         for jump in JUMPS {
             let mut servers = Servers::new(1, START - 10);
             servers.run(1_000, &[1]);
@@ -389,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn two_at_a_start_that_disagree_take_the_earlier_time_and_nothing_ahead_of_the_stamp() {
+    fn disagreement_at_startup_never_passes_the_logs_newest_timestamp() {
         let mut servers = Servers::new(3, START);
         servers.wrong.insert(1, 2 * DAY);
         servers.run(20_000, &[1, 2]);

@@ -52,10 +52,10 @@ pub(crate) struct FirstRelease;
 /// Give a worker's call of the first release today's path, and mark it. Returns whether it is such a call.
 pub(crate) fn rename_call<B>(request: &mut Request<B>) -> bool {
     let path = request.uri().path();
-    let Some((_, today)) = WORKER_PATHS.iter().find(|(first, _)| *first == path) else {
+    let Some((_, current_path)) = WORKER_PATHS.iter().find(|(first, _)| *first == path) else {
         return false;
     };
-    *request.uri_mut() = Uri::from_static(today);
+    *request.uri_mut() = Uri::from_static(current_path);
     request.extensions_mut().insert(FirstRelease);
     true
 }
@@ -79,7 +79,7 @@ pub(crate) fn rename_refusals(mut response: Response<Body>) -> Response<Body> {
 fn rename_refusal(headers: &mut HeaderMap) {
     let name = headers.get(refusal::KEY).and_then(|name| name.to_str().ok());
     // Each has the status code of the reason that it stands for.
-    let first = match name.and_then(SessionRefusal::named) {
+    let old_name = match name.and_then(SessionRefusal::named) {
         Some(SessionRefusal::Removed) => "removed",
         Some(SessionRefusal::TooFast) => "too_fast",
         Some(SessionRefusal::TooManyConnections) => "full",
@@ -88,7 +88,7 @@ fn rename_refusal(headers: &mut HeaderMap) {
         Some(SessionRefusal::Replaced) => "age",
         _ => return,
     };
-    headers.insert(refusal::KEY, http::HeaderValue::from_static(first));
+    headers.insert(refusal::KEY, http::HeaderValue::from_static(old_name));
     // The first release had no details, and these name today's reason.
     headers.remove(Status::GRPC_STATUS_DETAILS);
 }
@@ -118,7 +118,7 @@ impl OldPeers {
     }
 
     /// Warn of a server if its answer to a method that all later ones have shows that it is of the first release.
-    pub(crate) fn note_answer(&self, server: u64, status: &Status) {
+    pub(crate) fn check_response(&self, server: u64, status: &Status) {
         if is_from_old_server(status) {
             self.warn(server);
         }
@@ -171,18 +171,18 @@ mod tests {
     }
 
     #[test]
-    fn each_old_server_is_warned_of_now_and_then() {
+    fn warnings_are_rate_limited_per_old_server() {
         let (peers, now) = (OldPeers::default(), Instant::now());
         let due = [(2, now), (2, now), (3, now), (2, now + WARNING_INTERVAL)];
         assert_eq!(due.map(|(server, at)| peers.is_due(server, at)), [true, false, true, true]);
     }
 
     #[test]
-    fn only_what_an_old_server_answers_is_taken_for_one() {
+    fn only_an_empty_unimplemented_status_indicates_an_old_server() {
         let peers = OldPeers::default();
-        peers.note_answer(2, &Status::unimplemented("commands are taken one by one"));
-        peers.note_answer(3, &Status::unavailable(""));
-        peers.note_answer(4, &Status::unimplemented(""));
+        peers.check_response(2, &Status::unimplemented("commands are taken one by one"));
+        peers.check_response(3, &Status::unavailable(""));
+        peers.check_response(4, &Status::unimplemented(""));
         assert!(peers.refuse(5, "/zlayer.raft.v1.PeerService/Call").is_none());
         assert_eq!(peers.0.lock().unwrap().keys().collect::<Vec<_>>(), [&4]);
     }

@@ -84,8 +84,8 @@ impl Completions {
         mut requests: Vec<(u64, T)>,
     ) -> (PendingWrites, Vec<T>) {
         let mut queue = self.queue();
-        let room = self.commands_max.saturating_sub(queue.in_progress);
-        let refused = requests.split_off(room.min(requests.len()));
+        let capacity = self.commands_max.saturating_sub(queue.in_progress);
+        let refused = requests.split_off(capacity.min(requests.len()));
         queue.in_progress += requests.len();
         for (ticket, _) in &refused {
             let result = Err(ProposeError::Overloaded.into());
@@ -182,14 +182,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_requests_that_begin_together_each_is_answered_once_and_only_the_excess_is_refused() {
+    fn each_write_of_a_batch_completes_once_and_only_the_excess_is_refused() {
         let completions = Completions::new(3, Arc::new(WakeFd::new().unwrap()));
         let (mut rest, begun) = completions.begin_all((1..=4).zip("abcd".chars()).collect());
         assert_eq!(begun, ['a', 'b', 'c']);
         rest.take_first(1).complete(vec![Ok(Outcome::Written { revision: 7 }.into())]);
         drop(rest);
         let (taken, _) = completions.take(9);
-        let answers: Vec<_> = taken.into_iter().map(|one| (one.ticket, one.result)).collect();
+        let answers: Vec<_> =
+            taken.into_iter().map(|completion| (completion.ticket, completion.result)).collect();
         let (full, written) = (ProposeError::Overloaded.into(), ValueAnswer::Revision(7).into());
         assert_eq!(answers, [(4, Err(full)), (1, Ok(written)), (2, stopped()), (3, stopped())]);
         assert_eq!(completions.begin_all(vec![(5, ()); 3]).1.len(), 3, "all room is free again");

@@ -16,12 +16,12 @@ fn descriptors_max() -> Option<u64> {
 
 /// Whether so few descriptors are left that this one is reserved. The kernel gives the lowest free number, so all below
 /// it are in use.
-pub(crate) fn is_of_reserve(descriptor: RawFd) -> bool {
+pub(crate) fn is_reserved(descriptor: RawFd) -> bool {
     descriptors_max().is_some_and(|max| descriptor as u64 >= max.saturating_sub(RESERVED))
 }
 
 /// Return `limit`, or a share of the process's descriptors if that is less.
-pub(crate) fn at_most_a_share(limit: usize, one_of: u64) -> usize {
-    let share = descriptors_max().map_or(usize::MAX, |max| (max / one_of) as usize);
+pub(crate) fn at_most_a_share(limit: usize, divisor: u64) -> usize {
+    let share = descriptors_max().map_or(usize::MAX, |max| (max / divisor) as usize);
     limit.min(share.max(SHARE_MIN))
 }

@@ -14,10 +14,10 @@ use tokio::time::sleep;
 
 /// Delay before the next address is dialled in parallel. Most handshakes are done by then, and several addresses fit
 /// into a one-second dial.
-const NEXT_ADDRESS: Duration = Duration::from_millis(300);
+const STAGGER_DELAY: Duration = Duration::from_millis(300);
 
 /// Resolve these `host:port` names concurrently, and connect to one of their addresses. The addresses are dialled in
-/// order, each [`NEXT_ADDRESS`] after the previous one or as soon as that has failed. The first connection wins; the
+/// order, each [`STAGGER_DELAY`] after the previous one or as soon as that has failed. The first connection wins; the
 /// other dials are dropped.
 ///
 /// # Errors
@@ -27,18 +27,18 @@ pub(crate) async fn dial_any<T, E: Display, F: Future<Output = Result<T, E>>>(
     open: impl Fn(SocketAddr) -> F,
 ) -> Result<T, String> {
     let is_one_name = names.len() == 1;
-    let found = join_all(names.iter().map(|name| async move {
-        let found = lookup_host(*name).await;
-        found.map(Vec::from_iter).map_err(|error| {
-            let why = format!("can't resolve the name: {error}");
-            if is_one_name { why } else { format!("{name}: {why}") }
+    let lookups = join_all(names.iter().map(|name| async move {
+        let lookup = lookup_host(*name).await;
+        lookup.map(Vec::from_iter).map_err(|error| {
+            let reason = format!("can't resolve the name: {error}");
+            if is_one_name { reason } else { format!("{name}: {reason}") }
         })
     }));
     let (mut failures, mut addresses) = (Vec::new(), Vec::new());
-    for found in found.await {
-        match found {
-            Ok(found) => addresses.extend(found),
-            Err(why) => failures.push(why),
+    for lookup in lookups.await {
+        match lookup {
+            Ok(resolved) => addresses.extend(resolved),
+            Err(reason) => failures.push(reason),
         }
     }
     let mut seen = HashSet::new();
@@ -62,21 +62,21 @@ async fn first_open<T, E: Display, F: Future<Output = Result<T, E>>>(
             let dial = open(address);
             dials.push(async move {
                 let opened = dial.await;
-                opened.map_err(
-                    |why| if is_one { why.to_string() } else { format!("{address}: {why}") },
-                )
+                opened.map_err(|reason| {
+                    if is_one { reason.to_string() } else { format!("{address}: {reason}") }
+                })
             });
         } else if dials.is_empty() {
             return Err(failures.join("; "));
         }
         let next = async {
             // After the last address there is no further dial to start.
-            if waiting.len() == 0 { pending::<()>().await } else { sleep(NEXT_ADDRESS).await }
+            if waiting.len() == 0 { pending::<()>().await } else { sleep(STAGGER_DELAY).await }
         };
         tokio::select! {
             Some(dialled) = dials.next() => match dialled {
                 Ok(opened) => return Ok(opened),
-                Err(why) => failures.push(why),
+                Err(reason) => failures.push(reason),
             },
             () = next => {}
         }
@@ -110,15 +110,15 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_address_that_does_not_answer_holds_up_the_next_one_for_a_moment() {
+    async fn a_silent_address_delays_the_next_dial_only_briefly() {
         let began = Instant::now();
         let opened = first_open(addresses(&[1, 1, 3]), Vec::new(), dialled).await;
         assert_eq!(opened, Ok(3));
-        assert_eq!(began.elapsed(), 2 * NEXT_ADDRESS + Duration::from_millis(50));
+        assert_eq!(began.elapsed(), 2 * STAGGER_DELAY + Duration::from_millis(50));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn after_a_refusal_the_next_one_is_dialled_at_once() {
+    async fn after_a_refusal_the_next_address_is_dialled_immediately() {
         let began = Instant::now();
         assert_eq!(first_open(addresses(&[2, 2, 4]), Vec::new(), dialled).await, Ok(4));
         assert_eq!(began.elapsed(), Duration::from_millis(50));
@@ -130,7 +130,7 @@ mod tests {
         let opened = first_open(addresses(&[5, 1]), Vec::new(), |address| {
             asked.lock().unwrap().push(address.port());
             async move {
-                sleep(2 * NEXT_ADDRESS).await;
+                sleep(2 * STAGGER_DELAY).await;
                 dialled(address).await
             }
         });
@@ -139,23 +139,23 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn every_failure_is_told() {
-        let why = first_open(addresses(&[2]), Vec::new(), dialled).await;
-        assert_eq!(why, Err("refused".into()));
-        let why = first_open(addresses(&[2, 2]), vec!["x: unknown".into()], dialled).await;
-        assert_eq!(why, Err("x: unknown; 192.0.2.1:2: refused; 192.0.2.1:2: refused".into()));
+    async fn the_error_lists_every_failure() {
+        let result = first_open(addresses(&[2]), Vec::new(), dialled).await;
+        assert_eq!(result, Err("refused".into()));
+        let result = first_open(addresses(&[2, 2]), vec!["x: unknown".into()], dialled).await;
+        assert_eq!(result, Err("x: unknown; 192.0.2.1:2: refused; 192.0.2.1:2: refused".into()));
     }
 
     #[tokio::test]
     async fn names_are_looked_up_and_no_address_is_dialled_twice() {
         let count = Mutex::new(0);
-        let why = dial_any(&["127.0.0.1:9", "127.0.0.1:9", "no-such-host.invalid:9"], |_| {
+        let error = dial_any(&["127.0.0.1:9", "127.0.0.1:9", "no-such-host.invalid:9"], |_| {
             *count.lock().unwrap() += 1;
             async { Err::<(), _>("refused") }
         });
-        let why = why.await.unwrap_err();
-        assert!(why.contains("no-such-host.invalid:9: can't resolve"), "{why}");
-        assert!(why.ends_with("; refused"), "{why}");
+        let error = error.await.unwrap_err();
+        assert!(error.contains("no-such-host.invalid:9: can't resolve"), "{error}");
+        assert!(error.ends_with("; refused"), "{error}");
         assert_eq!(*count.lock().unwrap(), 1);
     }
 }

@@ -98,11 +98,11 @@ pub fn guard_spec(
     let mut fields = json!({
         "umask": umask,
         "logs": logs,
-        "health": health.as_ref().map(|health| health_of(health, &ports, version)).transpose()?,
+        "health": health.as_ref().map(|health| health_to_json(health, &ports, version)).transpose()?,
         "ports": ports.iter().map(|(name, port)| (port_name(name), port.clone())).collect::<Map<_, _>>(),
         "limits": if *limit == Limit::Hard { hard_limits(place) } else { json!({}) },
         "stop": {"signal": stop_signal, "timeout_ms": update.stop_within_ms},
-        "restart": restart_of(restart),
+        "restart": restart_to_json(restart),
         "fence_after_ms": disconnect.stop_on_worker_after_ms,
     });
     match spec.probe_headers() {
@@ -156,7 +156,7 @@ fn port_name(declared: &str) -> String {
     declared.replace('.', "_")
 }
 
-fn restart_of(restart: &Restart) -> Value {
+fn restart_to_json(restart: &Restart) -> Value {
     let Restart {
         on,
         delay_ms,
@@ -177,7 +177,7 @@ fn restart_of(restart: &Restart) -> Value {
     })
 }
 
-fn health_of(
+fn health_to_json(
     health: &Health,
     ports: &Map<String, Value>,
     version: u32,

@@ -154,11 +154,13 @@ impl Handshake {
 
 async fn drain(socket: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> std::io::Result<()> {
     socket.shutdown().await?;
-    let (mut chunk, mut left) = ([0; 1024], LINGER_BYTES);
+    let (mut chunk, mut remaining) = ([0; 1024], LINGER_BYTES);
     loop {
         match socket.read(&mut chunk).await? {
             0 => return Ok(()),
-            bytes => left = left.checked_sub(bytes).ok_or(std::io::ErrorKind::QuotaExceeded)?,
+            bytes => {
+                remaining = remaining.checked_sub(bytes).ok_or(std::io::ErrorKind::QuotaExceeded)?
+            }
         }
     }
 }

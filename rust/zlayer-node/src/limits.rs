@@ -43,11 +43,11 @@ impl ConnectionLimit {
         if used.total >= self.total_max {
             return None;
         }
-        let of_source = used.by_source.entry(source).or_default();
-        if *of_source >= self.source_max {
+        let source_count = used.by_source.entry(source).or_default();
+        if *source_count >= self.source_max {
             return None;
         }
-        *of_source += 1;
+        *source_count += 1;
         used.total += 1;
         Some(Permit { limit: Arc::clone(self), source })
     }
@@ -68,9 +68,9 @@ impl Drop for Permit {
     fn drop(&mut self) {
         let mut used = self.limit.used.lock().unwrap_or_else(PoisonError::into_inner);
         used.total -= 1;
-        if let Some(of_source) = used.by_source.get_mut(&self.source) {
-            *of_source -= 1;
-            if *of_source == 0 {
+        if let Some(source_count) = used.by_source.get_mut(&self.source) {
+            *source_count -= 1;
+            if *source_count == 0 {
                 used.by_source.remove(&self.source);
             }
         }
@@ -127,11 +127,12 @@ impl SharedRate {
     pub(crate) fn take(&self, now: MonoMs, per_second: u32, burst: u32) -> bool {
         let Some(step_us) = 1_000_000_u64.checked_div(u64::from(per_second)) else { return true };
         let now_us = now.0.saturating_mul(1_000);
-        let most_us = now_us.saturating_add(step_us.saturating_mul(u64::from(burst)));
+        let latest_us = now_us.saturating_add(step_us.saturating_mul(u64::from(burst)));
         // No other memory depends on it, so any ordering will do.
         self.due_us
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |due_us| {
-                Some(due_us.max(now_us).saturating_add(step_us)).filter(|due_us| *due_us <= most_us)
+                Some(due_us.max(now_us).saturating_add(step_us))
+                    .filter(|due_us| *due_us <= latest_us)
             })
             .is_ok()
     }
@@ -187,9 +188,9 @@ impl RateLimits {
                 return false;
             }
         }
-        let of_source =
+        let source_bucket =
             buckets.by_source.entry(source).or_insert_with(|| TokenBucket::full(now, rate));
-        of_source.take_many(now, 1, rate, rate)
+        source_bucket.take_many(now, 1, rate, rate)
             && buckets.all.take_many(now, 1, self.per_second, self.per_second)
     }
 }
@@ -207,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_limit_counts_in_all_and_by_source() {
+    fn connections_are_limited_in_total_and_per_source() {
         let limit = ConnectionLimit::new(3, 2);
         let first = limit.admit(source(1)).unwrap();
         let _second = limit.admit(source(1)).unwrap();
@@ -247,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_given_back_can_be_taken_again_but_is_not_saved_up() {
+    fn refunded_tokens_are_reusable_but_do_not_enlarge_the_burst() {
         let rate = SharedRate::default();
         let taken = || (0..10).filter(|_| rate.take(MonoMs(7_000), 2, 4)).count();
         assert_eq!(taken(), 4);
@@ -258,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shared_rate_is_one_for_all_threads() {
+    fn a_shared_rate_limits_all_threads_together() {
         let rate = SharedRate::default();
         let taken = AtomicU64::new(0);
         std::thread::scope(|scope| {
@@ -273,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn rates_hold_by_source_and_in_all() {
+    fn rates_are_limited_per_source_and_in_total() {
         let rates = RateLimits::new(MonoMs(0), 3, 2);
         assert_eq!((0..5).filter(|_| rates.admit(MonoMs(0), source(1))).count(), 2);
         assert_eq!((0..5).filter(|_| rates.admit(MonoMs(0), source(2))).count(), 1);

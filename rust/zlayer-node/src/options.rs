@@ -157,7 +157,7 @@ fn check_ids(
 ) -> Result<(), NodeError> {
     let mut ids: Vec<u64> = ids.collect();
     ids.sort_unstable();
-    let why = if ids.iter().any(|id| !(1..1000).contains(id)) {
+    let reason = if ids.iter().any(|id| !(1..1000).contains(id)) {
         "an id is not within 1..=999"
     } else if ids.windows(2).any(|pair| pair[0] == pair[1]) {
         "an id occurs twice"
@@ -166,7 +166,7 @@ fn check_ids(
     } else {
         return Ok(());
     };
-    Err(NodeError::option(field, why))
+    Err(NodeError::option(field, reason))
 }
 
 /// Options of the consensus between servers.

@@ -62,7 +62,7 @@ pub(crate) fn worker_identity(
     chain: Option<&[CertificateDer<'_>]>,
     cluster_id: &str,
 ) -> Result<WorkerIdentity, PeerIdentityError> {
-    let certificate = leaf_of(chain)?;
+    let certificate = parse_leaf(chain)?;
     check_usage(&certificate, false)?;
     let node_id = parse_uri(single_uri(&certificate)?, cluster_id, "worker")?;
     Ok(WorkerIdentity { node_id, replica: None, not_after: not_after(&certificate) })
@@ -81,7 +81,7 @@ pub(crate) fn caller_identity(
         Err(PeerIdentityError::Role) => {}
         other => return other,
     }
-    let certificate = leaf_of(chain)?;
+    let certificate = parse_leaf(chain)?;
     let (node_id, fence) = parse_replica_uri(single_uri(&certificate)?, cluster_id)?;
     Ok(WorkerIdentity { node_id, replica: Some(fence), not_after: not_after(&certificate) })
 }
@@ -94,7 +94,7 @@ pub(crate) fn server_identity(
     chain: Option<&[CertificateDer<'_>]>,
     cluster_id: &str,
 ) -> Result<ServerIdentity, PeerIdentityError> {
-    let certificate = leaf_of(chain)?;
+    let certificate = parse_leaf(chain)?;
     check_usage(&certificate, true)?;
     let node_id = parse_uri(server_uri(&certificate, cluster_id)?, cluster_id, "server")?;
     if node_id >= FIRST_WORKER_ID {
@@ -103,7 +103,7 @@ pub(crate) fn server_identity(
     Ok(ServerIdentity { node_id, not_after: not_after(&certificate) })
 }
 
-fn leaf_of<'a>(
+fn parse_leaf<'a>(
     chain: Option<&'a [CertificateDer<'_>]>,
 ) -> Result<X509Certificate<'a>, PeerIdentityError> {
     let leaf = chain.and_then(<[_]>::first).ok_or(PeerIdentityError::Missing)?;
@@ -145,8 +145,8 @@ fn check_usage(
         usage.ocsp_signing,
         !usage.other.is_empty(),
     ];
-    let alone = !others.contains(&true);
-    if usage.client_auth && alone { Ok(()) } else { Err(PeerIdentityError::Usage) }
+    let has_no_other_usage = !others.contains(&true);
+    if usage.client_auth && has_no_other_usage { Ok(()) } else { Err(PeerIdentityError::Usage) }
 }
 
 fn single_uri<'a>(certificate: &'a X509Certificate<'_>) -> Result<&'a str, PeerIdentityError> {
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn the_uri_has_one_form() {
+    fn only_the_canonical_uri_is_accepted() {
         assert_eq!(parse_uri("spiffe://c1/worker/1000", "c1", "worker"), Ok(1000));
         assert_eq!(
             parse_uri("spiffe://c1/worker/9223372036854775807", "c1", "worker"),

@@ -20,10 +20,10 @@ impl ByReason {
     }
 
     /// Add the sum under `name`, and each count with its reason as a suffix.
-    pub(crate) fn read_into(&self, name: &str, all: &mut BTreeMap<String, u64>) {
+    pub(crate) fn read_into(&self, name: &str, counters: &mut BTreeMap<String, u64>) {
         let by_reason = self.read();
-        all.insert(name.to_owned(), by_reason.values().sum());
-        all.extend(by_reason.into_iter().map(|(why, n)| (format!("{name}_{why}"), n)));
+        counters.insert(name.to_owned(), by_reason.values().sum());
+        counters.extend(by_reason.into_iter().map(|(reason, n)| (format!("{name}_{reason}"), n)));
     }
 }
 
@@ -40,17 +40,17 @@ impl PortMetrics {
     /// Count a handshake that was not finished.
     pub(crate) fn note(&self, error: HandshakeError) {
         match error {
-            HandshakeError::Limit(why) => self.refused_connections.add(why),
-            HandshakeError::Late(why) | HandshakeError::Failed(why) => {
-                self.handshakes_failed.add(why);
+            HandshakeError::Limit(reason) => self.refused_connections.add(reason),
+            HandshakeError::Late(reason) | HandshakeError::Failed(reason) => {
+                self.handshakes_failed.add(reason);
             }
         }
     }
 
     /// Add every counter under its metric name, which begins with `prefix`.
-    pub(crate) fn read_into(&self, prefix: &str, all: &mut BTreeMap<String, u64>) {
-        self.refused_connections.read_into(&format!("{prefix}refused_connections_total"), all);
-        self.handshakes_failed.read_into(&format!("{prefix}handshakes_failed_total"), all);
+    pub(crate) fn read_into(&self, prefix: &str, counters: &mut BTreeMap<String, u64>) {
+        self.refused_connections.read_into(&format!("{prefix}refused_connections_total"), counters);
+        self.handshakes_failed.read_into(&format!("{prefix}handshakes_failed_total"), counters);
     }
 }
 
@@ -64,12 +64,12 @@ impl TurnedAway {
     /// Return the counts by reason since the last call, as text; `None` when nothing was turned away.
     pub(crate) fn since_last(&mut self, metrics: &PortMetrics) -> Option<String> {
         let counts = metrics.refused_connections.read();
-        let before = |why| self.logged.get(why).copied().unwrap_or(0);
+        let before = |reason| self.logged.get(reason).copied().unwrap_or(0);
         let since: Vec<_> = counts
             .iter()
-            .map(|(why, count)| (why, count - before(why)))
+            .map(|(reason, count)| (reason, count - before(reason)))
             .filter(|(_, count)| *count > 0)
-            .map(|(why, count)| format!("{why} {count}"))
+            .map(|(reason, count)| format!("{reason} {count}"))
             .collect();
         self.logged = counts;
         (!since.is_empty()).then(|| since.join(", "))
@@ -81,15 +81,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_turned_away_is_told_once() {
+    fn each_rejection_is_logged_once() {
         let (metrics, mut turned_away) = (PortMetrics::default(), TurnedAway::default());
         assert_eq!(turned_away.since_last(&metrics), None);
         metrics.note(HandshakeError::Limit("source_limit"));
         metrics.note(HandshakeError::Limit("source_limit"));
         metrics.note(HandshakeError::Limit("port_limit"));
         metrics.note(HandshakeError::Failed("closed"));
-        let told = turned_away.since_last(&metrics);
-        assert_eq!(told.as_deref(), Some("port_limit 1, source_limit 2"));
+        let summary = turned_away.since_last(&metrics);
+        assert_eq!(summary.as_deref(), Some("port_limit 1, source_limit 2"));
         assert_eq!(turned_away.since_last(&metrics), None);
         metrics.note(HandshakeError::Limit("source_limit"));
         assert_eq!(turned_away.since_last(&metrics).as_deref(), Some("source_limit 1"));

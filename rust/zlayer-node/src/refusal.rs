@@ -254,7 +254,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_refusal_survives_the_wire_and_its_number() {
+    fn every_refusal_round_trips_as_a_status_and_as_a_number() {
         for refusal in ALL {
             assert_eq!(SessionRefusal::of(&refusal.status()), Some(refusal));
             assert_eq!(SessionRefusal::from_u8(refusal as u8), Some(refusal));
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn the_details_say_what_the_trailers_say_by_a_name_of_the_contract() {
+    fn status_details_match_the_trailers_and_the_proto_file() {
         for refusal in ALL {
             let status = refusal.status();
             let info = status.get_details_error_info().unwrap();

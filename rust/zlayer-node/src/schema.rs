@@ -39,24 +39,27 @@ impl Schemas {
     /// A type goes into the first module that needs it. The first three are what an idle worker loads.
     pub fn of_node() -> Self {
         let settings = SchemaSettings::draft2020_12();
-        let mut all = Self {
+        let mut schemas = Self {
             read: settings.clone().for_deserialize().into_generator(),
             written: settings.for_serialize().into_generator(),
             modules: Vec::new(),
             responses: Vec::new(),
         };
-        all.module("inventory", "What a machine offers to replicas.").takes::<Inventory>();
-        all.module("spec", "The spec of a service, and its blocks.").takes::<Spec>();
-        all.module("session", "Options, events and reports of a worker's session.")
+        schemas.module("inventory", "What a machine offers to replicas.").takes::<Inventory>();
+        schemas.module("spec", "The spec of a service, and its blocks.").takes::<Spec>();
+        schemas
+            .module("session", "Options, events and reports of a worker's session.")
             .takes::<session::SessionOptions>()
             .takes::<NodeReport>()
             .takes::<session::LogsAnswer>()
             .gives::<session::SessionEvent>()
             .gives::<session::StateView>()
             .gives::<session::PlanView>();
-        all.module("network_map", "The private networks as one node sees them.")
+        schemas
+            .module("network_map", "The private networks as one node sees them.")
             .gives::<zlayer_scheduler::network_map::NetworkMap>();
-        all.module("coordination", "Locks and values.")
+        schemas
+            .module("coordination", "Locks and values.")
             .takes::<LockRequest>()
             .takes::<zlayer_core::command::HeldLock>()
             .takes::<zlayer_core::command::Condition>()
@@ -64,7 +67,8 @@ impl Schemas {
             .gives::<coordination::ValuesPart<coordination::ValueDocument>>()
             .gives::<coordination::LockTurn>()
             .gives::<coordination::LockEnd>();
-        all.module("services", "Requests about services, and their answers.")
+        schemas
+            .module("services", "Requests about services, and their answers.")
             .takes::<ServiceVerb>()
             .takes::<requests::ServiceRequest>()
             .takes::<requests::ServicesQuery>()
@@ -79,13 +83,15 @@ impl Schemas {
             .gives::<service_watch::TablePage>()
             .gives::<service_watch::ReplicasOnNode>()
             .gives::<logs::LogsPart>();
-        all.module("jobs", "Requests about jobs, and their answers.")
+        schemas
+            .module("jobs", "Requests about jobs, and their answers.")
             .takes::<requests::JobsQuery>()
             .takes::<requests::JobQuery>()
             .gives::<crate::answers::jobs::JobsPage>()
             .gives::<crate::answers::jobs::JobDetails>()
             .gives::<crate::answers::jobs::JobView>();
-        all.module("applications", "Requests about applications, and their answers.")
+        schemas
+            .module("applications", "Requests about applications, and their answers.")
             .takes::<zlayer_scheduler::scheduling::ApplicationRequest>()
             .takes::<requests::ApplicationsQuery>()
             .takes::<requests::ApplicationQuery>()
@@ -94,19 +100,21 @@ impl Schemas {
             .gives::<crate::answers::applications::ApplicationView>()
             .gives::<crate::answers::applications::ApplicationChanged>()
             .gives::<crate::answers::applications::SourcesPage>();
-        all.module("commands", "Commands of the control log, and their outcomes.")
+        schemas
+            .module("commands", "Commands of the control log, and their outcomes.")
             .takes::<Command>()
             .gives::<Outcome>();
-        all.module("queue", "Requests about the queue and about usage, and their answers.")
+        schemas
+            .module("queue", "Requests about the queue and about usage, and their answers.")
             .takes::<requests::QueueQuery>()
             .takes::<requests::AccountingQuery>()
             .gives::<crate::answers::queue::QueueView>()
             .gives::<crate::answers::queue::UsageReport>();
-        all.add_those_of_servers();
-        all
+        schemas.add_server_schemas();
+        schemas
     }
 
-    fn add_those_of_servers(&mut self) {
+    fn add_server_schemas(&mut self) {
         self.module("server_options", "Start options of a server.").takes::<ServerOptions>();
         self.module("views", "What a server shows of the control state and of itself.")
             .takes::<requests::NodesQuery>()

@@ -107,9 +107,9 @@ impl Drop for Carrier {
 
 /// Make a socket pair: the end that is carried, and the one for the program.
 pub(crate) fn pair() -> io::Result<(UnixStream, OwnedFd)> {
-    let (carried, own) = UnixStream::pair()?;
+    let (carried, local_end) = UnixStream::pair()?;
     carried.set_nonblocking(true)?;
-    Ok((carried, own.into()))
+    Ok((carried, local_end.into()))
 }
 
 /// Copy bytes both ways until both directions have ended, or one fails.

@@ -55,14 +55,14 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 /// # Errors
 /// [`NodeError::Identity`] when there is none or one is damaged.
 pub(crate) fn certificates(
-    what: &str,
+    label: &str,
     pem: &str,
 ) -> Result<Vec<CertificateDer<'static>>, NodeError> {
     let certificates: Vec<_> = CertificateDer::pem_slice_iter(pem.as_bytes())
         .collect::<Result<_, _>>()
-        .map_err(|error| NodeError::Identity(format!("{what}: {error}")))?;
+        .map_err(|error| NodeError::Identity(format!("{label}: {error}")))?;
     if certificates.is_empty() {
-        return Err(NodeError::Identity(format!("{what}: no certificate in the PEM text")));
+        return Err(NodeError::Identity(format!("{label}: no certificate in the PEM text")));
     }
     Ok(certificates)
 }

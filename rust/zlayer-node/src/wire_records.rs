@@ -17,11 +17,14 @@ use zlayer_scheduler::scheduling::{
     DETAIL_MAX, NodeReport, ReplicaCause, ReplicaState, ReplicaStatus, Successor,
 };
 
-use crate::wire_tasks::{add_outcomes, lane_of, lane_to_wire, left_of, left_to_wire, outcome_of};
-use crate::wire_volumes::{disk_to_wire, disk_volume_of};
+use crate::wire_tasks::{
+    add_outcomes, lane_from_wire, lane_to_wire, left_files_from_wire, left_files_to_wire,
+    outcome_from_wire,
+};
+use crate::wire_volumes::{disk_volume_from_wire, disk_volumes_to_wire};
 
 /// Read an assignment. The node that the grant names is not on the wire: it is the reader's.
-pub(crate) fn assignment_of(wire: v1::Assignment) -> Assignment {
+pub(crate) fn assignment_from_wire(wire: v1::Assignment) -> Assignment {
     let devices = wire.devices.into_iter();
     Assignment {
         fence: wire.fence,
@@ -42,7 +45,7 @@ pub(crate) fn assignment_of(wire: v1::Assignment) -> Assignment {
         stopping: wire.stopping,
         stop_cause: StopCause::from_name(&wire.stop_cause),
         successor: (wire.successor_version != 0).then_some(wire.successor_version),
-        lane: wire.lane.map(lane_of).map(Box::new),
+        lane: wire.lane.map(lane_from_wire).map(Box::new),
     }
 }
 
@@ -83,7 +86,7 @@ pub(crate) fn inventory_of(wire: &v1::Inventory) -> Inventory {
         ports: PortRange { first: port(wire.first_port), last: port(wire.last_port) },
         attached: wire.attached.clone(),
         containers: ContainerSupport::of_number(wire.containers),
-        network: wire.network.as_ref().and_then(network_of).map(Box::new),
+        network: wire.network.as_ref().and_then(network_from_wire).map(Box::new),
         gpu_model: Some(&wire.gpu_model)
             .filter(|model| is_label_value(model))
             .cloned()
@@ -98,7 +101,7 @@ pub(crate) fn inventory_of(wire: &v1::Inventory) -> Inventory {
     }
 }
 
-fn network_of(wire: &v1::NodeNetwork) -> Option<NodeNetwork> {
+fn network_from_wire(wire: &v1::NodeNetwork) -> Option<NodeNetwork> {
     let (support, range) =
         (NetworkSupport::of_number(wire.support), Ipv4Text(wire.range.parse().ok()?));
     Some(NodeNetwork { support, range, port: port(wire.port), key: wire.key.clone() })
@@ -153,8 +156,8 @@ pub(crate) fn report_of(wire: &v1::ReplicaReport) -> NodeReport {
             v1::ReplicaState::Starting | v1::ReplicaState::Unspecified => ReplicaState::Starting,
         },
         restarts: replica.restarts,
-        detail: shown(&replica.detail),
-        successor: successor_of(replica),
+        detail: sanitize(&replica.detail),
+        successor: successor_from_wire(replica),
         cause: match replica.cause() {
             v1::ReplicaCause::Unspecified => None,
             v1::ReplicaCause::Version => Some(ReplicaCause::Version),
@@ -183,17 +186,17 @@ pub(crate) fn report_of(wire: &v1::ReplicaReport) -> NodeReport {
         daemon_silent: wire.daemon_silent,
         deferred_deletions: (wire.deferred_deletions.iter().take(DEFERRED_DELETIONS_MAX))
             .map(|deletion| DeferredDeletion {
-                folder: shown(&deletion.folder),
-                mount: shown(&deletion.mount),
+                folder: sanitize(&deletion.folder),
+                mount: sanitize(&deletion.mount),
             })
             .collect(),
-        outcomes: wire.outcomes.iter().filter_map(outcome_of).collect(),
-        left: wire.left.iter().map(left_of).collect(),
-        volumes: wire.volumes.iter().filter_map(disk_volume_of).collect(),
+        outcomes: wire.outcomes.iter().filter_map(outcome_from_wire).collect(),
+        left: wire.left.iter().map(left_files_from_wire).collect(),
+        volumes: wire.volumes.iter().filter_map(disk_volume_from_wire).collect(),
     }
 }
 
-fn successor_of(replica: &v1::ReplicaStatus) -> Option<Successor> {
+fn successor_from_wire(replica: &v1::ReplicaStatus) -> Option<Successor> {
     let state = match replica.successor_state() {
         v1::Preparation::Unspecified => return None,
         v1::Preparation::UnderWay => Preparation::UnderWay,
@@ -204,7 +207,7 @@ fn successor_of(replica: &v1::ReplicaStatus) -> Option<Successor> {
 }
 
 /// Sanitize a text for display on terminals.
-fn shown(text: &str) -> String {
+fn sanitize(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).take(DETAIL_MAX).collect()
 }
 
@@ -222,17 +225,22 @@ const SUCCESSOR_BYTES: usize = 10;
 const DELETION_BYTES: usize = 2 * DETAIL_MAX + 10;
 
 /// Return the bytes that each detail of a report may have, so that the report fits into a message.
-fn detail_bytes_max(report: &NodeReport, taken: usize) -> usize {
-    let successors = report.replicas.iter().filter(|one| one.successor.is_some()).count();
+fn detail_bytes_max(report: &NodeReport, other_bytes: usize) -> usize {
+    let successors = report.replicas.iter().filter(|replica| replica.successor.is_some()).count();
     let successors = successors * SUCCESSOR_BYTES;
-    let room =
-        REPORT_BYTES.saturating_sub(report.replicas.len() * REPLICA_BYTES + successors + taken);
-    let lengths = report.replicas.iter().map(|one| one.detail.len()).filter(|length| *length > 0);
-    if lengths.clone().sum::<usize>() <= room { room } else { room / lengths.count() }
+    let available = REPORT_BYTES
+        .saturating_sub(report.replicas.len() * REPLICA_BYTES + successors + other_bytes);
+    let lengths =
+        report.replicas.iter().map(|replica| replica.detail.len()).filter(|length| *length > 0);
+    if lengths.clone().sum::<usize>() <= available {
+        available
+    } else {
+        available / lengths.count()
+    }
 }
 
 /// Return the longest prefix of a text that has at most `bytes_max` bytes.
-fn start_of(text: &str, bytes_max: usize) -> &str {
+fn truncate(text: &str, bytes_max: usize) -> &str {
     (0..=bytes_max.min(text.len())).rev().find_map(|end| text.get(..end)).unwrap_or_default()
 }
 
@@ -241,9 +249,9 @@ pub(crate) fn report_to_wire(report: &NodeReport) -> v1::ReplicaReport {
     let deletions = report.deferred_deletions.iter().take(DEFERRED_DELETIONS_MAX);
     let deletions_bytes = deletions.len() * DELETION_BYTES;
     let replicas_bytes = report.replicas.len() * (REPLICA_BYTES + SUCCESSOR_BYTES);
-    let room = REPORT_BYTES.saturating_sub(replicas_bytes + deletions_bytes);
-    let (volumes, taken) = disk_to_wire(&report.volumes, room);
-    let detail_bytes = detail_bytes_max(report, taken + deletions_bytes);
+    let available = REPORT_BYTES.saturating_sub(replicas_bytes + deletions_bytes);
+    let (volumes, volumes_bytes) = disk_volumes_to_wire(&report.volumes, available);
+    let detail_bytes = detail_bytes_max(report, volumes_bytes + deletions_bytes);
     let (healthy, others): (Vec<&ReplicaStatus>, Vec<_>) =
         report.replicas.iter().partition(|replica| replica.is_just_healthy());
     let replicas = others.into_iter().map(|replica| v1::ReplicaStatus {
@@ -259,7 +267,7 @@ pub(crate) fn report_to_wire(report: &NodeReport) -> v1::ReplicaReport {
         }
         .into(),
         restarts: replica.restarts,
-        detail: start_of(&replica.detail, detail_bytes).to_owned(),
+        detail: truncate(&replica.detail, detail_bytes).to_owned(),
         cause: match replica.cause {
             None => v1::ReplicaCause::Unspecified,
             Some(ReplicaCause::Version) => v1::ReplicaCause::Version,
@@ -297,12 +305,12 @@ pub(crate) fn report_to_wire(report: &NodeReport) -> v1::ReplicaReport {
         daemon_silent: report.daemon_silent,
         deferred_deletions: deletions
             .map(|deletion| v1::DeferredDeletion {
-                folder: start_of(&deletion.folder, DETAIL_MAX).to_owned(),
-                mount: start_of(&deletion.mount, DETAIL_MAX).to_owned(),
+                folder: truncate(&deletion.folder, DETAIL_MAX).to_owned(),
+                mount: truncate(&deletion.mount, DETAIL_MAX).to_owned(),
             })
             .collect(),
         outcomes: Vec::new(),
-        left: left_to_wire(&report.left),
+        left: left_files_to_wire(&report.left),
         volumes,
     };
     add_outcomes(&mut wire, &report.outcomes);
@@ -349,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read() {
+    fn records_round_trip_through_their_wire_messages() {
         let device = DeviceGrant { kind: "gpu".into(), id: "GPU-1".into(), thousandths: 500 };
         let assignment = Assignment {
             fence: 7,
@@ -362,7 +370,7 @@ mod tests {
             successor: Some(5),
             lane: None,
         };
-        assert_eq!(assignment_of(assignment_to_wire(&assignment)), assignment);
+        assert_eq!(assignment_from_wire(assignment_to_wire(&assignment)), assignment);
         let inventory = Inventory {
             os: "linux".into(),
             arch: "x86_64".into(),
@@ -435,8 +443,8 @@ mod tests {
     }
 
     #[test]
-    fn what_a_terminal_would_obey_is_left_out() {
-        assert_eq!(shown("exit\u{1b}[2J code 1\n"), "exit[2J code 1");
-        assert_eq!(shown(&"x".repeat(1_000)).len(), DETAIL_MAX);
+    fn control_characters_are_removed_and_long_texts_truncated() {
+        assert_eq!(sanitize("exit\u{1b}[2J code 1\n"), "exit[2J code 1");
+        assert_eq!(sanitize(&"x".repeat(1_000)).len(), DETAIL_MAX);
     }
 }

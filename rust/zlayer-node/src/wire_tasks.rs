@@ -18,7 +18,7 @@ const LEFT_BYTES: usize = 16 << 10;
 /// Encoding overhead of a message in a list, in bytes.
 const ITEM_BYTES: usize = 4;
 
-pub(crate) fn lane_of(wire: v1::Lane) -> Lane {
+pub(crate) fn lane_from_wire(wire: v1::Lane) -> Lane {
     let v1::Lane { run, tasks, next_seq, recall_below, gang, kill } = wire;
     let range = |v1::TaskRange { seq, first, count, attempt, restarts }| TaskRange {
         seq,
@@ -66,7 +66,7 @@ pub(crate) fn lane_to_wire(lane: &Lane) -> v1::Lane {
 }
 
 /// Read an outcome; none if its end is not known, or its numbers can't be those of any tasks.
-pub(crate) fn outcome_of(wire: &v1::TaskOutcome) -> Option<TaskOutcome> {
+pub(crate) fn outcome_from_wire(wire: &v1::TaskOutcome) -> Option<TaskOutcome> {
     let &v1::TaskOutcome { fence, seq, first, count, code, busy_ms, .. } = wire;
     let detail = || wire.detail.chars().filter(|c| !c.is_control()).take(DETAIL_MAX).collect();
     let end = match wire.end() {
@@ -119,8 +119,8 @@ fn outcome_to_wire(outcome: &TaskOutcome) -> v1::TaskOutcome {
         TaskEnd::Signal(signal) => (v1::TaskEnd::Signal, (*signal).into(), ""),
         TaskEnd::TimedOut => (v1::TaskEnd::TimedOut, 0, ""),
         TaskEnd::OutOfMemory => (v1::TaskEnd::OutOfMemory, 0, ""),
-        TaskEnd::NotStarted(why) => (v1::TaskEnd::NotStarted, 0, why.as_str()),
-        TaskEnd::NoOutput(why) => (v1::TaskEnd::NoOutput, 0, why.as_str()),
+        TaskEnd::NotStarted(reason) => (v1::TaskEnd::NotStarted, 0, reason.as_str()),
+        TaskEnd::NoOutput(reason) => (v1::TaskEnd::NoOutput, 0, reason.as_str()),
         TaskEnd::Interrupted | TaskEnd::Cancelled => (v1::TaskEnd::Interrupted, 0, ""),
         TaskEnd::Returned => (v1::TaskEnd::Returned, 0, ""),
     };
@@ -132,9 +132,11 @@ fn outcome_to_wire(outcome: &TaskOutcome) -> v1::TaskOutcome {
         slowest_task,
     });
     let (output_sha256, output_bytes) =
-        output.as_ref().map(|one| (one.sha256.clone(), one.size)).unwrap_or_default();
-    let (checkpoint_sha256, checkpoint_bytes) =
-        checkpoint.as_ref().map(|one| (one.sha256.clone(), one.size)).unwrap_or_default();
+        output.as_ref().map(|archive| (archive.sha256.clone(), archive.size)).unwrap_or_default();
+    let (checkpoint_sha256, checkpoint_bytes) = checkpoint
+        .as_ref()
+        .map(|archive| (archive.sha256.clone(), archive.size))
+        .unwrap_or_default();
     v1::TaskOutcome {
         fence,
         seq,
@@ -162,30 +164,30 @@ pub(crate) fn add_outcomes(report: &mut v1::ReplicaReport, outcomes: &[TaskOutco
         bytes <= OUTCOMES_BYTES
     };
     report.outcomes = outcomes.iter().map(outcome_to_wire).take_while(fits).collect();
-    let left: BTreeSet<u64> =
-        outcomes[report.outcomes.len()..].iter().map(|one| one.fence).collect();
+    let unsent_fences: BTreeSet<u64> =
+        outcomes[report.outcomes.len()..].iter().map(|outcome| outcome.fence).collect();
     for replica in &mut report.replicas {
-        if replica.state() == v1::ReplicaState::Ended && left.contains(&replica.fence) {
+        if replica.state() == v1::ReplicaState::Ended && unsent_fences.contains(&replica.fence) {
             replica.set_state(v1::ReplicaState::Stopping);
         }
     }
 }
 
 /// Read a report of left files, without names that are not fit to be shown.
-pub(crate) fn left_of(wire: &v1::LeftFiles) -> LeftFiles {
+pub(crate) fn left_files_from_wire(wire: &v1::LeftFiles) -> LeftFiles {
     let &v1::LeftFiles { ref job, fence, files, bytes, task, ref names, deleted } = wire;
-    let (most, bytes_max) = LEFT_NAMES_MAX;
+    let (names_max, bytes_max) = LEFT_NAMES_MAX;
     let names =
         names.iter().filter(|name| name.len() <= bytes_max && !name.contains(char::is_control));
-    let names = names.take(most).cloned().collect();
+    let names = names.take(names_max).cloned().collect();
     LeftFiles { job: job.clone(), fence, files, bytes, task, names, deleted }
 }
 
 /// Write as many reports of left files as fit. Once half of the room is taken, they lose their names.
-pub(crate) fn left_to_wire(left: &[LeftFiles]) -> Vec<v1::LeftFiles> {
+pub(crate) fn left_files_to_wire(left: &[LeftFiles]) -> Vec<v1::LeftFiles> {
     let mut used = 0;
-    let written = left.iter().map_while(|one| {
-        let &LeftFiles { ref job, fence, files, bytes, task, ref names, deleted } = one;
+    let written = left.iter().map_while(|entry| {
+        let &LeftFiles { ref job, fence, files, bytes, task, ref names, deleted } = entry;
         let names = if used < LEFT_BYTES / 2 { names.clone() } else { Vec::new() };
         let wire = v1::LeftFiles { job: job.clone(), fence, files, bytes, task, names, deleted };
         used += wire.encoded_len() + ITEM_BYTES;
@@ -213,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read() {
+    fn lanes_and_outcomes_round_trip_through_their_wire_messages() {
         let gang = GangMember {
             rank: 5,
             node_rank: 2,
@@ -226,7 +228,7 @@ mod tests {
         let tasks = vec![TaskRange { seq: 9, first: 100, count: 3, attempt: 2, restarts: Some(4) }];
         let lane =
             Lane { run: 4, tasks, next_seq: 12, recall_below: 10, gang: Some(gang), kill: true };
-        assert_eq!(lane_of(lane_to_wire(&lane)), lane);
+        assert_eq!(lane_from_wire(lane_to_wire(&lane)), lane);
         for end in [
             TaskEnd::Succeeded,
             TaskEnd::Exit(3),
@@ -239,22 +241,28 @@ mod tests {
             TaskEnd::Returned,
         ] {
             let outcome = outcome(1, 2, end);
-            assert_eq!(outcome_of(&outcome_to_wire(&outcome)), Some(outcome));
+            assert_eq!(outcome_from_wire(&outcome_to_wire(&outcome)), Some(outcome));
         }
     }
 
     #[test]
     fn left_files_lose_their_names_before_they_are_left_out() {
         let names = vec!["n".repeat(200); 3];
-        let one = LeftFiles { job: "train".into(), files: 3, names, ..LeftFiles::default() };
-        let wire = left_to_wire(&vec![one.clone(); 300]);
-        assert_eq!((wire.len(), left_of(&wire[0]), wire[299].names.len()), (300, one, 0));
+        let entry = LeftFiles { job: "train".into(), files: 3, names, ..LeftFiles::default() };
+        let wire = left_files_to_wire(&vec![entry.clone(); 300]);
+        assert_eq!(
+            (wire.len(), left_files_from_wire(&wire[0]), wire[299].names.len()),
+            (300, entry, 0)
+        );
         let names = ["a\nb".into(), "n".repeat(201), "ok".into()].into();
-        assert_eq!(left_of(&v1::LeftFiles { names, ..Default::default() }).names, ["ok"]);
+        assert_eq!(
+            left_files_from_wire(&v1::LeftFiles { names, ..Default::default() }).names,
+            ["ok"]
+        );
     }
 
     #[test]
-    fn an_outcome_that_can_not_be_is_ignored() {
+    fn an_invalid_outcome_is_ignored() {
         let good = || outcome_to_wire(&outcome(1, 2, TaskEnd::Succeeded));
         for wrong in [
             v1::TaskOutcome { end: 99, ..good() },
@@ -262,7 +270,7 @@ mod tests {
             v1::TaskOutcome { first: u32::MAX, ..good() },
             v1::TaskOutcome { seq: u64::MAX, ..good() },
         ] {
-            assert_eq!(outcome_of(&wrong), None);
+            assert_eq!(outcome_from_wire(&wrong), None);
         }
     }
 

@@ -7,35 +7,38 @@ use zlayer_wire::{Message, v1};
 const FRAMING_BYTES: usize = 4;
 
 /// Write the identities of a slot's volumes.
-pub(crate) fn identities_to_wire(own: &SlotVolumes) -> Vec<v1::AssignedVolume> {
-    let identities = own.identities.iter().map(|(name, identity)| v1::AssignedVolume {
+pub(crate) fn identities_to_wire(volumes: &SlotVolumes) -> Vec<v1::AssignedVolume> {
+    let identities = volumes.identities.iter().map(|(name, identity)| v1::AssignedVolume {
         name: name.clone(),
         id: identity.id,
         made: identity.made,
-        failed_moves: own.failed_moves,
+        failed_moves: volumes.failed_moves,
     });
     identities.collect()
 }
 
 /// Read a reported copy; none if its names are not valid.
-pub(crate) fn disk_volume_of(wire: &v1::DiskVolume) -> Option<DiskVolume> {
+pub(crate) fn disk_volume_from_wire(wire: &v1::DiskVolume) -> Option<DiskVolume> {
     let v1::DiskVolume { service, slot, name, id, superseded_at, staged } = wire.clone();
     Some(DiskVolume { service, slot, name, id, superseded_at, is_staged: staged })
         .filter(DiskVolume::is_valid)
 }
 
 /// Write as many of the first copies as fit into `room` bytes; return them with the bytes that they take.
-pub(crate) fn disk_to_wire(volumes: &[DiskVolume], room: usize) -> (Vec<v1::DiskVolume>, usize) {
-    let (mut written, mut taken) = (Vec::new(), 0);
+pub(crate) fn disk_volumes_to_wire(
+    volumes: &[DiskVolume],
+    bytes_max: usize,
+) -> (Vec<v1::DiskVolume>, usize) {
+    let (mut written, mut used) = (Vec::new(), 0);
     for DiskVolume { service, slot, name, id, superseded_at, is_staged } in volumes.iter().cloned()
     {
         let wire = v1::DiskVolume { service, slot, name, id, superseded_at, staged: is_staged };
         let bytes = wire.encoded_len() + FRAMING_BYTES;
-        if taken + bytes > room {
+        if used + bytes > bytes_max {
             break;
         }
-        taken += bytes;
+        used += bytes;
         written.push(wire);
     }
-    (written, taken)
+    (written, used)
 }

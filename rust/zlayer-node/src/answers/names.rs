@@ -57,11 +57,11 @@ macro_rules! localize_fields {
     ($type:ty { $(..$flattened:ident $(,)?)? $($field:ident),* }) => {
         impl $crate::answers::names::Localize for $type {
             fn localize(json: &mut serde_json::Value, scope: &zlayer_core::access::scope::Scope) -> bool {
-                use $crate::answers::names::localizer_of;
+                use $crate::answers::names::field_localizer;
                 let mut is_visible = true;
-                $(is_visible &= const { localizer_of(|parent: &Self| &parent.$flattened) }(json, scope);)?
+                $(is_visible &= const { field_localizer(|parent: &Self| &parent.$flattened) }(json, scope);)?
                 $(if let Some(field) = json.get_mut(stringify!($field)) {
-                    is_visible &= const { localizer_of(|parent: &Self| &parent.$field) }(field, scope);
+                    is_visible &= const { field_localizer(|parent: &Self| &parent.$field) }(field, scope);
                 })*
                 is_visible
             }
@@ -72,7 +72,9 @@ macro_rules! localize_fields {
 pub(super) use localize_fields;
 
 /// Return the localizer for the type of the field that an accessor returns.
-pub(super) const fn localizer_of<Parent, Field: Localize>(_: fn(&Parent) -> &Field) -> Localizer {
+pub(super) const fn field_localizer<Parent, Field: Localize>(
+    _: fn(&Parent) -> &Field,
+) -> Localizer {
     Field::localize
 }
 

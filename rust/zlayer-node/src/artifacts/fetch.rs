@@ -60,7 +60,7 @@ pub(crate) fn fetch(
 ) -> Result<(), ArtifactError> {
     let mut pauses = Pauses::new();
     let mut partial = loop {
-        if wanted.path.metadata().is_ok_and(|found| found.len() == wanted.size) {
+        if wanted.path.metadata().is_ok_and(|metadata| metadata.len() == wanted.size) {
             return Ok(());
         }
         match Partial::open(wanted.path, (wanted.sha256, wanted.size), wanted.spare_bytes) {
@@ -68,7 +68,7 @@ pub(crate) fn fetch(
             opened => break opened?,
         }
     };
-    let (mut progressed, mut furthest) = (Instant::now(), partial.received());
+    let (mut last_progress, mut furthest) = (Instant::now(), partial.received());
     // A partial file from an earlier process may be damaged, so the first mismatch may not be a server's fault.
     let mut may_start_over = furthest > 0;
     loop {
@@ -81,14 +81,14 @@ pub(crate) fn fetch(
                 return Err(error);
             }
             if error.reason == Reason::Busy || partial.received() > furthest {
-                (progressed, furthest) = (Instant::now(), furthest.max(partial.received()));
+                (last_progress, furthest) = (Instant::now(), furthest.max(partial.received()));
             }
             failures.push((source.label, error));
         }
         let summary = format!("can't fetch the artifact {}", wanted.sha256);
         let error = ArtifactError::of_all(&summary, &failures);
         let is_retried = error.reason == Reason::Corrupt && std::mem::take(&mut may_start_over);
-        if progressed.elapsed() >= wanted.patience && !is_retried {
+        if last_progress.elapsed() >= wanted.patience && !is_retried {
             return Err(error);
         }
         pauses.wait(cancel)?;
@@ -106,8 +106,8 @@ fn fetch_from(
     let result = if size == wanted.size {
         partial.complete(|chunk| link.read_exact(chunk), cancel)
     } else {
-        let why = format!("its copy has {size} bytes instead of {}", wanted.size);
-        Err(ArtifactError::new(Reason::Corrupt, why))
+        let message = format!("its copy has {size} bytes instead of {}", wanted.size);
+        Err(ArtifactError::new(Reason::Corrupt, message))
     };
     drop(link);
     if result.as_ref().is_err_and(|error| error.reason == Reason::Corrupt) {
@@ -127,9 +127,9 @@ pub(crate) fn keep(
     let mut failures = Vec::new();
     for source in sources {
         let sent =
-            Link::ask(source, sha256, Verb::Keep { size, fence }).and_then(|(mut link, at)| {
-                link.send_file(path, at, cancel)?;
-                link.receive_late(size)
+            Link::ask(source, sha256, Verb::Keep { size, fence }).and_then(|(mut link, offset)| {
+                link.send_file(path, offset, cancel)?;
+                link.receive_upload_response(size)
             });
         match sent {
             Ok(_) => return Ok(()),
@@ -154,14 +154,14 @@ impl ArtifactFetch {
     ) -> Result<Self, NodeError> {
         let ended = Arc::new((WakeFd::new()?, OnceLock::new()));
         let cancel = CancellationToken::new();
-        let this = Self { ended: Arc::clone(&ended), cancel: cancel.clone() };
+        let handle = Self { ended: Arc::clone(&ended), cancel: cancel.clone() };
         let run = move || {
             ended.1.get_or_init(|| transfer(&cancel));
             ended.0.wake();
         };
         let thread = std::thread::Builder::new().name(THREAD_NAME.into()).spawn(run);
         thread.map_err(|error| NodeError::io("start the thread of a transfer", error))?;
-        Ok(this)
+        Ok(handle)
     }
 
     /// A descriptor that is readable once the fetch has ended. Lives as long as `self`.

@@ -24,10 +24,10 @@ use crate::tls::ARTIFACT_ALPN;
 pub(crate) const CHUNK_BYTES: usize = 256 << 10;
 
 /// Timeout for connecting, and for each step of the handshake. The same as for a session's dial.
-const DIAL_LIMIT: Duration = Duration::from_secs(5);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Time without a byte after which a transfer has failed. The other end may be waiting for its disk.
-const SILENCE_LIMIT: Duration = Duration::from_secs(20);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The slowest replication between servers that a worker waits for, in bytes per second.
 const COPY_RATE_MIN: u64 = 5 << 20;
@@ -84,9 +84,9 @@ impl Source {
     ) -> io::Result<()> {
         let Some((cluster_id, id)) = &self.expected else { return Ok(()) };
         match peer_identity::server_identity(chain, cluster_id).map_err(io::Error::other)?.node_id {
-            found if found == *id => Ok(()),
-            found => Err(io::Error::other(format!(
-                "expected another server at {address}, found server {found}"
+            actual_id if actual_id == *id => Ok(()),
+            actual_id => Err(io::Error::other(format!(
+                "expected another server at {address}, found server {actual_id}"
             ))),
         }
     }
@@ -125,7 +125,7 @@ trait Stream: Read + Write + Send {}
 
 impl<T: Read + Write + Send> Stream for T {}
 
-/// One end of a transfer's connection. Every call blocks, for [`SILENCE_LIMIT`] at most.
+/// One end of a transfer's connection. Every call blocks, for [`IDLE_TIMEOUT`] at most.
 pub(crate) struct Link(Box<dyn Stream>);
 
 impl Link {
@@ -134,7 +134,7 @@ impl Link {
         let (socket, session) = accepted.into_inner();
         let socket = socket.into_std()?;
         socket.set_nonblocking(false)?;
-        set_limit(&socket, SILENCE_LIMIT)?;
+        set_timeouts(&socket, IDLE_TIMEOUT)?;
         Ok(Self(Box::new(StreamOwned::new(session, Buffered::new(socket)))))
     }
 
@@ -144,7 +144,7 @@ impl Link {
         sha256: &str,
         verb: Verb,
     ) -> Result<(Self, u64), ArtifactError> {
-        let mut link = Self::dial(source).map_err(|error| not_dialled(&error))?;
+        let mut link = Self::dial(source).map_err(|error| dial_error(&error))?;
         link.receive::<Answer>()??;
         link.send(&Request { sha256: sha256.to_owned(), verb })?;
         let answer = link.receive::<Answer>()??;
@@ -155,7 +155,7 @@ impl Link {
         let mut failure = io::Error::other("it has no address");
         for address in &source.addresses {
             for address in
-                address.to_socket_addrs().map_err(|why| failure = why).into_iter().flatten()
+                address.to_socket_addrs().map_err(|error| failure = error).into_iter().flatten()
             {
                 match Self::open(source, address) {
                     Ok(link) => return Ok(link),
@@ -167,9 +167,9 @@ impl Link {
     }
 
     fn open(source: &Source, address: SocketAddr) -> io::Result<Self> {
-        let socket = TcpStream::connect_timeout(&address, DIAL_LIMIT)?;
+        let socket = TcpStream::connect_timeout(&address, DIAL_TIMEOUT)?;
         socket.set_nodelay(true)?;
-        set_limit(&socket, DIAL_LIMIT)?;
+        set_timeouts(&socket, DIAL_TIMEOUT)?;
         let mut config = (*source.tls).clone();
         config.alpn_protocols = vec![ARTIFACT_ALPN.to_vec()];
         let mut session = ClientConnection::new(Arc::new(config), source.name.clone())
@@ -179,7 +179,7 @@ impl Link {
             session.complete_io(&mut socket)?;
         }
         source.check(session.peer_certificates(), address)?;
-        set_limit(socket.0.get_ref(), SILENCE_LIMIT)?;
+        set_timeouts(socket.0.get_ref(), IDLE_TIMEOUT)?;
         Ok(Self(Box::new(StreamOwned::new(session, socket))))
     }
 
@@ -206,12 +206,12 @@ impl Link {
     }
 
     /// Receive the response to an upload of this size. It may be late, since the server first replicates the file.
-    pub(crate) fn receive_late(&mut self, size: u64) -> Answer {
-        let until = Instant::now() + SILENCE_LIMIT + Duration::from_secs(size / COPY_RATE_MIN);
+    pub(crate) fn receive_upload_response(&mut self, size: u64) -> Answer {
+        let until = Instant::now() + IDLE_TIMEOUT + Duration::from_secs(size / COPY_RATE_MIN);
         loop {
-            let asked = Instant::now();
+            let started = Instant::now();
             match self.receive() {
-                Err(_) if asked.elapsed() >= SILENCE_LIMIT / 2 && Instant::now() < until => {}
+                Err(_) if started.elapsed() >= IDLE_TIMEOUT / 2 && Instant::now() < until => {}
                 answer => return answer?,
             }
         }
@@ -239,12 +239,12 @@ impl Link {
     }
 }
 
-fn set_limit(socket: &TcpStream, limit: Duration) -> io::Result<()> {
+fn set_timeouts(socket: &TcpStream, limit: Duration) -> io::Result<()> {
     socket.set_read_timeout(Some(limit))?;
     socket.set_write_timeout(Some(limit))
 }
 
-fn not_dialled(error: &io::Error) -> ArtifactError {
+fn dial_error(error: &io::Error) -> ArtifactError {
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(rustls::Error::AlertReceived(AlertDescription::NoApplicationProtocol)) => {
             ArtifactError::new(Reason::Unavailable, "it is too old for artifacts: upgrade it")

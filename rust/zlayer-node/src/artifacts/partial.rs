@@ -56,13 +56,13 @@ impl Partial {
             return Err(ArtifactError::new(Reason::Busy, "it is still being received"));
         }
         let target = Claim(path.to_owned());
-        let part = part_of(path);
+        let part = part_path(path);
         let disk = |error| ArtifactError::disk(&part, &error);
         let mut file = reserve(&part, size, spare_bytes)?;
         if file.metadata().map_err(disk)?.len() > size {
             file.set_len(0).map_err(disk)?;
         }
-        let (hash, received) = hash_of(&mut file).map_err(disk)?;
+        let (hash, received) = hash_file(&mut file).map_err(disk)?;
         Ok(Self { target, part, file, hash, sha256: sha256.to_owned(), size, received })
     }
 
@@ -100,8 +100,8 @@ impl Partial {
         let mut buffer = vec![0; CHUNK_BYTES];
         let mut synced = self.received;
         while self.received < self.size {
-            let left = usize::try_from(self.size - self.received).unwrap_or(usize::MAX);
-            let chunk = &mut buffer[..left.min(CHUNK_BYTES)];
+            let remaining = usize::try_from(self.size - self.received).unwrap_or(usize::MAX);
+            let chunk = &mut buffer[..remaining.min(CHUNK_BYTES)];
             fill(chunk)?;
             if cancel.is_cancelled() {
                 return Err(ArtifactError::cancelled());
@@ -118,10 +118,10 @@ impl Partial {
     }
 
     fn publish(&self) -> Result<(), ArtifactError> {
-        let found = hex(self.hash.clone());
+        let actual = hex(self.hash.clone());
         if found != self.sha256 {
-            let why = format!("the received data has the SHA-256 {found}");
-            return Err(ArtifactError::new(Reason::Corrupt, why));
+            let message = format!("the received data has the SHA-256 {actual}");
+            return Err(ArtifactError::new(Reason::Corrupt, message));
         }
         let path = &self.target.0;
         self.file
@@ -147,7 +147,7 @@ impl Drop for Partial {
 
 /// Whether bytes of this file are arriving.
 pub(crate) fn is_arriving(path: &Path) -> bool {
-    receiving().contains(path) && fs::metadata(part_of(path)).is_ok_and(|part| part.len() > 0)
+    receiving().contains(path) && fs::metadata(part_path(path)).is_ok_and(|part| part.len() > 0)
 }
 
 /// Open or create a file for appending, and set aside the space for `size` bytes in all, so that transfers at the same time
@@ -155,8 +155,9 @@ pub(crate) fn is_arriving(path: &Path) -> bool {
 pub(crate) fn reserve(path: &Path, size: u64, spare_bytes: u64) -> Result<File, ArtifactError> {
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
     let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
-    let taken = fs::metadata(path).map_or(0, |found| found.len().max(found.blocks() * 512));
-    check_room(path, size.saturating_sub(taken), spare_bytes)?;
+    let allocated =
+        fs::metadata(path).map_or(0, |metadata| metadata.len().max(metadata.blocks() * 512));
+    check_room(path, size.saturating_sub(allocated), spare_bytes)?;
     let opened = File::options().read(true).append(true).create(true).mode(0o600).open(path);
     let file = opened.map_err(|error| ArtifactError::disk(path, &error))?;
     // If the file system does not support this, only the check above applies.
@@ -180,16 +181,16 @@ pub(crate) fn check_room(path: &Path, bytes: u64, spare_bytes: u64) -> Result<()
         return Ok(());
     }
     let (folder, free, needed) = (folder.display(), free >> 20, needed.div_ceil(1 << 20));
-    let why = format!("no space left for {folder}: {free} MiB free, {needed} MiB needed");
-    Err(ArtifactError::new(Reason::Disk, why))
+    let message = format!("no space left for {folder}: {free} MiB free, {needed} MiB needed");
+    Err(ArtifactError::new(Reason::Disk, message))
 }
 
 /// Return the SHA-256 of a file.
 pub(crate) fn sha256_of(path: &Path) -> io::Result<String> {
-    Ok(hex(hash_of(&mut File::open(path)?)?.0))
+    Ok(hex(hash_file(&mut File::open(path)?)?.0))
 }
 
-fn part_of(path: &Path) -> PathBuf {
+fn part_path(path: &Path) -> PathBuf {
     let mut part = path.as_os_str().to_owned();
     part.push(".part");
     part.into()
@@ -201,7 +202,7 @@ fn sync_parent(path: &Path) -> io::Result<()> {
 }
 
 /// Hash a file up to its end; return also its size.
-fn hash_of(file: &mut File) -> io::Result<(Context, u64)> {
+fn hash_file(file: &mut File) -> io::Result<(Context, u64)> {
     let (mut hash, mut size, mut chunk) = (Context::new(&SHA256), 0, vec![0; CHUNK_BYTES]);
     loop {
         match file.read(&mut chunk)? {

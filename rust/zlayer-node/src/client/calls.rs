@@ -15,10 +15,10 @@ use crate::requests::{AdminError, AdminResponse};
 use crate::session::channel::{Channel, Client, ConnectionNumber};
 
 /// Time for which a call is retried. It covers several elections, as on a server.
-const CALL_LIMIT: Duration = Duration::from_secs(10);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Timeout for the response to a write. A server waits up to 5 s for a leader, and 12 s for the leader's response.
-const WRITE_LIMIT: Duration = Duration::from_secs(20);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Time between two tries.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
@@ -27,7 +27,7 @@ pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 const PROBE_AFTER: Duration = Duration::from_secs(1);
 
 /// Timeout of that probe, which needs no leader.
-const PROBE_LIMIT: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why a call has no response: a refusal of the cluster, or a failure.
 pub(super) type Failed = Result<AdminResponse, AdminError>;
@@ -53,7 +53,7 @@ pub(super) struct Calls {
 
 /// Return the time at which a call that begins now is given up.
 pub(super) fn deadline() -> Instant {
-    Instant::now() + CALL_LIMIT
+    Instant::now() + CALL_TIMEOUT
 }
 
 impl Calls {
@@ -97,12 +97,13 @@ impl Calls {
             };
             let answer = self.wait(number, &client, repeat, make(client.clone()));
             // A write can't be repeated, so its answer is awaited for as long as the server may take.
-            let end = if repeat == Repeat::Never { Instant::now() + WRITE_LIMIT } else { give_up };
+            let end =
+                if repeat == Repeat::Never { Instant::now() + WRITE_TIMEOUT } else { give_up };
             let status = match timeout_at(end, answer).await {
                 Ok(Some(Ok(response))) => return Ok(response.into_inner()),
                 Ok(Some(Err(status))) => status,
                 Ok(None) => {
-                    drop(timeout(PROBE_LIMIT, self.channel.replaced(number)).await);
+                    drop(timeout(PROBE_TIMEOUT, self.channel.replaced(number)).await);
                     continue;
                 }
                 Err(_) if repeat == Repeat::Never => {
@@ -110,7 +111,7 @@ impl Calls {
                 }
                 Err(_) => return Err(Err(ProposeError::NoLeader.into())),
             };
-            if is_of_server(&status) {
+            if is_from_server(&status) {
                 let why = match call_refusal::read(&status) {
                     Ok(Err(AdminError::Log(ProposeError::Unknown { why })))
                         if repeat != Repeat::Never =>
@@ -121,7 +122,7 @@ impl Calls {
                     Err(why) => why,
                 };
                 tracing::debug!(why, "a call is made again");
-                self.channel.report_useless(number);
+                self.channel.report_unusable(number);
             } else if repeat == Repeat::Never {
                 // The connection ended before the answer.
                 return Err(unknown(status.message().to_owned()));
@@ -152,13 +153,13 @@ impl Calls {
                 return Some(answer);
             }
             let mut client = client.clone();
-            let probe = timeout(PROBE_LIMIT, client.list_servers(ListServersRequest {}));
+            let probe = timeout(PROBE_TIMEOUT, client.list_servers(ListServersRequest {}));
             let is_silent = tokio::select! {
                 answer = call.as_mut() => return Some(answer),
                 answer = probe => answer.is_err(),
             };
             if is_silent {
-                self.channel.report_useless(number);
+                self.channel.report_unusable(number);
                 return match repeat {
                     Repeat::Idempotent | Repeat::LongPoll => None,
                     // Its answer may still come: the old connection stays for a while.
@@ -171,6 +172,6 @@ impl Calls {
 }
 
 /// Whether the status came from a server. A status from a broken connection has no reason.
-pub(super) fn is_of_server(status: &Status) -> bool {
+pub(super) fn is_from_server(status: &Status) -> bool {
     status.metadata().contains_key(crate::refusal::KEY)
 }

@@ -54,7 +54,7 @@ pub struct ClientOptions {
 }
 
 /// The thread of a client that is no worker, and its identity.
-struct Own {
+struct OwnConnection {
     cluster_id: String,
     node_id: u64,
     identity: watch::Sender<(Trust, Identity)>,
@@ -78,7 +78,7 @@ pub struct ClusterClient {
     wake: Arc<WakeFd>,
     /// Cancelled when it is stopped.
     stopping: CancellationToken,
-    own: Option<Own>,
+    standalone: Option<OwnConnection>,
 }
 
 impl ClusterClient {
@@ -142,7 +142,7 @@ impl ClusterClient {
                 runtime.shutdown_background();
             })
             .map_err(start)?;
-        client.own = Some(Own {
+        client.standalone = Some(OwnConnection {
             cluster_id: cluster_id.clone(),
             node_id: *node_id,
             identity,
@@ -179,7 +179,16 @@ impl ClusterClient {
         runtime.spawn(stop_on_panic(stopping.clone(), waiting));
         runtime.spawn(stop_on_panic(stopping.clone(), keeping));
         let watches = Arc::default();
-        Ok(Self { runtime, calls, lock_client, watches, completions, wake, stopping, own: None })
+        Ok(Self {
+            runtime,
+            calls,
+            lock_client,
+            watches,
+            completions,
+            wake,
+            stopping,
+            standalone: None,
+        })
     }
 
     /// Spawn work whose result goes into the completions. The work is cancelled if the client stops
@@ -200,8 +209,11 @@ impl ClusterClient {
     pub fn write(&self, writes: Vec<(u64, ValueWrite)>) {
         let (mut pending, writes) = self.completions.begin_all(writes);
         for group in transactions::groups(writes) {
-            let (calls, own) = (self.calls.clone(), pending.take_first(group.transactions.len()));
-            self.spawn(async move { own.complete(transactions::transact(&calls, group).await) });
+            let (calls, group_pending) =
+                (self.calls.clone(), pending.take_first(group.transactions.len()));
+            self.spawn(async move {
+                group_pending.complete(transactions::transact(&calls, group).await)
+            });
         }
     }
 
@@ -220,11 +232,15 @@ impl ClusterClient {
     /// Wait until the cluster announces other servers than `known`. The response is a document with
     /// their list. A worker's client never gets a response: its session reports the servers.
     pub fn next_servers(&self, ticket: u64, known: Vec<String>) {
-        let Some(mut learned) = self.own.as_ref().map(|own| own.learned.clone()) else { return };
+        let Some(mut learned) =
+            self.standalone.as_ref().map(|standalone| standalone.learned.clone())
+        else {
+            return;
+        };
         let pending = self.completions.begin_uncounted(ticket);
         self.spawn(async move {
-            if let Ok(told) = learned.wait_for(|told| *told != known).await {
-                pending.complete(Ok(AdminResponse::document(&*told)));
+            if let Ok(servers) = learned.wait_for(|servers| *told != known).await {
+                pending.complete(Ok(AdminResponse::document(&*servers)));
             }
         });
     }
@@ -233,7 +249,11 @@ impl ClusterClient {
     /// allowed, in milliseconds. A worker's client never gets a response: its session is asked
     /// instead.
     pub fn next_renewal(&self, ticket: u64) {
-        let Some(renewals) = self.own.as_ref().map(|own| Arc::clone(&own.renewals)) else { return };
+        let Some(renewals) =
+            self.standalone.as_ref().map(|standalone| Arc::clone(&standalone.renewals))
+        else {
+            return;
+        };
         let pending = self.completions.begin_uncounted(ticket);
         self.spawn(async move {
             let mut renewals = renewals.lock().await;
@@ -288,7 +308,10 @@ impl ClusterClient {
     /// Why the last server could not be reached; empty if all could. Only for a client with its own
     /// connection.
     pub fn last_error(&self) -> String {
-        self.own.as_ref().map(|own| own.error.borrow().clone()).unwrap_or_default()
+        self.standalone
+            .as_ref()
+            .map(|standalone| standalone.error.borrow().clone())
+            .unwrap_or_default()
     }
 
     /// Use a new certificate from now on. Calls in progress end on the old connection.
@@ -302,11 +325,11 @@ impl ClusterClient {
         key_pem: &str,
         ca_pem: &str,
     ) -> Result<(), NodeError> {
-        let Some(own) = &self.own else { return Ok(()) };
-        check_caller(&own.cluster_id, own.node_id, certificate_pem)?;
-        let trust = Trust::of_servers(&own.cluster_id, ca_pem)?;
+        let Some(standalone) = &self.standalone else { return Ok(()) };
+        check_caller(&standalone.cluster_id, standalone.node_id, certificate_pem)?;
+        let trust = Trust::of_servers(&standalone.cluster_id, ca_pem)?;
         let identity = trust.client(certificate_pem, key_pem)?;
-        own.identity.send_replace((trust, identity));
+        standalone.identity.send_replace((trust, identity));
         Ok(())
     }
 
@@ -315,8 +338,8 @@ impl ClusterClient {
     /// # Errors
     /// [`NodeError`] when the list is empty, or an address can't be used.
     pub fn set_servers(&self, servers: &[String]) -> Result<(), NodeError> {
-        if let Some(own) = &self.own {
-            own.configured.send_replace(parse_servers(servers)?);
+        if let Some(standalone) = &self.standalone {
+            standalone.configured.send_replace(parse_servers(servers)?);
         }
         Ok(())
     }
@@ -346,9 +369,9 @@ impl Drop for ClusterClient {
     fn drop(&mut self) {
         self.stop();
         // A fork copies the handle but not the thread: a child would wait for it for ever.
-        if let Some(own) = &mut self.own
-            && own.process == std::process::id()
-            && let Some(thread) = own.thread.take()
+        if let Some(standalone) = &mut self.standalone
+            && standalone.process == std::process::id()
+            && let Some(thread) = standalone.thread.take()
         {
             let _ = thread.join();
         }

@@ -14,7 +14,7 @@ use crate::session::{
 use zlayer_wire::v1::{ListServersRequest, ListServersResponse};
 
 /// Time limit of one dial.
-const DIAL_LIMIT: Duration = Duration::from_secs(5);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Upper end of the wait after the first failed dial of all servers, milliseconds. Doubles with each further round.
 const BACKOFF_MS: u64 = 100;
@@ -23,7 +23,7 @@ const BACKOFF_MS: u64 = 100;
 const BACKOFF_MAX_MS: u64 = 2_000;
 
 /// Time for the calls on a replaced connection to finish: as long as a commit may take.
-const REPLACED_LIMIT: Duration = Duration::from_secs(12);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Time after which the kernel gives up the connection of a silent server.
 const USER_TIMEOUT: Duration = Duration::from_secs(12);
@@ -71,24 +71,24 @@ impl Connector {
         self.slot.put(Some((requests, origin)));
         let calls = self.calls.clone();
         let (mut wait, mut is_renewing) = (Duration::ZERO, false);
-        let mut asking = pin!(ask_servers(&calls, wait));
+        let mut listing = pin!(ask_servers(&calls, wait));
         let replaced = loop {
             tokio::select! {
                 // Closed as idle, or too old.
                 () = connection.ended() => break false,
                 Ok(()) = self.identity.changed() => break true,
-                () = self.slot.useless() => {
+                () = self.slot.unusable() => {
                     self.servers.leave(&self.servers.next(), &mut self.jitter);
                     break true;
                 }
-                told = &mut asking => {
+                response = &mut listing => {
                     wait = (wait * 2).clamp(ASK_FIRST, ASK_INTERVAL);
-                    asking.set(ask_servers(&calls, wait));
-                    if let Some(within_ms) = told.renew_within_ms.filter(|_| !is_renewing) {
+                    listing.set(ask_servers(&calls, wait));
+                    if let Some(within_ms) = response.renew_within_ms.filter(|_| !is_renewing) {
                         is_renewing = true;
                         self.renewal.send_replace(within_ms);
                     }
-                    if let Some(learned) = self.servers.learn(&told.addresses) {
+                    if let Some(learned) = self.servers.learn(&response.addresses) {
                         self.learned.send_replace(learned);
                     }
                 }
@@ -97,7 +97,7 @@ impl Connector {
         self.slot.put(None);
         if replaced {
             tokio::spawn(async move {
-                drop(timeout(REPLACED_LIMIT, connection.ended()).await);
+                drop(timeout(DRAIN_TIMEOUT, connection.ended()).await);
             });
         }
         replaced
@@ -114,7 +114,7 @@ impl Connector {
             let server = self.servers.next();
             let (trust, identity) = self.identity.borrow_and_update().clone();
             let dialling = dial_for_calls(&server, &trust, &identity, USER_TIMEOUT);
-            let why = match timeout(DIAL_LIMIT, dialling).await {
+            let why = match timeout(DIAL_TIMEOUT, dialling).await {
                 Ok(Ok((requests, connection))) => {
                     return (requests, trust.origin(), connection);
                 }
@@ -131,8 +131,8 @@ impl Connector {
             dials += 1;
             if dials % self.servers.count() == 0 {
                 let rounds = (dials / self.servers.count()).min(10);
-                let most = BACKOFF_MAX_MS.min(BACKOFF_MS << rounds);
-                sleep(Duration::from_millis(self.jitter.upto(most))).await;
+                let max_ms = BACKOFF_MAX_MS.min(BACKOFF_MS << rounds);
+                sleep(Duration::from_millis(self.jitter.upto(max_ms))).await;
             }
         }
     }
@@ -141,8 +141,8 @@ impl Connector {
 /// Ask the server of the present connection, after a wait, where the servers are. Empty where it does not say.
 async fn ask_servers(calls: &Calls, wait: Duration) -> ListServersResponse {
     sleep(wait).await;
-    let asked = calls.call(Repeat::Idempotent, |mut client| async move {
+    let request = calls.call(Repeat::Idempotent, |mut client| async move {
         client.list_servers(ListServersRequest {}).await
     });
-    asked.await.unwrap_or_default()
+    request.await.unwrap_or_default()
 }

@@ -13,20 +13,20 @@ use crate::answers::service_watch::{
 use crate::requests::{AdminResponse, ChangedValue, StoredValue, ValueAnswer};
 
 /// Convert the values that a read has found.
-pub(super) fn values(found: impl IntoIterator<Item = v1::Value>) -> AdminResponse {
+pub(super) fn values(values: impl IntoIterator<Item = v1::Value>) -> AdminResponse {
     let stored = |v1::Value { key, value, revision, created_revision, .. }| StoredValue {
         key,
         value: Bytes(value),
         revision,
         created_revision,
     };
-    ValueAnswer::Found(found.into_iter().map(stored).collect()).into()
+    ValueAnswer::Found(values.into_iter().map(stored).collect()).into()
 }
 
 /// Convert a part of a watch of values. `reopened` means that the previous part's stream has ended, so this part does
 /// not continue it.
-pub(super) fn value_changes(news: v1::WatchValuesResponse, reopened: bool) -> AdminResponse {
-    let v1::WatchValuesResponse { changes, revision, reset, more, .. } = news;
+pub(super) fn value_changes(response: v1::WatchValuesResponse, reopened: bool) -> AdminResponse {
+    let v1::WatchValuesResponse { changes, revision, reset, more, .. } = response;
     let changes = changes.into_iter().filter_map(|change| {
         let v1::Value { key, value, revision, .. } = change.value?;
         Some(ChangedValue { key, value: (!change.deleted).then_some(Bytes(value)), revision })
@@ -51,8 +51,8 @@ pub(super) fn node(node: v1::Node) -> NodeDocument {
 }
 
 /// Convert a part of a watch of events.
-pub(super) fn events(news: v1::WatchEventsResponse) -> AdminResponse {
-    let events = news.events.into_iter().map(|event| EventDocument {
+pub(super) fn events(response: v1::WatchEventsResponse) -> AdminResponse {
+    let events = response.events.into_iter().map(|event| EventDocument {
         revision: event.revision,
         at_ms: event.at_ms,
         kind: event.kind,
@@ -66,15 +66,15 @@ pub(super) fn events(news: v1::WatchEventsResponse) -> AdminResponse {
     });
     AdminResponse::document(&EventsNews {
         items: events.collect(),
-        revision: news.revision,
-        lost: news.lost,
+        revision: response.revision,
+        lost: response.lost,
     })
 }
 
 /// Convert a part of a watch of services.
-pub(super) fn service_changes(news: v1::WatchServicesResponse) -> AdminResponse {
-    let changes = news.changes.into_iter().map(|change| {
-        let item = change.now.map(|now| match now {
+pub(super) fn service_changes(response: v1::WatchServicesResponse) -> AdminResponse {
+    let changes = response.changes.into_iter().map(|change| {
+        let item = change.now.map(|current| match current {
             Now::Summary(service) => Item::Service(ServiceSummary {
                 version: service.version,
                 wanted: service.wanted,
@@ -104,7 +104,7 @@ pub(super) fn service_changes(news: v1::WatchServicesResponse) -> AdminResponse 
     AdminResponse::document(&ServicesNews {
         stale: false,
         changes: changes.collect(),
-        reset: news.reset,
-        more: news.more,
+        reset: response.reset,
+        more: response.more,
     })
 }

@@ -17,7 +17,7 @@ use crate::locks::{Answer, LOCKS_PER_CALL, LockRequest, LockService};
 const AWAIT_MS: u64 = 30_000;
 
 /// Time for other waiters to join a call that is about to be made.
-const GATHER: Duration = Duration::from_millis(2);
+const BATCH_DELAY: Duration = Duration::from_millis(2);
 
 /// Time between two tries.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
@@ -41,7 +41,7 @@ impl Waiters {
     }
 
     /// Tell a waiter whether it holds its lock.
-    fn tell(&self, lock: &HeldLock, is_held: bool) {
+    fn notify_waiter(&self, lock: &HeldLock, is_held: bool) {
         if let Some(waiter) = self.waiting().remove(lock) {
             // The waiter may have given up.
             let _ = waiter.send(is_held);
@@ -51,7 +51,7 @@ impl Waiters {
     /// Ask for the waiters' turns; runs for ever.
     async fn run(self: Arc<Self>, calls: Calls) {
         loop {
-            sleep(GATHER).await;
+            sleep(BATCH_DELAY).await;
             let locks: Vec<v1::HeldLock> = {
                 let mut waiting = self.waiting();
                 waiting.retain(|_, waiter| !waiter.is_closed());
@@ -62,10 +62,10 @@ impl Waiters {
                 continue;
             }
             // Poll without waiting first, so that new waiters can interrupt only the long poll, and delay no result.
-            let answered = match self.ask(&calls, &locks, 0).await {
+            let answered = match self.poll_once(&calls, &locks, 0).await {
                 Some(false) => tokio::select! {
                     () = self.changed.notified() => continue,
-                    answered = self.ask(&calls, &locks, AWAIT_MS) => answered,
+                    answered = self.poll_once(&calls, &locks, AWAIT_MS) => answered,
                 },
                 answered => answered,
             };
@@ -76,7 +76,7 @@ impl Waiters {
     }
 
     /// Ask once, for at most `wait_ms`; return whether there was news. `None`: no server answered.
-    async fn ask(&self, calls: &Calls, locks: &[v1::HeldLock], wait_ms: u64) -> Option<bool> {
+    async fn poll_once(&self, calls: &Calls, locks: &[v1::HeldLock], wait_ms: u64) -> Option<bool> {
         let (number, client) = calls.channel.connection().await?;
         let parts = locks.chunks(LOCKS_PER_CALL).map(|part| {
             let (mut client, locks) = (client.clone(), part.to_vec());
@@ -92,18 +92,18 @@ impl Waiters {
             // A renewal found that the server is silent.
             () = calls.channel.replaced(number) => return None,
         };
-        let mut is_news = false;
+        let mut has_changes = false;
         for answer in answers {
             let v1::AwaitLocksResponse { held, gone } = answer.ok()?.into_inner();
-            is_news |= !(held.is_empty() && gone.is_empty());
+            has_changes |= !(held.is_empty() && gone.is_empty());
             for lock in held {
-                self.tell(&lock_of(lock), true);
+                self.notify_waiter(&lock_from_wire(lock), true);
             }
             for lock in gone {
-                self.tell(&lock_of(lock), false);
+                self.notify_waiter(&lock_from_wire(lock), false);
             }
         }
-        Some(is_news)
+        Some(has_changes)
     }
 }
 
@@ -120,7 +120,7 @@ fn message(HeldLock { name, fence }: HeldLock) -> v1::HeldLock {
     v1::HeldLock { name, fence }
 }
 
-fn lock_of(v1::HeldLock { name, fence }: v1::HeldLock) -> HeldLock {
+fn lock_from_wire(v1::HeldLock { name, fence }: v1::HeldLock) -> HeldLock {
     HeldLock { name, fence }
 }
 
@@ -160,7 +160,9 @@ impl LockService for RemoteLocks {
             async move { client.renew_locks(request).await }
         });
         match renewed.await {
-            Ok(v1::RenewLocksResponse { gone }) => Ok(gone.into_iter().map(lock_of).collect()),
+            Ok(v1::RenewLocksResponse { gone }) => {
+                Ok(gone.into_iter().map(lock_from_wire).collect())
+            }
             Err(Ok(refused)) => Err(format!("{refused:?}")),
             Err(Err(error)) => Err(error.to_string()),
         }

@@ -88,7 +88,7 @@ pub enum WantedMaterial {
 impl Calls {
     /// Carry out a request.
     pub(super) async fn answer(&self, request: ClientRequest) -> Result<AdminResponse, AdminError> {
-        self.answered(request).await.unwrap_or_else(|failed| failed)
+        self.try_answer(request).await.unwrap_or_else(|failed| failed)
     }
 
     async fn get_lock(&self, name: String) -> Result<LockLookup, Failed> {
@@ -110,7 +110,7 @@ impl Calls {
         Ok(LockLookup { is_supported, holder })
     }
 
-    async fn answered(
+    async fn try_answer(
         &self,
         request: ClientRequest,
     ) -> Result<Result<AdminResponse, AdminError>, Failed> {

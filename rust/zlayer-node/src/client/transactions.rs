@@ -44,8 +44,8 @@ pub(super) fn groups(writes: Vec<ValueWrite>) -> Vec<Group> {
 /// Carry out each transaction of a group, at most once. Returns their answers in order.
 pub(super) async fn transact(calls: &Calls, Group { transactions, bytes }: Group) -> Vec<Answer> {
     let (give_up, count, connection) = (deadline(), transactions.len(), calls.channel.number());
-    let own = calls.clone();
-    let send = move |groups| send_groups(own, give_up, groups);
+    let task_calls = calls.clone();
+    let send = move |groups| send_groups(task_calls, give_up, groups);
     let batcher = &calls.transactions;
     let submitted = batcher.submit_group(&transactions, (count, bytes), connection, send).await;
     let (answers, _permit) = match submitted {
@@ -109,7 +109,7 @@ async fn send_batch(
             match client.transact_batch(batch).await {
                 Ok(response) => Ok(response.map(|response| Some((connection, response.results)))),
                 Err(status) if status.code() == Code::Unimplemented => {
-                    batcher.note_unsupported(connection);
+                    batcher.mark_unsupported(connection);
                     Ok(Response::new(None))
                 }
                 Err(status) => Err(status),
@@ -118,12 +118,12 @@ async fn send_batch(
     });
     match sent.await {
         Ok(Some((connection, results))) => {
-            let answers = results.into_iter().map(|one| call_refusal::read_result(one).ok());
+            let answers = results.into_iter().map(|result| call_refusal::read_result(result).ok());
             let mut answers: Vec<_> = answers.collect();
             // A transaction that the server left out of its response may have been executed.
             answers.resize_with(count, || Some(unanswered()));
             if answers.iter().any(Option::is_none) {
-                calls.channel.report_useless(connection);
+                calls.channel.report_unusable(connection);
                 // Wait for the next connection, which the retries should use.
                 drop(timeout(RETRY_INTERVAL, calls.channel.replaced(connection)).await);
             }

@@ -12,7 +12,7 @@ use tonic::{Status, Streaming};
 use zlayer_raft::ProposeError;
 use zlayer_wire::v1;
 
-use super::calls::{Calls, Failed, is_of_server};
+use super::calls::{Calls, Failed, is_from_server};
 use super::documents;
 use crate::call_refusal;
 use crate::requests::{AdminError, AdminResponse};
@@ -45,7 +45,7 @@ pub enum Watched {
 }
 
 /// The open stream of a watch.
-enum Open {
+enum OpenStream {
     Values(Streaming<v1::WatchValuesResponse>),
     Events(Streaming<v1::WatchEventsResponse>),
     Services(Streaming<v1::WatchServicesResponse>),
@@ -54,14 +54,14 @@ enum Open {
 /// How far a watch has come.
 #[derive(Default)]
 struct Progress {
-    open: Option<Open>,
+    open: Option<OpenStream>,
     /// The latest revision that came with a mark, and the mark.
     marked: (u64, u64),
 }
 
 impl Progress {
     /// Return the mark that came with a revision; 0 if none did.
-    fn mark_of(&self, revision: u64) -> u64 {
+    fn mark_at(&self, revision: u64) -> u64 {
         if self.marked.0 == revision { self.marked.1 } else { 0 }
     }
 }
@@ -120,7 +120,7 @@ impl Watch {
         };
         let mut reopened = false;
         loop {
-            let mark = progress.mark_of(after);
+            let mark = progress.mark_at(after);
             let next = match progress.open.as_mut() {
                 None => match begin(calls, &watched, mark).await {
                     Ok(stream) => {
@@ -129,34 +129,40 @@ impl Watch {
                     }
                     Err(status) => Err(status),
                 },
-                Some(Open::Values(stream)) => match stream.message().await {
-                    Ok(Some(news)) => {
-                        if !news.more {
-                            progress.marked = (news.revision, news.mark);
+                Some(OpenStream::Values(stream)) => match stream.message().await {
+                    Ok(Some(response)) => {
+                        if !response.more {
+                            progress.marked = (response.revision, response.mark);
                         }
-                        if news.changes.is_empty() && !news.reset && news.revision == after {
+                        if response.changes.is_empty()
+                            && !response.reset
+                            && response.revision == after
+                        {
                             continue; // It had only the mark.
                         }
-                        Ok(Some(documents::value_changes(news, reopened)))
+                        Ok(Some(documents::value_changes(response, reopened)))
                     }
                     ended => ended.map(|_| None),
                 },
-                Some(Open::Events(stream)) => match stream.message().await {
-                    Ok(Some(news)) => {
-                        progress.marked = (news.revision, news.mark);
-                        if news.events.is_empty() && news.lost == 0 && news.revision == after {
+                Some(OpenStream::Events(stream)) => match stream.message().await {
+                    Ok(Some(response)) => {
+                        progress.marked = (response.revision, response.mark);
+                        if response.events.is_empty()
+                            && response.lost == 0
+                            && response.revision == after
+                        {
                             continue; // It had only the mark.
                         }
-                        Ok(Some(documents::events(news)))
+                        Ok(Some(documents::events(response)))
                     }
                     ended => ended.map(|_| None),
                 },
-                Some(Open::Services(stream)) => {
-                    stream.message().await.map(|news| news.map(documents::service_changes))
+                Some(OpenStream::Services(stream)) => {
+                    stream.message().await.map(|response| response.map(documents::service_changes))
                 }
             };
             progress.open = match next {
-                Ok(Some(news)) => return Ok(news),
+                Ok(Some(response)) => return Ok(response),
                 Ok(None) => None,
                 Err(status) => match refusal(calls, &status) {
                     Some(answer) => return answer,
@@ -170,17 +176,17 @@ impl Watch {
 
 /// Return the cluster's response, if the status is one and a retry would get it again.
 fn refusal(calls: &Calls, status: &Status) -> Option<Failed> {
-    if !is_of_server(status) {
+    if !is_from_server(status) {
         return None;
     }
     let answer = call_refusal::read(status).ok();
     if answer.is_none() {
-        calls.channel.report_useless(calls.channel.number());
+        calls.channel.report_unusable(calls.channel.number());
     }
     answer.filter(|answer| !matches!(answer, Err(AdminError::Log(ProposeError::Overloaded))))
 }
 
-async fn begin(calls: &Calls, watched: &Watched, mark: u64) -> Result<Open, Status> {
+async fn begin(calls: &Calls, watched: &Watched, mark: u64) -> Result<OpenStream, Status> {
     let Some((_, mut client)) = calls.channel.connection().await else {
         return Err(call_refusal::of_error(&ProposeError::stopped(&"the client").into()));
     };
@@ -188,7 +194,7 @@ async fn begin(calls: &Calls, watched: &Watched, mark: u64) -> Result<Open, Stat
         Watched::Values { prefix, after } => {
             let request =
                 v1::WatchValuesRequest { prefix, after_revision: after, after_mark: Some(mark) };
-            client.watch_values(request).await.map(|stream| Open::Values(stream.into_inner()))
+            client.watch_values(request).await.map(|stream| OpenStream::Values(stream.into_inner()))
         }
         Watched::Events { after } => {
             let request = v1::WatchEventsRequest {
@@ -196,11 +202,14 @@ async fn begin(calls: &Calls, watched: &Watched, mark: u64) -> Result<Open, Stat
                 classes: Vec::new(),
                 after_mark: Some(mark),
             };
-            client.watch_events(request).await.map(|stream| Open::Events(stream.into_inner()))
+            client.watch_events(request).await.map(|stream| OpenStream::Events(stream.into_inner()))
         }
         Watched::Services { names } => {
             let request = v1::WatchServicesRequest { names };
-            client.watch_services(request).await.map(|stream| Open::Services(stream.into_inner()))
+            client
+                .watch_services(request)
+                .await
+                .map(|stream| OpenStream::Services(stream.into_inner()))
         }
     }
 }

@@ -82,11 +82,11 @@ impl AsyncWrite for Pipe {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let written = &mut self.buffers().written;
-        let room = WRITTEN_MAX - written.len();
-        if room == 0 {
+        let capacity = WRITTEN_MAX - written.len();
+        if capacity == 0 {
             return Poll::Pending;
         }
-        let count = bytes.len().min(room);
+        let count = bytes.len().min(capacity);
         written.extend_from_slice(&bytes[..count]);
         Poll::Ready(Ok(count))
     }

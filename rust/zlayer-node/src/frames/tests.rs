@@ -34,15 +34,15 @@ impl Random {
 
     /// Frames of known and unknown kinds, with lengths at and around the limit.
     fn frames(&mut self) -> Vec<u8> {
-        let mut all = Vec::new();
+        let mut encoded = Vec::new();
         for _ in 0..self.below(20) {
             let lengths = [0, 1, self.below(LIMIT), LIMIT, LIMIT + 1, self.below(5 * LIMIT)];
             let length = lengths[self.below(lengths.len())];
-            all.push(self.below(21) as u8);
-            all.extend((length as u32).to_be_bytes());
-            all.extend(self.bytes(length));
+            encoded.push(self.below(21) as u8);
+            encoded.extend((length as u32).to_be_bytes());
+            encoded.extend(self.bytes(length));
         }
-        all
+        encoded
     }
 }
 
@@ -69,9 +69,9 @@ fn expected(mut bytes: &[u8]) -> Parsed {
 /// Feed the bytes in random chunks, and check the reader's memory on the way.
 fn parsed(mut bytes: &[u8], random: &mut Random) -> (Parsed, FrameReader) {
     let (mut reader, mut frames) = (FrameReader::default(), Vec::new());
-    let most = [1, 7, CHUNK_MAX][random.below(3)];
+    let chunk_max = [1, 7, CHUNK_MAX][random.below(3)];
     while !bytes.is_empty() {
-        let (chunk, rest) = bytes.split_at(bytes.len().min(1 + random.below(most)));
+        let (chunk, rest) = bytes.split_at(bytes.len().min(1 + random.below(chunk_max)));
         bytes = rest;
         reader.push(chunk.to_vec());
         while let Some(frame) = reader.next(LIMIT) {
@@ -102,7 +102,7 @@ fn frames_are_the_same_however_they_arrive_and_leave_no_buffer() {
 }
 
 #[test]
-fn damaged_and_cut_bytes_are_read_as_the_model_reads_them() {
+fn corrupt_and_truncated_input_parses_like_the_model() {
     for seed in seeds() {
         let random = &mut Random(!seed);
         let mut bytes = random.frames();
@@ -117,7 +117,7 @@ fn damaged_and_cut_bytes_are_read_as_the_model_reads_them() {
 }
 
 #[test]
-fn frames_that_wait_are_kept_while_more_arrive() {
+fn unread_frames_are_kept_while_more_arrive() {
     let request = |last_revision| WatchAssignmentsRequest { last_revision };
     let mut reader = FrameReader::default();
     for round in 0..10 {
@@ -132,12 +132,12 @@ fn frames_that_wait_are_kept_while_more_arrive() {
 
 #[test]
 fn a_status_keeps_its_code_reason_and_text() {
-    let through = |status: &Status| decode_status(&encode_status(status));
+    let round_trip = |status: &Status| decode_status(&encode_status(status));
     for refusal in (1..).map_while(SessionRefusal::from_u8) {
-        let (sent, read) = (refusal.status(), through(&refusal.status()));
+        let (sent, read) = (refusal.status(), round_trip(&refusal.status()));
         assert_eq!((read.code(), read.message()), (sent.code(), sent.message()));
         assert_eq!(SessionRefusal::of(&read), Some(refusal));
     }
-    let plain = through(&Status::ok("a\0é"));
+    let plain = round_trip(&Status::ok("a\0é"));
     assert_eq!((plain.code(), plain.message(), plain.metadata().len()), (Code::Ok, "a\0é", 0));
 }

@@ -23,10 +23,10 @@ use crate::requests::AdminResponse;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A lease is renewed after the TTL divided by this.
-const RENEW_SHARE: u32 = 3;
+const RENEW_DIVISOR: u32 = 3;
 
 /// The holder gives up its lock early by the TTL divided by this, to allow for clock drift.
-const MARGIN_SHARE: u32 = 10;
+const MARGIN_DIVISOR: u32 = 10;
 
 /// Number of consecutive grants that arrive too late before an acquisition fails.
 const LATE_MAX: u32 = 3;
@@ -62,13 +62,13 @@ impl Lease {
     }
 
     fn renewed(&mut self, sent: Duration) {
-        self.ends = end_of(sent, self.ttl);
-        self.next = sent + self.ttl / RENEW_SHARE;
+        self.ends = lease_end(sent, self.ttl);
+        self.next = sent + self.ttl / RENEW_DIVISOR;
     }
 }
 
 /// The answer to one request for a lock.
-enum Asked {
+enum Acquisition {
     Granted(Lease),
     Queued(Lease),
     /// The lock is held, and the cluster's feature level has no queues yet.
@@ -76,8 +76,8 @@ enum Asked {
 }
 
 /// When a lease that was requested at `sent` ends for its holder.
-fn end_of(sent: Duration, ttl: Duration) -> Duration {
-    (sent + ttl).saturating_sub(ttl / MARGIN_SHARE)
+fn lease_end(sent: Duration, ttl: Duration) -> Duration {
+    (sent + ttl).saturating_sub(ttl / MARGIN_DIVISOR)
 }
 
 impl LockClient {
@@ -144,7 +144,7 @@ impl LockClient {
         acquired.complete(Ok(Outcome::Locked { fence: lock.fence }.into()));
         let lost = tokio::select! {
             () = released.cancelled() => None,
-            why = self.keep(&mut lease) => Some(why),
+            reason = self.keep_renewing(&mut lease) => Some(reason),
         };
         self.held().remove(&lock);
         ended.complete(Ok(AdminResponse::document(&LockEnd { lost })));
@@ -156,7 +156,7 @@ impl LockClient {
         request: &LockRequest,
         cancelled: &CancellationToken,
     ) -> Result<Lease, Answer> {
-        let given_up = async {
+        let give_up = async {
             let waited = async {
                 match request.wait_ms {
                     Some(wait_ms) => sleep(Duration::from_millis(wait_ms)).await,
@@ -168,18 +168,18 @@ impl LockClient {
                 () = cancelled.cancelled() => {}
             }
         };
-        tokio::pin!(given_up);
+        tokio::pin!(give_up);
         let mut queue = request.wait_ms != Some(0);
         loop {
-            match self.ask(request, queue).await? {
-                Asked::Granted(lease) => return Ok(lease),
-                Asked::Queued(mut lease) => {
+            match self.request_lock(request, queue).await? {
+                Acquisition::Granted(lease) => return Ok(lease),
+                Acquisition::Queued(mut lease) => {
                     let lock = lease.lock.clone();
                     let is_held = tokio::select! {
                         biased;
-                        () = &mut given_up => None,
+                        () = &mut give_up => None,
                         is_granted = self.service.is_granted(&lock) => Some(is_granted),
-                        why = self.keep(&mut lease) => {
+                        why = self.keep_renewing(&mut lease) => {
                             tracing::debug!(lock = lock.name, why, "the place in a queue was lost");
                             Some(false)
                         }
@@ -196,10 +196,10 @@ impl LockClient {
                         }
                     }
                 }
-                Asked::Busy => {
+                Acquisition::Busy => {
                     tokio::select! {
                         biased;
-                        () = &mut given_up => queue = false,
+                        () = &mut give_up => queue = false,
                         () = sleep(RETRY_INTERVAL) => {}
                     }
                 }
@@ -208,7 +208,11 @@ impl LockClient {
     }
 
     /// Ask for a lock. If it is granted too late to be of use, release it and ask again.
-    async fn ask(&self, request: &LockRequest, queue: bool) -> Result<Asked, Answer> {
+    async fn request_lock(
+        &self,
+        request: &LockRequest,
+        queue: bool,
+    ) -> Result<Acquisition, Answer> {
         let ttl = Duration::from_millis(request.ttl_ms);
         for _ in 0..LATE_MAX {
             let sent = self.clock.now();
@@ -216,21 +220,21 @@ impl LockClient {
             let lease = |fence: &u64| {
                 Lease::new(HeldLock { name: request.name.clone(), fence: *fence }, ttl, sent)
             };
-            let (lease, asked): (_, fn(Lease) -> Asked) = match &answer {
+            let (lease, acquisition): (_, fn(Lease) -> Acquisition) = match &answer {
                 Ok(AdminResponse::Outcome(Outcome::Locked { fence })) => {
-                    (lease(fence), Asked::Granted)
+                    (lease(fence), Acquisition::Granted)
                 }
                 Ok(AdminResponse::Outcome(Outcome::Queued { fence, .. })) => {
-                    (lease(fence), Asked::Queued)
+                    (lease(fence), Acquisition::Queued)
                 }
                 // Some server is of a version without queues: the lock is asked for again and again instead.
                 Ok(AdminResponse::Outcome(Outcome::Refused {
                     refusal: Refusal::FeatureLevelTooLow { .. },
-                })) if queue => return self.ask_without_queue(request).await,
+                })) if queue => return self.request_without_queue(request).await,
                 _ => return Err(answer),
             };
             if self.clock.now() < lease.ends {
-                return Ok(asked(lease));
+                return Ok(acquisition(lease));
             }
             let HeldLock { name, fence } = &lease.lock;
             tracing::warn!(lock = name, fence, "releasing a lock that was granted too late");
@@ -239,24 +243,24 @@ impl LockClient {
         Err(Err(ProposeError::NoLeader.into()))
     }
 
-    async fn ask_without_queue(&self, request: &LockRequest) -> Result<Asked, Answer> {
-        match Box::pin(self.ask(request, false)).await {
+    async fn request_without_queue(&self, request: &LockRequest) -> Result<Acquisition, Answer> {
+        match Box::pin(self.request_lock(request, false)).await {
             Err(Ok(AdminResponse::Outcome(Outcome::Refused {
                 refusal: Refusal::LockHeld { .. },
-            }))) => Ok(Asked::Busy),
-            asked => asked,
+            }))) => Ok(Acquisition::Busy),
+            result => result,
         }
     }
 
     /// Renew a lease until that is no longer possible; return the reason.
-    async fn keep(&self, lease: &mut Lease) -> String {
+    async fn keep_renewing(&self, lease: &mut Lease) -> String {
         let _holder = self.clock.hold();
-        let mut why = "no server answered".to_owned();
+        let mut last_error = "no server answered".to_owned();
         loop {
             self.clock.wait_until(lease.next.min(lease.ends)).await;
             let sent = self.clock.now();
             if sent >= lease.ends {
-                return format!("it could not be renewed in time: {why}");
+                return format!("it could not be renewed in time: {last_error}");
             }
             let answer = tokio::select! {
                 biased;
@@ -267,7 +271,7 @@ impl LockClient {
                 Some(Ok(true)) => lease.renewed(sent),
                 Some(Ok(false)) => return "the cluster released it".into(),
                 Some(Err(error)) => {
-                    why = error;
+                    last_error = error;
                     lease.next = self.clock.now() + RETRY_INTERVAL;
                 }
                 None => lease.next = lease.ends,
@@ -293,8 +297,8 @@ mod tests {
         // The leader counts the TTL from the arrival of the request.
         for ttl_ms in [1_000, 15_000, 3_600_000] {
             let (sent, ttl) = (Duration::from_secs(7), Duration::from_millis(ttl_ms));
-            assert!(end_of(sent, ttl) + ttl / 100 < sent + ttl, "{ttl:?}");
-            assert!(end_of(sent, ttl) > sent + ttl / 2, "{ttl:?}");
+            assert!(lease_end(sent, ttl) + ttl / 100 < sent + ttl, "{ttl:?}");
+            assert!(lease_end(sent, ttl) > sent + ttl / 2, "{ttl:?}");
         }
     }
 }

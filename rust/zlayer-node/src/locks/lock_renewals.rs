@@ -11,7 +11,7 @@ use super::lock_service::{LOCKS_PER_CALL, LockService};
 
 /// Timeout of one request; its locks are then retried with the next one. It covers several elections, and the time that
 /// a client needs to detect a silent server.
-const ANSWER_LIMIT: Duration = Duration::from_millis(2_500);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(2_500);
 
 /// Whether the lock is still held, or why that is not known.
 pub(crate) type Renewed = Result<bool, String>;
@@ -44,7 +44,7 @@ async fn run(service: Arc<dyn LockService>, mut receiver: mpsc::UnboundedReceive
     let mut batch = Vec::new();
     while receiver.recv_many(&mut batch, LOCKS_PER_CALL).await > 0 {
         let items: Vec<HeldLock> = batch.iter().map(|(lock, _)| lock.clone()).collect();
-        let renewed = timeout(ANSWER_LIMIT, service.renew(items)).await;
+        let renewed = timeout(REQUEST_TIMEOUT, service.renew(items)).await;
         let gone = renewed.unwrap_or_else(|_| Err("no server answered".into()));
         for (lock, answer) in batch.drain(..) {
             let renewed = gone.as_ref().map(|gone| !gone.contains(&lock)).map_err(Clone::clone);
@@ -99,6 +99,6 @@ mod tests {
         let renewed = join_all(locks.map(|lock| renewals.renew(lock))).await;
         assert_eq!(*service.0.lock().unwrap(), [100]);
         assert_eq!(renewed[0], Ok(false));
-        assert!(renewed[1..].iter().all(|one| *one == Ok(true)), "{renewed:?}");
+        assert!(renewed[1..].iter().all(|result| *result == Ok(true)), "{renewed:?}");
     }
 }

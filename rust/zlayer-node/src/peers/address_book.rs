@@ -13,7 +13,7 @@ const HOSTS_MAX: usize = 8;
 
 /// Addresses of one server.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Known {
+struct ServerAddresses {
     announced: Option<String>,
     configured: Option<String>,
     /// The hosts at which this server dials it, and those from which it has connected with its certificate.
@@ -22,10 +22,10 @@ struct Known {
 
 /// Further addresses of the other servers, by id.
 #[derive(Debug, Default)]
-pub(crate) struct AddressBook(Mutex<BTreeMap<u64, Known>>);
+pub(crate) struct AddressBook(Mutex<BTreeMap<u64, ServerAddresses>>);
 
 impl AddressBook {
-    fn known(&self) -> MutexGuard<'_, BTreeMap<u64, Known>> {
+    fn known(&self) -> MutexGuard<'_, BTreeMap<u64, ServerAddresses>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -44,7 +44,7 @@ impl AddressBook {
     }
 
     /// Note an address at which this server dials another one, or from which that one has shown its certificate.
-    pub(crate) fn note_host(&self, id: u64, address: IpAddr) {
+    pub(crate) fn record_host(&self, id: u64, address: IpAddr) {
         let host = source_of(address);
         let mut known = self.known();
         let hosts = &mut known.entry(id).or_default().hosts;
@@ -64,8 +64,8 @@ impl AddressBook {
     pub(crate) fn candidates(&self, id: u64, member_addr: &str) -> Vec<String> {
         let known = self.known().get(&id).cloned().unwrap_or_default();
         let mut candidates = Vec::new();
-        let all = [known.announced, Some(member_addr.to_owned()), known.configured];
-        for addr in all.into_iter().flatten().filter(|addr| !addr.is_empty()) {
+        let addresses = [known.announced, Some(member_addr.to_owned()), known.configured];
+        for addr in addresses.into_iter().flatten().filter(|addr| !addr.is_empty()) {
             if !candidates.contains(&addr) {
                 candidates.push(addr);
             }
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_server_told_itself_comes_first_and_nothing_twice() {
+    fn the_announced_address_comes_first_and_duplicates_are_dropped() {
         let book = AddressBook::default();
         assert_eq!(book.candidates(2, "old:1"), ["old:1"]);
         book.configure(2, "file:1".into());
@@ -96,9 +96,9 @@ mod tests {
         let book = AddressBook::default();
         let host = |last| IpAddr::from([10, 0, 0, last]);
         assert!(!book.is_host(host(1)));
-        book.note_host(2, host(100));
+        book.record_host(2, host(100));
         for last in 0..10 {
-            book.note_host(3, host(last));
+            book.record_host(3, host(last));
         }
         assert!(!book.is_host(host(1)), "forgotten");
         assert!((2..10).chain([100]).all(|last| book.is_host(host(last))));

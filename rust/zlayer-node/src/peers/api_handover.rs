@@ -35,11 +35,12 @@ pub(super) async fn is_for_api(
     socket: &TcpStream,
     server_name: &str,
 ) -> Result<bool, &'static str> {
-    let is_loopback = socket.local_addr().is_ok_and(|own| own.ip().to_canonical().is_loopback());
+    let is_loopback =
+        socket.local_addr().is_ok_and(|local| local.ip().to_canonical().is_loopback());
     let (mut first, mut pause) = (vec![0; PEEK_BYTES], PAUSES.0);
     loop {
         let length = socket.peek(&mut first).await.ok().filter(|n| *n > 0).ok_or("closed")?;
-        match judge(&first[..length], server_name, is_loopback) {
+        match classify(&first[..length], server_name, is_loopback) {
             Some(verdict) => return Ok(verdict),
             None if length == PEEK_BYTES => return Ok(true),
             None => sleep(pause).await,
@@ -49,7 +50,7 @@ pub(super) async fn is_for_api(
 }
 
 /// Whether a connection that begins with these bytes is for the API; `None` while they are too few to tell.
-fn judge(mut first: &[u8], server_name: &str, is_loopback: bool) -> Option<bool> {
+fn classify(mut first: &[u8], server_name: &str, is_loopback: bool) -> Option<bool> {
     if first.first() != Some(&TLS_HANDSHAKE) {
         if !is_loopback || HEALTH_CHECKS.iter().any(|check| first.starts_with(check)) {
             return Some(false);
@@ -104,7 +105,7 @@ mod tests {
             ("GET /hea", true, None),
             ("\u{16}\u{3}\u{1}", false, None),
         ] {
-            assert_eq!(judge(first.as_bytes(), "server", is_loopback), verdict, "{first}");
+            assert_eq!(classify(first.as_bytes(), "server", is_loopback), verdict, "{first}");
         }
     }
 }

@@ -169,7 +169,7 @@ impl PeerChannel {
         let task = self.dialling.spawn(async move {
             let names: Vec<_> = candidates.iter().map(String::as_str).collect();
             let dialling = dial_any(&names, |socket| {
-                addresses.note_host(target.id, socket.ip());
+                addresses.record_host(target.id, socket.ip());
                 open(&target, socket, &cluster_id, &credential, (&serving, is_pinged))
             });
             let dialled = match timeout(DIAL_TIMEOUT, dialling).await {
@@ -205,10 +205,10 @@ async fn open(
     let name = credential.trust.name.clone();
     let socket = connector.connect(name, socket).await.map_err(|error| error.to_string())?;
     let session = socket.get_ref().1;
-    let found = peer_identity::server_identity(session.peer_certificates(), cluster_id)
+    let identity = peer_identity::server_identity(session.peer_certificates(), cluster_id)
         .map_err(|error| format!("its certificate: {error}"))?;
-    if found.node_id != target.id {
-        return Err(format!("its certificate belongs to server {}", found.node_id));
+    if identity.node_id != target.id {
+        return Err(format!("its certificate belongs to server {}", identity.node_id));
     }
     if session.alpn_protocol() != Some(b"h2") {
         return Err("it does not support HTTP/2".into());

@@ -98,7 +98,7 @@ impl PeerListener {
                 return tracing::debug!(%address, why = error.name(), "refused on the raft port");
             }
         };
-        self.addresses.note_host(identity.node_id, address.ip());
+        self.addresses.record_host(identity.node_id, address.ip());
         if socket.get_ref().1.alpn_protocol() != Some(b"h2") {
             if let Some(serve) = self.transfers.get() {
                 serve(socket, identity.node_id);

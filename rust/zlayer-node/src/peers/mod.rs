@@ -93,7 +93,7 @@ impl PeerNet {
         let transport = Arc::new(PeerTransport::new(threads.clone(), Arc::clone(&credentials)));
         let (handler, closing) = (Arc::new(OnceLock::new()), CancellationToken::new());
         let metrics = Arc::new(PortMetrics::default());
-        let nodes = options.static_cluster.as_ref().map_or(0, |others| others.peers.len());
+        let nodes = options.static_cluster.as_ref().map_or(0, |cluster| cluster.peers.len());
         let transfers = Arc::new(OnceLock::new());
         let listener = PeerListener {
             transfers: Arc::clone(&transfers),
@@ -106,7 +106,10 @@ impl PeerNet {
             metrics: Arc::clone(&metrics),
             closing: closing.clone(),
             is_public: options.static_cluster.is_some(),
-            api_socket: options.static_cluster.as_ref().and_then(|own| own.api_socket.clone()),
+            api_socket: options
+                .static_cluster
+                .as_ref()
+                .and_then(|cluster| cluster.api_socket.clone()),
             connections_max: CONNECTIONS_MIN.max(CONNECTIONS_PER_NODE * nodes),
         };
         let (open, closed) = channel::<()>();

@@ -55,23 +55,23 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn strangers_of_any_number_of_sources_end_no_handshake_of_a_known_server() {
+    async fn a_flood_of_unknown_hosts_evicts_no_handshake_of_a_known_server() {
         let addresses = Arc::<AddressBook>::default();
         let (server, stranger) = (IpAddr::from([10, 0, 0, 1]), IpAddr::from([10, 0, 0, 2]));
-        addresses.note_host(2, server);
+        addresses.record_host(2, server);
         let handshakes = PeerHandshakes::new(addresses);
-        let [mut of_server, mut of_stranger] = [server, stranger].map(|from| {
+        let [mut server_handshake, mut stranger_handshake] = [server, stranger].map(|from| {
             let mut slow = handshakes.admit(from);
             slow.greet();
             slow
         });
         let flood = (0..1_000_u32).map(|n| {
-            let mut one = handshakes.admit(IpAddr::from((0x0b00_0000 + n).to_be_bytes()));
-            one.greet();
-            one
+            let mut handshake = handshakes.admit(IpAddr::from((0x0b00_0000 + n).to_be_bytes()));
+            handshake.greet();
+            handshake
         });
         let _flood: Vec<_> = flood.collect();
-        assert_eq!(ended(&mut of_stranger), Some(HandshakeError::Limit("port_limit")));
-        assert_eq!(ended(&mut of_server), None);
+        assert_eq!(ended(&mut stranger_handshake), Some(HandshakeError::Limit("port_limit")));
+        assert_eq!(ended(&mut server_handshake), None);
     }
 }

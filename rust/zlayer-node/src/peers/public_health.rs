@@ -19,8 +19,8 @@ pub(super) const TLS_HANDSHAKE: u8 = 22;
 /// Media type of the refusals below, which have the form of the HTTP API's (RFC 9457).
 const PROBLEM: &str = "application/problem+json";
 
-const NOT_READ: &str = r#"{"type":"about:blank","title":"Method Not Allowed","status":405,"detail":"not with this method","code":"method_not_allowed","hint":"GET alone"}"#;
-const NOT_HERE: &str = r#"{"type":"about:blank","title":"Not Found","status":404,"detail":"without TLS this port answers /health alone","code":"not_found","hint":"use https, or the address in http.bind if that is set"}"#;
+const METHOD_NOT_ALLOWED_BODY: &str = r#"{"type":"about:blank","title":"Method Not Allowed","status":405,"detail":"not with this method","code":"method_not_allowed","hint":"GET alone"}"#;
+const NOT_FOUND_BODY: &str = r#"{"type":"about:blank","title":"Not Found","status":404,"detail":"without TLS this port answers /health alone","code":"not_found","hint":"use https, or the address in http.bind if that is set"}"#;
 
 /// Whether a connection that has sent something speaks no TLS.
 pub(super) async fn is_plain(socket: &TcpStream) -> bool {
@@ -41,8 +41,8 @@ fn respond(request: &Request<Incoming>) -> Response<Full<Bytes>> {
     let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
     let (status, kind, body) = match request.uri().path() {
         "/health" if is_read => (StatusCode::OK, "application/json", r#"{"status":"ok"}"#),
-        "/health" => (StatusCode::METHOD_NOT_ALLOWED, PROBLEM, NOT_READ),
-        _ => (StatusCode::NOT_FOUND, PROBLEM, NOT_HERE),
+        "/health" => (StatusCode::METHOD_NOT_ALLOWED, PROBLEM, METHOD_NOT_ALLOWED_BODY),
+        _ => (StatusCode::NOT_FOUND, PROBLEM, NOT_FOUND_BODY),
     };
     let mut response = Response::new(Full::new(Bytes::from_static(body.as_bytes())));
     *response.status_mut() = status;

@@ -71,7 +71,7 @@ pub(crate) trait RequestHandler: Send + Sync + 'static {
     fn sessions(
         &self,
         from: u64,
-        news: Streaming<RelaySessionsRequest>,
+        requests: Streaming<RelaySessionsRequest>,
     ) -> Result<ResponseStream<RelaySessionsResponse>, Status>;
 
     /// Answer `GET /health` with a JSON document; nothing where servers do not ask for it.

@@ -134,8 +134,8 @@ impl PeerTransport {
         let mut client = self.sessions(target).await?;
         let answer = client.forward(ForwardRequest { body: request }).await;
         // Every server asks each of the others for its clock this way, whatever its role.
-        let answer = answer.inspect_err(|status| self.old_peers.note_answer(target.id, status));
-        answer.map(|answer| answer.into_inner().body).map_err(|status| not_forwarded(&status))
+        let answer = answer.inspect_err(|status| self.old_peers.check_response(target.id, status));
+        answer.map(|answer| answer.into_inner().body).map_err(|status| forward_error(&status))
     }
 
     /// Forward a command to a server, together with others while several are in flight.
@@ -148,8 +148,8 @@ impl PeerTransport {
         command: Bytes,
     ) -> Result<Bytes, TransportError> {
         let channel = self.channel(target, ChannelKind::Sessions);
-        let own = Arc::clone(&channel);
-        let send = move |commands| forward_batch(own, commands);
+        let batch_channel = Arc::clone(&channel);
+        let send = move |commands| forward_batch(batch_channel, commands);
         match channel.commands.submit(&command, command.len(), channel.number(), send).await {
             Batched::Answered(answer) => answer,
             Batched::Alone(_permit) => Box::pin(self.forward(target, command)).await,
@@ -165,7 +165,7 @@ impl PeerTransport {
     /// Why there is none.
     pub(crate) async fn health(&self, target: &Target) -> Result<Bytes, TransportError> {
         let channel = self.channel(target, ChannelKind::Probes);
-        let broken = |why: String| TransportError::Broken(why);
+        let broken = |reason: String| TransportError::Broken(reason);
         let mut requests = channel.requests().await?;
         let ready = std::future::poll_fn(|cx| requests.poll_ready(cx));
         ready.await.map_err(|error| broken(error.to_string()))?;
@@ -246,7 +246,7 @@ fn broken(status: &Status) -> TransportError {
 }
 
 /// Return the error for the status of a call that forwards.
-fn not_forwarded(status: &Status) -> TransportError {
+fn forward_error(status: &Status) -> TransportError {
     match status.code() {
         // The server refused it, and did nothing.
         Code::PermissionDenied | Code::InvalidArgument | Code::Unimplemented => {
@@ -267,9 +267,9 @@ async fn forward_batch(
         let (mut client, connection) = (channel.client().await?, channel.number());
         let answer = client.forward_batch(ForwardBatchRequest { bodies }).await;
         if answer.as_ref().is_err_and(|status| status.code() == Code::Unimplemented) {
-            channel.commands.note_unsupported(connection);
+            channel.commands.mark_unsupported(connection);
         }
-        answer.map(|answer| answer.into_inner().bodies).map_err(|status| not_forwarded(&status))
+        answer.map(|answer| answer.into_inner().bodies).map_err(|status| forward_error(&status))
     };
     match timeout(COMMAND_LIMIT, call).await.unwrap_or(Err(TransportError::TimedOut)) {
         Ok(answers) => answers.into_iter().map(|answer| Some(Ok(answer))).collect(),
@@ -330,14 +330,14 @@ impl Transport for PeerTransport {
 
     fn is_gone(&self, target: &Target) -> Pin<Box<dyn Future<Output = bool> + Send>> {
         let names = self.addresses.candidates(target.id, &target.addr);
-        let looking = AbortOnDropHandle::new(self.threads.others.spawn(async move {
-            let found = join_all(names.iter().map(lookup_host)).await;
-            let addresses: Vec<SocketAddr> = found.into_iter().flatten().flatten().collect();
+        let probing = AbortOnDropHandle::new(self.threads.others.spawn(async move {
+            let lookups = join_all(names.iter().map(lookup_host)).await;
+            let addresses: Vec<SocketAddr> = lookups.into_iter().flatten().flatten().collect();
             let refused = join_all(addresses.into_iter().map(refuses)).await;
             !refused.is_empty() && refused.into_iter().all(|refused| refused)
         }));
         // A pre-vote waits for this, so the timeout also covers slow name resolution.
-        Box::pin(async move { matches!(timeout(REFUSAL_LIMIT, looking).await, Ok(Ok(true))) })
+        Box::pin(async move { matches!(timeout(REFUSAL_LIMIT, probing).await, Ok(Ok(true))) })
     }
 }
 

@@ -11,7 +11,7 @@ use zlayer_core::service::{Network, Spec, StopCause};
 use zlayer_wire::v1::watch_assignments_response::Kind;
 use zlayer_wire::v1::{ServiceVersion, WatchAssignmentsResponse};
 
-use crate::wire_records::assignment_of;
+use crate::wire_records::assignment_from_wire;
 
 /// What the cluster assigned to this worker.
 #[derive(Debug, Default)]
@@ -192,9 +192,9 @@ impl Assignments {
             self.versions.insert(key, version);
         }
         for item in &set {
-            let volumes = item.volumes.iter().map(|one| {
-                let (id, made, failed_moves) = (one.id, one.made, one.failed_moves);
-                (one.name.clone(), AssignedVolume { id, made, failed_moves })
+            let volumes = item.volumes.iter().map(|volume| {
+                let (id, made, failed_moves) = (volume.id, volume.made, volume.failed_moves);
+                (volume.name.clone(), AssignedVolume { id, made, failed_moves })
             });
             if item.volumes.is_empty() {
                 self.volumes.remove(&item.fence);
@@ -207,7 +207,7 @@ impl Assignments {
             set: Vec::new(),
             removed: Vec::new(),
         });
-        parts.set.extend(set.into_iter().map(assignment_of));
+        parts.set.extend(set.into_iter().map(assignment_from_wire));
         parts.removed.extend(removed);
         if response.more {
             return Ok(None);
@@ -223,7 +223,8 @@ impl Assignments {
             Update::Delta { from, to, set, removed }
         })?;
         let named = |item: &Assignment| {
-            [item.version, item.successor.unwrap_or(item.version)].map(|one| (item.service, one))
+            [item.version, item.successor.unwrap_or(item.version)]
+                .map(|version| (item.service, version))
         };
         let used: BTreeSet<_> = desired.items().flat_map(named).collect();
         self.versions.retain(|version, _| used.contains(version));
@@ -281,9 +282,9 @@ impl Assignments {
                 volumes: self.volumes.get(&fence),
             })
         };
-        let runs = desired.items().filter(|item| running.fences.contains(&item.fence));
-        let successors =
-            runs.filter_map(|item| Some(Assignment { version: item.successor?, ..item.clone() }));
+        let running_items = desired.items().filter(|item| running.fences.contains(&item.fence));
+        let successors = running_items
+            .filter_map(|item| Some(Assignment { version: item.successor?, ..item.clone() }));
         let lanes = desired.items().filter_map(|item| {
             Some(AssignedLane { fence: item.fence, lane: item.lane.as_deref()? })
         });

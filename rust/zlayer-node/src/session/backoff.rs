@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_success_starts_over() {
+    fn a_reset_restores_the_base_delay() {
         let timing = Timing::default();
         let mut backoff = Backoff::new(Jitter::new(7));
         for _ in 0..100 {

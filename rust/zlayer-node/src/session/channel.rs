@@ -19,34 +19,34 @@ pub(crate) type ConnectionNumber = u64;
 /// Makes calls on the present connection. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Channel {
-    present: watch::Receiver<Option<(ConnectionNumber, Client)>>,
+    current: watch::Receiver<Option<(ConnectionNumber, Client)>>,
     /// Notified when a call needs a connection.
     wanted: Arc<Notify>,
     /// The last connection whose server was reported as currently unusable.
-    useless: Arc<watch::Sender<ConnectionNumber>>,
+    unusable: Arc<watch::Sender<ConnectionNumber>>,
 }
 
 /// The owner's end, which publishes the current connection.
 pub(crate) struct ChannelSlot {
     number: ConnectionNumber,
-    present: watch::Sender<Option<(ConnectionNumber, Client)>>,
+    current: watch::Sender<Option<(ConnectionNumber, Client)>>,
     wanted: Arc<Notify>,
-    useless: Arc<watch::Sender<ConnectionNumber>>,
+    unusable: Arc<watch::Sender<ConnectionNumber>>,
 }
 
 /// Make both ends.
 pub(crate) fn channel_slot() -> (ChannelSlot, Channel) {
-    let (sender, present) = watch::channel(None);
-    let (wanted, useless) = (Arc::new(Notify::new()), Arc::new(watch::Sender::new(0)));
-    let channel = Channel { present, wanted: Arc::clone(&wanted), useless: Arc::clone(&useless) };
-    (ChannelSlot { number: 0, present: sender, wanted, useless }, channel)
+    let (sender, current) = watch::channel(None);
+    let (wanted, unusable) = (Arc::new(Notify::new()), Arc::new(watch::Sender::new(0)));
+    let channel = Channel { current, wanted: Arc::clone(&wanted), unusable: Arc::clone(&unusable) };
+    (ChannelSlot { number: 0, current: sender, wanted, unusable }, channel)
 }
 
 impl ChannelSlot {
     /// Make calls on this connection from now on; `None`: there is none.
     pub(crate) fn put(&mut self, connection: Option<(H2Client, http::Uri)>) {
         self.number += u64::from(connection.is_some());
-        self.present.send_replace(connection.map(|(requests, origin)| {
+        self.current.send_replace(connection.map(|(requests, origin)| {
             let client = Client::with_origin(requests, origin);
             (self.number, client.max_decoding_message_size(MESSAGE_BYTES_MAX))
         }));
@@ -58,46 +58,46 @@ impl ChannelSlot {
     }
 
     /// Wait until a call reports the current connection's server as unusable.
-    pub(crate) async fn useless(&self) {
-        let mut useless = self.useless.subscribe();
+    pub(crate) async fn unusable(&self) {
+        let mut unusable = self.unusable.subscribe();
         // This can't fail: `self` holds the sender.
-        let _ = useless.wait_for(|useless| *useless == self.number).await;
+        let _ = unusable.wait_for(|unusable| *unusable == self.number).await;
     }
 }
 
 impl Channel {
     /// Wait for a connection; `None` once the connection's owner is gone.
     pub(crate) async fn connection(&self) -> Option<(ConnectionNumber, Client)> {
-        let mut present = self.present.clone();
+        let mut current = self.current.clone();
         loop {
-            if let Some(connection) = present.borrow_and_update().clone() {
+            if let Some(connection) = current.borrow_and_update().clone() {
                 return Some(connection);
             }
             self.wanted.notify_one();
-            present.changed().await.ok()?;
+            current.changed().await.ok()?;
         }
     }
 
     /// Wait until a different connection has replaced connection `number`.
     pub(crate) async fn replaced(&self, number: ConnectionNumber) {
-        let is_other = |present: &Option<(ConnectionNumber, Client)>| {
-            present.as_ref().is_some_and(|(now, _)| *now != number)
+        let is_other = |current: &Option<(ConnectionNumber, Client)>| {
+            current.as_ref().is_some_and(|(connected, _)| *now != number)
         };
         // An error means that the client has shut down.
-        let _ = self.present.clone().wait_for(is_other).await;
+        let _ = self.current.clone().wait_for(is_other).await;
     }
 
     /// Number of the present connection; 0 without one.
     pub(crate) fn number(&self) -> ConnectionNumber {
-        self.present.borrow().as_ref().map_or(0, |(number, _)| *number)
+        self.current.borrow().as_ref().map_or(0, |(number, _)| *number)
     }
 
     /// Report this connection's server as currently unusable. A worker's session ignores this, and keeps its server.
-    pub(crate) fn report_useless(&self, number: ConnectionNumber) {
-        self.useless.send_if_modified(|useless| {
-            let is_news = *useless < number;
-            *useless = number.max(*useless);
-            is_news
+    pub(crate) fn report_unusable(&self, number: ConnectionNumber) {
+        self.unusable.send_if_modified(|unusable| {
+            let is_newer = *unusable < number;
+            *unusable = number.max(*unusable);
+            is_newer
         });
     }
 }

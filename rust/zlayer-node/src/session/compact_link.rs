@@ -83,7 +83,7 @@ fn end_of_stream(frame: &Frame<'_>) -> Result<Failure, Status> {
     let status = decode_status(frame.bytes()?);
     Ok(match status.code() {
         Code::Ok => Failure::lost("the server ended the stream"),
-        _ => Failure::of_status(&status),
+        _ => Failure::from_status(&status),
     })
 }
 
@@ -125,8 +125,8 @@ impl CompactLink {
                 Ok(None) => {}
                 Err(status) => {
                     self.incoming = FrameReader::default();
-                    let why = format!("the server's answer can't be read: {}", status.message());
-                    self.ended = Some(Failure::lost(why));
+                    let reason = format!("the server's answer can't be read: {}", status.message());
+                    self.ended = Some(Failure::lost(reason));
                 }
             }
             if let Some(failure) = &self.ended {
@@ -147,8 +147,8 @@ impl CompactLink {
     }
 
     fn lost(&self) -> Failure {
-        let why = self.socket_error.get();
-        Failure::lost(why.unwrap_or_else(|| "the server closed the connection".into()))
+        let reason = self.socket_error.get();
+        Failure::lost(reason.unwrap_or_else(|| "the server closed the connection".into()))
     }
 
     /// Write what is queued, and read once.

@@ -85,7 +85,11 @@ impl Prepared {
         let identity = trust.client(&options.certificate_pem, &options.key_pem)?;
         let config = SessionConfig {
             servers,
-            learned: options.learned.iter().filter_map(|told| parse_server(told).ok()).collect(),
+            learned: options
+                .learned
+                .iter()
+                .filter_map(|server| parse_server(server).ok())
+                .collect(),
             incarnation: options.incarnation,
             version: options.version.clone(),
             inventory: options.inventory.as_ref().map(|inventory| zlayer_wire::v1::Inventory {
@@ -199,7 +203,7 @@ impl<O: Observer> Driver<O> {
                 if let Some((_, stage)) = self.links.iter_mut().find(|(other, _)| *other == id) {
                     *stage = Stage::Open(link);
                 }
-                self.tell_connection();
+                self.publish_connection();
                 Input::Opened(id)
             }
             Update::Event(LinkEvent::Ack(ack)) => {
@@ -213,9 +217,9 @@ impl<O: Observer> Driver<O> {
             Update::Event(LinkEvent::Assignments(event)) => match event.kind {
                 Some(Kind::Servers(list)) => {
                     self.observer.addressed(&event.source_address);
-                    Input::Told(id, list.addresses)
+                    Input::ServerList(id, list.addresses)
                 }
-                Some(Kind::Beat(_)) => Input::BeatAsked,
+                Some(Kind::Beat(_)) => Input::BeatRequested,
                 Some(Kind::Logs(request)) => {
                     return self.observer.event(SessionEvent::Logs {
                         id: request.id,
@@ -242,7 +246,7 @@ impl<O: Observer> Driver<O> {
             Update::Event(LinkEvent::WatchEnded(failure)) => Input::WatchEnded(id, failure),
             Update::Event(LinkEvent::Ended(failure)) => {
                 self.links.retain(|(other, _)| *other != id);
-                self.tell_connection();
+                self.publish_connection();
                 Input::Ended(id, failure)
             }
         };
@@ -300,8 +304,10 @@ impl<O: Observer> Driver<O> {
                 self.last_sent = Some((id, report.seq, Instant::now()));
                 let hello = report.hello.is_some();
                 if let Some(link) = self.link(id) {
-                    if let (Some(hello), Some(own)) = (&mut report.hello, link.local_address) {
-                        hello.local_address = own.to_string();
+                    if let (Some(hello), Some(local_address)) =
+                        (&mut report.hello, link.local_address)
+                    {
+                        hello.local_address = local_address.to_string();
                     }
                     link.send(*report);
                 }
@@ -329,7 +335,7 @@ impl<O: Observer> Driver<O> {
     }
 
     /// Tell the observer of the newest open connection.
-    fn tell_connection(&mut self) {
+    fn publish_connection(&mut self) {
         let open = self.links.iter().rev().find_map(|(_, stage)| match stage {
             Stage::Open(link) => Some(link.requests()),
             Stage::Dialling(_) => None,
@@ -347,9 +353,9 @@ impl<O: Observer> Driver<O> {
 
     /// Abort a dial, or close a link gracefully: in the background, unless the session is over.
     async fn close(&mut self, id: LinkId) {
-        let Some(at) = self.links.iter().position(|(other, _)| *other == id) else { return };
-        let (_, stage) = self.links.swap_remove(at);
-        self.tell_connection();
+        let Some(index) = self.links.iter().position(|(other, _)| *other == id) else { return };
+        let (_, stage) = self.links.swap_remove(index);
+        self.publish_connection();
         if let Stage::Open(link) = stage {
             if self.protocol.is_over() {
                 link.close().await;

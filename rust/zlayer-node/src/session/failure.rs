@@ -44,7 +44,7 @@ impl Failure {
     }
 
     /// Read the failure out of the status that ended a stream.
-    pub(crate) fn of_status(status: &Status) -> Self {
+    pub(crate) fn from_status(status: &Status) -> Self {
         let kind = match SessionRefusal::of(status) {
             Some(SessionRefusal::Aged | SessionRefusal::Replaced) => FailureKind::Aged,
             Some(SessionRefusal::Removed | SessionRefusal::Unknown) => FailureKind::Removed,
@@ -177,21 +177,21 @@ mod tests {
             (SessionRefusal::TooLarge, FailureKind::Refused),
             (SessionRefusal::Malformed, FailureKind::Refused),
         ] {
-            let failure = Failure::of_status(&refusal.status());
+            let failure = Failure::from_status(&refusal.status());
             assert_eq!(failure.kind, kind, "{refusal:?}");
             assert!(!failure.why.is_empty());
         }
-        let denied = Failure::of_status(&Status::permission_denied("no"));
+        let denied = Failure::from_status(&Status::permission_denied("no"));
         assert_eq!(
             denied,
             Failure { kind: FailureKind::Refused, why: "no".into(), by_server: true }
         );
-        assert_eq!(Failure::of_status(&Status::unavailable("x")).kind, FailureKind::Lost);
+        assert_eq!(Failure::from_status(&Status::unavailable("x")).kind, FailureKind::Lost);
     }
 
     #[test]
     fn a_server_of_the_first_release_is_named_and_tried_again() {
-        let failure = Failure::of_status(&Status::unimplemented(""));
+        let failure = Failure::from_status(&Status::unimplemented(""));
         assert_eq!(failure.kind, FailureKind::Lost);
         assert!(failure.why.contains("release 2d6d296"), "{failure}");
     }

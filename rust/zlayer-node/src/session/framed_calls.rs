@@ -70,7 +70,7 @@ impl FramedCaller {
         let first = std::future::poll_fn(|cx| body.poll_frame(cx)).await.transpose()?;
         let mut response = Response::new(body);
         *response.headers_mut() =
-            first.and_then(|one| one.into_trailers().ok()).unwrap_or_default();
+            first.and_then(|frame| frame.into_trailers().ok()).unwrap_or_default();
         Ok(response)
     }
 }
@@ -161,9 +161,9 @@ impl FramedCalls {
         match frame.kind {
             FrameKind::CallLimit => self.open_max = number as usize,
             FrameKind::Response => {
-                drop(self.open.get(&number).map(|to| to.send(Received::Part(rest))));
+                drop(self.open.get(&number).map(|sender| sender.send(Received::Part(rest))));
             }
-            _ => drop(self.open.remove(&number).map(|to| to.send(Received::End(rest)))),
+            _ => drop(self.open.remove(&number).map(|sender| sender.send(Received::End(rest)))),
         }
         Ok(())
     }
@@ -175,7 +175,7 @@ impl FramedCalls {
                 Order::Begin(call) => self.unsent.push_back(*call),
                 Order::Credit(number) => out.numbered(FrameKind::ResponseCredit, number, &[]),
                 Order::Cancel(number) if self.open.remove(&number).is_some() => {
-                    self.sending.retain(|(own, _)| *own != number);
+                    self.sending.retain(|(sending_number, _)| *own != number);
                     out.numbered(FrameKind::Cancel, number, &[]);
                 }
                 Order::Cancel(number) => self.unsent.retain(|call| call.number != number),

@@ -42,11 +42,11 @@ impl<T> Inbound<T> {
                 Self::Closed => return Poll::Pending,
                 Self::Opening(opening) => match ready!(opening.as_mut().poll(cx)) {
                     Ok(stream) => *self = Self::Open(Box::new(stream)),
-                    Err(status) => return self.fail(Failure::of_status(&status)),
+                    Err(status) => return self.fail(Failure::from_status(&status)),
                 },
                 Self::Open(stream) => match ready!(Pin::new(stream.as_mut()).poll_next(cx)) {
                     Some(Ok(message)) => return Poll::Ready(Ok(message)),
-                    Some(Err(status)) => return self.fail(Failure::of_status(&status)),
+                    Some(Err(status)) => return self.fail(Failure::from_status(&status)),
                     None => return self.fail(Failure::lost("the server ended the stream")),
                 },
             }
@@ -104,7 +104,7 @@ impl GrpcLink {
     /// Replace a failure by the socket's own error, which is more precise, unless the server gave the cause.
     fn explain(&self, failure: Failure) -> Failure {
         match self.connection.socket_error() {
-            Some(why) if !failure.by_server => Failure::lost(why),
+            Some(reason) if !failure.by_server => Failure::lost(reason),
             _ => failure,
         }
     }

@@ -60,11 +60,11 @@ impl Service<Request<Body>> for H2Client {
         match &mut self.0 {
             Over::Http(requests) => {
                 let response = requests.send_request(request).err_into();
-                Box::pin(response.map_ok(|one| one.map(Over::Http).map(ResponseBody)))
+                Box::pin(response.map_ok(|response| response.map(Over::Http).map(ResponseBody)))
             }
             Over::Frames(caller) => {
                 let response = caller.clone().call(request);
-                Box::pin(response.map_ok(|one| one.map(Over::Frames).map(ResponseBody)))
+                Box::pin(response.map_ok(|response| response.map(Over::Frames).map(ResponseBody)))
             }
         }
     }

@@ -125,12 +125,12 @@ pub(crate) fn check_worker(
     certificate_pem: &str,
 ) -> Result<(), NodeError> {
     let chain = tls::certificates("certificate", certificate_pem)?;
-    let found = peer_identity::worker_identity(Some(&chain), cluster_id)
+    let identity = peer_identity::worker_identity(Some(&chain), cluster_id)
         .map_err(|error| NodeError::Identity(format!("certificate: {error}")))?;
-    if found.node_id == node_id {
+    if identity.node_id == node_id {
         return Ok(());
     }
-    let id = found.node_id;
+    let id = identity.node_id;
     Err(NodeError::Identity(format!("the certificate is for worker {id}, not worker {node_id}")))
 }
 
@@ -145,7 +145,7 @@ pub(crate) fn check_caller(
 ) -> Result<(), NodeError> {
     let chain = tls::certificates("certificate", certificate_pem)?;
     match peer_identity::caller_identity(Some(&chain), cluster_id) {
-        Ok(found) if found.node_id == node_id => Ok(()),
+        Ok(identity) if identity.node_id == node_id => Ok(()),
         _ => check_worker(cluster_id, node_id, certificate_pem),
     }
 }

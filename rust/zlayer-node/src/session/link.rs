@@ -114,11 +114,11 @@ impl Link {
 
     /// Poll for the next event.
     pub fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<LinkEvent> {
-        let mut under_way = 0;
+        let mut in_flight = 0;
         self.sending.retain_mut(|sending| {
-            let is_left = under_way == SENDING_MAX || sending.as_mut().poll(cx).is_pending();
-            under_way = SENDING_MAX.min(under_way + usize::from(is_left));
-            is_left
+            let is_pending = in_flight == SENDING_MAX || sending.as_mut().poll(cx).is_pending();
+            in_flight = SENDING_MAX.min(in_flight + usize::from(is_pending));
+            is_pending
         });
         match &mut self.streams {
             Streams::Compact(link) => link.poll_event(cx),

@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_record_gets_its_data_and_no_length_reaches_beyond_it() {
+    fn data_is_split_among_records_and_excess_lengths_are_clamped() {
         let answer = LogsAnswer {
             id: 1,
             fence: 2,

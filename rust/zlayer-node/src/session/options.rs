@@ -153,7 +153,7 @@ impl SessionOptions {
 /// # Errors
 /// [`NodeError::Option`] that quotes the address.
 pub fn parse_server(text: &str) -> Result<String, NodeError> {
-    let fail = |why: &str| NodeError::option("servers", format!("{text:?} {why}"));
+    let fail = |problem: &str| NodeError::option("servers", format!("{text:?} {problem}"));
     let trimmed = text.trim();
     let rest = trimmed
         .strip_prefix("https://")
@@ -163,11 +163,11 @@ pub fn parse_server(text: &str) -> Result<String, NodeError> {
     let (host, port) =
         rest.rsplit_once(':').ok_or_else(|| fail("has no port; expected HOST:PORT"))?;
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
-    let known = match bare {
+    let is_valid_host = match bare {
         Some(v6) => v6.parse::<std::net::Ipv6Addr>().is_ok(),
         None => is_host(host),
     };
-    if !known {
+    if !is_valid_host {
         return Err(fail("has no valid host; expected HOST:PORT, or [ADDRESS]:PORT for IPv6"));
     }
     match port.parse::<u16>() {

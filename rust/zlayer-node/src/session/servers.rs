@@ -41,17 +41,17 @@ impl Servers {
 
     /// Advance to the next server in the list.
     pub(crate) fn advance(&mut self) {
-        let at = self.all.iter().position(|server| *server == self.next);
-        let next = at.map_or(0, |at| (at + 1) % self.all.len());
+        let index = self.all.iter().position(|server| *server == self.next);
+        let next = index.map_or(0, |index| (index + 1) % self.all.len());
         self.next = Arc::clone(&self.all[next]);
     }
 
     /// Begin a round at a random other server, and end it with `lost`. If all workers that lose a server moved to the
     /// next one, that server would get twice its share.
     pub(crate) fn leave(&mut self, lost: &str, jitter: &mut Jitter) {
-        let at = self.all.iter().position(|server| **server == *lost);
-        self.all.rotate_left(at.map_or(0, |at| at + 1));
-        let others = self.all.len() - usize::from(at.is_some());
+        let index = self.all.iter().position(|server| **server == *lost);
+        self.all.rotate_left(index.map_or(0, |index| index + 1));
+        let others = self.all.len() - usize::from(index.is_some());
         self.all[..others].rotate_left(jitter.upto(others.saturating_sub(1) as u64) as usize);
         self.next = Arc::clone(&self.all[0]);
     }
@@ -71,8 +71,8 @@ impl Servers {
 
     /// Replace the servers that the cluster announced. Returns the new list if it differs. Invalid addresses are
     /// skipped, and an empty list changes nothing.
-    pub(crate) fn learn(&mut self, told: &[String]) -> Option<Vec<String>> {
-        let readable = told.iter().filter_map(|server| parse_server(server).ok());
+    pub(crate) fn learn(&mut self, announced: &[String]) -> Option<Vec<String>> {
+        let readable = announced.iter().filter_map(|server| parse_server(server).ok());
         let learned: Vec<String> = readable.take(SERVERS_MAX).collect();
         if learned.is_empty() || learned == self.learned {
             return None;
@@ -133,17 +133,17 @@ mod tests {
     }
 
     #[test]
-    fn the_first_dial_may_go_to_any_of_them() {
+    fn the_first_dial_may_go_to_a_learned_server() {
         let servers = Servers::new(&texts(&["c:1"]), &texts(&["a:1", "b:1"]), |last| last);
         assert_eq!(&*servers.next(), "b:1");
     }
 
     #[test]
-    fn what_was_told_before_is_replaced_and_the_configured_ones_stay() {
+    fn learned_servers_are_replaced_and_configured_ones_stay() {
         let mut servers = Servers::new(&texts(&["c:1"]), &[], |_| 0);
-        let told = texts(&["a:1", "no address", "b:1"]);
-        assert_eq!(servers.learn(&told), Some(texts(&["a:1", "b:1"])));
-        assert_eq!(servers.learn(&told), None, "the same again");
+        let announced = texts(&["a:1", "no address", "b:1"]);
+        assert_eq!(servers.learn(&announced), Some(texts(&["a:1", "b:1"])));
+        assert_eq!(servers.learn(&announced), None, "the same again");
         assert_eq!(dials(&mut servers, 3), ["c:1", "a:1", "b:1"]);
         assert_eq!(servers.learn(&texts(&["d:1"])), Some(texts(&["d:1"])));
         assert_eq!(dials(&mut servers, 3), ["c:1", "d:1", "c:1"]);
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_server_that_is_listed_no_more_comes_the_first_one() {
+    fn an_unlisted_server_is_followed_by_the_first_listed_one() {
         let mut servers = Servers::new(&texts(&["c:1"]), &texts(&["a:1"]), |last| last);
         servers.learn(&texts(&["b:1"]));
         assert_eq!(dials(&mut servers, 3), ["a:1", "c:1", "b:1"]);

@@ -277,13 +277,13 @@ impl WorkerSession {
     /// # Errors
     /// No socket can be made. A stream that can't be delivered just ends.
     pub fn open_stream(&self, server: u64, id: u64) -> io::Result<OwnedFd> {
-        let (carried, own) = streams::pair()?;
-        let to = self.shared.servers().swap_remove(0);
+        let (carried, local_end) = streams::pair()?;
+        let source = self.shared.servers().swap_remove(0);
         let ticket = Ticket { server, id, node: self.node_id };
         self.carrier.spawn(async move {
-            ticket.deliver(&to, tokio::net::UnixStream::from_std(carried)?).await
+            ticket.deliver(&source, tokio::net::UnixStream::from_std(carried)?).await
         });
-        Ok(own)
+        Ok(local_end)
     }
 
     /// Return the session's state and counters as one JSON object.

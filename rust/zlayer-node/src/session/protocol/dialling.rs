@@ -32,8 +32,8 @@ impl Protocol {
     /// Dial the server that the worker is asked to move to. The current session continues until that server answers a
     /// hello, and stays if it never does.
     pub(super) fn move_to(&mut self, now: MonoMs, server: &str) {
-        let is_there = self.primary.as_ref().is_some_and(|primary| *primary.server == *server);
-        if self.candidate.is_none() && !is_there && self.servers.choose(server) {
+        let is_connected = self.primary.as_ref().is_some_and(|primary| *primary.server == *server);
+        if self.candidate.is_none() && !is_connected && self.servers.choose(server) {
             self.dial_soon(now);
         }
     }
@@ -95,9 +95,9 @@ impl Protocol {
     /// leader grants after an outage, which may be only TTL plus grace. So one round over all servers waits for at most
     /// half of that.
     fn wait_cap_ms(&self, now: MonoMs) -> u64 {
-        let of_lease = self.lease_left_ms(now).map(|left| left / 4);
-        let of_round = self.window_ms.map(|window| window / (2 * self.servers.count() as u64));
-        of_lease.into_iter().chain(of_round).min().unwrap_or(u64::MAX)
+        let lease_cap = self.lease_left_ms(now).map(|left| left / 4);
+        let round_cap = self.window_ms.map(|window| window / (2 * self.servers.count() as u64));
+        lease_cap.into_iter().chain(round_cap).min().unwrap_or(u64::MAX)
     }
 
     /// Return what is left of the lease, while it runs.
@@ -171,7 +171,7 @@ impl Protocol {
             leaving: hello_sent.leaving,
             watch_at: Some(now),
             watch_backoff: Backoff::new(Jitter::new(self.jitter.upto(u64::MAX))),
-            was_told: false,
+            has_server_list: false,
             probed: None,
         });
         if let Some(old) = old {
@@ -181,7 +181,7 @@ impl Protocol {
             self.leave_acked(now, ack, hello_sent.sent, out);
             return true;
         }
-        self.note_ack(ack, hello_sent.sent);
+        self.record_ack(ack, hello_sent.sent);
         if self.sessions > 0 {
             self.status.reconnects += 1;
         }
@@ -202,8 +202,8 @@ impl Protocol {
         failure: Failure,
         out: &mut Vec<Effect>,
     ) {
-        let gone = if failure.by_server { self.candidate.take() } else { self.abandon(now) };
-        let server = gone.as_ref().and_then(Candidate::server);
+        let failed = if failure.by_server { self.candidate.take() } else { self.abandon(now) };
+        let server = failed.as_ref().and_then(Candidate::server);
         let refused = matches!(
             failure.kind,
             FailureKind::Removed | FailureKind::Refused | FailureKind::Superseded

@@ -48,9 +48,9 @@ pub(crate) enum Input {
     /// The watch brought the worker to this revision.
     Assigned(LinkId, u64),
     /// The watch delivered the addresses of the servers.
-    Told(LinkId, Vec<String>),
+    ServerList(LinkId, Vec<String>),
     /// The watch asked for a heartbeat.
-    BeatAsked,
+    BeatRequested,
     /// A link's watch has ended, but the link continues.
     WatchEnded(LinkId, Failure),
     /// New resource usage for the next report.

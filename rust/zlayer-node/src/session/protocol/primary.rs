@@ -13,7 +13,7 @@ pub(super) const BEAT_MIN_MS: u64 = 20;
 
 /// Minimum gap before a report that is sent early because replicas changed. It stays below the server's rate limit for
 /// reports.
-const NEWS_GAP_MS: u64 = 110;
+const CHANGE_GAP_MS: u64 = 110;
 
 /// The minimum gap for a report with task outcomes, while the server allows it: a user may be waiting for a short job.
 const OUTCOMES_GAP_MS: u64 = 2;
@@ -45,7 +45,7 @@ pub(super) struct Primary {
     pub(super) watch_at: Option<MonoMs>,
     pub(super) watch_backoff: Backoff,
     /// Whether the watch has brought a list of servers.
-    pub(super) was_told: bool,
+    pub(super) has_server_list: bool,
     /// When the server last repeated that list, as it does to probe a host that it does not hear.
     pub(super) probed: Option<MonoMs>,
 }
@@ -58,11 +58,12 @@ impl Primary {
     pub(super) fn next_report(&self, replicas: &(u64, Option<ReplicaReport>)) -> Option<MonoMs> {
         match self.beat {
             Beat::Planned { at } if replicas.0 != self.replicas => {
-                let has_outcomes = replicas.1.as_ref().is_some_and(|one| !one.outcomes.is_empty());
+                let has_outcomes =
+                    replicas.1.as_ref().is_some_and(|report| !report.outcomes.is_empty());
                 let gap_ms = if has_outcomes && self.may_report_at_once {
                     OUTCOMES_GAP_MS
                 } else {
-                    NEWS_GAP_MS
+                    CHANGE_GAP_MS
                 };
                 Some(at.min(self.sent.plus(gap_ms)))
             }

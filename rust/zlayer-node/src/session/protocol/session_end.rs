@@ -125,7 +125,7 @@ impl Protocol {
         sent: MonoMs,
         out: &mut Vec<Effect>,
     ) {
-        self.note_ack(ack, sent);
+        self.record_ack(ack, sent);
         self.status.left = true;
         self.stop(now, out);
     }

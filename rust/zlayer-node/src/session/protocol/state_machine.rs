@@ -111,8 +111,8 @@ impl Protocol {
             Input::Ended(link, failure) => self.ended(now, link, self.classify(now, failure), out),
             Input::Acked(link, ack) => self.acked(now, link, &ack, out),
             Input::Assigned(link, revision) => self.assigned(link, revision, out),
-            Input::BeatAsked => self.beat_soon(now),
-            Input::Told(link, servers) => self.told(now, link, &servers, out),
+            Input::BeatRequested => self.beat_soon(now),
+            Input::ServerList(link, servers) => self.handle_server_list(now, link, &servers, out),
             Input::WatchEnded(link, failure) => {
                 self.watch_ended(now, link, self.classify(now, failure), out);
             }
@@ -122,7 +122,10 @@ impl Protocol {
             }
             Input::NewIdentity => self.new_identity(now, out),
             Input::Containers(support) => {
-                self.config.inventory.iter_mut().for_each(|one| one.containers = support as u32);
+                self.config
+                    .inventory
+                    .iter_mut()
+                    .for_each(|inventory| inventory.containers = support as u32);
                 // Only a hello carries the inventory.
                 self.new_identity(now, out);
             }
@@ -168,8 +171,9 @@ impl Protocol {
         if changed.is_some() {
             primary.resources = changed;
         }
-        let is_news = std::mem::replace(&mut primary.replicas, self.replicas.0) != self.replicas.0;
-        let replicas = is_news.then(|| self.replicas.1.clone()).flatten();
+        let has_changed =
+            std::mem::replace(&mut primary.replicas, self.replicas.0) != self.replicas.0;
+        let replicas = has_changed.then(|| self.replicas.1.clone()).flatten();
         let replicas = if primary.reads_healthy { replicas } else { replicas.map(in_long_form) };
         primary.sent = now;
         primary.seq += 1;
@@ -188,8 +192,8 @@ impl Protocol {
     }
 
     /// Dial another server because the primary does not answer, though it may still do so.
-    fn ack_overdue(&mut self, now: MonoMs, why: String, out: &mut Vec<Effect>) {
-        self.announce_loss(why, out);
+    fn ack_overdue(&mut self, now: MonoMs, reason: String, out: &mut Vec<Effect>) {
+        self.announce_loss(reason, out);
         if let Some(primary) = &self.primary {
             self.servers.leave(&primary.server, &mut self.jitter);
         }
@@ -216,7 +220,7 @@ impl Protocol {
         if primary.leaving {
             return self.leave_acked(now, ack, at, out);
         }
-        self.note_ack(ack, at);
+        self.record_ack(ack, at);
         if overdue {
             self.announce_session(out);
             // The primary answered before another connection took over. Keep a candidate whose hello is sent: the
@@ -244,7 +248,7 @@ impl Protocol {
 
     /// Store the values of an ack. The lease is counted from when the report was sent, so it ends here before it ends
     /// on the server.
-    pub(super) fn note_ack(&mut self, ack: &ReportStatusResponse, sent: MonoMs) {
+    pub(super) fn record_ack(&mut self, ack: &ReportStatusResponse, sent: MonoMs) {
         if self.status.lease_until.is_some_and(|until| sent > until) {
             self.status.lapses += 1;
         }
@@ -266,12 +270,19 @@ impl Protocol {
         out.push(Effect::Emit(SessionEvent::Assignments { revision }));
     }
 
-    fn told(&mut self, now: MonoMs, link: LinkId, servers: &[String], out: &mut Vec<Effect>) {
+    fn handle_server_list(
+        &mut self,
+        now: MonoMs,
+        link: LinkId,
+        servers: &[String],
+        out: &mut Vec<Effect>,
+    ) {
         let Some(primary) = self.primary.as_mut().filter(|primary| primary.link == link) else {
             return;
         };
         primary.watch_backoff.reset();
-        let is_repeated = std::mem::replace(&mut primary.was_told, true) || servers.is_empty();
+        let is_repeated =
+            std::mem::replace(&mut primary.has_server_list, true) || servers.is_empty();
         if let Some(servers) = self.servers.learn(servers) {
             out.push(Effect::Emit(SessionEvent::Servers { servers }));
         } else if is_repeated {
@@ -332,10 +343,10 @@ impl Protocol {
         }
     }
 
-    pub(super) fn announce_loss(&mut self, why: String, out: &mut Vec<Effect>) {
-        self.status.last_error = Some(why.clone());
+    pub(super) fn announce_loss(&mut self, reason: String, out: &mut Vec<Effect>) {
+        self.status.last_error = Some(reason.clone());
         if std::mem::replace(&mut self.announced, false) {
-            out.push(Effect::Emit(SessionEvent::Disconnected { why }));
+            out.push(Effect::Emit(SessionEvent::Disconnected { why: reason }));
         }
         if self.status.state == SessionState::Connected {
             self.status.state = SessionState::Connecting;

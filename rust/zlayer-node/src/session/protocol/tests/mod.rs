@@ -24,13 +24,13 @@ const TTL_MS: u64 = 10_000;
 const GRACE_MS: u64 = 10_000;
 
 /// A protocol, the time, and the effects that it has asked for and no test has taken yet.
-struct Bench {
+struct Harness {
     protocol: Protocol,
     now: MonoMs,
-    asked: Vec<Effect>,
+    pending: Vec<Effect>,
 }
 
-impl Bench {
+impl Harness {
     fn new(servers: usize, seed: u64) -> Self {
         Self::with(servers, seed, Timing::default())
     }
@@ -47,17 +47,17 @@ impl Bench {
             machine: None,
             timing,
         };
-        let mut bench = Self {
+        let mut harness = Self {
             protocol: Protocol::new(MonoMs(1_000), config, seed),
             now: MonoMs(1_000),
-            asked: Vec::new(),
+            pending: Vec::new(),
         };
-        bench.give(Input::Tick);
-        bench
+        harness.feed(Input::Tick);
+        harness
     }
 
-    fn give(&mut self, input: Input) {
-        self.protocol.handle(self.now, input, &mut self.asked);
+    fn feed(&mut self, input: Input) {
+        self.protocol.handle(self.now, input, &mut self.pending);
         if let Some(at) = self.protocol.next_wakeup() {
             assert!(at > self.now, "a wake-up in the past would spin");
         }
@@ -67,10 +67,10 @@ impl Bench {
     fn sleep_to(&mut self, at: MonoMs) {
         while let Some(wakeup) = self.protocol.next_wakeup().filter(|wakeup| *wakeup <= at) {
             self.now = wakeup;
-            self.give(Input::Tick);
+            self.feed(Input::Tick);
         }
         self.now = at;
-        self.give(Input::Tick);
+        self.feed(Input::Tick);
     }
 
     fn sleep(&mut self, ms: u64) {
@@ -78,18 +78,18 @@ impl Bench {
     }
 
     /// Sleep until something is asked for, at most `ms`; return how long it took.
-    fn sleep_until_asked(&mut self, ms: u64) -> Option<u64> {
+    fn sleep_until_effect(&mut self, ms: u64) -> Option<u64> {
         let from = self.now;
-        while self.asked.is_empty() {
+        while self.pending.is_empty() {
             let wakeup = self.protocol.next_wakeup().filter(|at| at.since(from) <= ms)?;
             self.now = wakeup;
-            self.give(Input::Tick);
+            self.feed(Input::Tick);
         }
         Some(self.now.since(from))
     }
 
     fn take(&mut self) -> Vec<Effect> {
-        std::mem::take(&mut self.asked)
+        std::mem::take(&mut self.pending)
     }
 
     /// Take the one dial that was asked for.
@@ -109,25 +109,25 @@ impl Bench {
     }
 
     fn ack(&mut self, link: LinkId, seq: u64, next_beat_in_ms: u64) {
-        self.give(Input::Acked(link, ack(seq, next_beat_in_ms)));
+        self.feed(Input::Acked(link, ack(seq, next_beat_in_ms)));
     }
 
     /// Dial, send the hello and be answered; return the link and its server.
     fn connect(&mut self, next_beat_in_ms: u64) -> (LinkId, usize) {
         let (link, server) = self.take_dial();
-        self.give(Input::Opened(link));
+        self.feed(Input::Opened(link));
         let (_, hello) = self.take_report();
         assert!(hello.hello.is_some());
         self.ack(link, 1, next_beat_in_ms);
         (link, server)
     }
 
-    /// A bench that is connected, with nothing left in `asked`.
+    /// A bench that is connected, with nothing left in `pending`.
     fn connected(servers: usize, seed: u64, next_beat_in_ms: u64) -> (Self, LinkId, usize) {
-        let mut bench = Self::new(servers, seed);
-        let (link, server) = bench.connect(next_beat_in_ms);
-        bench.take();
-        (bench, link, server)
+        let mut harness = Self::new(servers, seed);
+        let (link, server) = harness.connect(next_beat_in_ms);
+        harness.take();
+        (harness, link, server)
     }
 
     fn state(&self) -> SessionState {
