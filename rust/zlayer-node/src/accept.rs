@@ -1,4 +1,5 @@
-//! Listening sockets: they accept, survive a shortage of descriptors, and set every accepted socket up.
+//! Listening sockets: binding, accepting despite a shortage of descriptors, and configuring
+//! accepted sockets.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -18,16 +19,18 @@ use crate::error::NodeError;
 use crate::inherited::ForkEntry;
 use crate::port_metrics::PortMetrics;
 
-/// Connections that the kernel queues before they are accepted: enough for a fleet that reconnects all at once.
+/// Connections that the kernel queues before they are accepted: enough for a fleet that reconnects
+/// all at once.
 const BACKLOG: i32 = 4096;
 
 /// Pause after the system ran out of descriptors or memory, long enough for some to be freed.
 const SHORTAGE_PAUSE: Duration = Duration::from_millis(100);
 
-/// Bound sockets that listen, one for each address, before they are registered with a runtime. A forked child closes them.
+/// Bound sockets that listen, one for each address, before they are registered with a runtime. A
+/// forked child closes them.
 pub(crate) struct BoundListener {
     sockets: Vec<(ForkEntry, TcpListener)>,
-    /// Address of the first one.
+    /// The address of the first socket.
     address: SocketAddr,
 }
 
@@ -38,16 +41,17 @@ const NO_DESCRIPTORS: &str = "no_descriptors";
 pub(crate) struct Listener {
     /// Each fork entry is dropped before its socket is.
     sockets: Vec<(ForkEntry, tokio::net::TcpListener)>,
-    /// A spare descriptor. It is closed briefly when descriptors run out, so that a waiting connection can be accepted
-    /// and closed instead of hanging.
+    /// A spare descriptor. It is closed briefly when descriptors run out, so that a waiting
+    /// connection can be accepted and closed instead of hanging.
     reserve: Option<File>,
 }
 
-/// Bind and listen on `host:port`: on all addresses of a name that this machine has. With port 0, only the first
-/// address is bound, since the chosen port may not be free on the others.
+/// Bind and listen on `host:port`: on all addresses of a name that this machine has. With port 0,
+/// only the first address is bound, since the chosen port may not be free on the others.
 ///
 /// # Errors
-/// [`NodeError::Option`] for a name that can't be resolved, [`NodeError::Io`] when an address can't be bound.
+/// [`NodeError::Option`] for a name that can't be resolved, [`NodeError::Io`] when an address can't
+/// be bound.
 pub(crate) fn bind(listen: &str) -> Result<BoundListener, NodeError> {
     let addresses = listen
         .to_socket_addrs()
@@ -87,13 +91,14 @@ fn open(address: SocketAddr, has_others: bool) -> io::Result<TcpListener> {
     Ok(socket.into())
 }
 
-/// Whether this machine does not have the address: a name may be that of several machines, or have an address of a protocol
-/// that is turned off here.
+/// Whether a bind failed because this machine lacks the address. A name may resolve to several
+/// machines, or to an address family that is disabled here.
 fn is_absent(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::ADDRNOTAVAIL | Errno::AFNOSUPPORT))
 }
 
-/// Register a socket with a runtime, which then reports its readiness. The socket may be used on any other runtime.
+/// Register a socket with a runtime, which then reports its readiness. The socket may be used on
+/// any other runtime.
 ///
 /// # Errors
 /// The operating system's error.
@@ -131,8 +136,9 @@ impl Listener {
         polled.find(Poll::is_ready).unwrap_or(Poll::Pending)
     }
 
-    /// Return the next connection. Pauses while the system is short of descriptors or memory, and closes connections
-    /// that would take one of the reserved descriptors; both are counted in `metrics`.
+    /// Return the next connection. Pauses while the system is short of descriptors or memory, and
+    /// closes connections that would take one of the reserved descriptors; both are counted in
+    /// `metrics`.
     pub(crate) async fn accept(&mut self, metrics: &PortMetrics) -> (TcpStream, SocketAddr) {
         loop {
             // Deregister the socket from this runtime: it will be served on another thread.
@@ -181,11 +187,13 @@ fn is_shortage(error: &io::Error) -> bool {
     )
 }
 
-/// Make a socket non-blocking, without Nagle's delay, and able to notice a dead peer within about `user_timeout`.
+/// Make a socket non-blocking, without Nagle's delay, and able to notice a dead peer within about
+/// `user_timeout`.
 ///
-/// Keepalive probes start after half of it and repeat each second, so that a few lost packets do not end the
-/// connection. A host that vanishes while nothing is in flight is noticed by the first probe after `user_timeout`, and
-/// one that vanishes with unacknowledged data by `user_timeout` itself.
+/// Keepalive probes start after half of it and repeat each second, so that a few lost packets do
+/// not end the connection. A host that vanishes while nothing is in flight is noticed by the first
+/// probe after `user_timeout`, and one that vanishes with unacknowledged data by `user_timeout`
+/// itself.
 ///
 /// # Errors
 /// The operating system's error.
@@ -217,7 +225,7 @@ mod tests {
         let probe_from = socket.tcp_keepalive_time().unwrap();
         let probe_each = socket.tcp_keepalive_interval().unwrap();
         assert_eq!(socket.tcp_user_timeout().unwrap(), Some(user_timeout));
-        // The kernel looks at the user timeout whenever a probe is due.
+        // The kernel checks the user timeout whenever a probe is due.
         let mut noticed = probe_from + probe_each;
         while noticed < user_timeout {
             noticed += probe_each;
@@ -240,7 +248,7 @@ mod tests {
     #[tokio::test]
     async fn all_local_addresses_of_a_name_are_bound() {
         let port = bind("127.77.1.1:0").unwrap().local_addr().port();
-        // The last one is for documentation: no machine has it.
+        // The last address is reserved for documentation, so no machine has it.
         let hosts = ["127.77.1.1", "127.77.1.2", "192.0.2.1"];
         let addresses = |hosts: &[&str]| {
             hosts.iter().map(|host| SocketAddr::new(host.parse().unwrap(), port)).collect()

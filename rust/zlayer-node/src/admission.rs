@@ -1,7 +1,7 @@
 //! Admission control for unauthenticated connections on a public port.
 //!
-//! A new connection is always admitted. At a limit, the oldest connection is closed instead. An honest peer finishes
-//! within milliseconds, so this evicts the peers that only occupy slots.
+//! A new connection is always admitted. At a limit, the oldest connection is closed instead. An
+//! honest peer finishes within milliseconds, so this evicts the peers that only occupy slots.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
@@ -11,10 +11,12 @@ use tokio::sync::oneshot;
 
 /// Reason for an eviction: the connection's source has reached the limit per source.
 pub(crate) const SOURCE_LIMIT: &str = "source_limit";
-/// Reason for an eviction: the port has reached its limit, and the connection's source has the most connections.
+/// Reason for an eviction: the port has reached its limit, and the connection's source has the most
+/// connections.
 pub(crate) const PORT_LIMIT: &str = "port_limit";
 
-/// Return the address by which connections are counted: an IPv6 host has any number of addresses in its /64.
+/// Return the address by which connections are counted. For IPv6 that is the /64 prefix, since one
+/// host may use any address in it.
 pub(crate) fn source_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => {

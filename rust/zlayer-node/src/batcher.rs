@@ -1,7 +1,7 @@
 //! Batches calls of one kind into one message while several are in flight.
 //!
-//! A call costs both ends more than the small write that it carries. With few calls in flight, each item is sent
-//! immediately and alone, so that batching adds no latency.
+//! A call costs both ends more than the small write that it carries. With few calls in flight, each
+//! item is sent immediately and alone, so that batching adds no latency.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,18 +16,19 @@ pub(crate) const ITEMS_MAX: usize = 128;
 /// Maximum bytes of the items in one batch: a quarter of the smallest message size limit.
 pub(crate) const BYTES_MAX: usize = 64 * 1024;
 
-/// Number of calls in flight above which further items are batched: one being written, one being committed, and one
-/// being read.
+/// Number of calls in flight above which further items are batched: one being written, one being
+/// committed, and one being read.
 const CALLS_MAX: usize = 3;
 
-/// Maximum time that a batch waits for an earlier call, so that a hung call blocks no others. It covers several
-/// commits.
+/// Maximum time that a batch waits for an earlier call, so that a hung call blocks no others. It
+/// covers several commits.
 const WAIT_MAX: Duration = Duration::from_millis(5);
 
-/// An item, and where its answer goes; `None` says that it was not carried out.
+/// An item, and the sender of its response. A response of `None` means that the item was not
+/// executed.
 type Waiting<T, A> = (T, oneshot::Sender<Option<A>>);
 
-/// A batch that may still take items: its task closes the queue when it sends them.
+/// A batch that still accepts items. Its task closes the queue when it sends them.
 struct OpenBatch<T, A> {
     queue: mpsc::UnboundedSender<Waiting<T, A>>,
     items: usize,
@@ -64,12 +65,12 @@ impl<T, A> Default for Batcher<T, A> {
 }
 
 impl<T: Clone + Send + 'static, A: Send + 'static> Batcher<T, A> {
-    /// Send an item of `bytes` bytes in a batch, if enough calls are in flight. `connection` is the number of the
-    /// current connection.
+    /// Send an item of `bytes` bytes in a batch, if enough calls are in flight. `connection` is the
+    /// number of the current connection.
     ///
-    /// `send` is used if the item begins a batch. It returns an answer for each item, in their order: `None` for one
-    /// that was certainly not carried out. It runs on a task of its own, so that cancelling one caller does not cancel
-    /// the others.
+    /// `send` is used if the item begins a batch. It returns an answer for each item, in their
+    /// order: `None` for one that was certainly not carried out. It runs on a task of its own, so
+    /// that cancelling one caller does not cancel the others.
     pub(crate) async fn submit<F>(
         &self,
         item: &T,
@@ -109,8 +110,8 @@ impl<T: Clone + Send + 'static, A: Send + 'static> Batcher<T, A> {
         }
     }
 
-    /// Stop batching on this connection, whose server is too old for batches. Such a server rejects a batch unread, and
-    /// HTTP/2 closes a connection on which that happens often.
+    /// Stop batching on this connection, whose server is too old for batches. Such a server rejects
+    /// a batch unread, and HTTP/2 closes a connection on which that happens often.
     pub(crate) fn mark_unsupported(&self, connection: u64) {
         self.unsupported.store(connection, Ordering::Relaxed);
     }
@@ -143,7 +144,8 @@ impl<T: Clone + Send + 'static, A: Send + 'static> Batcher<T, A> {
     }
 }
 
-/// Wait until an earlier call ends, send what has gathered by then, and hand out the answers.
+/// Wait until an earlier call ends, send the items that are queued by then, and distribute the
+/// responses.
 async fn send_batch<T, A, F: Future<Output = Vec<Option<A>>>>(
     calls: Arc<Semaphore>,
     mut queue: mpsc::UnboundedReceiver<Waiting<T, A>>,
@@ -184,7 +186,8 @@ mod tests {
 
     type Sizes = Batcher<u32, usize>;
 
-    /// Submit a number; its answer is the size of its batch. 0 is not carried out.
+    /// Submit a number; the response is the size of its batch. The number 0 stands for an item that
+    /// is not executed.
     async fn submit(batcher: &Sizes, item: u32, bytes: usize) -> Batched<usize> {
         let send = |items: Vec<u32>| async move {
             items.iter().map(|item| (*item != 0).then_some(items.len())).collect()
@@ -192,7 +195,7 @@ mod tests {
         batcher.submit(&item, bytes, 1, send).await
     }
 
-    /// Return a batcher with as many calls in flight as go alone, and those calls.
+    /// Return a batcher that already has `CALLS_MAX` calls in flight, and those calls.
     async fn busy() -> (Sizes, Vec<Batched<usize>>) {
         let batcher = Sizes::default();
         let calls = join_all((0..CALLS_MAX).map(|_| submit(&batcher, 1, 1))).await;

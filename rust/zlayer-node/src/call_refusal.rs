@@ -1,5 +1,5 @@
-//! Refusals of calls on locks and values, as they cross the wire: the name of the reason, and its fields in the metadata of
-//! `google.rpc.ErrorInfo`.
+//! Converts refusals of calls on locks and values to and from gRPC statuses. A status carries the
+//! name of the reason, and the refusal's fields in the metadata of `google.rpc.ErrorInfo`.
 
 use std::collections::HashMap;
 
@@ -17,7 +17,7 @@ use crate::requests::{AdminError, AdminResponse};
 /// Fields of refusals that are numbers. All others are texts.
 const NUMBERS: [&str; 6] = ["fence", "level", "limit", "needed", "node_id", "revision"];
 
-/// Return the code of a refusal, and after which time a repeat may succeed.
+/// Return the gRPC code of a refusal, and the milliseconds after which a retry may succeed.
 fn code_and_retry_delay(refusal: &Refusal) -> (Code, Option<u64>) {
     match refusal {
         Refusal::Invalid { .. } => (Code::InvalidArgument, None),
@@ -32,7 +32,7 @@ fn code_and_retry_delay(refusal: &Refusal) -> (Code, Option<u64>) {
 /// Return the status of a refusal.
 pub(crate) fn of_refusal(refused: &Refusal) -> Status {
     let (code, retry_after_ms) = code_and_retry_delay(refused);
-    // An enum with a tag is an object.
+    // A tagged enum is serialized as an object.
     let mut fields = match serde_json::to_value(refused) {
         Ok(Value::Object(fields)) => fields,
         _ => Map::new(),
@@ -76,8 +76,8 @@ pub(crate) fn of_error(error: &AdminError) -> Status {
     refusal::status(name, code, error.to_string(), retry_after_ms, HashMap::new())
 }
 
-/// Convert the status of a failed call into the call's result. Returns an error instead if nothing was done and a retry
-/// may succeed, possibly on another server.
+/// Convert the status of a failed call into the call's result. Returns an error instead if nothing
+/// was done and a retry may succeed, possibly on another server.
 ///
 /// # Errors
 /// Why the call may be repeated.
@@ -116,7 +116,8 @@ pub(crate) fn read(status: &Status) -> Result<Result<AdminResponse, AdminError>,
     }
 }
 
-/// Convert the revision of a transaction, or the status with which it failed, for the response of a batch.
+/// Convert the revision of a transaction, or the status with which it failed, for the response of a
+/// batch.
 pub(crate) fn to_result(written: Result<u64, Status>) -> TransactResult {
     let result = match written {
         Ok(revision) => transact_result::Result::Revision(revision),
@@ -125,7 +126,7 @@ pub(crate) fn to_result(written: Result<u64, Status>) -> TransactResult {
     TransactResult { result: Some(result) }
 }
 
-/// Return what a transaction of a batch answered, as [`read`] does.
+/// Convert the result of one transaction in a batch, as [`read`] does for a status.
 ///
 /// # Errors
 /// Why the transaction may be repeated.

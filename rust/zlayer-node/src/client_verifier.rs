@@ -1,8 +1,8 @@
-//! Checks a client's certificate during the handshake: that the cluster's CA signed it, and that it is what the cluster
-//! issues to the role.
+//! Checks a client's certificate during the handshake: that the cluster's CA signed it, and that it
+//! is what the cluster issues to the role.
 //!
-//! Within the handshake, a refusal reaches the client as a TLS alert. After it, the client would only see the
-//! connection close.
+//! Within the handshake, a refusal reaches the client as a TLS alert. After it, the client would
+//! only see the connection close.
 
 use std::io;
 use std::sync::Arc;
@@ -65,7 +65,8 @@ fn for_role(
     Ok(Arc::new(RoleVerifier { chain, cluster_id: cluster_id.to_owned(), profile }))
 }
 
-/// Name the cause of a failed handshake: `identity` for a verified certificate of another role or cluster, else `tls`.
+/// Name the cause of a failed handshake: `identity` for a verified certificate of another role or
+/// cluster, else `tls`.
 pub(crate) fn cause(error: &io::Error) -> &'static str {
     let error = error.get_ref().and_then(|error| error.downcast_ref());
     match error {
@@ -87,8 +88,9 @@ impl ClientCertVerifier for RoleVerifier {
         _intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        // Without the intermediates, since the cluster's CA signs every leaf itself: webpki does not read the path length
-        // of a trust anchor, so it would accept what is below an intermediate.
+        // Ignore intermediates, since the cluster's CA signs every leaf itself. webpki does not
+        // enforce the path length of a trust anchor, so it would accept a leaf that an intermediate
+        // signed.
         let verified = self.chain.verify_client_cert(leaf, &[], now)?;
         (self.profile)(leaf, &self.cluster_id).map_err(|error| {
             tracing::debug!(%error, "client certificate");
@@ -133,7 +135,7 @@ mod tests {
 
     use super::*;
 
-    /// An RSA key, of which nothing but the kind is looked at.
+    /// A stub RSA key: only its algorithm matters.
     struct Rsa;
 
     impl PublicKeyData for Rsa {

@@ -1,6 +1,6 @@
-//! Time in this crate. All of it is tokio's: this clock, `tokio::time::Instant` and the timers. So a test can pause it, and
-//! have a lease of minutes expire at once. The exceptions are here: the wall clock, time that counts suspends, and the
-//! manual clock of tests whose servers run on their own threads.
+//! Clocks. This clock, `tokio::time::Instant` and all timers use tokio's time, so a test can pause
+//! time and expire a long lease instantly. This module also has the exceptions: the wall clock, a
+//! clock that counts suspends, and a manual clock for tests whose servers run on their own threads.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -28,13 +28,14 @@ impl Default for Clock {
 }
 
 impl Clock {
-    /// Make a clock that pauses while the machine is suspended, so that a server expires no lease for time in which it
-    /// could not listen.
+    /// Make a clock that pauses while the machine is suspended, so that a server expires no lease
+    /// for time in which it could not listen.
     pub fn new() -> Self {
         Self(Source::Runtime(Instant::now()))
     }
 
-    /// Make a clock that keeps running while the machine is suspended, as a worker's lease does on the servers.
+    /// Make a clock that keeps running while the machine is suspended, as a worker's lease does on
+    /// the servers.
     pub fn counting_suspends() -> Self {
         Self::reading(since_boot)
     }

@@ -1,4 +1,5 @@
-//! The cluster's time: what a majority of the servers' wall clocks agree on, carried on by the monotonic clock.
+//! The cluster's time: the time on which a majority of the servers' wall clocks agree, advanced by
+//! the monotonic clock.
 //!
 //! ```text
 //! own wall clock ─┐
@@ -6,8 +7,9 @@
 //!                                                      no ──> goes on by the monotonic clock alone
 //! ```
 //!
-//! Entries are stamped with it and certificates are issued by it. A wall clock that jumps moves it only if the clocks of
-//! a majority do; a server that is alone is its own majority. Decision 0013.
+//! Log entries and certificates get their timestamps from this clock. A jump of a wall clock
+//! affects it only if a majority of the clocks jump; a single server is its own majority. See
+//! decision 0013.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -18,22 +20,24 @@ use zlayer_core::time::{MonoMs, UnixMs};
 use crate::answers::status::{ClusterTime, ServerClock};
 use crate::clock::Clock;
 
-/// Largest difference of two clocks that agree, milliseconds. It is well below the time by which certificates are
-/// backdated.
+/// Largest difference of two clocks that agree, milliseconds. It is well below the time by which
+/// certificates are backdated.
 pub(crate) const TOLERANCE_MS: u64 = 5_000;
 
-/// Time for which a majority must agree on another time before the cluster's time steps to it, milliseconds. A clock
-/// that jumps and immediately jumps back then has no effect.
+/// Time for which a majority must agree on another time before the cluster's time steps to it,
+/// milliseconds. A clock that jumps and immediately jumps back then has no effect.
 const HOLD_MS: u64 = 2_000;
 
-/// Age at which a reading of another server's clock is no longer used, in milliseconds: three samples.
+/// Age at which a reading of another server's clock is no longer used, in milliseconds: three
+/// samples.
 pub(crate) const FRESH_MS: u64 = 15_000;
 
-/// Time after the start, in milliseconds, at which the server stops waiting for a majority to agree and uses the lower
-/// median of the known clocks.
+/// Time after the start, in milliseconds, at which the server stops waiting for a majority to agree
+/// and uses the lower median of the known clocks.
 const UNDECIDED_MS: u64 = 10_000;
 
-/// Largest step from the newest stamp at the start before a majority has agreed, milliseconds.
+/// How far the time may be ahead of the log's newest timestamp until a majority has agreed, in
+/// milliseconds.
 const START_STEP_MS: u64 = 3_600_000;
 
 /// A clock before 2025 was never set, and is not used.
@@ -66,13 +70,14 @@ struct Reading {
 struct Inner {
     /// Cluster's time minus the monotonic clock; `None` before a majority has agreed.
     offset: Option<i64>,
-    /// Newest stamp of the log at the start.
+    /// The log's newest timestamp at startup.
     stamp: UnixMs,
     readings: BTreeMap<NodeId, Reading>,
     /// Another offset that a majority agrees on, and since when.
     candidate: Option<(i64, MonoMs)>,
     is_agreed: bool,
-    /// Whether `offset` was chosen while too few servers answered. It may be the log's newest stamp, so no clock is judged by it.
+    /// Whether `offset` was chosen while too few servers responded. It may come from the log's
+    /// newest timestamp, so no clock is compared with it.
     is_guessed: bool,
     wrong: BTreeSet<NodeId>,
 }
@@ -100,7 +105,7 @@ impl ClusterClock {
         self.clock
     }
 
-    /// Note the newest stamp of the log that was opened.
+    /// Record the newest timestamp in the log, after opening it.
     pub(crate) fn note_stamp(&self, stamp: UnixMs) {
         self.inner().stamp = stamp;
     }
@@ -109,7 +114,7 @@ impl ClusterClock {
     pub(crate) fn now(&self) -> UnixMs {
         let now = self.clock.now();
         let inner = self.inner();
-        // Each heartbeat asks, so the wall clock is read only until a majority has agreed.
+        // Every heartbeat calls this, so the wall clock is read only until a majority has agreed.
         inner.agreed(now).unwrap_or_else(|| inner.now(now, Clock::unix()))
     }
 
@@ -124,7 +129,8 @@ impl ClusterClock {
         inner.is_agreed && inner.wrong.is_empty() && inner.candidate.is_none()
     }
 
-    /// Note what another server's wall clock said, between `sent` and `received` by this server's monotonic clock.
+    /// Record a reading of another server's wall clock, taken between `sent` and `received` on this
+    /// server's monotonic clock.
     pub(crate) fn note(&self, server: NodeId, wall: UnixMs, sent: MonoMs, received: MonoMs) {
         let rtt_ms = received.since(sent);
         let reading = Reading::new(wall, sent.plus(rtt_ms / 2), rtt_ms);
@@ -159,7 +165,8 @@ impl ClusterClock {
         self.inner().wrong.contains(&id)
     }
 
-    /// Largest difference of a server's clock from the cluster's time, milliseconds, and how many clocks are wrong.
+    /// Largest difference of a server's clock from the cluster's time, milliseconds, and how many
+    /// clocks are wrong.
     pub(crate) fn skew(&self) -> (u64, u64) {
         let now = self.clock.now();
         let inner = self.inner();
@@ -216,7 +223,8 @@ impl Inner {
             .map(|(_, reading)| reading.offset)
             .collect();
         offsets.sort_unstable();
-        // With an even number, take the earlier median: a time that is behind does less harm than one that is ahead.
+        // With an even number, take the earlier median: a time that is behind does less harm than
+        // one that is ahead.
         let median = offsets.get(offsets.len().saturating_sub(1) / 2).copied();
         let agreed = median.filter(|median| {
             let agreeing =
@@ -283,7 +291,7 @@ mod tests {
     const JUMPS: [i64; 7] =
         [3 * HOUR, 2 * DAY, 40 * DAY, 75 * 365 * DAY, -3 * HOUR, -2 * DAY, -(START as i64)];
 
-    /// Servers' clocks with a time that a test moves.
+    /// The simulated wall clocks of several servers.
     struct Servers {
         inner: Inner,
         now: u64,
@@ -312,7 +320,7 @@ mod tests {
             }
         }
 
-        /// Cluster's time minus the right one.
+        /// The cluster's time minus the true time, in milliseconds.
         fn error(&self) -> i64 {
             let off = self.wrong.get(&1).copied().unwrap_or(0);
             let wall = UnixMs((START + self.now).checked_add_signed(off).unwrap_or(0));

@@ -1,8 +1,8 @@
-//! Wire compatibility with the first release (2d6d296). Its workers are served under the old names. Its servers are not
-//! supported, and are reported.
+//! Wire compatibility with the first release (2d6d296). Its workers are served under the old names.
+//! Its servers are not supported, and are reported.
 //!
-//! Its messages have the field numbers and types of today's, so a call is renamed and then takes the usual path. What differs
-//! is the name of the service and some reasons of refusals.
+//! Its messages have the same field numbers and types as the current ones, so a call only needs its
+//! path rewritten. The service name and some refusal reasons differ.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
@@ -19,7 +19,7 @@ use zlayer_wire::v1::{AssignmentSnapshot, WatchAssignmentsResponse};
 
 use crate::refusal::{self, SessionRefusal};
 
-/// Paths of the first release's methods for workers, with today's.
+/// The first release's method paths for workers, each with its current path.
 const WORKER_PATHS: [(&str, &str); 2] = [
     (
         "/zlayer.cluster.v1.ControlPlane/ReportStatus",
@@ -38,7 +38,7 @@ const PEER_PATHS: &str = "/zlayer.raft.v1.Peers/";
 pub(crate) const OLD_SERVER: &str =
     "the server runs release 2d6d296, which can't serve later workers: upgrade the servers first";
 
-/// What servers of both sides log when they meet.
+/// The message that both servers log when a server of the first release meets a later one.
 const MIXED_SERVERS: &str = "servers of release 2d6d296 can't run together with later ones: stop all servers, upgrade them, \
                              then start them again";
 
@@ -49,7 +49,8 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FirstRelease;
 
-/// Give a worker's call of the first release today's path, and mark it. Returns whether it is such a call.
+/// Rewrite the path of a call from a worker of the first release, and mark the request. Returns
+/// whether it was such a call.
 pub(crate) fn rename_call<B>(request: &mut Request<B>) -> bool {
     let path = request.uri().path();
     let Some((_, current_path)) = WORKER_PATHS.iter().find(|(first, _)| *first == path) else {
@@ -60,7 +61,8 @@ pub(crate) fn rename_call<B>(request: &mut Request<B>) -> bool {
     true
 }
 
-/// Rewrite the status of a response, in its headers or its trailers, to one that the first release knows.
+/// Rewrite the status of a response, in its headers or its trailers, to one that the first release
+/// knows.
 pub(crate) fn rename_refusals(mut response: Response<Body>) -> Response<Body> {
     if response.headers().contains_key(refusal::KEY) {
         rename_refusal(response.headers_mut());
@@ -78,7 +80,7 @@ pub(crate) fn rename_refusals(mut response: Response<Body>) -> Response<Body> {
 
 fn rename_refusal(headers: &mut HeaderMap) {
     let name = headers.get(refusal::KEY).and_then(|name| name.to_str().ok());
-    // Each has the status code of the reason that it stands for.
+    // Each old name has the same status code as the reason that it replaces.
     let old_name = match name.and_then(SessionRefusal::named) {
         Some(SessionRefusal::Removed) => "removed",
         Some(SessionRefusal::TooFast) => "too_fast",
@@ -99,12 +101,14 @@ pub(crate) fn no_assignments() -> WatchAssignmentsResponse {
     WatchAssignmentsResponse { kind, ..WatchAssignmentsResponse::default() }
 }
 
-/// Whether this is how a server of the first release answers a method that all later ones have.
+/// Whether a status shows that the server runs the first release, which lacks a method that all
+/// later releases have.
 pub(crate) fn is_from_old_server(status: &Status) -> bool {
     status.code() == Code::Unimplemented && status.message().is_empty()
 }
 
-/// The servers of the first release that this one has met, with the time of the last warning about each.
+/// The servers of the first release that this one has met, with the time of the last warning about
+/// each.
 #[derive(Debug, Default)]
 pub(crate) struct OldPeers(Mutex<HashMap<u64, Instant>>);
 
@@ -117,7 +121,7 @@ impl OldPeers {
         })
     }
 
-    /// Warn of a server if its answer to a method that all later ones have shows that it is of the first release.
+    /// Log a warning if a server's response shows that it runs the first release.
     pub(crate) fn check_response(&self, server: u64, status: &Status) {
         if is_from_old_server(status) {
             self.warn(server);

@@ -43,7 +43,8 @@ pub(crate) struct PendingCompletion {
     result: Option<Result<AdminResponse, AdminError>>,
 }
 
-/// Writes in progress that are answered together, with one wake-up. Dropping it answers them with "stopped".
+/// Writes in progress that are answered together, with one wake-up. Dropping it answers them with
+/// "stopped".
 #[derive(Debug)]
 pub(crate) struct PendingWrites {
     completions: Arc<Completions>,
@@ -64,7 +65,8 @@ impl Completions {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Begin a request. `None` if too many are in progress; the request is then answered with "overloaded".
+    /// Begin a request. `None` if too many are in progress; the request is then answered with
+    /// "overloaded".
     pub(crate) fn begin(self: &Arc<Self>, ticket: u64) -> Option<PendingCompletion> {
         let mut queue = self.queue();
         if queue.in_progress >= self.commands_max {
@@ -78,7 +80,8 @@ impl Completions {
         Some(self.pending(ticket, true))
     }
 
-    /// Begin as many of these writes as there is room for, and return them. The others are answered with "overloaded".
+    /// Begin as many of these writes as there is room for, and return them. The others are answered
+    /// with "overloaded".
     pub(crate) fn begin_all<T>(
         self: &Arc<Self>,
         mut requests: Vec<(u64, T)>,

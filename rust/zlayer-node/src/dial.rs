@@ -1,4 +1,5 @@
-//! Dials by name: a name may stand for several addresses, of which not every one need answer.
+//! Connects to a host name that may resolve to several addresses, not all of which need to be
+//! reachable.
 
 use std::collections::HashSet;
 use std::fmt::Display;
@@ -12,13 +13,13 @@ use futures_util::stream::FuturesUnordered;
 use tokio::net::lookup_host;
 use tokio::time::sleep;
 
-/// Delay before the next address is dialled in parallel. Most handshakes are done by then, and several addresses fit
-/// into a one-second dial.
+/// Delay before the next address is dialled in parallel. Most handshakes are done by then, and
+/// several addresses fit into a one-second dial.
 const STAGGER_DELAY: Duration = Duration::from_millis(300);
 
-/// Resolve these `host:port` names concurrently, and connect to one of their addresses. The addresses are dialled in
-/// order, each [`STAGGER_DELAY`] after the previous one or as soon as that has failed. The first connection wins; the
-/// other dials are dropped.
+/// Resolve these `host:port` names concurrently, and connect to one of their addresses. The
+/// addresses are dialled in order, each [`STAGGER_DELAY`] after the previous one or as soon as that
+/// has failed. The first connection wins; the other dials are dropped.
 ///
 /// # Errors
 /// What was wrong with each name and each address, as one line.

@@ -1,11 +1,13 @@
-//! The part of the guard's specification that follows from a declaration: `rust/zlayer-guard/README.md`. The worker's Python adds what depends
-//! on the machine: the account, the folders, the variables, and the command with those filled in.
+//! Builds the part of a replica's guard spec that follows from its declaration;
+//! `rust/zlayer-guard/README.md` has the format. The worker's Python adds the parts that depend on
+//! the machine: the account, the folders, the variables, and the command with those filled in.
 
 use serde_json::{Map, Value, json};
 use zlayer_core::resources::Demand;
 use zlayer_core::service::{Health, Limit, Probe, Restart, Scheme, Spec};
 
-/// Keys of a job that the cluster or the worker carries out. Every other one goes to the guard, which refuses what it does not know.
+/// Job keys that the cluster or the worker handles. All other keys go to the guard, which rejects
+/// unknown ones.
 const NOT_FOR_THE_GUARD: &[&str] = &[
     "each",
     "needs_end",
@@ -29,17 +31,18 @@ const NOT_FOR_THE_GUARD: &[&str] = &[
 /// The least share of a core that the kernel enforces, in thousandths.
 const CPU_MILLIS_MIN: u32 = 10;
 
-/// Return the fields for a guard that reads `version`. `ports` are those of the assignment, and `run` is that of a lane.
+/// Return the fields for a guard that reads `version`. `ports` are those of the assignment, and
+/// `run` is that of a lane.
 ///
 /// # Errors
-/// What the guard is too old for, such as `jobs`.
+/// The feature that the guard is too old for, such as `jobs`.
 pub fn guard_spec(
     spec: &Spec,
     ports: &[u16],
     run: Option<u64>,
     version: u32,
 ) -> Result<Value, &'static str> {
-    // Without `..`: a new key does not compile until it is carried or named here.
+    // No `..` here, so that a new key fails to compile until it is passed on or listed below.
     let Spec {
         umask,
         limit,
@@ -151,7 +154,8 @@ fn hard_limits(place: &Demand) -> Value {
     })
 }
 
-/// Return the name that the guard knows a port by. The guard uses the name in a variable, and so accepts no dot.
+/// Return the name that the guard knows a port by. The guard uses the name in a variable, and so
+/// accepts no dot.
 fn port_name(declared: &str) -> String {
     declared.replace('.', "_")
 }

@@ -14,27 +14,30 @@ use crate::descriptors;
 /// Time for a peer to receive an alert and close: a few round trips.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// Bytes of a refused peer that are read at most, so that the kernel does not answer them with a reset.
+/// Maximum bytes to drain from a refused peer. Unread bytes would make the kernel reset the
+/// connection.
 const LINGER_BYTES: usize = 64 * 1024;
 
-/// A class of unfinished handshakes has at most this part of the process's descriptors: an eighth.
+/// Each class of unfinished handshakes may use at most the process's descriptor limit divided by
+/// this.
 const DESCRIPTORS_SHARE: u64 = 8;
 
 /// Limits of the handshakes on one port.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct HandshakeLimits {
-    /// Maximum connections without a complete hello; as many again may have sent one.
+    /// Maximum number of connections without a complete TLS hello. The same limit applies
+    /// separately to those that have sent one.
     pub(crate) total_max: usize,
     /// The same limit per source.
     pub(crate) source_max: usize,
-    /// From accept to the first byte.
+    /// Timeout from accept to the first byte.
     pub(crate) first_byte: Duration,
-    /// From accept to the end of the handshake.
+    /// Timeout from accept to the end of the handshake.
     pub(crate) whole: Duration,
 }
 
-/// The unfinished handshakes of one port, in two classes: connections that have sent a whole hello with a name of this
-/// cluster do not compete with those that have sent nothing.
+/// The unfinished handshakes of one port, in two classes: connections that have sent a whole hello
+/// with a name of this cluster do not compete with those that have sent nothing.
 #[derive(Debug)]
 pub(crate) struct Handshakes {
     limits: HandshakeLimits,
@@ -55,11 +58,11 @@ pub(crate) struct Handshake {
 /// Why a handshake was not finished.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HandshakeError {
-    /// Closed in favour of another connection; the limit's name.
+    /// The connection was evicted; holds the name of the limit.
     Limit(&'static str),
-    /// A deadline has passed; its name.
+    /// A deadline has passed; holds its name.
     Late(&'static str),
-    /// The peer's fault; a short name.
+    /// The peer caused an error; holds a short name for it.
     Failed(&'static str),
 }
 
@@ -75,7 +78,8 @@ impl HandshakeError {
 impl Handshakes {
     pub(crate) fn new(limits: HandshakeLimits) -> Self {
         let total_max = descriptors::at_most_a_share(limits.total_max, DESCRIPTORS_SHARE);
-        // If a low descriptor limit shrinks the total, one source must still leave slots for others.
+        // If a low descriptor limit shrinks the total, one source must still leave slots for
+        // others.
         let source_max = if total_max < limits.total_max {
             limits.source_max.min(total_max * 3 / 4)
         } else {
@@ -120,7 +124,8 @@ impl Handshake {
         }
     }
 
-    /// Do a step of the handshake. It fails with a short name of the cause.
+    /// Run a step of the handshake, subject to the deadline and to eviction. The step's error is a
+    /// short name of the cause.
     ///
     /// # Errors
     /// [`HandshakeError`], of every kind.
@@ -138,12 +143,14 @@ impl Handshake {
         }
     }
 
-    /// Move to the class of connections that have sent a complete hello with a name of this cluster.
+    /// Move to the class of connections that have sent a complete hello with a name of this
+    /// cluster.
     pub(crate) fn greet(&mut self) {
         self.place = self.greeted.admit(self.address);
     }
 
-    /// Close a socket so that the peer gets the alert that was written: a close with unread bytes would be a reset.
+    /// Close a socket so that the peer gets the alert that was written: a close with unread bytes
+    /// would be a reset.
     pub(crate) async fn linger(&mut self, socket: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
         tokio::select! {
             _ = timeout(LINGER, drain(socket)) => {}

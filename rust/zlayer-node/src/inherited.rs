@@ -1,29 +1,31 @@
 //! Sockets that a forked child inherits and must close: those of sessions, and those that listen.
 //!
-//! A connection ends when its last descriptor is closed. A process that forks (as `multiprocessing` does) gives its
-//! child a copy of a session's socket. If the parent is killed then, the server keeps a connection that is alive and
-//! silent, unless the child closes the sockets that are registered here. A port that the child keeps open can't be bound
-//! by the parent's successor.
+//! A connection ends when its last descriptor is closed. A process that forks (as `multiprocessing`
+//! does) gives its child a copy of a session's socket. If the parent is killed then, the server
+//! keeps a connection that is alive and silent, unless the child closes the sockets that are
+//! registered here. A port that the child keeps open can't be bound by the parent's successor.
 
 use std::os::fd::RawFd;
 use std::sync::atomic::{AtomicI32, Ordering};
 
-/// Maximum number of registered sockets. A process has one session, which has two sockets during a handover, and a few
-/// listeners. A swarm of thousands of sessions does not fork.
+/// Maximum number of registered sockets. A process has one session, which has two sockets during a
+/// handover, and a few listeners. A swarm of thousands of sessions does not fork.
 const SLOTS: usize = 64;
 const FREE: i32 = -1;
 
-/// Registered sockets. There is no lock: if another thread held one at the fork, it would stay locked for ever in the
-/// child.
+/// Registered sockets. There is no lock: if another thread held one at the fork, it would stay
+/// locked for ever in the child.
 static SOCKETS: [AtomicI32; SLOTS] = [const { AtomicI32::new(FREE) }; SLOTS];
 
-/// Take the registered sockets of this process. For a forked child, before anything else runs in it.
+/// Take the registered sockets of this process. For a forked child, before anything else runs in
+/// it.
 pub fn inherited_sockets() -> Vec<RawFd> {
     let sockets = SOCKETS.iter().map(|slot| slot.swap(FREE, Ordering::AcqRel));
     sockets.filter(|&socket| socket != FREE).collect()
 }
 
-/// Registers a socket until it is dropped, which must be before the socket is closed: the number may be reused then.
+/// Registers a socket until it is dropped, which must be before the socket is closed: the number
+/// may be reused then.
 pub(crate) struct ForkEntry(Option<&'static AtomicI32>);
 
 impl ForkEntry {

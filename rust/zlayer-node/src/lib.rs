@@ -10,7 +10,8 @@
 //! client/  ─ locks, values and watches, asked from a worker or a client; locks/ ─ what every holder of a lock does
 //! ```
 //!
-//! Decisions (which node is alive, which may enrol) are made in `zlayer-core`; this crate executes them.
+//! Decisions (which node is alive, which may enrol) are made in `zlayer-core`; this crate executes
+//! them.
 
 mod client_verifier;
 pub mod clock;

@@ -1,4 +1,4 @@
-//! Limits of connections and requests by count and by rate, in all and per source address.
+//! Limits on the number and the rate of connections and requests, in total and per source address.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -9,7 +9,7 @@ use zlayer_core::time::MonoMs;
 
 use crate::admission::source_of;
 
-/// Counts open connections, in all and per source address, and admits up to a maximum of both.
+/// Counts open connections, and limits them in total and per source address.
 #[derive(Debug)]
 pub(crate) struct ConnectionLimit {
     total_max: usize,
@@ -31,7 +31,7 @@ pub(crate) struct Permit {
 }
 
 impl ConnectionLimit {
-    /// A limit of `total_max` in all and `source_max` per source address.
+    /// A limit of `total_max` connections in total, and `source_max` per source address.
     pub(crate) fn new(total_max: usize, source_max: usize) -> Arc<Self> {
         Arc::new(Self { total_max, source_max, used: Mutex::default() })
     }
@@ -101,7 +101,7 @@ impl TokenBucket {
         if per_second == 0 {
             return true;
         }
-        // Tokens a second are milli-tokens a millisecond.
+        // Tokens per second equal milli-tokens per millisecond.
         let gained = now.since(self.filled).saturating_mul(u64::from(per_second));
         self.filled = self.filled.max(now);
         self.milli_tokens = self.milli_tokens.saturating_add(gained).min(u64::from(burst) * 1000);
@@ -114,11 +114,12 @@ impl TokenBucket {
     }
 }
 
-/// A rate that threads share without a lock: the virtual scheduling algorithm (ITU-T I.371). A rate of 0 sets no
-/// limit.
+/// A rate that threads share without a lock: the virtual scheduling algorithm (ITU-T I.371). A rate
+/// of 0 sets no limit.
 #[derive(Debug, Default)]
 pub(crate) struct SharedRate {
-    /// Time at which all that was taken would have been due at an even pace, microseconds.
+    /// The theoretical arrival time, in microseconds: when the tokens taken so far would have been
+    /// earned at an even rate.
     due_us: AtomicU64,
 }
 
@@ -152,7 +153,8 @@ impl SharedRate {
     }
 }
 
-/// Limits the rate of new connections, in all and per source address. The burst is one second's worth.
+/// Limits the rate of new connections, in total and per source address. The burst is one second's
+/// worth.
 #[derive(Debug)]
 pub(crate) struct RateLimits {
     per_second: u32,
@@ -166,7 +168,8 @@ struct Buckets {
     by_source: HashMap<IpAddr, TokenBucket>,
 }
 
-/// Maximum number of tracked sources, at 64 bytes each. Beyond it, sources whose bucket is full again are dropped.
+/// Maximum number of tracked sources, at 64 bytes each. Beyond it, sources whose bucket is full
+/// again are dropped.
 const SOURCES_MAX: usize = 4096;
 
 impl RateLimits {

@@ -17,7 +17,8 @@ use crate::handshakes::HandshakeLimits;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ServerOptions {
-    /// Trust domain of every certificate, and part of both server names. A DNS label of `[a-z0-9-]`.
+    /// Trust domain of every certificate, and part of both server names. A DNS label of
+    /// `[a-z0-9-]`.
     pub cluster_id: String,
     /// This server's id, 1..=999.
     pub node_id: u64,
@@ -44,10 +45,12 @@ pub struct ServerOptions {
     /// The other nodes of a cluster without a vote. Excludes `raft`.
     #[serde(default)]
     pub static_cluster: Option<StaticOptions>,
-    /// Limits of the artifacts, which are stored in `artifacts` next to the control log's directory.
+    /// Limits of the artifacts, which are stored in `artifacts` next to the control log's
+    /// directory.
     #[serde(default)]
     pub artifacts: ArtifactOptions,
-    /// `ip:port` at which it answers DNS queries for services, over UDP and TCP. Absent: it answers none.
+    /// `ip:port` at which it answers DNS queries for services, over UDP and TCP. Absent: it answers
+    /// none.
     #[serde(default)]
     pub dns: Option<String>,
     /// Name of this server, for display. Empty keeps the recorded one.
@@ -83,7 +86,8 @@ impl ServerOptions {
 pub struct ArtifactOptions {
     /// Size of the largest artifact that is accepted, bytes. Default 2 GiB.
     pub bytes_max: u64,
-    /// Time until an artifact that no kept version names is deleted, milliseconds. Default one hour.
+    /// Time until an artifact that no kept version names is deleted, milliseconds. Default one
+    /// hour.
     pub keep_unused_ms: u64,
     /// Size of all outputs of one job's kept runs, bytes. Default 20 GiB.
     pub outputs_bytes_max: u64,
@@ -106,8 +110,8 @@ pub struct StaticOptions {
     pub name: String,
     /// All nodes, this one included.
     pub peers: Vec<StaticPeerOptions>,
-    /// Hash of what the configuration says of all nodes. It tells the nodes that a change of the list
-    /// is in progress.
+    /// Hash of what the configuration says of all nodes. It tells the nodes that a change of the
+    /// list is in progress.
     pub peers_hash: String,
     /// Time between two probes of a node, milliseconds.
     pub interval_ms: u64,
@@ -115,7 +119,8 @@ pub struct StaticOptions {
     pub threshold_ms: u64,
     /// Nodes that have to be alive for the leader to act, itself included; 1 always acts.
     pub act_with: usize,
-    /// Path of the Unix datagram socket that is handed the connections for the HTTP API; none where the port is not shared.
+    /// Path of the Unix datagram socket that is handed the connections for the HTTP API; none where
+    /// the port is not shared.
     #[serde(default)]
     pub api_socket: Option<String>,
     /// SHA-256 of this machine's admin secret at the start, hex; empty for none.
@@ -182,17 +187,18 @@ pub struct RaftOptions {
     /// `host:port` of this server's HTTP API, for clients that another server redirects to it.
     #[serde(default)]
     pub api_addr: String,
-    /// `host:port` at which workers reach this server; port 0 means the worker port's own. The servers
-    /// announce it to their workers. If empty, it is not announced.
+    /// `host:port` at which workers reach this server; port 0 means the worker port's own. The
+    /// servers announce it to their workers. If empty, it is not announced.
     #[serde(default)]
     pub worker_addr: String,
-    /// All servers that form the cluster, this one included, the same list on each: the one with the lowest id forms it
-    /// once all are up. Empty: the server waits until it is added, or until a call forms a cluster. Once the server is a
-    /// member, the others are also dialled at these addresses: that is how servers find each other that all moved.
+    /// All servers that form the cluster, this one included, the same list on each: the one with
+    /// the lowest id forms it once all are up. Empty: the server waits until it is added, or until
+    /// a call forms a cluster. Once the server is a member, the others are also dialled at these
+    /// addresses: that is how servers find each other that all moved.
     #[serde(default)]
     pub members: Vec<MemberOptions>,
-    /// Timeout of the leader's heartbeats, milliseconds; 0 takes the engine's default. An election begins after 5.5 to
-    /// 7 times as long without one. They are sent at least every 100 ms.
+    /// Timeout of the leader's heartbeats, milliseconds; 0 takes the engine's default. An election
+    /// begins after 5.5 to 7 times as long without one. They are sent at least every 100 ms.
     #[serde(default)]
     pub heartbeat_ms: u64,
 }
@@ -238,18 +244,20 @@ impl std::fmt::Debug for ServerOptions {
     }
 }
 
-/// Limits of the worker port. Every default is chosen from the threat list unless it says otherwise.
+/// Limits of the worker port, which protect it against floods and misbehaving peers.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct ServerLimits {
     /// Threads that serve connections. Default 2.
     pub threads: usize,
-    /// Connections that have not sent a whole `ClientHello` yet, both names together; as many again may have sent one
-    /// and not finished TLS. One more closes the oldest. Default 1,024: a silent one costs some KiB.
+    /// Connections that have not sent a whole `ClientHello` yet, both names together; as many again
+    /// may have sent one and not finished TLS. One more closes the oldest. Default 1,024: a silent
+    /// one costs some KiB.
     pub handshakes_max: usize,
-    /// The same for one source, so that one can't starve the others: an IPv4 address, or the /64 of an IPv6 address.
-    /// Default 256. Sources with that many finished connections share twice `handshakes_max` instead.
+    /// The same for one source, so that one can't starve the others: an IPv4 address, or the /64 of
+    /// an IPv6 address. Default 256. Sources with that many finished connections share twice
+    /// `handshakes_max` instead.
     pub handshakes_per_source_max: usize,
     /// From accept to the first byte, milliseconds. Default 1 s.
     pub first_byte_timeout_ms: u64,
@@ -265,7 +273,8 @@ pub struct ServerLimits {
     pub connections_per_source_max: usize,
     /// Connections of one node; one more closes the oldest. Default 4.
     pub connections_per_node_max: usize,
-    /// Connections of one client, whose processes share its identity; one more closes the oldest. Default 256.
+    /// Connections of one client, whose processes share its identity; one more closes the oldest.
+    /// Default 256.
     pub connections_per_client_max: usize,
     /// Age at which a worker is asked to connect again, milliseconds, ± 10 %. Default 1 h.
     pub connection_age_ms: u64,
@@ -275,16 +284,18 @@ pub struct ServerLimits {
     pub message_bytes_max: usize,
     /// Bytes of a request's headers. Default 16 KiB.
     pub header_list_bytes_max: u32,
-    /// Reports a second of one node, with a burst of four seconds' worth; 0 sets no limit. Default 10.
+    /// Reports a second of one node, with a burst of four seconds' worth; 0 sets no limit. Default
+    /// 10.
     pub beats_per_second_per_worker: u32,
-    /// Bytes a second of one connection, with a burst of sixteen seconds' worth; 0 sets no limit. Default 64 KiB.
+    /// Bytes a second of one connection, with a burst of sixteen seconds' worth; 0 sets no limit.
+    /// Default 64 KiB.
     pub bytes_per_second_per_worker: u32,
     /// The same for a worker or client that has grants. Default 16 MiB.
     pub bytes_per_second_with_grants: u32,
     /// Time after which a silent host's connection is given up, milliseconds. Default 9 s.
     pub tcp_user_timeout_ms: u64,
-    /// Join connections at once, and as many again from sources that have a worker connection. One more closes the
-    /// oldest. Default 256.
+    /// Join connections at once, and as many again from sources that have a worker connection. One
+    /// more closes the oldest. Default 256.
     pub splices_max: usize,
     /// The same for one source. Default 64.
     pub splices_per_source_max: usize,

@@ -1,7 +1,8 @@
 //! The identity of the other end: read from a certificate whose chain TLS has verified.
 //!
-//! TLS checks the chain, the validity and, where it is present, the extended key usage. This file checks the profile:
-//! a key on the curve P-256, exactly the names of the cluster and role, and exactly the usages of the role.
+//! TLS checks the chain, the validity and, where it is present, the extended key usage. This file
+//! checks the profile: a key on the curve P-256, exactly the names of the cluster and role, and
+//! exactly the usages of the role.
 
 use rustls::pki_types::CertificateDer;
 use x509_parser::certificate::X509Certificate;
@@ -33,7 +34,8 @@ pub(crate) struct ServerIdentity {
     pub(crate) not_after: UnixMs,
 }
 
-/// Why a verified certificate does not fit the expected role. The texts go to the server's log and metrics only.
+/// Why a verified certificate does not fit the expected role. The texts go to the server's log and
+/// metrics only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PeerIdentityError {
     #[error("no client certificate")]
@@ -71,7 +73,8 @@ pub(crate) fn worker_identity(
 /// As [`worker_identity`], but a replica's certificate is accepted too.
 ///
 /// # Errors
-/// [`PeerIdentityError`] when the leaf is not exactly what the cluster issues to workers or to replicas.
+/// [`PeerIdentityError`] when the leaf is not exactly what the cluster issues to workers or to
+/// replicas.
 pub(crate) fn caller_identity(
     chain: Option<&[CertificateDer<'_>]>,
     cluster_id: &str,
@@ -86,7 +89,8 @@ pub(crate) fn caller_identity(
     Ok(WorkerIdentity { node_id, replica: Some(fence), not_after: not_after(&certificate) })
 }
 
-/// Read a server's identity out of a verified chain, leaf first; of incoming and of outgoing connections.
+/// Read a server's identity out of a verified chain, leaf first; of incoming and of outgoing
+/// connections.
 ///
 /// # Errors
 /// [`PeerIdentityError`] when the leaf is not exactly what the cluster issues to servers.
@@ -126,7 +130,8 @@ fn not_after(certificate: &X509Certificate<'_>) -> UnixMs {
     UnixMs(u64::try_from(seconds).unwrap_or(0).saturating_mul(1000))
 }
 
-/// Check the extended key usage. webpki lets a leaf without the extension pass as a client, so presence is checked.
+/// Check the extended key usage. webpki lets a leaf without the extension pass as a client, so
+/// presence is checked.
 fn check_usage(
     certificate: &X509Certificate<'_>,
     is_server: bool,
@@ -161,7 +166,8 @@ fn single_uri<'a>(certificate: &'a X509Certificate<'_>) -> Result<&'a str, PeerI
     }
 }
 
-/// Return the URI of a server's certificate. The only other name in it is the TLS server name of the cluster's servers.
+/// Return the URI of a server's certificate. The only other name in it is the TLS server name of
+/// the cluster's servers.
 fn server_uri<'a>(
     certificate: &'a X509Certificate<'_>,
     cluster_id: &str,

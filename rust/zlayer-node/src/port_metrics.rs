@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 
 use crate::handshakes::HandshakeError;
 
-/// Monotonic counters by reason, for rare events: behind a lock that no beat takes.
+/// Monotonic counters by reason, for rare events. Heartbeats never take their lock.
 #[derive(Debug, Default)]
 pub(crate) struct ByReason(Mutex<BTreeMap<&'static str, u64>>);
 
@@ -61,7 +61,8 @@ pub(crate) struct TurnedAway {
 }
 
 impl TurnedAway {
-    /// Return the counts by reason since the last call, as text; `None` when nothing was turned away.
+    /// Return the counts by reason since the last call, as text; `None` if no connection was
+    /// rejected.
     pub(crate) fn since_last(&mut self, metrics: &PortMetrics) -> Option<String> {
         let counts = metrics.refused_connections.read();
         let before = |reason| self.logged.get(reason).copied().unwrap_or(0);

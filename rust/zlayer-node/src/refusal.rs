@@ -1,7 +1,9 @@
-//! Reasons for which a server ends or refuses a session: a gRPC status, and a stable name that the worker acts on.
+//! Reasons for which a server ends or refuses a session: a gRPC status, and a stable name that the
+//! worker acts on.
 //!
-//! The names are those of the enum `zlayer.cluster.v1.Reason`. A status carries its name twice: in the metadata, and as
-//! `google.rpc.ErrorInfo` in the status details, which gRPC libraries of other languages read automatically.
+//! The names are those of the enum `zlayer.cluster.v1.Reason`. A status carries its name twice: in
+//! the metadata, and as `google.rpc.ErrorInfo` in the status details, which gRPC libraries of other
+//! languages read automatically.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -31,7 +33,8 @@ pub enum SessionRefusal {
     Removed = 1,
     /// The cluster knows no node with the certificate's id. Terminal.
     Unknown = 2,
-    /// The certificate's validity ended while the connection was open. Connect again with a new one.
+    /// The certificate's validity ended while the connection was open. Connect again with a new
+    /// one.
     CertificateExpired = 3,
     /// A report named another node than the certificate does. Terminal.
     WrongNode = 4,
@@ -57,7 +60,8 @@ pub enum SessionRefusal {
     TooLarge = 14,
     /// A message or a header can't be decoded. Terminal.
     Malformed = 15,
-    /// The leader counts another session of the same process. Continue with that one, or open a new one.
+    /// The leader counts another session of the same process. Continue with that one, or open a new
+    /// one.
     Replaced = 16,
     /// Another machine holds this node's identity. Terminal.
     Copied = 17,
@@ -153,7 +157,8 @@ impl SessionRefusal {
         }
     }
 
-    /// Return the time after which another attempt makes sense, milliseconds; `None` if it would be refused again.
+    /// Return the time after which another attempt makes sense, milliseconds; `None` if it would be
+    /// refused again.
     pub const fn retry_after_ms(self) -> Option<u64> {
         match self {
             // The worker has to act first, and need not wait.
@@ -224,7 +229,8 @@ impl Refused {
     }
 }
 
-/// Make a status that names its reason in the ways of the contract. `fields` are for programs, in the status details.
+/// Build a status with its reason in both the metadata and the details, as the protocol requires.
+/// `fields` go into the details, for programs to read.
 pub(crate) fn status(
     name: &str,
     code: Code,

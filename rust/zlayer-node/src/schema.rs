@@ -1,7 +1,9 @@
-//! JSON schemas of all that crosses the bridge to Python; `tools/gen_bridge.py` makes Python's types of them.
+//! JSON schemas of all types that cross the bridge to Python. `tools/gen_bridge.py` generates
+//! Python's types from them.
 //!
-//! Only whole requests and answers are listed here: the types of their fields come along. Admin requests and their responses
-//! come from their declarations in `requests/admin.rs`, and need no entry.
+//! Only top-level requests and responses are listed here; the types of their fields are included
+//! automatically. Admin requests and their responses come from their declarations in
+//! `requests/admin.rs`, and need no entry.
 
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
@@ -36,7 +38,8 @@ pub struct Schemas {
 impl Schemas {
     /// Return the schemas of this crate's requests and answers.
     ///
-    /// A type goes into the first module that needs it. The first three are what an idle worker loads.
+    /// A type goes into the first module that needs it. The first three are what an idle worker
+    /// loads.
     pub fn of_node() -> Self {
         let settings = SchemaSettings::draft2020_12();
         let mut schemas = Self {
@@ -163,7 +166,8 @@ impl Schemas {
         self
     }
 
-    /// Add a type that the core reads. Fields with a default are optional in Python, wherever the type appears.
+    /// Add a type that the core reads. Fields with a default are optional in Python, wherever the
+    /// type appears.
     pub fn takes<T: JsonSchema>(&mut self) -> &mut Self {
         self.read.subschema_for::<T>();
         self.gives::<T>()

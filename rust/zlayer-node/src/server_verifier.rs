@@ -36,7 +36,7 @@ impl ServerCertVerifier for ServerVerifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        // Without the intermediates, as `client_verifier` does and for its reason.
+        // Ignore intermediates, for the same reason as in `client_verifier`.
         self.0.verify_server_cert(leaf, &[], name, ocsp_response, now)
     }
 

@@ -1,12 +1,14 @@
-//! Streams: two-way flows of bytes between a caller at any server and a worker. Nothing here reads what they carry.
+//! Streams: two-way flows of bytes between a caller at any server and a worker. Nothing here reads
+//! what they carry.
 //!
 //! ```text
 //!  caller ── socket pair ── its server <══ mTLS ══ the worker's server <══ mTLS ══ worker ── socket pair ── handler
 //! ```
 //!
-//! The caller's server asks the worker through its session. The worker dials its own server with the ALPN name
-//! [`STREAM_ALPN`], and sends a [`Ticket`]; another server than the caller's passes the connection on in the same way. A
-//! stream has its own connections, so TCP is its flow control, and no heartbeat waits behind it.
+//! The caller's server asks the worker through its session. The worker dials its own server with
+//! the ALPN name [`STREAM_ALPN`], and sends a [`Ticket`]; another server than the caller's passes
+//! the connection on in the same way. A stream has its own connections, so TCP is its flow control,
+//! and no heartbeat waits behind it.
 
 use std::io;
 use std::net::SocketAddr;
@@ -44,9 +46,10 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) struct Ticket {
     /// The caller's server.
     pub(crate) server: NodeId,
-    /// The number under which that server waits.
+    /// The id of the stream at that server.
     pub(crate) id: u64,
-    /// The worker. A server trusts this field only from another server; a worker is identified by its certificate.
+    /// The worker. A server trusts this field only from another server; a worker is identified by
+    /// its certificate.
     pub(crate) node: NodeId,
 }
 
@@ -56,7 +59,8 @@ impl Ticket {
         Ok(Self { server, id, node: from.read_u64().await? })
     }
 
-    /// Dial a server, show it this ticket, and carry bytes between it and `near` until both directions have ended.
+    /// Dial a server, show it this ticket, and carry bytes between it and `near` until both
+    /// directions have ended.
     pub(crate) async fn deliver(self, to: &Source, near: impl Duplex) -> io::Result<()> {
         let names: Vec<&str> = to.addresses.iter().map(String::as_str).collect();
         let dialling = dial_any(&names, |address| Box::pin(dial(to, address)));
@@ -72,16 +76,19 @@ pub(crate) trait Duplex: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Duplex for T {}
 
-/// The thread that carries a process's streams. It is started for the first one, and ends them when this is dropped.
+/// The thread that carries a process's streams. It is started for the first one, and ends them when
+/// this is dropped.
 #[derive(Default)]
 pub(crate) struct Carrier(OnceLock<io::Result<Runtime>>);
 
 impl Carrier {
-    /// Run a stream. If it fails or can't start, its connections are closed, which both ends notice.
+    /// Run a stream. If it fails or can't start, its connections are closed, which both ends
+    /// notice.
     pub(crate) fn spawn(&self, stream: impl Future<Output = io::Result<()>> + Send + 'static) {
         let start = || {
-            // glibc raises its thresholds to the largest block that was freed. Without that, the buffers of each piece go
-            // back to the kernel, here and in Python, and a stream spends more time on page faults than on its bytes.
+            // glibc raises its thresholds to the size of the largest freed block. Without this, the
+            // buffers of each chunk would be returned to the kernel, here and in Python, and a
+            // stream would spend more time on page faults than on copying.
             drop(std::hint::black_box(Vec::<u8>::with_capacity(REUSED_BYTES)));
             let mut builder = Builder::new_multi_thread();
             builder.worker_threads(1).thread_name("zlayer-streams").enable_all().build()

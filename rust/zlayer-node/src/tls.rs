@@ -1,4 +1,5 @@
-//! rustls configurations of the worker port: TLS 1.3 only, mutual, without resumption, which would skip checks.
+//! rustls configurations of the worker port: TLS 1.3 only, mutual, without resumption, which would
+//! skip checks.
 
 use std::sync::Arc;
 
@@ -21,7 +22,8 @@ pub(crate) const STREAM_ALPN: &[u8] = b"zlayer-stream/1";
 /// ALPN name of the compact transport of sessions.
 pub(crate) const COMPACT_ALPN: &[u8] = b"zlayer-session/2";
 
-/// The same for workers of a44bb0f0, whose calls are HTTP/2 inside frames.
+/// ALPN name of the compact transport for workers of release a44bb0f0, whose calls are HTTP/2
+/// inside frames.
 pub(crate) const FIRST_COMPACT_ALPN: &[u8] = b"zlayer-session/1";
 
 /// The compact transport without a session, for clients.
@@ -39,7 +41,8 @@ pub(crate) fn join_name(cluster_id: &str) -> String {
 
 /// Return the ring provider, named explicitly so that another crate's default can't change it.
 ///
-/// AES-128-GCM comes first: its key schedule is the smallest and a heartbeat is one short record each way.
+/// AES-128-GCM comes first: its key schedule is the smallest and a heartbeat is one short record
+/// each way.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     let mut provider = ring::default_provider();
     provider.cipher_suites = vec![
@@ -88,8 +91,8 @@ pub(crate) fn roots(ca_pem: &str) -> Result<Arc<RootCertStore>, NodeError> {
     Ok(Arc::new(store))
 }
 
-/// Make the configuration of `server.<cluster>`: client certificate mandatory, no resumption; the compact transport, HTTP/2, a
-/// transfer or a stream.
+/// Build the configuration of `server.<cluster>`: a client certificate is required, and resumption
+/// is disabled. ALPN selects the compact transport, HTTP/2, an artifact transfer or a stream.
 ///
 /// # Errors
 /// [`NodeError::Identity`] when certificate and key don't fit each other or the cluster.
@@ -120,7 +123,8 @@ pub(crate) fn server_config(
     Ok(Arc::new(config))
 }
 
-/// Check that workers would accept the server certificate, so that a wrong one is an error at start.
+/// Check that workers would accept the server certificate, so that a wrong one is an error at
+/// start.
 fn check_server_name(chain: &[CertificateDer<'static>], cluster_id: &str) -> Result<(), NodeError> {
     let name = server_name(cluster_id);
     let fail = |error: String| NodeError::Identity(format!("server certificate: {error}"));

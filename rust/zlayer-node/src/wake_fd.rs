@@ -35,12 +35,14 @@ impl WakeFd {
     /// Make the descriptor readable. Any thread, never blocks.
     pub fn wake(&self) {
         if !self.raised.swap(true, Ordering::AcqRel) {
-            // Only a counter at its maximum can fail here, and then the descriptor is readable already.
+            // Only a counter at its maximum can fail here, and then the descriptor is readable
+            // already.
             let _ = rustix::io::write(&self.fd, &1_u64.to_ne_bytes());
         }
     }
 
-    /// Make the descriptor unreadable. To be called before the queue is read, so that nothing is missed.
+    /// Make the descriptor unreadable. To be called before the queue is read, so that nothing is
+    /// missed.
     pub fn clear(&self) {
         let mut count = [0_u8; 8];
         let _ = rustix::io::read(&self.fd, &mut count);

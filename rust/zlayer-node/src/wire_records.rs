@@ -23,7 +23,7 @@ use crate::wire_tasks::{
 };
 use crate::wire_volumes::{disk_volume_from_wire, disk_volumes_to_wire};
 
-/// Read an assignment. The node that the grant names is not on the wire: it is the reader's.
+/// Read an assignment. The allocation's node is not sent, because it is always the receiving node.
 pub(crate) fn assignment_from_wire(wire: v1::Assignment) -> Assignment {
     let devices = wire.devices.into_iter();
     Assignment {
@@ -138,11 +138,12 @@ pub(crate) fn inventory_to_wire(inventory: &Inventory) -> v1::Inventory {
     }
 }
 
-/// Maximum number of fences in the short form. That many also fit into a message in the long form, which an older
-/// leader needs.
+/// Maximum number of fences in the short form. That many also fit into a message in the long form,
+/// which an older leader needs.
 const HEALTHY_MAX: usize = 32_768;
 
-/// Read a worker's report; texts are truncated, and replicas in a state that is not known are taken as starting.
+/// Read a worker's report; texts are truncated, and replicas in a state that is not known are taken
+/// as starting.
 pub(crate) fn report_of(wire: &v1::ReplicaReport) -> NodeReport {
     let replicas = wire.replicas.iter().map(|replica| ReplicaStatus {
         fence: replica.fence,
@@ -211,8 +212,8 @@ fn sanitize(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).take(DETAIL_MAX).collect()
 }
 
-/// Maximum bytes of the replicas in a report. With a hello and outcomes, the report stays below a server's message size
-/// limit.
+/// Maximum bytes of the replicas in a report. With a hello and outcomes, the report stays below a
+/// server's message size limit.
 const REPORT_BYTES: usize = 192 << 10;
 
 /// Bytes of a replica in a report without its detail, at most for fences below 2^42.
@@ -321,7 +322,8 @@ fn death_to_wire(GuardDeath { count, pid, replicas }: GuardDeath) -> v1::GuardDe
     v1::GuardDeath { count, pid, replicas }
 }
 
-/// Return a report without its short form, for a server that may not read that.
+/// Expand the short form, a list of healthy fences, into full replica statuses, for a server that
+/// may not support it.
 pub(crate) fn in_long_form(mut report: v1::ReplicaReport) -> v1::ReplicaReport {
     let state = v1::ReplicaState::Healthy.into();
     let status = |fence| v1::ReplicaStatus { fence, state, ..v1::ReplicaStatus::default() };

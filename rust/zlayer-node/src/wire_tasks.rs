@@ -9,10 +9,12 @@ use zlayer_core::service::is_sha256;
 use zlayer_scheduler::scheduling::DETAIL_MAX;
 use zlayer_wire::{Message, v1};
 
-/// Maximum bytes of the outcomes in a report: about 1,500 ranges. The others follow once these are recorded.
+/// Maximum bytes of the outcomes in a report: about 1,500 ranges. The others follow once these are
+/// recorded.
 pub(crate) const OUTCOMES_BYTES: usize = 32 << 10;
 
-/// Maximum bytes of the left files in a report. With the replicas and outcomes, the report fits into a message.
+/// Maximum bytes of the left files in a report. With the replicas and outcomes, the report fits
+/// into a message.
 const LEFT_BYTES: usize = 16 << 10;
 
 /// Encoding overhead of a message in a list, in bytes.
@@ -65,7 +67,7 @@ pub(crate) fn lane_to_wire(lane: &Lane) -> v1::Lane {
     }
 }
 
-/// Read an outcome; none if its end is not known, or its numbers can't be those of any tasks.
+/// Read an outcome; `None` if its end is unknown, or its range of tasks is empty or overflows.
 pub(crate) fn outcome_from_wire(wire: &v1::TaskOutcome) -> Option<TaskOutcome> {
     let &v1::TaskOutcome { fence, seq, first, count, code, busy_ms, .. } = wire;
     let detail = || wire.detail.chars().filter(|c| !c.is_control()).take(DETAIL_MAX).collect();
@@ -156,7 +158,8 @@ fn outcome_to_wire(outcome: &TaskOutcome) -> v1::TaskOutcome {
 
 /// Add as many outcomes to a report as fit.
 ///
-/// A lane with outcomes that don't fit is not reported as ended yet: the leader would run those tasks again.
+/// A lane with outcomes that don't fit is not reported as ended yet: the leader would run those
+/// tasks again.
 pub(crate) fn add_outcomes(report: &mut v1::ReplicaReport, outcomes: &[TaskOutcome]) {
     let mut bytes = 0;
     let fits = |wire: &v1::TaskOutcome| {
@@ -173,7 +176,8 @@ pub(crate) fn add_outcomes(report: &mut v1::ReplicaReport, outcomes: &[TaskOutco
     }
 }
 
-/// Read a report of left files, without names that are not fit to be shown.
+/// Read a report of the files that tasks left, dropping names that are too long or contain control
+/// characters.
 pub(crate) fn left_files_from_wire(wire: &v1::LeftFiles) -> LeftFiles {
     let &v1::LeftFiles { ref job, fence, files, bytes, task, ref names, deleted } = wire;
     let (names_max, bytes_max) = LEFT_NAMES_MAX;
@@ -183,7 +187,8 @@ pub(crate) fn left_files_from_wire(wire: &v1::LeftFiles) -> LeftFiles {
     LeftFiles { job: job.clone(), fence, files, bytes, task, names, deleted }
 }
 
-/// Write as many reports of left files as fit. Once half of the room is taken, they lose their names.
+/// Write as many reports of left files as fit. Once half of the space is used, further reports omit
+/// their file names.
 pub(crate) fn left_files_to_wire(left: &[LeftFiles]) -> Vec<v1::LeftFiles> {
     let mut used = 0;
     let written = left.iter().map_while(|entry| {

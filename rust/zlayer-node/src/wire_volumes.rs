@@ -24,7 +24,7 @@ pub(crate) fn disk_volume_from_wire(wire: &v1::DiskVolume) -> Option<DiskVolume>
         .filter(DiskVolume::is_valid)
 }
 
-/// Write as many of the first copies as fit into `room` bytes; return them with the bytes that they take.
+/// Write as many of the first copies as fit into `bytes_max`; return them with their encoded size.
 pub(crate) fn disk_volumes_to_wire(
     volumes: &[DiskVolume],
     bytes_max: usize,

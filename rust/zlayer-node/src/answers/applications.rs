@@ -1,4 +1,5 @@
-//! Applications and their releases. Their services and jobs always have their names within the project.
+//! Applications and their releases. Their services and jobs always have their names within the
+//! project.
 
 use serde::Serialize;
 use zlayer_core::time::UnixMs;

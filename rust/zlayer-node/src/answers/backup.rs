@@ -20,12 +20,13 @@ pub struct BackupWork {
     unfinished: Vec<String>,
     /// Jobs whose schedule has come due since the backup, each with the first missed time.
     due: BTreeMap<String, UnixMs>,
-    /// Named volumes of all projects, by qualified name. The backup has their records, and none of their data.
+    /// Named volumes of all projects, by qualified name. The backup has their records, and none of
+    /// their data.
     volumes: Vec<String>,
 }
 
 impl BackupWork {
-    /// Survey the state of a backup.
+    /// Collect this information from the state of a backup.
     pub fn of(state: &State) -> Self {
         let (mut work, now) = (Self::default(), Clock::unix());
         for service in state.services_after("") {

@@ -11,7 +11,8 @@ use zlayer_core::time::UnixMs;
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 struct VolumeView<'a> {
-    /// Qualified name of its service, which may have been removed. For a shared volume, the service is `_NAME`.
+    /// Qualified name of its service, which may have been removed. For a shared volume, the service
+    /// is `_NAME`.
     service: &'a str,
     slot: u32,
     name: &'a str,

@@ -13,7 +13,8 @@ pub(crate) struct DisksView<'a> {
     pub(crate) identifies: bool,
     /// Copies on disks that have no record.
     pub(crate) found: Vec<FoundCopy<'a>>,
-    /// Volumes whose workers do not have their data, as qualified `SERVICE.SLOT.NAME`; a shared one's service is `_NAME`.
+    /// Volumes whose workers do not have their data, as qualified `SERVICE.SLOT.NAME`; a shared
+    /// one's service is `_NAME`.
     pub(crate) missing: Vec<String>,
     /// The records of the requested service.
     pub(crate) records: Vec<VolumeRecord<'a>>,
@@ -21,7 +22,8 @@ pub(crate) struct DisksView<'a> {
     pub(crate) is_per_node: bool,
     /// The node that the slot could move to; null if there is none, or the service was removed.
     pub(crate) target: Option<NodeId>,
-    /// Why there is no target, or why the announced declarations can't be applied together; otherwise empty.
+    /// Why there is no target, or why the announced declarations can't be applied together;
+    /// otherwise empty.
     pub(crate) obstacle: String,
     /// The other slots that have to move with the slot, because of shared volumes.
     pub(crate) tied: Vec<TiedSlot>,

@@ -31,7 +31,8 @@ pub(crate) enum TaskRowState {
     Cancelled,
 }
 
-/// Consecutive tasks with the same state. Ended tasks have a node and timestamps only in runs of up to 1,001 tasks.
+/// Consecutive tasks with the same state. Ended tasks have a node and timestamps only in runs of up
+/// to 1,001 tasks.
 #[derive(Clone, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct TaskRow {

@@ -114,14 +114,15 @@ pub(crate) struct RunSummary {
     /// Number of tasks whose outputs are stored.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub(crate) outputs: usize,
-    /// While it waits for its needs, or after one has failed: by name, the run of each needed job that has not ended as needed,
-    /// and the version of each needed service (0 for any).
+    /// While it waits for its needs, or after one has failed: by name, the run of each needed job
+    /// that has not ended as needed, and the version of each needed service (0 for any).
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) awaited: BTreeMap<String, u64>,
     /// Number of tasks that have a stored checkpoint; absent if none has.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) checkpoints: Option<usize>,
-    /// The files that its tasks have left on their nodes, other than those outputs; absent if there are none.
+    /// The files that its tasks have left on their nodes, other than those outputs; absent if there
+    /// are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) left: Option<LeftView>,
     /// When an ended run of a temporary job is deleted, with its logs, outputs and files.
@@ -153,7 +154,8 @@ pub(crate) struct LeftView {
 pub(crate) struct JobsPage {
     pub(crate) items: Vec<JobSummary>,
     pub(crate) revision: u64,
-    /// The page ends before its limit because of its size, and more jobs follow. This only happens with `tasks`.
+    /// The page ends before its limit because of its size, and more jobs follow. This only happens
+    /// with `tasks`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) more: bool,
 }
@@ -207,7 +209,8 @@ pub(crate) struct LaneView {
     /// Null once the lane has ended.
     pub(crate) state: Option<ShownState>,
     pub(crate) detail: String,
-    /// Why the lane was stopped or abandoned; absent if it ran out of tasks, and below feature level 7.
+    /// Why the lane was stopped or abandoned; absent if it ran out of tasks, and below feature
+    /// level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) stop_cause: Option<StopCause>,
     /// Index of the task that the lane is running.
@@ -252,15 +255,16 @@ pub(crate) struct JobDetails {
     pub(crate) summary: JobSummary,
     /// The retained runs, newest first.
     pub(crate) runs: Vec<RunSummary>,
-    /// Failed tasks of the run by cause, the most frequent first. Of a gang, only the task that failed first.
+    /// Failed tasks of the run by cause, the most frequent first. Of a gang, only the task that
+    /// failed first.
     pub(crate) failures: Vec<FailureView>,
     /// Nodes that the run avoids, or avoided until it ended; only the first 100.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub(crate) avoided: Vec<AvoidedNode>,
     /// Lanes of the run, sorted by fence: all running lanes, and those that ended most recently.
     pub(crate) lanes: Vec<LaneView>,
-    /// The run's tasks as at most 500 letters, one per `ceil(count / 500)` tasks: `F` if any failed, else `R` if any is
-    /// running, else `P` if any is pending, else `S`.
+    /// The run's tasks as at most 500 letters, one per `ceil(count / 500)` tasks: `F` if any
+    /// failed, else `R` if any is running, else `P` if any is pending, else `S`.
     pub(crate) strip: String,
     /// The requested task.
     pub(crate) task: Option<TaskView>,

@@ -16,10 +16,12 @@ pub(crate) struct LogLine {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<String>"))]
     pub(crate) data: Option<Value>,
-    /// The last bytes of a character that started in the previous chunk; each is a replacement character in `text`.
+    /// The last bytes of a character that started in the previous chunk; each is a replacement
+    /// character in `text`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) head: Vec<u8>,
-    /// The first bytes of a character that continues in the next chunk; together they are the last character of `text`.
+    /// The first bytes of a character that continues in the next chunk; together they are the last
+    /// character of `text`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) tail: Vec<u8>,
     /// For a job's lane: index of the task that wrote the chunk.

@@ -33,7 +33,8 @@ pub(crate) struct SecretView<'a> {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct SecretsPage<'a>(pub(crate) Page<SecretView<'a>>);
 
-/// A worker's request that the server has authorised. The embedding program fulfils it, because it has the keys.
+/// A worker's request that the server has authorised. The embedding program fulfils it, because it
+/// has the keys.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct MaterialRequest {

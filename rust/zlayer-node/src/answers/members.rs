@@ -19,8 +19,8 @@ pub(crate) enum MemberRole {
     Node,
 }
 
-/// A server. `matched`, `lag`, `silent_ms` and `refused` are set only in the leader's response, and are null for the
-/// leader itself.
+/// A server. `matched`, `lag`, `silent_ms` and `refused` are set only in the leader's response, and
+/// are null for the leader itself.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct Member {
@@ -29,7 +29,8 @@ pub(crate) struct Member {
     pub(crate) name: String,
     pub(crate) raft_addr: String,
     pub(crate) api_addr: String,
-    /// `host:port` that workers connect to; empty if the cluster has no workers or the address is unknown.
+    /// `host:port` that workers connect to; empty if the cluster has no workers or the address is
+    /// unknown.
     pub(crate) worker_addr: String,
     pub(crate) voter: bool,
     /// `node` in mode `static`, which has no voters.
@@ -42,7 +43,8 @@ pub(crate) struct Member {
     pub(crate) silent_ms: Option<u64>,
     /// Why the server refuses the leader's connection.
     pub(crate) refused: Option<String>,
-    /// Ids of the servers that can't reach its Raft port, although the responding server can; omitted if there are none.
+    /// Ids of the servers that can't reach its Raft port, although the responding server can;
+    /// omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) unreached_by: Vec<NodeId>,
     /// Version of zlayer-native that the server runs; omitted if unknown.
@@ -51,7 +53,8 @@ pub(crate) struct Member {
     /// Commit that this version was built from; omitted if unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) commit: String,
-    /// In mode `static`, the node's view of the others. Omitted if it does not respond or its version is too old.
+    /// In mode `static`, the node's view of the others. Omitted if it does not respond or its
+    /// version is too old.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) view: Option<MemberSight>,
     /// Health of the server. Absent while the leader runs a release before 0.2.0.
@@ -88,7 +91,8 @@ pub(crate) struct MembersView {
     /// Enrolled servers that are not yet members; only in the leader's response.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) joining: Option<Vec<JoiningServer>>,
-    /// Ids that no server can have again: those of removed servers, and those that a restore has skipped.
+    /// Ids that no server can have again: those of removed servers, and those that a restore has
+    /// skipped.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) retired: Vec<NodeId>,
     /// Whether a membership change is in progress.
@@ -106,11 +110,11 @@ pub(crate) struct MembersView {
 pub(crate) struct PeerListsView {
     /// All nodes whose lists differ.
     pub(crate) different: Vec<NodeId>,
-    /// Nodes whose lists differ by more than one node, or whose version is too old to report a list. While there are
-    /// any, the responding node does not act as the leader.
+    /// Nodes whose lists differ by more than one node, or whose version is too old to report a
+    /// list. While there are any, the responding node does not act as the leader.
     pub(crate) too_different: Vec<NodeId>,
-    /// Nodes whose lists lack only the responding node. While there are any, the responding node does not lead and runs
-    /// no replicas.
+    /// Nodes whose lists lack only the responding node. While there are any, the responding node
+    /// does not lead and runs no replicas.
     pub(crate) excluded_by: Vec<NodeId>,
 }
 

@@ -1,7 +1,7 @@
 //! The JSON responses that a server or a client returns to the program that embeds it.
 //!
-//! Python's types, and through them parts of the `OpenAPI` document, are generated from these: see `crate::schema`. The
-//! doc comments here are published there.
+//! Python's types, and through them parts of the `OpenAPI` document, are generated from these: see
+//! `crate::schema`. The doc comments here are published there.
 
 pub(crate) mod applications;
 pub(crate) mod artifacts;

@@ -1,10 +1,10 @@
 //! Project names in responses.
 //!
-//! A field of the type [`Qualified`] holds `PROJECT..NAME`. A caller within that project gets `NAME`, and never sees the list
-//! items of other projects. No other text is changed.
+//! A field of the type [`Qualified`] holds `PROJECT..NAME`. A caller within that project gets
+//! `NAME`, and never sees the list items of other projects. No other text is changed.
 //!
-//! The types guide the rewriting, but it works on the response's JSON: the leader may run another release, whose response lacks
-//! fields or has new ones.
+//! The types guide the rewriting, but it works on the response's JSON: the leader may run another
+//! release, whose response lacks fields or has new ones.
 
 use std::ops::Deref;
 
@@ -41,18 +41,21 @@ impl<T> schemars::JsonSchema for Qualified<T> {
     }
 }
 
-/// [`Localize::localize`] of some type.
+/// A pointer to the [`Localize::localize`] function of a response type.
 pub(crate) type Localizer = fn(&mut Value, &Scope) -> bool;
 
-/// A response, or a part of one, that a caller within a project may get. An empty `impl` says that it has no qualified names.
+/// A response, or a part of one, that a caller within a project may get. An empty `impl` says that
+/// it has no qualified names.
 pub(crate) trait Localize {
-    /// Make the names in the JSON of this type local. Return false if the value belongs to another project.
+    /// Make the names in the JSON of this type local. Return false if the value belongs to another
+    /// project.
     fn localize(_json: &mut Value, _scope: &Scope) -> bool {
         true
     }
 }
 
-/// Implement [`Localize`] for a struct, given the fields that contain names. `..field` is a field with `#[serde(flatten)]`.
+/// Implement [`Localize`] for a struct, given the fields that contain names. `..field` is a field
+/// with `#[serde(flatten)]`.
 macro_rules! localize_fields {
     ($type:ty { $(..$flattened:ident $(,)?)? $($field:ident),* }) => {
         impl $crate::answers::names::Localize for $type {

@@ -82,11 +82,12 @@ pub(crate) struct NodeView {
     pub(crate) cordoned: bool,
     /// Number of replicas assigned to the node; a drain is complete when this is 0.
     pub(crate) replicas: usize,
-    /// Services with a replica pinned to the node; a drain stops such a replica instead of moving it. Omitted if there
-    /// are none.
+    /// Services with a replica pinned to the node; a drain stops such a replica instead of moving
+    /// it. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) pinned_services: Vec<String>,
-    /// Named volumes whose replicas hold up a drain unless it is forced, as `SERVICE.SLOT.NAME`. Omitted if there are none.
+    /// Named volumes whose replicas hold up a drain unless it is forced, as `SERVICE.SLOT.NAME`.
+    /// Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) volumes_in_use: Vec<String>,
     /// The devices that replicas hold, such as GPUs. Omitted if there are none.
@@ -102,7 +103,8 @@ pub(crate) struct NodeView {
     pub(crate) profile: Profile,
     /// The resources that the node offers to replicas; null if it does not run replicas.
     pub(crate) inventory: Option<Inventory>,
-    /// IP address of the node's replicas, or else the source address of its connection; null if unknown.
+    /// IP address of the node's replicas, or else the source address of its connection; null if
+    /// unknown.
     pub(crate) ip: Option<String>,
     /// The node's permissions.
     pub(crate) grants: Vec<Grant>,
@@ -151,12 +153,14 @@ pub(crate) struct EventView {
     pub(crate) node_name: String,
     pub(crate) reason: Option<Reason>,
     pub(crate) detail: String,
-    /// `detail` for display, with `vision/web` in place of `vision..web`. Omitted if both are the same.
+    /// `detail` for display, with `vision/web` in place of `vision..web`. Omitted if both are the
+    /// same.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) text: Option<String>,
     /// Name of the API token that caused the event; empty for the cluster's own actions.
     pub(crate) actor: String,
-    /// Number of liveness changes since the node's previous event that were not logged as separate events.
+    /// Number of liveness changes since the node's previous event that were not logged as separate
+    /// events.
     pub(crate) folded: u32,
 }
 
@@ -203,7 +207,8 @@ pub(crate) struct EventsPage {
     pub(crate) items: Vec<EventView>,
     /// Revision at which the page was read.
     pub(crate) revision: u64,
-    /// All events of the requested classes are retained from this revision on; only some older ones are.
+    /// All events of the requested classes are retained from this revision on; only some older ones
+    /// are.
     pub(crate) first_kept: u64,
     /// Set by a server that is not the leader: the page may be stale.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -15,8 +15,8 @@ pub(crate) struct ProjectView<'a> {
     pub(crate) jobs: usize,
     /// Names of its API tokens.
     pub(crate) tokens: Vec<&'a str>,
-    /// Up to 100 services and jobs that were applied under other settings and do not meet the present ones, or that run as
-    /// the account of a revoked token.
+    /// Up to 100 services and jobs that were applied under other settings and do not meet the
+    /// present ones, or that run as the account of a revoked token.
     pub(crate) outdated: Vec<&'a str>,
 }
 
@@ -38,7 +38,8 @@ pub(crate) struct OwnedItem<'a> {
     pub(crate) next_run_ms: Option<UnixMs>,
     /// The owner's runs that have not ended.
     pub(crate) runs: Vec<u64>,
-    /// The owner's account, if the newest version runs under it. The schedule then starts runs only while the token exists.
+    /// The owner's account, if the newest version runs under it. The schedule then starts runs only
+    /// while the token exists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) user: Option<&'a str>,
 }
@@ -51,7 +52,8 @@ pub(crate) struct Access {
     pub(crate) exists: bool,
     /// Why access is refused; null if it is allowed.
     pub(crate) refusal: Option<String>,
-    /// Fences of the lanes whose leftover files the member may read; null if this server does not know the replica.
+    /// Fences of the lanes whose leftover files the member may read; null if this server does not
+    /// know the replica.
     pub(crate) lanes: Option<Vec<u64>>,
 }
 

@@ -13,7 +13,8 @@ use super::names::Localize;
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct QueueEntry {
-    /// Its position among all entries in the cluster that wait for capacity, from 1; null if it does not wait for capacity.
+    /// Its position among all entries in the cluster that wait for capacity, from 1; null if it
+    /// does not wait for capacity.
     pub(crate) position: Option<usize>,
     pub(crate) project: String,
     /// Name of the token that submitted it.
@@ -33,7 +34,8 @@ pub(crate) struct QueueEntry {
     pub(crate) waiting: u32,
     /// When the run or the service's version was created.
     pub(crate) created_ms: UnixMs,
-    /// Its program and arguments, cut after 200 characters. A leader before 0.3.0 leaves it out, and so does an attached service.
+    /// Its program and arguments, cut after 200 characters. A leader before 0.3.0 leaves it out,
+    /// and so does an attached service.
     #[serde(skip_serializing_if = "String::is_empty")]
     #[cfg_attr(feature = "schema", schemars(default))]
     pub(crate) command: String,
@@ -49,8 +51,8 @@ pub(crate) struct QueueEntry {
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct QueueView {
-    /// First the entries that are fully placed, then those that wait for capacity in the scheduler's order, then those that wait
-    /// for something else.
+    /// First the entries that are fully placed, then those that wait for capacity in the
+    /// scheduler's order, then those that wait for something else.
     pub(crate) items: Vec<QueueEntry>,
     /// Number of entries that match the request, listed or not.
     pub(crate) total: usize,
@@ -68,7 +70,8 @@ pub(crate) struct QueueView {
 
 impl Localize for QueueView {}
 
-/// The resources that one owner has reserved in one project, multiplied by the time for which they were reserved.
+/// The resources that one owner has reserved in one project, multiplied by the time for which they
+/// were reserved.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct OwnerUsage {
@@ -85,7 +88,8 @@ pub(crate) struct OwnerUsage {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct UsageReport {
     pub(crate) items: Vec<OwnerUsage>,
-    /// The requested start, rounded down to the hour; if it is more than two days ago, to the day in UTC.
+    /// The requested start, rounded down to the hour; if it is more than two days ago, to the day
+    /// in UTC.
     pub(crate) since_ms: UnixMs,
     pub(crate) until_ms: UnixMs,
 }

@@ -27,8 +27,8 @@ pub(crate) struct TokenView {
     pub(crate) labels_allowed: Vec<String>,
     pub(crate) grants: Vec<Grant>,
     pub(crate) revoked: bool,
-    /// Deprecated: use `use_count`, or list the token's nodes. Maps the key hash of each enrolled machine to its id;
-    /// omitted if a page would have more than 150,000 entries.
+    /// Deprecated: use `use_count`, or list the token's nodes. Maps the key hash of each enrolled
+    /// machine to its id; omitted if a page would have more than 150,000 entries.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) uses: Option<BTreeMap<String, NodeId>>,
 }
@@ -38,7 +38,8 @@ pub(crate) struct TokenView {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct TokensPage(pub(crate) Page<TokenView>);
 
-/// Ids of the nodes or servers that enrolled with a token, including removed ones, in ascending order.
+/// Ids of the nodes or servers that enrolled with a token, including removed ones, in ascending
+/// order.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct TokenNodesPage(pub(crate) Page<NodeId>);
@@ -48,7 +49,8 @@ pub(crate) struct TokenNodesPage(pub(crate) Page<NodeId>);
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "SecretHolder"))]
 pub(crate) struct ApiTokenView<'a> {
     pub(crate) name: &'a str,
-    /// Id of the server that created the secret for local use; null for a token that a user created.
+    /// Id of the server that created the secret for local use; null for a token that a user
+    /// created.
     pub(crate) server_id: Option<NodeId>,
     pub(crate) scope: ApiScope,
     /// The project that it is limited to; absent for a token of the whole cluster.

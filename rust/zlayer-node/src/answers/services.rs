@@ -69,8 +69,8 @@ impl ShownState {
     }
 }
 
-/// Why a replica is not placed on a group of nodes. The counts in a list add up to the number of nodes, and the group
-/// with the node that comes closest is first.
+/// Why a replica is not placed on a group of nodes. The counts in a list add up to the number of
+/// nodes, and the group with the node that comes closest is first.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ReasonCount {
@@ -94,11 +94,12 @@ pub(crate) struct ServiceChanged {
     pub(crate) version: u64,
     pub(crate) wanted: usize,
     pub(crate) is_new: bool,
-    /// In a dry run of a declaration: the declaration is already in effect, no version is waiting, no update is held, and the
-    /// last run has not failed or been cancelled.
+    /// In a dry run of a declaration: the declaration is already in effect, no version is waiting,
+    /// no update is held, and the last run has not failed or been cancelled.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) up_to_date: bool,
-    /// Number of replicas to start; `stop` counts those to stop, and `pending` those that cannot be placed.
+    /// Number of replicas to start; `stop` counts those to stop, and `pending` those that cannot be
+    /// placed.
     pub(crate) start: usize,
     pub(crate) stop: usize,
     /// Number of replicas that are replaced by replicas on other nodes.
@@ -107,16 +108,19 @@ pub(crate) struct ServiceChanged {
     pub(crate) reasons: Vec<ReasonCount>,
     /// Human-readable notes.
     pub(crate) notes: Vec<String>,
-    /// In mode `static`, ids of the nodes that have not received the change yet; they receive it when they reconnect.
+    /// In mode `static`, ids of the nodes that have not received the change yet; they receive it
+    /// when they reconnect.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) partial: Vec<NodeId>,
     /// For a job, the run that the change created or affected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) run: Option<u64>,
-    /// For a job, the runs that the change cancelled. A new version cancels those that had not started.
+    /// For a job, the runs that the change cancelled. A new version cancels those that had not
+    /// started.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) cancelled: Vec<u64>,
-    /// For a retry, the runs of other jobs that were cancelled for this one and are queued again; only the first 1,000.
+    /// For a retry, the runs of other jobs that were cancelled for this one and are queued again;
+    /// only the first 1,000.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) revived: Vec<RevivedRun>,
 }
@@ -142,7 +146,8 @@ pub(crate) struct ServiceOverview {
     pub(crate) wanted: usize,
     /// Slots with a replica that was healthy at its last report. Tables and metrics show `serving`.
     pub(crate) ready: usize,
-    /// Replicas that the verdict counts as ready: unlike `ready`, none that keeps restarting or whose worker is out of contact.
+    /// Replicas that the verdict counts as ready: unlike `ready`, none that keeps restarting or
+    /// whose worker is out of contact.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub(crate) serving: usize,
     pub(crate) running: usize,
@@ -153,10 +158,12 @@ pub(crate) struct ServiceOverview {
     pub(crate) version: u64,
     pub(crate) phase: ShownPhase,
     pub(crate) paused: bool,
-    /// Version that a rollback would restore; null if there is none, or if the last rollout was a rollback.
+    /// Version that a rollback would restore; null if there is none, or if the last rollout was a
+    /// rollback.
     pub(crate) rollback_to: Option<u64>,
     pub(crate) revision: u64,
-    /// The first thing that the service is waiting for, with its deadline, and the latest error of a failed update.
+    /// The first thing that the service is waiting for, with its deadline, and the latest error of
+    /// a failed update.
     pub(crate) message: Option<String>,
     /// Health of the service. Absent while the leader runs a release before 0.2.0.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
@@ -167,8 +174,9 @@ pub(crate) struct ServiceOverview {
     /// Version that the last update was rolled back from; null if there is none.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub(crate) abandoned_version: Option<u64>,
-    /// Milliseconds until the rollout of `version` is done if nothing else happens: 0 if it is done, and null if it waits for
-    /// something other than a timer. A stopped service is done when no replica is left.
+    /// Milliseconds until the rollout of `version` is done if nothing else happens: 0 if it is
+    /// done, and null if it waits for something other than a timer. A stopped service is done when
+    /// no replica is left.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub(crate) done_in_ms: Option<u64>,
 }
@@ -184,7 +192,8 @@ pub(crate) struct WaitingView {
     pub(crate) failed: bool,
     /// What the version is waiting for, or which need has failed.
     pub(crate) text: String,
-    /// By name, the run of each needed job that has not succeeded, and the version of each needed service (0 for any).
+    /// By name, the run of each needed job that has not succeeded, and the version of each needed
+    /// service (0 for any).
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) awaited: BTreeMap<String, u64>,
 }
@@ -208,8 +217,8 @@ pub(crate) struct VersionView {
     pub(crate) by: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) note: Option<Box<VersionNote>>,
-    /// Whether it is known to have been rolled out in full, and has not been undone. Absent while the leader runs a release
-    /// before 0.3.0.
+    /// Whether it is known to have been rolled out in full, and has not been undone. Absent while
+    /// the leader runs a release before 0.3.0.
     #[cfg_attr(feature = "schema", schemars(extend("x-optional" = true)))]
     pub(crate) proven: bool,
 }
@@ -286,7 +295,8 @@ pub(crate) struct ServiceView {
     #[serde(flatten)]
     pub(crate) details: ServiceDetails,
     pub(crate) spec: Spec,
-    /// The declaration that lost a conflict after a network partition, until the service is changed again; otherwise null.
+    /// The declaration that lost a conflict after a network partition, until the service is changed
+    /// again; otherwise null.
     pub(crate) superseded: Option<Superseded>,
 }
 

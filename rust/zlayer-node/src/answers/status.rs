@@ -39,7 +39,8 @@ pub(crate) enum ReadFrom {
     Stale,
 }
 
-/// Node counts by state, their total, and the number with a session (null if the server is not the leader).
+/// Node counts by state, their total, and the number with a session (null if the server is not the
+/// leader).
 #[derive(Default, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct WorkerCounts {
@@ -57,7 +58,8 @@ pub(crate) struct WorkerCounts {
     pub(crate) connected: Option<u64>,
 }
 
-/// Time spent in each consecutive stage of a commit, in microseconds, summed since the server started.
+/// Time spent in each consecutive stage of a commit, in microseconds, summed since the server
+/// started.
 ///
 /// Measured by the leader of a multi-server cluster, for the commits that it proposed.
 #[derive(Serialize)]
@@ -110,7 +112,8 @@ pub(crate) struct PeerView {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ServerClock {
     pub(crate) id: NodeId,
-    /// The server's time minus the cluster's time, in milliseconds; null until the servers have agreed on a time.
+    /// The server's time minus the cluster's time, in milliseconds; null until the servers have
+    /// agreed on a time.
     pub(crate) skew_ms: Option<i64>,
     /// Round-trip time of the measurement, in milliseconds.
     pub(crate) rtt_ms: u64,
@@ -148,7 +151,8 @@ pub(crate) struct LevelView {
 
 /// A summary of the cluster, as seen by the responding server.
 ///
-/// Only the leader tracks worker heartbeats, so those fields are null in the responses of other servers.
+/// Only the leader tracks worker heartbeats, so those fields are null in the responses of other
+/// servers.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Status"))]
 pub(crate) struct StatusView {
@@ -158,7 +162,8 @@ pub(crate) struct StatusView {
     pub(crate) role: ServerRole,
     pub(crate) term: u64,
     pub(crate) leader: Option<NodeId>,
-    /// In mode `static`, other nodes that some healthy node considers the leader, which indicates a network partition.
+    /// In mode `static`, other nodes that some healthy node considers the leader, which indicates a
+    /// network partition.
     pub(crate) other_leaders: Vec<NodeId>,
     pub(crate) consistency: ReadFrom,
     pub(crate) elections: u64,

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-/// The kinds of failure, in rising order of how much they tell a user.
+/// The kinds of failure, ordered from the least to the most informative for a user.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Reason {
@@ -17,7 +17,7 @@ pub(crate) enum Reason {
     Refused,
     /// Other transfers have to end first.
     Busy,
-    /// The bytes have another hash.
+    /// The received data does not match the expected hash.
     Corrupt,
     /// The artifact is larger than the server allows.
     TooLarge,
@@ -55,7 +55,8 @@ impl ArtifactError {
         Self::new(Reason::Unavailable, "the transfer was cancelled")
     }
 
-    /// Join the failures of several servers, each with the server's name; the most informative reason wins.
+    /// Join the failures of several servers, each with the server's name; the most informative
+    /// reason wins.
     pub(crate) fn of_all(summary: &str, failures: &[(String, Self)]) -> Self {
         let reason = failures.iter().map(|(_, error)| error.reason).max();
         let details = failures.iter().map(|(server, error)| format!("{server}: {error}"));

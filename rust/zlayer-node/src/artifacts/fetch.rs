@@ -1,5 +1,5 @@
-//! Fetches an artifact from whichever server has it, and resumes on the next one when a connection breaks; stores a
-//! task's outputs in the same way.
+//! Fetches an artifact from whichever server has it, and resumes on the next one when a connection
+//! breaks; stores a task's outputs in the same way.
 
 use std::hash::{BuildHasher, RandomState};
 use std::os::fd::RawFd;
@@ -19,10 +19,12 @@ use crate::wake_fd::WakeFd;
 /// Name of the threads of transfers.
 pub(crate) const THREAD_NAME: &str = "zlayer-artifact";
 
-/// Pause after the first round that failed; it doubles up to [`PAUSE_MAX`]. A lagging server has caught up by then.
+/// Pause after the first round that failed; it doubles up to [`PAUSE_MAX`]. A lagging server has
+/// caught up by then.
 const PAUSE_FIRST: Duration = Duration::from_millis(50);
 
-/// Longest pause between two rounds. A thousand waiting workers then cost a server a few hundred handshakes a second.
+/// Longest pause between two rounds. A thousand waiting workers then cost a server a few hundred
+/// handshakes a second.
 const PAUSE_MAX: Duration = Duration::from_secs(4);
 
 /// What to fetch, and where to put it.
@@ -32,11 +34,12 @@ pub(crate) struct Wanted<'a> {
     pub(crate) path: &'a Path,
     /// Bytes that must stay free on the disk.
     pub(crate) spare_bytes: u64,
-    /// Time without progress after which no further round begins. Waiting for a busy server counts as progress.
+    /// Time without progress after which no further round begins. Waiting for a busy server counts
+    /// as progress.
     pub(crate) patience: Duration,
 }
 
-/// Pauses between tries: growing, and random so that callers spread out.
+/// Exponential backoff between attempts, with jitter so that callers do not retry in step.
 pub(crate) struct Pauses(Duration);
 
 impl Pauses {
@@ -52,7 +55,7 @@ impl Pauses {
     }
 }
 
-/// Make sure that the file exists, verified and on disk. `sources` is asked again for each round.
+/// Make sure that the file exists, verified and on disk. `sources` is called again for each round.
 pub(crate) fn fetch(
     wanted: &Wanted<'_>,
     sources: impl Fn() -> Vec<Source>,
@@ -69,7 +72,8 @@ pub(crate) fn fetch(
         }
     };
     let (mut last_progress, mut furthest) = (Instant::now(), partial.received());
-    // A partial file from an earlier process may be damaged, so the first mismatch may not be a server's fault.
+    // A partial file from an earlier process may be damaged, so the first mismatch may not be a
+    // server's fault.
     let mut may_start_over = furthest > 0;
     loop {
         let mut failures = Vec::new();
@@ -117,7 +121,8 @@ fn fetch_from(
     result
 }
 
-/// Send the outputs of a task of the lane `fence` to one server after another, until a majority has them.
+/// Send the outputs of a task of the lane `fence` to one server after another, until a majority has
+/// them.
 pub(crate) fn keep(
     (sha256, size): (&str, u64),
     (path, fence): (&Path, u64),
@@ -174,7 +179,7 @@ impl ArtifactFetch {
         self.ended.1.get()?.as_ref().err()
     }
 
-    /// Stop soon, and keep what has arrived.
+    /// Cancel the transfer, keeping the data that has arrived.
     pub fn cancel(&self) {
         self.cancel.cancel();
     }

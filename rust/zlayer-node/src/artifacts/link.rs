@@ -1,7 +1,8 @@
 //! The connection of one transfer, and its messages.
 //!
-//! A message is JSON after its length in two bytes. The server sends first: an [`Answer`] says whether it has capacity
-//! for the caller. Then the caller sends one [`Request`], and the connection ends with it.
+//! A message is JSON after its length in two bytes. The server sends first: an [`Answer`] says
+//! whether it has capacity for the caller. Then the caller sends one [`Request`], and the
+//! connection ends with it.
 
 use std::fs::File;
 use std::io::{self, BufReader, IoSlice, Read, Seek, SeekFrom, Write};
@@ -26,7 +27,8 @@ pub(crate) const CHUNK_BYTES: usize = 256 << 10;
 /// Timeout for connecting, and for each step of the handshake. The same as for a session's dial.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Time without a byte after which a transfer has failed. The other end may be waiting for its disk.
+/// Time without a byte after which a transfer has failed. The other end may be waiting for its
+/// disk.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The slowest replication between servers that a worker waits for, in bytes per second.
@@ -46,16 +48,18 @@ pub(crate) struct Request {
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Verb {
-    /// Answered by the size, followed by the bytes from the offset on.
+    /// Download: the response is the size, followed by the bytes from `offset` on.
     Get { offset: u64 },
-    /// Answered by the number of bytes that the server has. The caller sends the rest, and a second answer says that the
-    /// file is verified and on disk.
+    /// Upload: the response is the number of bytes that the server already has. The caller sends
+    /// the rest, and a second response confirms that the file is verified and on disk.
     Put { size: u64 },
-    /// As `Put`, for the outputs of a task of the lane with this fence. The second answer says that a majority has the file.
+    /// As `Put`, for the outputs of a task of the lane with this fence. The second answer says that
+    /// a majority has the file.
     Keep { size: u64, fence: u64 },
-    /// Answered by the size.
+    /// Look up the artifact: the response is its size.
     Find,
-    /// The caller got bytes with another hash: the server verifies its copy, and deletes it if it is damaged.
+    /// The caller got bytes with another hash: the server verifies its copy, and deletes it if it
+    /// is damaged.
     Check,
 }
 
@@ -65,7 +69,7 @@ pub(crate) type Answer = Result<u64, ArtifactError>;
 /// A server to dial.
 #[derive(Clone)]
 pub(crate) struct Source {
-    /// Its name in messages.
+    /// The server's name in error messages.
     pub(crate) label: String,
     /// `host:port`, in the order in which they are tried.
     pub(crate) addresses: Vec<String>,
@@ -205,7 +209,8 @@ impl Link {
         self.0.read_exact(buffer).map_err(|error| ArtifactError::network(&error))
     }
 
-    /// Receive the response to an upload of this size. It may be late, since the server first replicates the file.
+    /// Receive the response to an upload of this size. It may be late, since the server first
+    /// replicates the file.
     pub(crate) fn receive_upload_response(&mut self, size: u64) -> Answer {
         let until = Instant::now() + IDLE_TIMEOUT + Duration::from_secs(size / COPY_RATE_MIN);
         loop {

@@ -1,4 +1,5 @@
-//! A file that is being received: `PATH.part`, which becomes `PATH` once it is complete, verified and on disk.
+//! A file that is being received: `PATH.part`, which becomes `PATH` once it is complete, verified
+//! and on disk.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -15,7 +16,8 @@ use tokio_util::sync::CancellationToken;
 use super::error::{ArtifactError, Reason};
 use super::link::CHUNK_BYTES;
 
-/// Bytes between two syncs. A sync of the control log on the same disk never waits behind more than this.
+/// Bytes between two syncs. A sync of the control log on the same disk never waits behind more than
+/// this.
 const SYNC_BYTES: u64 = 32 << 20;
 
 /// The files that this process is receiving. Each has one writer.
@@ -34,7 +36,8 @@ impl Drop for Claim {
     }
 }
 
-/// The bytes of an artifact that have arrived. They stay on disk when it is dropped, so that the next try resumes.
+/// The bytes of an artifact that have arrived. They stay on disk when it is dropped, so that the
+/// next try resumes.
 pub(crate) struct Partial {
     target: Claim,
     part: PathBuf,
@@ -74,7 +77,8 @@ impl Partial {
     /// Read the rest with `fill`, verify the hash, and rename the file to its final name.
     ///
     /// # Errors
-    /// After [`Reason::Corrupt`] and [`Reason::Disk`] the file is empty again; any other failure keeps what has arrived.
+    /// After [`Reason::Corrupt`] and [`Reason::Disk`] the file is empty again; any other failure
+    /// keeps what has arrived.
     pub(crate) fn complete(
         &mut self,
         fill: impl FnMut(&mut [u8]) -> Result<(), ArtifactError>,
@@ -138,8 +142,8 @@ impl Drop for Partial {
             // An empty file that stays does no harm.
             let _ = fs::remove_file(&self.part);
         } else if self.received < self.size {
-            // Release the space that was reserved for the rest. If this fails, garbage collection of the file releases
-            // it.
+            // Release the space that was reserved for the rest. If this fails, garbage collection
+            // of the file releases it.
             let _ = self.file.set_len(self.received);
         }
     }
@@ -150,8 +154,8 @@ pub(crate) fn is_arriving(path: &Path) -> bool {
     receiving().contains(path) && fs::metadata(part_path(path)).is_ok_and(|part| part.len() > 0)
 }
 
-/// Open or create a file for appending, and set aside the space for `size` bytes in all, so that transfers at the same time
-/// can't count on the same free space. `spare_bytes` must stay free.
+/// Open or create a file for appending, and preallocate `size` bytes in total, so that concurrent
+/// transfers can't count on the same free space. `spare_bytes` must stay free.
 pub(crate) fn reserve(path: &Path, size: u64, spare_bytes: u64) -> Result<File, ArtifactError> {
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
     let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
@@ -165,7 +169,8 @@ pub(crate) fn reserve(path: &Path, size: u64, spare_bytes: u64) -> Result<File, 
     Ok(file)
 }
 
-/// Create the folder of `path`, and check that its disk has room for `bytes` and `spare_bytes` more.
+/// Create the folder of `path`, and check that its disk has room for `bytes` and `spare_bytes`
+/// more.
 pub(crate) fn check_room(path: &Path, bytes: u64, spare_bytes: u64) -> Result<(), ArtifactError> {
     let folder = path.parent().unwrap_or(path);
     let disk = |error| ArtifactError::disk(folder, &error);

@@ -17,13 +17,15 @@ use crate::session::channel::{Channel, Client, ConnectionNumber};
 /// Time for which a call is retried. It covers several elections, as on a server.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Timeout for the response to a write. A server waits up to 5 s for a leader, and 12 s for the leader's response.
+/// Timeout for the response to a write. A server waits up to 5 s for a leader, and 12 s for the
+/// leader's response.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Time between two tries.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Time without an answer after which the server is asked whether it answers at all. Doubles from then on.
+/// Time without a response after which the server is probed for liveness. The interval then
+/// doubles.
 const PROBE_AFTER: Duration = Duration::from_secs(1);
 
 /// Timeout of that probe, which needs no leader.
@@ -37,13 +39,14 @@ pub(super) type Failed = Result<AdminResponse, AdminError>;
 pub(super) enum Repeat {
     /// Repeating the call has the same effect and response as making it once.
     Idempotent,
-    /// As `Idempotent`, but the server holds its answer back until there is news. So its silence says nothing.
+    /// As `Idempotent`, but the server withholds its response until something changes, so silence
+    /// is not a sign of failure.
     LongPoll,
     /// A retry could execute the call twice.
     Never,
 }
 
-/// Makes calls.
+/// Makes calls on the current connection, with retries and batching.
 #[derive(Clone)]
 pub(super) struct Calls {
     pub(super) channel: Channel,
@@ -51,7 +54,7 @@ pub(super) struct Calls {
     pub(super) transactions: Arc<Batcher<Vec<TransactRequest>, Vec<Option<Failed>>>>,
 }
 
-/// Return the time at which a call that begins now is given up.
+/// Return the deadline of a call that starts now.
 pub(super) fn deadline() -> Instant {
     Instant::now() + CALL_TIMEOUT
 }
@@ -96,7 +99,8 @@ impl Calls {
                 Err(_) => return Err(Err(ProposeError::NoLeader.into())),
             };
             let answer = self.wait(number, &client, repeat, make(client.clone()));
-            // A write can't be repeated, so its answer is awaited for as long as the server may take.
+            // A write can't be repeated, so its answer is awaited for as long as the server may
+            // take.
             let end =
                 if repeat == Repeat::Never { Instant::now() + WRITE_TIMEOUT } else { give_up };
             let status = match timeout_at(end, answer).await {
@@ -134,8 +138,8 @@ impl Calls {
         }
     }
 
-    /// Wait for a call's response, and meanwhile probe whether the server responds at all. `None` if it does not and
-    /// the call may be retried.
+    /// Wait for a call's response, and meanwhile probe whether the server responds at all. `None`
+    /// if it does not and the call may be retried.
     async fn wait<T>(
         &self,
         number: ConnectionNumber,

@@ -1,4 +1,5 @@
-//! Locks, values and watches for a program that is no server. Answers come through a queue, as a server's do.
+//! Locks, values and watches for a worker or a client. Responses are delivered through a completion
+//! queue, as on a server.
 
 use std::os::fd::RawFd;
 use std::panic::AssertUnwindSafe;
@@ -39,8 +40,8 @@ pub struct ClientOptions {
     pub cluster_id: String,
     /// `host:port` of each server.
     pub servers: Vec<String>,
-    /// Servers that [`ClusterClient::next_servers`] returned in an earlier run, dialled in addition to
-    /// `servers`.
+    /// Servers that [`ClusterClient::next_servers`] returned in an earlier run, dialled in addition
+    /// to `servers`.
     #[serde(default)]
     pub learned: Vec<String>,
     /// Id of the client, as in its certificate.
@@ -53,7 +54,8 @@ pub struct ClientOptions {
     pub ca_pem: String,
 }
 
-/// The thread of a client that is no worker, and its identity.
+/// The thread, identity and server list of a client that has its own connection instead of a
+/// worker's.
 struct OwnConnection {
     cluster_id: String,
     node_id: u64,
@@ -82,7 +84,8 @@ pub struct ClusterClient {
 }
 
 impl ClusterClient {
-    /// Start a client with a thread and a connection of its own; the connection is opened by the first request.
+    /// Start a client with a thread and a connection of its own; the connection is opened by the
+    /// first request.
     ///
     /// # Errors
     /// [`NodeError`] when an option or a certificate can't be used. Nothing runs then.
@@ -197,7 +200,8 @@ impl ClusterClient {
         self.runtime.spawn(self.stopping.clone().run_until_cancelled_owned(work));
     }
 
-    /// Carry out a request. [`ClusterClient::drain`] returns its answer under the same ticket. Never blocks.
+    /// Carry out a request. [`ClusterClient::drain`] returns its answer under the same ticket.
+    /// Never blocks.
     pub fn request(&self, ticket: u64, request: ClientRequest) {
         if let Some(pending) = self.completions.begin(ticket) {
             let calls = self.calls.clone();
@@ -205,7 +209,8 @@ impl ClusterClient {
         }
     }
 
-    /// Carry out writes, each by itself and at most once, in as few calls as they fit. Each is answered under its ticket.
+    /// Execute independent writes, each at most once, in as few calls as possible. Each write gets
+    /// a response under its own ticket.
     pub fn write(&self, writes: Vec<(u64, ValueWrite)>) {
         let (mut pending, writes) = self.completions.begin_all(writes);
         for group in transactions::groups(writes) {
@@ -217,7 +222,8 @@ impl ClusterClient {
         }
     }
 
-    /// Wait for the next part of a watch, which has a number that the caller chose. Answered as a request is.
+    /// Wait for the next part of the watch with the caller's number `watch`. The response is
+    /// delivered like that of a request.
     pub fn next(&self, ticket: u64, watch: u64, watched: Watched) {
         let pending = self.completions.begin_uncounted(ticket);
         // Get the watch here, because it may be closed before the task runs.
@@ -317,8 +323,8 @@ impl ClusterClient {
     /// Use a new certificate from now on. Calls in progress end on the old connection.
     ///
     /// # Errors
-    /// [`NodeError::Identity`] when the certificate can't be used, or belongs to another identity; the
-    /// old one stays in use.
+    /// [`NodeError::Identity`] when the certificate can't be used, or belongs to another identity;
+    /// the old one stays in use.
     pub fn set_identity(
         &self,
         certificate_pem: &str,
@@ -357,7 +363,8 @@ fn parse_servers(servers: &[String]) -> Result<Vec<String>, NodeError> {
     servers.iter().map(|server| parse_server(server)).collect()
 }
 
-/// Run a task that locks depend on until the client stops. If it panics the client stops, which tells every holder and waiter.
+/// Run a task that locks depend on until the client stops. If the task panics, the client stops,
+/// which notifies every holder and waiter.
 async fn stop_on_panic(stopping: CancellationToken, task: impl Future<Output = ()>) {
     if AssertUnwindSafe(stopping.run_until_cancelled(task)).catch_unwind().await.is_err() {
         tracing::error!("stopping the client: a lock task panicked");

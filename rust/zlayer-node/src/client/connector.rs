@@ -1,4 +1,5 @@
-//! A client's own connection: opened when a call needs it, and closed by the server when it is idle.
+//! A client's own connection: opened when a call needs it, and closed by the server when it is
+//! idle.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -16,7 +17,8 @@ use zlayer_wire::v1::{ListServersRequest, ListServersResponse};
 /// Time limit of one dial.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Upper end of the wait after the first failed dial of all servers, milliseconds. Doubles with each further round.
+/// Upper end of the wait after the first failed dial of all servers, milliseconds. Doubles with
+/// each further round.
 const BACKOFF_MS: u64 = 100;
 
 /// Maximum wait after failed dials, in milliseconds. It is short, since a user is waiting.
@@ -25,13 +27,15 @@ const BACKOFF_MAX_MS: u64 = 2_000;
 /// Time for the calls on a replaced connection to finish: as long as a commit may take.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// Time after which the kernel gives up the connection of a silent server.
+/// `TCP_USER_TIMEOUT`: the time after which the kernel drops the connection to a silent server.
 const USER_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// Interval between the first two requests for the server list. A newly formed cluster soon announces all its servers.
+/// Interval between the first two requests for the server list. A newly formed cluster soon
+/// announces all its servers.
 const ASK_FIRST: Duration = Duration::from_secs(1);
 
-/// Interval between later requests for the server list. A CA rotation waits this long for a client to learn of it.
+/// Interval between later requests for the server list. A CA rotation waits this long for a client
+/// to learn of it.
 const ASK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Keeps one connection to one of the servers.
@@ -43,7 +47,8 @@ pub(super) struct Connector {
     pub(super) calls: Calls,
     /// The servers that the cluster has announced, for the owner to store for the next start.
     pub(super) learned: watch::Sender<Vec<String>>,
-    /// The time within which the cluster wants a new certificate, milliseconds. Changes once for each connection.
+    /// The time within which the cluster wants a new certificate, milliseconds. Changes once for
+    /// each connection.
     pub(super) renewal: watch::Sender<u64>,
     pub(super) identity: watch::Receiver<(Trust, Identity)>,
     pub(super) slot: ChannelSlot,
@@ -58,14 +63,16 @@ impl Connector {
         loop {
             tokio::select! {
                 () = self.slot.wanted() => {}
-                // Connect right away: a CA rotation waits until the new certificate has been presented.
+                // Connect right away: a CA rotation waits until the new certificate has been
+                // presented.
                 Ok(()) = self.identity.changed() => {}
             }
             while self.keep_connection().await {}
         }
     }
 
-    /// Open a connection and keep it. Return whether another one has to follow before a call wants it.
+    /// Open a connection, and serve it until it ends or is replaced. Return whether to dial again
+    /// immediately, without waiting for a call.
     async fn keep_connection(&mut self) -> bool {
         let (requests, origin, mut connection) = self.dial().await;
         self.slot.put(Some((requests, origin)));
@@ -138,7 +145,8 @@ impl Connector {
     }
 }
 
-/// Ask the server of the present connection, after a wait, where the servers are. Empty where it does not say.
+/// After `wait`, ask the current server for the list of servers. The list is empty if the call
+/// fails.
 async fn ask_servers(calls: &Calls, wait: Duration) -> ListServersResponse {
     sleep(wait).await;
     let request = calls.call(Repeat::Idempotent, |mut client| async move {

@@ -1,4 +1,5 @@
-//! Answers of the cluster, in the form that a server's own process reads them in.
+//! Converts the cluster's gRPC responses into the documents that a server's embedding program gets
+//! for the same requests.
 
 use std::sync::Arc;
 
@@ -23,8 +24,8 @@ pub(super) fn values(values: impl IntoIterator<Item = v1::Value>) -> AdminRespon
     ValueAnswer::Found(values.into_iter().map(stored).collect()).into()
 }
 
-/// Convert a part of a watch of values. `reopened` means that the previous part's stream has ended, so this part does
-/// not continue it.
+/// Convert a part of a watch of values. `reopened` means that the previous part's stream has ended,
+/// so this part does not continue it.
 pub(super) fn value_changes(response: v1::WatchValuesResponse, reopened: bool) -> AdminResponse {
     let v1::WatchValuesResponse { changes, revision, reset, more, .. } = response;
     let changes = changes.into_iter().filter_map(|change| {

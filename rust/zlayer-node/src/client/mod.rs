@@ -1,4 +1,4 @@
-//! Locks, values, nodes and watches, asked of the cluster from another process than a server's: a worker, or a client.
+//! Access to locks, values, nodes and watches from outside a server: from a worker or a client.
 //!
 //! ```text
 //!   ClusterClient ── LockClient ── RemoteLocks ─┐

@@ -1,4 +1,4 @@
-//! Locks as a worker or a client asks for them.
+//! Lock operations over the network, for workers and clients.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -29,7 +29,7 @@ struct Waiters {
     changed: Notify,
 }
 
-/// Asks one of the servers.
+/// The [`LockService`] that calls one of the servers.
 pub(super) struct RemoteLocks {
     calls: Calls,
     waiters: Arc<Waiters>,
@@ -48,7 +48,7 @@ impl Waiters {
         }
     }
 
-    /// Ask for the waiters' turns; runs for ever.
+    /// Poll the cluster for the state of all awaited locks; runs for ever.
     async fn run(self: Arc<Self>, calls: Calls) {
         loop {
             sleep(BATCH_DELAY).await;
@@ -61,7 +61,8 @@ impl Waiters {
                 self.changed.notified().await;
                 continue;
             }
-            // Poll without waiting first, so that new waiters can interrupt only the long poll, and delay no result.
+            // Poll without waiting first, so that new waiters can interrupt only the long poll, and
+            // delay no result.
             let answered = match self.poll_once(&calls, &locks, 0).await {
                 Some(false) => tokio::select! {
                     () = self.changed.notified() => continue,
@@ -75,7 +76,8 @@ impl Waiters {
         }
     }
 
-    /// Ask once, for at most `wait_ms`; return whether there was news. `None`: no server answered.
+    /// Poll once, for at most `wait_ms`; return whether any lock was granted or lost. `None` if no
+    /// server responded.
     async fn poll_once(&self, calls: &Calls, locks: &[v1::HeldLock], wait_ms: u64) -> Option<bool> {
         let (number, client) = calls.channel.connection().await?;
         let parts = locks.chunks(LOCKS_PER_CALL).map(|part| {

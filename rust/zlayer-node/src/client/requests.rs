@@ -1,4 +1,4 @@
-//! What a program asks the cluster for, besides writes, locks and watches.
+//! A client's requests other than writes, locks and watches.
 
 use serde::Deserialize;
 use tonic::{Code, Response};

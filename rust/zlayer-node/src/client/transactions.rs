@@ -14,7 +14,7 @@ use crate::batcher::{BYTES_MAX, Batched, ITEMS_MAX};
 use crate::call_refusal;
 use crate::requests::{AdminError, AdminResponse, ValueWrite};
 
-/// What a transaction answered.
+/// The result of a transaction.
 type Answer = Result<AdminResponse, AdminError>;
 
 /// Transactions that fit into one call.
@@ -95,7 +95,8 @@ async fn send_groups(
     counts.into_iter().map(|count| Some(answers.by_ref().take(count).collect())).collect()
 }
 
-/// Send transactions in one call. Returns the answer of each; `None` for one that was certainly not done.
+/// Send transactions in one call. Returns the answer of each; `None` for one that was certainly not
+/// done.
 async fn send_batch(
     calls: &Calls,
     give_up: Instant,

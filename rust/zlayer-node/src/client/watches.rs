@@ -1,4 +1,4 @@
-//! Watches that a program reads part by part: a server's stream, and where to resume when it ends.
+//! Client-side watches, which are read part by part and resume when their stream ends.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -51,11 +51,12 @@ enum OpenStream {
     Services(Streaming<v1::WatchServicesResponse>),
 }
 
-/// How far a watch has come.
+/// The open stream of a watch, and the position that it has reached.
 #[derive(Default)]
 struct Progress {
     open: Option<OpenStream>,
-    /// The latest revision that came with a mark, and the mark.
+    /// The latest revision that came with a mark, and that mark: the server's checksum at that
+    /// revision.
     marked: (u64, u64),
 }
 
@@ -70,7 +71,7 @@ impl Progress {
 #[derive(Default)]
 pub(super) struct Watch {
     progress: AsyncMutex<Progress>,
-    /// Cancelled when the caller wants no more.
+    /// Cancelled when the caller closes the watch.
     closed: CancellationToken,
 }
 
@@ -106,8 +107,8 @@ impl Watch {
         self.closed.run_until_cancelled(self.next_part(calls, watched)).await
     }
 
-    /// Wait for the next part of a watch. The stream stays open between two calls; if it has ended, it
-    /// is reopened at the position in `watched`.
+    /// Wait for the next part of a watch. The stream stays open between two calls; if it has ended,
+    /// it is reopened at the position in `watched`.
     async fn next_part(
         &self,
         calls: &Calls,
@@ -174,7 +175,7 @@ impl Watch {
     }
 }
 
-/// Return the cluster's response, if the status is one and a retry would get it again.
+/// Return the refusal in a status, if it is permanent; `None` if the watch should be reopened.
 fn refusal(calls: &Calls, status: &Status) -> Option<Failed> {
     if !is_from_server(status) {
         return None;

@@ -1,4 +1,4 @@
-//! The payloads of the frames of a call. Each begins with the call's number.
+//! The payloads of a call's frames. Each payload starts with the call's number.
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use tonic::Status;

@@ -3,14 +3,15 @@
 /// Bytes of a frame before its payload.
 pub(super) const HEADER_BYTES: usize = 5;
 
-/// Largest piece of a request or response in one frame, bytes. It is one TLS record, so that an ack soon gets its turn.
+/// Maximum bytes of a request or response in one frame. That is one TLS record, so an ack never
+/// waits long behind it.
 pub(crate) const PART_BYTES: usize = 16 * 1024;
 
 /// Bytes that one credit confirms.
 pub(crate) const CREDIT_BYTES: usize = 32 * 1024;
 
-/// Unconfirmed bytes at which the sender waits, equal to the window of an HTTP/2 stream. It bounds the time that a
-/// heartbeat queues behind them on a slow network.
+/// Unconfirmed bytes at which the sender waits, equal to the window of an HTTP/2 stream. It bounds
+/// the time that a heartbeat queues behind them on a slow network.
 pub(crate) const WINDOW_BYTES: usize = 2 * CREDIT_BYTES;
 
 /// What a frame carries. The numbers are part of the protocol.
@@ -23,8 +24,8 @@ pub(crate) enum FrameKind {
     Ack = 2,
     /// From the server: the status that ends the session.
     SessionEnd = 3,
-    /// From the worker: a `WatchAssignmentsRequest`, which replaces an open watch. From the server: empty; what follows
-    /// belongs to the new watch.
+    /// From the worker: a `WatchAssignmentsRequest`, which replaces an open watch. From the server:
+    /// empty; what follows belongs to the new watch.
     Watch = 4,
     /// From the server: a piece of a `WatchAssignmentsResponse`, but not its last one.
     AssignmentsPart = 5,
@@ -34,9 +35,11 @@ pub(crate) enum FrameKind {
     Credit = 7,
     /// From the server: the status that ends the watch.
     WatchEnd = 8,
-    /// From either end: bytes of the HTTP/2 connection with the calls of a worker of a44bb0f0. Its first ones open it.
+    /// From either end: bytes of the HTTP/2 connection that carries the calls of a worker of
+    /// release a44bb0f0. The first such frame opens the connection.
     Calls = 9,
-    /// From the worker: empty; it has dropped that HTTP/2 connection. From the server: so has the server.
+    /// Empty. From the worker: it has dropped that HTTP/2 connection. From the server: the server
+    /// has dropped it too.
     CallsEnd = 10,
     /// From the caller: a piece of a request, but not its last one.
     RequestPart = 11,

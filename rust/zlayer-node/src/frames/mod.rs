@@ -1,7 +1,8 @@
-//! The compact transport of sessions and calls, as both ends use it: protobuf messages in frames, directly over TLS.
+//! The compact transport of sessions and calls, as both ends use it: protobuf messages in frames,
+//! directly over TLS.
 //!
-//! A frame is its kind (one byte), the length of its payload (four bytes, big-endian) and the payload. Nothing here keeps a
-//! buffer once it is empty. `docs/protocol.md` has the rules.
+//! A frame is its kind (one byte), the length of its payload (four bytes, big-endian) and the
+//! payload. Nothing here keeps a buffer once it is empty. `docs/protocol.md` has the rules.
 
 mod call;
 mod kind;

@@ -11,12 +11,15 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::kind::{FrameKind, PART_BYTES};
 use super::writer::FrameWriter;
 
-/// Bytes that HTTP/2 may write before they are put into a frame. It exceeds the largest HTTP/2 frame.
+/// Bytes that HTTP/2 may write before they are put into a frame. It exceeds the largest HTTP/2
+/// frame.
 const WRITTEN_MAX: usize = 2 * PART_BYTES;
 
-/// Both ends of the pipe: HTTP/2 has one clone as its socket, and the owner of the real socket has another.
+/// Both ends of the pipe: HTTP/2 has one clone as its socket, and the owner of the real socket has
+/// another.
 ///
-/// It stores no waker. The owner's task polls HTTP/2 itself, after [`Pipe::deliver`] and before [`Pipe::forward`].
+/// It stores no waker. The owner's task polls HTTP/2 itself, after [`Pipe::deliver`] and before
+/// [`Pipe::forward`].
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Pipe(Arc<Mutex<Buffers>>);
 

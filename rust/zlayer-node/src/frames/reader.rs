@@ -33,13 +33,14 @@ impl<'a> Frame<'a> {
     }
 }
 
-/// Bytes that were received and are not read as frames yet. An announced length reserves no memory.
+/// Buffers received bytes until they form a complete frame. The length in a header allocates no
+/// memory in advance.
 #[derive(Debug, Default)]
 pub(crate) struct FrameReader {
     bytes: Vec<u8>,
     /// Start of what is not read yet.
     at: usize,
-    /// Bytes still to be dropped of a payload that is too large or of an unknown kind.
+    /// Bytes that remain to be skipped, of a payload that is too large or of an unknown kind.
     skip: usize,
 }
 
@@ -59,8 +60,8 @@ impl FrameReader {
         self.bytes.len() - self.at
     }
 
-    /// Take the next frame, if it is complete. A frame above `limit` is returned without its payload as soon as its
-    /// header has arrived. Frames of unknown kinds are skipped.
+    /// Take the next frame, if it is complete. A frame above `limit` is returned without its
+    /// payload as soon as its header has arrived. Frames of unknown kinds are skipped.
     pub(crate) fn next(&mut self, limit: usize) -> Option<Frame<'_>> {
         loop {
             let skipped = self.skip.min(self.len());

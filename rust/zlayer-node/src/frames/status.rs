@@ -1,4 +1,5 @@
-//! A gRPC status as the payload of a frame: its code, the name of its reason, a zero byte, and its text.
+//! A gRPC status as the payload of a frame: its code, the name of its reason, a zero byte, and its
+//! text.
 
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
@@ -11,7 +12,8 @@ pub(crate) fn encode_status(status: &Status) -> Vec<u8> {
     [&[status.code() as u8], reason, &[0], status.message().as_bytes()].concat()
 }
 
-/// Read a status out of any payload. A reason that this release does not know is kept, as in gRPC's trailers.
+/// Read a status out of any payload. A reason that this release does not know is kept, as in gRPC's
+/// trailers.
 pub(crate) fn decode_status(payload: &[u8]) -> Status {
     let Some((code, rest)) = payload.split_first() else { return Status::unknown("") };
     let mut parts = rest.splitn(2, |byte| *byte == 0);

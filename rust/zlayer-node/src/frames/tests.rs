@@ -1,4 +1,5 @@
-//! Seeded property tests of the frame parser: against a model, for any bytes and any way in which they arrive.
+//! Seeded property tests of the frame parser: against a model, for any bytes and any way in which
+//! they arrive.
 
 #![allow(clippy::unwrap_used)] // A test fails by panicking.
 

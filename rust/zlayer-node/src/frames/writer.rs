@@ -1,4 +1,4 @@
-//! Frames on their way to a socket.
+//! Buffers outgoing frames until the socket accepts them.
 
 use std::io;
 use std::pin::Pin;
@@ -45,8 +45,8 @@ impl FrameWriter {
         self.0.len()
     }
 
-    /// Whether more assignments and calls may be queued. They are held back so that no heartbeat waits behind many of
-    /// them.
+    /// Whether more assignments and calls may be queued. They are held back so that no heartbeat
+    /// waits behind many of them.
     pub(crate) fn takes_bulk(&self) -> bool {
         self.0.len() < PART_BYTES
     }

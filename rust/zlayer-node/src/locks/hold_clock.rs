@@ -1,4 +1,5 @@
-//! The clock of lock holders. It keeps running while the machine is suspended, as the leader's clock does.
+//! The clock of lock holders. It keeps running while the machine is suspended, as the leader's
+//! clock does.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,20 +10,21 @@ use tokio::time::{Instant, sleep};
 
 use crate::clock::since_boot;
 
-/// Interval for detecting a suspend while a lock is held. It is a fraction of the shortest TTL's safety margin.
+/// Interval for detecting a suspend while a lock is held. It is a fraction of the shortest TTL's
+/// safety margin.
 const SUSPEND_CHECK: Duration = Duration::from_millis(50);
 
 /// A smaller difference between the two clocks does not count as a suspend.
 const SUSPEND_MIN: Duration = Duration::from_millis(20);
 
-/// A clock that counts suspended time, and what wakes its waiters after a suspend.
+/// A clock that counts suspended time, and wakes its waiters after a suspend.
 pub(crate) struct HoldClock {
     read: Box<dyn Fn() -> Duration + Send + Sync>,
     /// Notified when the clock has made a jump that timers do not see.
     jumped: Notify,
-    /// Number of holders, whose waits are to be woken.
+    /// Number of registered lock holders.
     holders: AtomicUsize,
-    /// Notified when there is a first holder.
+    /// Notified when the first holder registers.
     held: Notify,
 }
 

@@ -115,9 +115,9 @@ impl LockClient {
         }
     }
 
-    /// Acquire a lock and hold it until it is released or lost. `acquired` is completed with [`Outcome::Locked`] or with
-    /// the failure; then `ended`, once the lock is no longer held, with a document: `lost` is the reason, or null if
-    /// the lock was released.
+    /// Acquire a lock and hold it until it is released or lost. `acquired` is completed with
+    /// [`Outcome::Locked`] or with the failure; then `ended`, once the lock is no longer held, with
+    /// a document: `lost` is the reason, or null if the lock was released.
     pub(crate) async fn hold(
         self: Arc<Self>,
         request: LockRequest,
@@ -150,7 +150,8 @@ impl LockClient {
         ended.complete(Ok(AdminResponse::document(&LockEnd { lost })));
     }
 
-    /// Acquire a lock, and wait for it as long as the request says. Fails with the answer to the last request.
+    /// Acquire a lock, and wait for it as long as the request says. Fails with the answer to the
+    /// last request.
     async fn acquire(
         &self,
         request: &LockRequest,
@@ -186,12 +187,13 @@ impl LockClient {
                     };
                     match is_held {
                         Some(true) if self.clock.now() < lease.ends => return Ok(lease),
-                        // Release first: the request may still have its place in the queue, and a new request would get
-                        // the same place.
+                        // Release first: the request may still have its place in the queue, and a
+                        // new request would get the same place.
                         Some(_) => drop(self.release(lock).await.map_err(Err)?),
                         None => {
                             self.release(lock).await.map_err(Err)?;
-                            // Ask once more without queueing, so that the final response says who holds the lock.
+                            // Ask once more without queueing, so that the final response says who
+                            // holds the lock.
                             queue = false;
                         }
                     }
@@ -227,7 +229,7 @@ impl LockClient {
                 Ok(AdminResponse::Outcome(Outcome::Queued { fence, .. })) => {
                     (lease(fence), Acquisition::Queued)
                 }
-                // Some server is of a version without queues: the lock is asked for again and again instead.
+                // A server is too old for lock queues, so poll for the lock instead.
                 Ok(AdminResponse::Outcome(Outcome::Refused {
                     refusal: Refusal::FeatureLevelTooLow { .. },
                 })) if queue => return self.request_without_queue(request).await,

@@ -1,4 +1,5 @@
-//! Renews the leases of locks in batches: renewals that arrive while a request is in flight go with the next one.
+//! Renews the leases of locks in batches: renewals that arrive while a request is in flight go with
+//! the next one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,8 +10,8 @@ use zlayer_core::command::HeldLock;
 
 use super::lock_service::{LOCKS_PER_CALL, LockService};
 
-/// Timeout of one request; its locks are then retried with the next one. It covers several elections, and the time that
-/// a client needs to detect a silent server.
+/// Timeout of one request; its locks are then retried with the next one. It covers several
+/// elections, and the time that a client needs to detect a silent server.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(2_500);
 
 /// Whether the lock is still held, or why that is not known.
@@ -18,7 +19,7 @@ pub(crate) type Renewed = Result<bool, String>;
 
 type Waiting = (HeldLock, oneshot::Sender<Renewed>);
 
-/// The sending end.
+/// The handle through which holders request renewals.
 pub(crate) struct LockRenewals(mpsc::UnboundedSender<Waiting>);
 
 impl LockRenewals {
@@ -66,7 +67,7 @@ mod tests {
     use crate::locks::LockRequest;
     use crate::locks::lock_service::Answer;
 
-    /// Notes the number of locks of each renewal, and answers that the first one is gone.
+    /// Records the number of locks in each renewal, and reports the first lock as gone.
     #[derive(Default)]
     struct Counting(Mutex<Vec<usize>>);
 

@@ -26,6 +26,7 @@ pub(crate) trait LockService: Send + Sync + 'static {
     /// A human-readable reason why the result is unknown.
     async fn renew(&self, locks: Vec<HeldLock>) -> Result<Vec<HeldLock>, String>;
 
-    /// Wait, without a timeout, until a queued lock request is granted; false if the request has left the queue.
+    /// Wait, without a timeout, until a queued lock request is granted; false if the request has
+    /// left the queue.
     async fn is_granted(&self, lock: &HeldLock) -> bool;
 }

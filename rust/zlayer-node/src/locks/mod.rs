@@ -1,5 +1,5 @@
-//! Holding locks: what a server's embedding program, a worker and a client have in common. Renewals wait for neither an
-//! event loop nor the GIL.
+//! Holding locks: what a server's embedding program, a worker and a client have in common. Renewals
+//! wait for neither an event loop nor the GIL.
 
 mod hold_clock;
 mod lock_client;

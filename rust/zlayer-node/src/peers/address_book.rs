@@ -1,5 +1,6 @@
-//! Addresses at which a server may be found besides the one in the membership: the one that the server announced, and
-//! the one that the configuration names. A wrong one does no harm: the certificate behind it must be that server's.
+//! Alternative addresses of the other servers, besides those in the membership: the address that a
+//! server announced, and the configured one. A wrong address does no harm, because the server's
+//! certificate is verified.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
@@ -7,8 +8,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::admission::source_of;
 
-/// Maximum number of hosts kept per server; the oldest is forgotten first. Enough for several interfaces, before and
-/// after a move.
+/// Maximum number of hosts kept per server; the oldest is forgotten first. Enough for several
+/// interfaces, before and after a move.
 const HOSTS_MAX: usize = 8;
 
 /// Addresses of one server.
@@ -16,7 +17,8 @@ const HOSTS_MAX: usize = 8;
 struct ServerAddresses {
     announced: Option<String>,
     configured: Option<String>,
-    /// The hosts at which this server dials it, and those from which it has connected with its certificate.
+    /// The hosts at which this server dials it, and those from which it has connected with its
+    /// certificate.
     hosts: VecDeque<IpAddr>,
 }
 
@@ -29,7 +31,7 @@ impl AddressBook {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Note the address that the configuration names.
+    /// Record a server's configured address.
     pub(crate) fn configure(&self, id: u64, addr: String) {
         self.known().entry(id).or_default().configured = Some(addr);
     }
@@ -43,7 +45,8 @@ impl AddressBook {
         is_new
     }
 
-    /// Note an address at which this server dials another one, or from which that one has shown its certificate.
+    /// Record an address at which this server dials another server, or from which that server has
+    /// authenticated.
     pub(crate) fn record_host(&self, id: u64, address: IpAddr) {
         let host = source_of(address);
         let mut known = self.known();
@@ -60,7 +63,8 @@ impl AddressBook {
         self.known().values().any(|known| known.hosts.contains(&host))
     }
 
-    /// The addresses to dial, in order: the one that the server announced, the membership's, and the configured one.
+    /// The addresses to dial, in order: the one that the server announced, the membership's, and
+    /// the configured one.
     pub(crate) fn candidates(&self, id: u64, member_addr: &str) -> Vec<String> {
         let known = self.known().get(&id).cloned().unwrap_or_default();
         let mut candidates = Vec::new();

@@ -1,7 +1,9 @@
-//! Hands connections for the HTTP API from the port of a static node to the program that serves the API.
+//! Hands connections for the HTTP API from the port of a static node to the program that serves the
+//! API.
 //!
-//! Nothing is read: the first bytes are only peeked at, and the descriptor is passed over a Unix socket. The API therefore
-//! sees the client's own address and applies its own limits, and probes never wait for it.
+//! Nothing is read: the first bytes are only peeked at, and the descriptor is passed over a Unix
+//! socket. The API therefore sees the client's own address and applies its own limits, and probes
+//! never wait for it.
 
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
@@ -20,14 +22,15 @@ use super::public_health::TLS_HANDSHAKE;
 /// Bytes that are peeked at. A node's hello has less than 2 KiB, so a longer one is a client's.
 const PEEK_BYTES: usize = 4096;
 
-/// First and longest pause before an incomplete beginning is peeked at again: the socket stays readable meanwhile.
+/// First and longest pause before incomplete data is peeked at again. Polling is needed because the
+/// socket stays readable.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(200));
 
-/// Beginnings of the requests that the port answers itself.
+/// Prefixes of the requests that the port answers itself.
 const HEALTH_CHECKS: [&[u8]; 2] = [b"GET /health", b"HEAD /health"];
 
-/// Whether a connection is for the HTTP API: one with TLS that does not ask for the servers' name, or one without TLS over
-/// loopback that is not a health check.
+/// Whether a connection is for the HTTP API: one with TLS that does not ask for the servers' name,
+/// or one without TLS over loopback that is not a health check.
 ///
 /// # Errors
 /// The connection has ended.
@@ -49,7 +52,8 @@ pub(super) async fn is_for_api(
     }
 }
 
-/// Whether a connection that begins with these bytes is for the API; `None` while they are too few to tell.
+/// Whether a connection that begins with these bytes is for the API; `None` while they are too few
+/// to tell.
 fn classify(mut first: &[u8], server_name: &str, is_loopback: bool) -> Option<bool> {
     if first.first() != Some(&TLS_HANDSHAKE) {
         if !is_loopback || HEALTH_CHECKS.iter().any(|check| first.starts_with(check)) {

@@ -1,5 +1,5 @@
-//! One connection to another server: dialled when it is needed, dialled again when it broke, with a backoff while no
-//! dial succeeds.
+//! One connection to another server: dialled when it is needed, dialled again when it broke, with a
+//! backoff while no dial succeeds.
 
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -30,14 +30,15 @@ use crate::session::{H2Client, WholeRequests};
 /// Timeout from the first packet until HTTP/2 is running: enough for a handshake on a busy machine.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Wait after the first failed dial; doubles up to [`BACKOFF_MAX`]. It is well below an election timeout.
+/// Wait after the first failed dial; doubles up to [`BACKOFF_MAX`]. It is well below an election
+/// timeout.
 const BACKOFF_FIRST: Duration = Duration::from_millis(25);
 
 /// Maximum wait after failed dials. It is short, so that a server that comes back is found quickly.
 const BACKOFF_MAX: Duration = Duration::from_millis(400);
 
-/// Interval between HTTP/2 keepalive pings. With [`KEEPALIVE_TIMEOUT`], a path that was cut and restored is redialled
-/// within about two seconds, without waiting for TCP's retransmission.
+/// Interval between HTTP/2 keepalive pings. With [`KEEPALIVE_TIMEOUT`], a path that was cut and
+/// restored is redialled within about two seconds, without waiting for TCP's retransmission.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(700);
 
 /// Time limit for the answer to a keepalive ping; without one the connection is closed.
@@ -46,7 +47,8 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_millis(1_300);
 /// Time after which the kernel gives up a connection with unacknowledged data.
 pub(super) const USER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// HTTP/2 flow-control window of a stream and of a connection, in bytes. It exceeds the largest common message.
+/// HTTP/2 flow-control window of a stream and of a connection, in bytes. It exceeds the largest
+/// common message.
 pub(super) const WINDOW_BYTES: u32 = 4 << 20;
 
 /// Maximum message size in bytes. It exceeds an entry with its envelope, and a chunk of a snapshot.
@@ -101,8 +103,8 @@ impl PeerChannel {
         Self { target, dialling, serving, credentials, addresses, is_pinged, state, commands }
     }
 
-    /// Return a client on the connection, once there is one. A caller that waits may be dropped: the dial continues for
-    /// the next one.
+    /// Return a client on the connection, once there is one. A caller that waits may be dropped:
+    /// the dial continues for the next one.
     ///
     /// # Errors
     /// [`TransportError::Unreachable`] with the cause of the last failed dial.
@@ -189,7 +191,8 @@ impl PeerChannel {
     }
 }
 
-/// Connect by TCP and TLS, check that the certificate is the target's, and start HTTP/2 on the thread that serves it.
+/// Connect by TCP and TLS, check that the certificate is the target's, and start HTTP/2 on the
+/// thread that serves it.
 async fn open(
     target: &Target,
     address: SocketAddr,

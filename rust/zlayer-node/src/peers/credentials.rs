@@ -1,4 +1,5 @@
-//! This server's certificate and the CA that it trusts, for connections between servers; replaceable at run time.
+//! This server's certificate and the CA that it trusts, for connections between servers;
+//! replaceable at run time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -35,7 +36,8 @@ impl Credentials {
     /// Read the first identity.
     ///
     /// # Errors
-    /// [`NodeError::Identity`] when it is not a server's certificate of this cluster, with its key and CA.
+    /// [`NodeError::Identity`] when it is not a server's certificate of this cluster, with its key
+    /// and CA.
     pub(crate) fn new(
         cluster_id: &str,
         certificate_pem: &str,

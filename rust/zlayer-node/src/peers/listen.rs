@@ -34,7 +34,8 @@ use crate::tls;
 /// Concurrent requests on one connection.
 const STREAMS_MAX: u32 = 1_024;
 
-/// Takes over a connection that transfers an artifact or carries a stream, with the id of the server that opened it.
+/// Takes over a connection that transfers an artifact or carries a stream, with the id of the
+/// server that opened it.
 pub(crate) type TransferHandler = Box<dyn Fn(TlsStream<tokio::net::TcpStream>, u64) + Send + Sync>;
 
 /// Accepts connections of the other servers.
@@ -52,7 +53,7 @@ pub(super) struct PeerListener {
     pub(super) is_public: bool,
     /// Path of the socket that takes the connections for the HTTP API, where that shares the port.
     pub(super) api_socket: Option<String>,
-    /// Connections in all.
+    /// Maximum number of connections in total.
     pub(super) connections_max: usize,
 }
 
@@ -60,7 +61,7 @@ impl PeerListener {
     /// Accept until the server stops.
     ///
     /// # Errors
-    /// The operating system's, when the socket can't be used.
+    /// The operating system's error, when the socket can't be used.
     pub(super) async fn run(self, socket: BoundListener) -> io::Result<()> {
         let closing = self.closing.clone();
         let accepting = async {
@@ -130,8 +131,8 @@ impl PeerListener {
         let _ = serving.await;
     }
 
-    /// Perform the handshake with another server. `None` if the request was answered without TLS, or handed over to the
-    /// API.
+    /// Perform the handshake with another server. `None` if the request was answered without TLS,
+    /// or handed over to the API.
     async fn handshake(
         &self,
         socket: TcpStream,
@@ -141,7 +142,8 @@ impl PeerListener {
             .and_then(|()| accept::register(socket, &self.threads.raft))
             .map_err(|_| HandshakeError::Failed("socket"))?;
         handshake.first_byte(&socket).await?;
-        // A follower whose leader is overdue connects and leaves without a byte, to see whether the port is open.
+        // A follower whose leader is overdue connects and leaves without a byte, to see whether the
+        // port is open.
         let peeked = async { socket.peek(&mut [0_u8]).await.map_err(failed("closed")) };
         if handshake.step(peeked).await? == 0 {
             return Ok(None);

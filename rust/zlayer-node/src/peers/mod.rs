@@ -1,18 +1,20 @@
-//! Connections between servers, with a port and threads of their own, so that votes and heartbeats are sent and answered
-//! whatever the load of the workers is.
+//! Connections between servers. They have their own port and threads, so that votes and heartbeats
+//! are not delayed by the workers' load.
 //!
-//! The consensus engine and the connections that its entries, heartbeats and votes take share one thread: a commit passes
-//! from task to task a dozen times, and each time would wake a thread otherwise. Everything that may take long is done on
-//! others: handshakes, snapshots that are sent, sessions, requests that are passed on.
+//! The consensus engine shares one thread with the connections that carry its entries, heartbeats
+//! and votes: a commit passes between tasks a dozen times, and each handoff would otherwise wake a
+//! thread. Everything that may be slow runs on other threads: handshakes, sending snapshots,
+//! sessions and forwarded requests.
 //!
 //! ```text
 //! Replicated ─> PeerTransport ─> Channel (per peer and kind) ══ mTLS ══> listen ─> service ─> RequestHandler: Replicated
 //!   relay    ─────────┘                                                                                     └─> relay
 //! ```
 //!
-//! Both ends show a server certificate; each end's id is the one in its certificate. In a cluster without a vote the same
-//! connections carry `GET /health`, which is also answered to strangers, without TLS and without details; connections for the
-//! HTTP API share that port, and are handed to the program that serves it.
+//! Both ends present a server certificate, which determines their ids. In mode `static` the same
+//! connections carry `GET /health`, which unknown hosts may also request, without TLS and without
+//! details. Connections for the HTTP API share that port, and are handed to the program that serves
+//! the API.
 
 mod address_book;
 mod api_handover;
@@ -46,11 +48,12 @@ use credentials::Credentials;
 use listen::{PeerListener, TransferHandler};
 use threads::{Threads, start_threads};
 
-/// Minimum limit on connections: enough for seven servers with four channels, each redialled many times before the old
-/// connection's end is noticed.
+/// Minimum limit on connections: enough for seven servers with four channels, each redialled many
+/// times before the old connection's end is noticed.
 const CONNECTIONS_MIN: usize = 512;
 
-/// Connections allowed for each node of a cluster without a vote. A node has two, and dials their replacements.
+/// Connections allowed per node in mode `static`. A node has two, and may be dialling their
+/// replacements.
 const CONNECTIONS_PER_NODE: usize = 4;
 
 /// Timeout for the port to close, far more than it needs.
@@ -140,7 +143,8 @@ impl PeerNet {
         let _ = self.handler.set(handler);
     }
 
-    /// Set the handler of connections that transfer an artifact or carry a stream. Only the first call counts.
+    /// Set the handler of connections that transfer an artifact or carry a stream. Only the first
+    /// call counts.
     pub(crate) fn serve_transfers(&self, handler: TransferHandler) {
         let _ = self.transfers.set(handler);
     }
@@ -165,7 +169,8 @@ impl PeerNet {
         &self.threads
     }
 
-    /// Return the task that accepts connections, for its supervisor; `None` from the second call on.
+    /// Return the task that accepts connections, for its supervisor; `None` from the second call
+    /// on.
     pub(crate) fn take_accepting(&self) -> Option<JoinHandle<io::Result<()>>> {
         self.accepting.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
@@ -186,7 +191,8 @@ impl PeerNet {
     /// Close the port and every connection.
     pub(crate) fn close(&self) {
         self.closing.cancel();
-        // Wait for the port to close, or the next start could not bind it. The channel disconnects when it has closed.
+        // Wait for the port to close, or the next start could not bind it. The channel disconnects
+        // when it has closed.
         let closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
         if closed.recv_timeout(CLOSE_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
             tracing::warn!("the raft port is still open");

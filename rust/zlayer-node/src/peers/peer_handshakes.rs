@@ -1,5 +1,5 @@
-//! Admission slots for unfinished handshakes on the servers' port: the hosts of known servers do not compete with
-//! strangers.
+//! Admission slots for unfinished handshakes on the servers' port: the hosts of known servers do
+//! not compete with strangers.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -16,7 +16,8 @@ const STRANGERS: HandshakeLimits = HandshakeLimits {
     whole: Duration::from_secs(5),
 };
 
-/// Limits for the hosts of known servers: enough for seven servers that each dial four channels several times at once.
+/// Limits for the hosts of known servers: enough for seven servers that each dial four channels
+/// several times at once.
 const SERVERS: HandshakeLimits = HandshakeLimits { total_max: 256, ..STRANGERS };
 
 /// The unfinished handshakes of the port, in two classes by source.
@@ -49,7 +50,7 @@ mod tests {
     use super::*;
     use crate::handshakes::HandshakeError;
 
-    /// Why a handshake that takes its time was ended, if it was.
+    /// Return the error that has ended a pending handshake, if any.
     fn ended(handshake: &mut Handshake) -> Option<HandshakeError> {
         handshake.step(pending::<Result<(), _>>()).now_or_never().and_then(Result::err)
     }

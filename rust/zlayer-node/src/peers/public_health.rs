@@ -1,5 +1,5 @@
-//! `GET /health` without TLS, with only what load balancers and users may know. Other nodes ask over their own
-//! connections.
+//! `GET /health` without TLS, with only what load balancers and users may know. Other nodes ask
+//! over their own connections.
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -22,7 +22,7 @@ const PROBLEM: &str = "application/problem+json";
 const METHOD_NOT_ALLOWED_BODY: &str = r#"{"type":"about:blank","title":"Method Not Allowed","status":405,"detail":"not with this method","code":"method_not_allowed","hint":"GET alone"}"#;
 const NOT_FOUND_BODY: &str = r#"{"type":"about:blank","title":"Not Found","status":404,"detail":"without TLS this port answers /health alone","code":"not_found","hint":"use https, or the address in http.bind if that is set"}"#;
 
-/// Whether a connection that has sent something speaks no TLS.
+/// Whether the first byte of a connection shows that it does not use TLS.
 pub(super) async fn is_plain(socket: &TcpStream) -> bool {
     let mut first = [0];
     matches!(socket.peek(&mut first).await, Ok(1) if first[0] != TLS_HANDSHAKE)

@@ -25,13 +25,13 @@ use zlayer_wire::raft::{
 use super::channel::MESSAGE_BYTES_MAX;
 use crate::compat::OldPeers;
 
-/// Path of a node's health, for the other nodes of a cluster without a vote.
+/// The path of the health endpoint that nodes probe in mode `static`.
 pub(super) const HEALTH_PATH: &str = "/health";
 
 /// A stream of responses.
 pub(crate) type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// The answers to a batch of commands, once all are there.
+/// A future of the responses to a batch of commands.
 pub(crate) type BatchAnswers = Pin<Box<dyn Future<Output = Result<Vec<Bytes>, Status>> + Send>>;
 
 /// Handles the requests of other servers. `from` is the id in the caller's certificate.
@@ -59,7 +59,8 @@ pub(crate) trait RequestHandler: Send + Sync + 'static {
     /// Answer commands that another server passes on together, in their order.
     ///
     /// # Errors
-    /// As [`RequestHandler::forward`]; by default `UNIMPLEMENTED`, after which the caller passes them on one by one.
+    /// As [`RequestHandler::forward`]; by default `UNIMPLEMENTED`, after which the caller passes
+    /// them on one by one.
     fn forward_batch(&self, _from: u64, _commands: Vec<Bytes>) -> Result<BatchAnswers, Status> {
         Err(Status::unimplemented("commands are taken one by one"))
     }
@@ -74,7 +75,8 @@ pub(crate) trait RequestHandler: Send + Sync + 'static {
         requests: Streaming<RelaySessionsRequest>,
     ) -> Result<ResponseStream<RelaySessionsResponse>, Status>;
 
-    /// Answer `GET /health` with a JSON document; nothing where servers do not ask for it.
+    /// Answer `GET /health` with a JSON document; `None` in modes whose servers do not probe each
+    /// other.
     fn health(&self, _from: u64) -> Option<Bytes> {
         None
     }

@@ -7,9 +7,11 @@ use crate::error::NodeError;
 /// Handles of the threads.
 #[derive(Debug, Clone)]
 pub(crate) struct Threads {
-    /// The thread of the consensus engine and of the connections that it waits for. Nothing on it may take long.
+    /// The thread of the consensus engine and of the connections that it waits for. Nothing on it
+    /// may take long.
     pub(crate) raft: Handle,
-    /// The threads for everything else. There are two, as one may wait for the planner or be busy with a snapshot.
+    /// The threads for everything else. There are two, as one may wait for the planner or be busy
+    /// with a snapshot.
     pub(crate) others: Handle,
 }
 

@@ -1,4 +1,5 @@
-//! [`Transport`] over mTLS: three channels per peer for the consensus engine, and one for the sessions of workers.
+//! [`Transport`] over mTLS: three channels per peer for the consensus engine, and one for the
+//! sessions of workers.
 
 use std::collections::HashMap;
 use std::io::ErrorKind;
@@ -125,7 +126,8 @@ impl PeerTransport {
     /// Forward a command or a query to a server.
     ///
     /// # Errors
-    /// [`TransportError::Unreachable`] when it was certainly not carried out, any other when that is unknown.
+    /// [`TransportError::Unreachable`] when it was certainly not carried out, any other when that
+    /// is unknown.
     pub(crate) async fn forward(
         &self,
         target: &Target,
@@ -133,7 +135,8 @@ impl PeerTransport {
     ) -> Result<Bytes, TransportError> {
         let mut client = self.sessions(target).await?;
         let answer = client.forward(ForwardRequest { body: request }).await;
-        // Every server asks each of the others for its clock this way, whatever its role.
+        // Detect old servers here: every server, whatever its role, requests the others' clocks
+        // through this call.
         let answer = answer.inspect_err(|status| self.old_peers.check_response(target.id, status));
         answer.map(|answer| answer.into_inner().body).map_err(|status| forward_error(&status))
     }
@@ -162,7 +165,7 @@ impl PeerTransport {
     /// Ask a node for its health; return the JSON document.
     ///
     /// # Errors
-    /// Why there is none.
+    /// The node is unreachable, or its response is invalid.
     pub(crate) async fn health(&self, target: &Target) -> Result<Bytes, TransportError> {
         let channel = self.channel(target, ChannelKind::Probes);
         let broken = |reason: String| TransportError::Broken(reason);
@@ -199,8 +202,8 @@ impl PeerTransport {
     }
 }
 
-/// The engine's stream of entries, and the waker that waits for the next one. Empty once the engine has dropped the
-/// responses.
+/// The engine's stream of entries, and the waker that waits for the next one. Empty once the engine
+/// has dropped the responses.
 #[derive(Default)]
 struct EntrySource {
     entries: Option<Entries>,
@@ -209,8 +212,8 @@ struct EntrySource {
 
 type SharedSource = Arc<Mutex<EntrySource>>;
 
-/// The engine's stream of entries, as messages. HTTP/2 keeps a blocked stream alive even after the engine has started
-/// another, so this stream ends when its responses are dropped.
+/// The engine's stream of entries, as messages. HTTP/2 keeps a blocked stream alive even after the
+/// engine has started another, so this stream ends when its responses are dropped.
 struct EntryMessages(SharedSource);
 
 /// Ends the stream of entries when it is dropped.
@@ -256,8 +259,8 @@ fn forward_error(status: &Status) -> TransportError {
     }
 }
 
-/// Forward commands in one call. Returns the answer of each; `None` for all where none was carried out, as by a server of a
-/// version without batches.
+/// Forward commands in one call, and return the response to each. All are `None` if no command was
+/// executed, as when the server is too old for batches.
 async fn forward_batch(
     channel: Arc<PeerChannel>,
     bodies: Vec<Bytes>,
@@ -290,7 +293,8 @@ impl Transport for PeerTransport {
         let kind = ChannelKind::Raft(kind.lane());
         let channel = self.channel(target, kind);
         if is_hello {
-            // A Hello asks whether the server responds now, which an earlier failed dial can't tell.
+            // A Hello asks whether the server responds now, which an earlier failed dial can't
+            // tell.
             channel.end_backoff();
         }
         let call = async move {

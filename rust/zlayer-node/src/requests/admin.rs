@@ -1,5 +1,6 @@
-//! The admin requests. Each is declared once, with its handler, response type, routing, effect, time limit, feature level and
-//! scope; `declare.rs` explains the keys. The variants' names and fields are the JSON format between servers, and never change.
+//! The admin requests. Each is declared once, with its handler, response type, routing, effect,
+//! time limit, feature level and scope; `declare.rs` explains the keys. The variants' names and
+//! fields are the JSON format between servers, and never change.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -139,8 +140,8 @@ admin_requests! {
     ReplicaCounts {} => fn replica_counts -> Vec<(NodeId, usize)>,
         route: Local, effect: Read, limit: Long, since: 7, scope: Shared;
 
-    /// Ask a worker for a heartbeat. The response is true if the worker has a session with this server and sent one. Servers
-    /// send this to each other.
+    /// Ask a worker for a heartbeat. The response is true if the worker has a session with this
+    /// server and sent one. Servers send this to each other.
     ProbeSession {
         /// Id of the worker's node.
         node_id: u64,
@@ -183,12 +184,14 @@ admin_requests! {
     Usage(query: AccountingQuery) => fn usage -> UsageReport,
         route: Leader, effect: Read, limit: Short, since: 5, scope: Filter(&mut query.project);
 
-    /// Read a part of a replica's output. The response is null if no server has a session with its worker.
+    /// Read a part of a replica's output. The response is null if no server has a session with its
+    /// worker.
     ReadLogs(query: LogsQuery) => fn read_logs -> Option<LogsPart>,
         route: Worker(query.node_id), effect: Read, limit: Short, since: 2,
         scope: Name(&mut query.service);
 
-    /// Ask a worker to open a stream. The response is false if the worker is too old, and null if it has no session.
+    /// Ask a worker to open a stream. The response is false if the worker is too old, and null if
+    /// it has no session.
     OpenStream(query: StreamQuery) => fn open_stream -> Option<bool>,
         route: Worker(query.node_id), effect: Once, limit: Short, since: 5, scope: Shared;
 
@@ -203,13 +206,15 @@ admin_requests! {
     SelectedNews(query: SelectedNewsQuery) => fn selected_news -> SelectedNews,
         route: Leader, effect: Background, limit: Long, since: 7, scope: Cluster;
 
-    /// Wait for changes of all services in the leader's feed. Followers send this if they or the leader are older than 0.4.0.
+    /// Wait for changes of all services in the leader's feed. Followers send this if they or the
+    /// leader are older than 0.4.0.
     ServiceNews(after: TablePosition) => fn service_news -> TablePage,
         route: Leader, effect: Background, limit: Long, since: 3, scope: Cluster;
 
     // Applications.
 
-    /// Release, roll back or remove an application. The response describes the change, also in a dry run.
+    /// Release, roll back or remove an application. The response describes the change, also in a
+    /// dry run.
     ChangeApplication(request: ApplicationRequest) => fn change_application -> ApplicationChanged,
         route: RaftLeader, effect: Once, limit: Long, since: 6, scope: Name(&mut request.name);
 
@@ -221,13 +226,15 @@ admin_requests! {
     Application(query: ApplicationQuery) => fn application -> ApplicationView,
         route: RaftLeader, effect: Read, limit: Short, since: 6, scope: Name(&mut query.name);
 
-    /// List the services and jobs that were applied from the files of a folder, from this server's state.
+    /// List the services and jobs that were applied from the files of a folder, from this server's
+    /// state.
     Sources(query: SourcesQuery) => fn sources -> SourcesPage,
         route: Local, effect: Read, limit: Long, since: 6, scope: Filter(&mut query.project);
 
     // Artifacts, locks and sign-in.
 
-    /// Find, fetch, admit or replicate an artifact. `server::within` checks which project it belongs to.
+    /// Find, fetch, admit or replicate an artifact. `server::within` checks which project it
+    /// belongs to.
     Artifact(request: ArtifactRequest) => fn artifact -> ArtifactFile,
         route: Local, effect: Once, limit: Long, since: 4, scope: Shared;
 
@@ -260,7 +267,8 @@ admin_requests! {
 const FIRST_NEW_FIELDS: FeatureLevel = 4;
 
 impl AdminRequest {
-    /// Return the refusal for a request that a leader at the feature level `level` does not know, or knows without some field.
+    /// Return the refusal for a request that a leader at feature level `level` does not support,
+    /// either entirely or in one of its fields.
     pub(crate) fn too_new_for(&self, level: FeatureLevel) -> Refusal {
         if matches!(self, Self::PreviewDrain(_)) {
             // Clients of 0.4.0 expect this code.

@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A request about one artifact. The receiving server handles it, and responds with the file's path on its disk.
+/// A request about one artifact. The receiving server handles it, and responds with the file's path
+/// on its disk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -27,8 +28,8 @@ pub enum ArtifactVerb {
     Fetch,
     /// Check that this server has space for it.
     Admit,
-    /// As `admit`, and also create a temporary file with that space reserved. The caller writes the file, verifies it, and
-    /// renames it to the hash.
+    /// As `admit`, and also create a temporary file with that space reserved. The caller writes the
+    /// file, verifies it, and renames it to the hash.
     Reserve,
     /// Make sure that a majority of the servers has it on disk.
     Replicate,

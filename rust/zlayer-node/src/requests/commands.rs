@@ -18,7 +18,8 @@ pub(crate) enum InStaticMode {
 pub(crate) fn classify_command(command: &Command) -> (Effect, InStaticMode) {
     use InStaticMode::{Configured, NeedsConsensus, Supported};
     match command {
-        // A repeated command is recognised by its key hash and gets the first outcome, or sets the same value again.
+        // A repeated command is recognised by its key hash and gets the first outcome, or sets the
+        // same value again.
         Command::Redeem { .. }
         | Command::RenewCertificate { .. }
         | Command::NoteCertificate { .. }

@@ -8,12 +8,13 @@
 ///     route: Leader, effect: Read, limit: Short, since: 8, scope: Name(&mut query.name);
 /// ```
 ///
-/// A variant may have named fields in place of a payload. The first four keys are the fields of `Policy`. `scope` says what
-/// a caller within a project may do: `Cluster` rejects the request, `Shared` passes request and response unchanged, and any
-/// variant of `Narrowing` limits the request to the project and localizes the names in the response.
+/// A variant may have named fields in place of a payload. The first four keys are the fields of
+/// `Policy`. `scope` says what a caller within a project may do: `Cluster` rejects the request,
+/// `Shared` passes request and response unchanged, and any variant of `Narrowing` limits the
+/// request to the project and localizes the names in the response.
 ///
-/// The macro generates the enum `AdminRequest`, the trait `Handlers` with one method for each request, and the table from
-/// which Python's overloads are generated.
+/// The macro generates the enum `AdminRequest`, the trait `Handlers` with one method for each
+/// request, and the table from which Python's overloads are generated.
 macro_rules! admin_requests {
     (@scope $response:ty, Cluster) => { InProject::Rejected };
     (@scope $response:ty, Shared) => { InProject::Unchanged };
@@ -37,7 +38,8 @@ macro_rules! admin_requests {
         since: $since:literal,
         scope: $scope:ident $(($($narrowed:expr),+))?;
     )*) => {
-        /// A request to [`crate::server::ServerNode::admin_request`]. As JSON: `{"remove": {"id": 3}}`.
+        /// A request to [`crate::server::ServerNode::admin_request`]. As JSON:
+        /// `{"remove": {"id": 3}}`.
         #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
         #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
         #[serde(rename_all = "snake_case", deny_unknown_fields)]
@@ -48,7 +50,8 @@ macro_rules! admin_requests {
             )*
         }
 
-        /// One handler for each request. A handler runs on the server that the request's route names.
+        /// One handler for each request. A handler runs on the server that the request's route
+        /// names.
         pub(crate) trait Handlers: Sync {
             $(
                 fn $handler(

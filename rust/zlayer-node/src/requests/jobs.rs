@@ -1,4 +1,5 @@
-//! Requests about jobs, as JSON between the embedding program and the servers. Changes are requests about services.
+//! Requests about jobs, as JSON between the embedding program and the servers. Changes are requests
+//! about services.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +17,8 @@ pub struct JobsQuery {
     pub project: Option<String>,
     /// Maximum number of jobs, up to 1,000; 0 means 200.
     pub limit: usize,
-    /// Only jobs with these names; empty for all. A leader before 0.4.0 refuses this field and the following ones.
+    /// Only jobs with these names; empty for all. A leader before 0.4.0 refuses this field and the
+    /// following ones.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub names: BTreeSet<String>,
     /// Only jobs with a run that has not ended.

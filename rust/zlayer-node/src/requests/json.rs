@@ -1,7 +1,7 @@
 //! Parses the requests of the embedding program.
 //!
-//! Servers parse the same types from each other. Calling `serde_json` from another crate would compile their large derived code a
-//! second time.
+//! Servers parse the same types from each other. Calling `serde_json` from another crate would
+//! compile their large derived code a second time.
 
 use zlayer_core::command::Command;
 

@@ -13,14 +13,16 @@ pub struct NodesQuery {
     pub after_id: NodeId,
     /// Maximum number of nodes; 0 means 1,000.
     pub limit: usize,
-    /// Only nodes in one of these states: `Ready`, `Suspect`, `Unreachable`, `Draining`, `Left`. Empty for all.
+    /// Only nodes in one of these states: `Ready`, `Suspect`, `Unreachable`, `Draining`, `Left`.
+    /// Empty for all.
     #[cfg_attr(feature = "schema", schemars(with = "Vec<crate::answers::nodes::NodeState>"))]
     pub states: Vec<String>,
     /// Only nodes with all of these labels.
     pub labels: Labels,
     /// Only nodes that match this selector.
     pub selector: Selector,
-    /// Omit the fields that need a scan of all replicas of a node: its pinned services, and its devices and volumes in use.
+    /// Omit the fields that need a scan of all replicas of a node: its pinned services, and its
+    /// devices and volumes in use.
     pub brief: bool,
 }
 

@@ -1,4 +1,5 @@
-//! The requests that servers, clients and the embedding program share. `admin.rs` declares the admin requests.
+//! The requests that servers, clients and the embedding program share. `admin.rs` declares the
+//! admin requests.
 
 #![warn(clippy::wildcard_enum_match_arm)]
 

@@ -9,20 +9,24 @@ pub(crate) struct Policy {
     pub(crate) route: Route,
     pub(crate) effect: Effect,
     pub(crate) limit: TimeLimit,
-    /// Feature level of the first release that knows the request. It is rejected while the leader is older.
+    /// Feature level of the first release that knows the request. It is rejected while the leader
+    /// is older.
     pub(crate) since: FeatureLevel,
 }
 
 /// The server that handles a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Route {
-    /// The server that the caller talks to. The request is never forwarded, and is not accepted from other servers.
+    /// The server that the caller talks to. The request is never forwarded, and is not accepted
+    /// from other servers.
     Local,
     /// The leader, in every mode.
     Leader,
-    /// The Raft leader. In mode `static`, where each node has its own log, the node that the caller talks to.
+    /// The Raft leader. In mode `static`, where each node has its own log, the node that the caller
+    /// talks to.
     RaftLeader,
-    /// The leader. In mode `static` every node observes its peers, so it responds itself if the leader is too old.
+    /// The leader. In mode `static` every node observes its peers, so it responds itself if the
+    /// leader is too old.
     Observer,
     /// The server that has a session with this worker.
     Worker(NodeId),
@@ -65,7 +69,8 @@ impl Effect {
     }
 }
 
-/// How long a server waits for another server's response. `server::control_request` has the durations.
+/// How long a server waits for another server's response. `server::control_request` has the
+/// durations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TimeLimit {
     /// For a message that its sender repeats anyway.

@@ -24,7 +24,8 @@ pub enum AdminResponse {
 }
 
 impl AdminResponse {
-    /// Serialise a type of `crate::answers`. That can't fail, because keys are strings and numbers are finite.
+    /// Serialise a type of `crate::answers`. That can't fail, because keys are strings and numbers
+    /// are finite.
     pub(crate) fn document(answer: &impl Serialize) -> Self {
         Self::Document(serde_json::to_value(answer).unwrap_or_default())
     }
@@ -45,7 +46,8 @@ impl From<Outcome> for AdminResponse {
 /// What the handler of a request with the response type `T` returns.
 pub(crate) type Handled<T> = Result<Reply<T>, AdminError>;
 
-/// A `T` as JSON, or a refusal. The type parameter ties a handler to the response type in its request's declaration.
+/// A `T` as JSON, or a refusal. The type parameter ties a handler to the response type in its
+/// request's declaration.
 pub(crate) struct Reply<T>(AdminResponse, PhantomData<fn(T)>);
 
 impl<T> Reply<T> {
@@ -62,7 +64,8 @@ impl<T> Reply<T> {
         Self(AdminResponse::Outcome(Outcome::Refused { refusal }), PhantomData)
     }
 
-    /// Restore the type that [`Reply::untyped`] removed, after the reply has passed through code that is not generic.
+    /// Restore the type that [`Reply::untyped`] removed, after the reply has passed through code
+    /// that is not generic.
     pub(crate) const fn retyped(response: AdminResponse) -> Self {
         Self(response, PhantomData)
     }
@@ -96,7 +99,8 @@ impl schemars::JsonSchema for Done {
     }
 }
 
-/// Return the refusal of a command that was expected to write. Any other outcome is an error, and never a success.
+/// Return the refusal of a command that was expected to write. Any other outcome is an error, and
+/// never a success.
 pub(crate) fn refusal_of(outcome: Outcome) -> Result<Refusal, AdminError> {
     if let Outcome::Refused { refusal } = outcome {
         return Ok(refusal);

@@ -1,7 +1,8 @@
 //! Limits an admin request to a project.
 //!
-//! The server that the caller talks to narrows the request and localizes the response. Between servers, both have qualified
-//! names in every release, so it does not matter which release the leader runs.
+//! The server that the caller talks to narrows the request and localizes the response. Between
+//! servers, both have qualified names in every release, so it does not matter which release the
+//! leader runs.
 
 use zlayer_core::access::scope::Scope;
 use zlayer_core::command::Refusal;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use zlayer_core::project::{is_qualified, project_of};
 
-/// Maximum number of names in a union of selections, so that it fits into a message between servers. A larger union selects
-/// everything.
+/// Maximum number of names in a union of selections, so that it fits into a message between
+/// servers. A larger union selects everything.
 const UNION_NAMES_MAX: usize = 20_000;
 
 /// A set of services, which need not exist. The default is empty.

@@ -75,13 +75,16 @@ pub struct ServiceWatchQuery {
     /// Without `names`: only the services of this project.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// Only the services that currently have a port with this name. Meant for a single listing, and not for a lasting watch.
+    /// Only the services that currently have a port with this name. Meant for a single listing, and
+    /// not for a lasting watch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub port: Option<String>,
-    /// Only report which services change, each as a change without an item. No server then needs to track their replicas.
+    /// Only report which services change, each as a change without an item. No server then needs to
+    /// track their replicas.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub names_only: bool,
-    /// Try again to catch up with the leader, after a stale page. The response then comes within a few seconds.
+    /// Try again to catch up with the leader, after a stale page. The response then comes within a
+    /// few seconds.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub catch_up: bool,
     /// Set by the server if catching up has failed.
@@ -94,7 +97,8 @@ pub struct ServiceWatchQuery {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct SelectedNewsQuery {
-    /// The position after which changes are wanted; none to get only the end of the table, once it is up to date.
+    /// The position after which changes are wanted; none to get only the end of the table, once it
+    /// is up to date.
     pub after: Option<TablePosition>,
     /// The services that the table must have.
     pub selection: ServiceSelection,

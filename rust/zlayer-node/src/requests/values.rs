@@ -1,4 +1,5 @@
-//! Writes and reads of values between the core and the program that embeds it. Their contents are bytes, so they are not JSON.
+//! Writes and reads of values between the core and the program that embeds it. Their contents are
+//! bytes, so they are not JSON.
 
 use zlayer_core::command::{Command, Condition, Write};
 use zlayer_core::record::{Value, ValueRecord};

@@ -1,4 +1,5 @@
-//! The servers that a worker fetches artifacts from and delivers streams to, and the identity that it presents to them.
+//! The servers that a worker fetches artifacts from and delivers streams to, and the identity that
+//! it presents to them.
 
 use std::sync::Arc;
 
@@ -22,7 +23,8 @@ impl ArtifactSources {
         }
     }
 
-    /// Return each server once. The session's server comes first: it is up, and sessions are spread evenly.
+    /// Return each server once. The session's server comes first: it is up, and sessions are spread
+    /// evenly.
     pub(super) fn list(&self, current: Option<&str>) -> Vec<Source> {
         let (trust, identity) = &self.credential;
         let known = self.learned.iter().chain(&self.configured).map(String::as_str);

@@ -55,12 +55,14 @@ pub struct PlanView<'a> {
     stop_causes: Vec<CausedStop>,
     /// Replicas to start, in order of their fences.
     start: Vec<StartView<'a>>,
-    /// Versions to prepare, each with the fence and the slot of the running replica that it will replace.
+    /// Versions to prepare, each with the fence and the slot of the running replica that it will
+    /// replace.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     successors: Vec<StartView<'a>>,
     /// Fences of all assigned replicas. Any other replica that has ended can be forgotten.
     assigned: Vec<u64>,
-    /// Running replicas that have to be out of the endpoints for some time before their stop signal.
+    /// Running replicas that have to be out of the endpoints for some time before their stop
+    /// signal.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     stop_delays: Vec<StopDelay>,
     /// The tasks of all assigned replicas of jobs.
@@ -121,7 +123,8 @@ struct StartView<'a> {
     /// In the order of the declaration.
     ports: Vec<u16>,
     devices: Vec<DeviceGrant>,
-    /// IP address of this node; absent if none is advertised, and the servers are too old to tell it.
+    /// IP address of this node; absent if none is advertised, and the servers are too old to tell
+    /// it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     address: Option<&'a str>,
     /// The declaration, as in docs/reference/services.md.
@@ -248,8 +251,8 @@ impl Assignments {
         Some(self.desired.as_ref()?.revision())
     }
 
-    /// Plan the stops and starts, given the running replicas; `None` before the first assignments have
-    /// arrived.
+    /// Plan the stops and starts, given the running replicas; `None` before the first assignments
+    /// have arrived.
     pub fn plan(&self, running: &Running) -> Option<PlanView<'_>> {
         let desired = self.desired.as_ref()?;
         let plan = desired.plan(&running.fences);

@@ -1,4 +1,5 @@
-//! Backoff between dials, with full jitter, so that workers that lost their server do not all reconnect together.
+//! Backoff between dials, with full jitter, so that workers that lost their server do not all
+//! reconnect together.
 
 use super::options::Timing;
 
@@ -40,8 +41,9 @@ impl Backoff {
         self.failures = 0;
     }
 
-    /// Count a failure and return the wait before the next dial, milliseconds: uniform in 0..=base · 2ⁿ, with
-    /// the upper end capped by the maximum, and by `cap_ms` as far as the base allows.
+    /// Count a failure, and return the wait before the next dial in milliseconds. The wait is
+    /// uniform in 0..=base · 2ⁿ. Its upper end is capped by the maximum backoff, and by `cap_ms` or
+    /// the base, whichever is larger.
     pub(crate) fn after_failure(&mut self, timing: &Timing, cap_ms: u64) -> u64 {
         let base_ms = timing.backoff_base_ms;
         let doubled = base_ms.saturating_mul(1 << self.failures.min(32));
@@ -49,8 +51,8 @@ impl Backoff {
         self.jitter.upto(doubled.min(timing.backoff_max_ms).min(cap_ms.max(base_ms)))
     }
 
-    /// Return the wait after a refusal that only a change in the cluster would lift: 50..=100 % of the slow retry,
-    /// milliseconds.
+    /// Return the wait after a refusal that only a change in the cluster would lift: 50..=100 % of
+    /// the slow retry, milliseconds.
     pub(crate) fn after_refusal(&mut self, timing: &Timing) -> u64 {
         let half = timing.slow_retry_ms / 2;
         timing.slow_retry_ms - half + self.jitter.upto(half)

@@ -43,7 +43,7 @@ pub(crate) fn channel_slot() -> (ChannelSlot, Channel) {
 }
 
 impl ChannelSlot {
-    /// Make calls on this connection from now on; `None`: there is none.
+    /// Publish the connection that calls use from now on; `None` if there is none.
     pub(crate) fn put(&mut self, connection: Option<(H2Client, http::Uri)>) {
         self.number += u64::from(connection.is_some());
         self.current.send_replace(connection.map(|(requests, origin)| {
@@ -92,7 +92,8 @@ impl Channel {
         self.current.borrow().as_ref().map_or(0, |(number, _)| *number)
     }
 
-    /// Report this connection's server as currently unusable. A worker's session ignores this, and keeps its server.
+    /// Report this connection's server as currently unusable. A worker's session ignores this, and
+    /// keeps its server.
     pub(crate) fn report_unusable(&self, number: ConnectionNumber) {
         self.unusable.send_if_modified(|unusable| {
             let is_newer = *unusable < number;

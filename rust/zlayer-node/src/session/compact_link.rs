@@ -41,8 +41,8 @@ pub(super) struct CompactLink {
 /// Reassembles the responses of the newest watch.
 #[derive(Default)]
 struct WatchReader {
-    /// Number of requested watches that the server has not started yet. While there are any, frames belong to an
-    /// earlier watch.
+    /// Number of requested watches that the server has not started yet. While there are any, frames
+    /// belong to an earlier watch.
     awaited: u32,
     /// The pieces of a response so far.
     parts: Vec<u8>,
@@ -88,7 +88,8 @@ fn end_of_stream(frame: &Frame<'_>) -> Result<Failure, Status> {
 }
 
 impl CompactLink {
-    /// Start on a socket whose handshake has chosen this transport. Also returns the client for calls on it.
+    /// Start on a socket whose handshake has chosen this transport. Also returns the client for
+    /// calls on it.
     pub(super) fn start(socket: TlsStream<TcpStream>) -> (H2Client, Self) {
         let (socket_error, fork_entry) =
             (CapturedError::default(), ForkEntry::new(socket.as_raw_fd()));

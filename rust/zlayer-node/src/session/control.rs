@@ -1,5 +1,5 @@
-//! Requests from the owner to a running session. Only the newest of each kind is kept, so they can't pile up. Log
-//! responses are all kept, but are bounded by the server's requests.
+//! Requests from the owner to a running session. Only the newest of each kind is kept, so they
+//! can't pile up. Log responses are all kept, but are bounded by the server's requests.
 
 use std::sync::{Arc, Mutex, PoisonError};
 

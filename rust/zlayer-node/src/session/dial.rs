@@ -1,4 +1,5 @@
-//! Dials a server: TCP, then TLS, which chooses the transport. Nothing is sent before the server's certificate is verified.
+//! Dials a server: TCP, then TLS, which chooses the transport. Nothing is sent before the server's
+//! certificate is verified.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -19,7 +20,8 @@ use crate::{accept, tls};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Transport {
-    /// Protobuf messages in frames, directly over TLS. A server of an earlier release chooses gRPC instead.
+    /// Protobuf messages in frames, directly over TLS. A server of an earlier release chooses gRPC
+    /// instead.
     #[default]
     Compact,
     /// gRPC over HTTP/2.
@@ -35,8 +37,8 @@ impl Transport {
     }
 }
 
-/// Dial `host:port` and start HTTP/2 there. All addresses of a name are dialled, staggered; the first that reaches the
-/// right server wins.
+/// Dial `host:port` and start HTTP/2 there. All addresses of a name are dialled, staggered; the
+/// first that reaches the right server wins.
 ///
 /// # Errors
 /// [`Failure`] in plain words, without the name.
@@ -50,7 +52,8 @@ pub async fn dial(
     Box::pin(h2_connection::start(socket)).await
 }
 
-/// As [`dial`], for calls with one request each: over the compact transport, if the server supports it.
+/// As [`dial`], for calls with one request each: over the compact transport, if the server supports
+/// it.
 ///
 /// # Errors
 /// As [`dial`].
@@ -80,7 +83,8 @@ pub(super) async fn dial_tls(
     protocols: &[&[u8]],
 ) -> Result<TlsStream<TcpStream>, Failure> {
     let names = [address];
-    // Boxed, as is HTTP/2's start: the state of a handshake is large, and the future that holds it lives on.
+    // Boxed, as is HTTP/2's start: the state of a handshake is large, and the future that holds it
+    // lives on.
     let dialling = dial_any(&names, |address| {
         Box::pin(connect(address, trust, identity, user_timeout, protocols))
     });

@@ -27,7 +27,8 @@ use crate::clock::Clock;
 use crate::error::NodeError;
 use crate::wire_records::inventory_to_wire;
 
-/// Receives a session's events. It runs on the session's own task, so it must be quick and must not block.
+/// Receives a session's events. It runs on the session's own task, so it must be quick and must not
+/// block.
 pub trait Observer: Send {
     /// An event for the owner.
     fn event(&mut self, event: SessionEvent);
@@ -35,13 +36,15 @@ pub trait Observer: Send {
     fn status(&mut self, status: &SessionStatus) {
         let _ = status;
     }
-    /// A report was sent, `late` after it was due. `hello` is true for the first report of a session.
+    /// A report was sent, `late` after it was due. `hello` is true for the first report of a
+    /// session.
     fn sent(&mut self, hello: bool, late: Duration) {
         let _ = (hello, late);
     }
     /// A watch of the assignments begins, after the revision that the last one led to.
     fn watch_begins(&mut self) {}
-    /// The watch delivered assignments. Returns the resulting revision; `None` while parts are missing.
+    /// The watch delivered assignments. Returns the resulting revision; `None` while parts are
+    /// missing.
     ///
     /// # Errors
     /// [`UpdateError`]: the response does not follow the known revision; the watch is restarted.
@@ -57,7 +60,8 @@ pub trait Observer: Send {
         let _ = round_trip;
     }
 
-    /// The server has chosen this IP address for the worker; empty if the server is too old to report one.
+    /// The server has chosen this IP address for the worker; empty if the server is too old to
+    /// report one.
     fn addressed(&mut self, _address: &str) {}
 }
 
@@ -102,15 +106,16 @@ impl Prepared {
         Ok(Self::from_parts(trust, identity, config))
     }
 
-    /// Build a session from parts that many sessions may share. Nothing checks that the identity is a worker's.
+    /// Build a session from parts that many sessions may share. Nothing checks that the identity is
+    /// a worker's.
     pub fn from_parts(trust: Trust, identity: Identity, config: SessionConfig) -> Self {
         let seed = RandomState::new().hash_one(config.incarnation);
         Self { config, trust, identity, seed, transport: Transport::default() }
     }
 }
 
-/// Run a session until it has left or is stopped; true if the server has confirmed that the worker left. Needs a tokio
-/// runtime with network and time; any number of sessions can share one.
+/// Run a session until it has left or is stopped; true if the server has confirmed that the worker
+/// left. Needs a tokio runtime with network and time; any number of sessions can share one.
 pub async fn run(
     session: Prepared,
     clock: Clock,
@@ -160,7 +165,7 @@ enum Stage {
     Open(Box<Link>),
 }
 
-/// An update of a stage.
+/// A result of polling a dial or a link.
 enum Update {
     Opened(Box<Link>),
     Event(LinkEvent),

@@ -1,8 +1,9 @@
 //! A TLS socket that keeps its first error.
 //!
-//! The layers above turn an I/O error into "broken pipe" or drop it, though it is the operator's only clue. With TLS 1.3
-//! a client's handshake also ends before the server has checked its certificate. A server that refuses the certificate
-//! sends an alert and closes; the client's next write fails while the alert is still waiting to be read.
+//! The layers above turn an I/O error into "broken pipe" or drop it, though it is the operator's
+//! only clue. With TLS 1.3 a client's handshake also ends before the server has checked its
+//! certificate. A server that refuses the certificate sends an alert and closes; the client's next
+//! write fails while the alert is still waiting to be read.
 
 use std::io;
 use std::pin::Pin;
@@ -42,7 +43,7 @@ pub(crate) struct ErrorCapturingIo<S> {
     _fork_entry: ForkEntry,
     socket: S,
     error: CapturedError,
-    /// Error of a write that failed, while what the server sent before is not read to its end.
+    /// The error of a failed write, held back until the server's earlier data has been read.
     failed_write: Option<io::Error>,
 }
 
@@ -58,8 +59,8 @@ impl<S: AsyncRead + Unpin> ErrorCapturingIo<S> {
         polled
     }
 
-    /// Delay a write error until the server's earlier data has been read. An unwritable socket was reset or has timed
-    /// out, so reading reaches its end now or soon.
+    /// Delay a write error until the server's earlier data has been read. An unwritable socket was
+    /// reset or has timed out, so reading reaches its end now or soon.
     fn capture_write<T>(
         &mut self,
         cx: &mut Context<'_>,
@@ -168,8 +169,8 @@ mod tests {
         }
     }
 
-    /// Return the error that is captured by a failed write while `waiting` is to be read, the last first; `None` while
-    /// the write is held back.
+    /// Return the error that a failed write captures while the reads in `waiting` are pending, in
+    /// reverse order; `None` while the write is held back.
     fn captured_after(waiting: Vec<io::Result<Vec<u8>>>) -> Option<String> {
         let captured = CapturedError::default();
         // No descriptor, so nothing is registered.

@@ -29,7 +29,8 @@ pub enum SessionEvent {
         why: String,
         /// The node is gone from the cluster: only a new enrolment helps.
         removed: bool,
-        /// Another process with the same identity took the session over. Nothing is dialled any more.
+        /// Another process with the same identity took the session over. Nothing is dialled any
+        /// more.
         superseded: bool,
     },
     /// The cluster has sent the addresses of its servers. Store them for the next start.

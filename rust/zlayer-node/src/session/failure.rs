@@ -17,8 +17,8 @@ pub enum FailureKind {
     Aged,
     /// The cluster does not know this node any more. Retried slowly.
     Removed,
-    /// Another process took over the session. From a server that lacks the `replaced` refusal, the cause may instead be
-    /// an abandoned hello of this process.
+    /// Another process took over the session. From a server that lacks the `replaced` refusal, the
+    /// cause may instead be an abandoned hello of this process.
     Superseded,
     /// Another machine holds this node's identity. Never retried.
     Copied,
@@ -82,7 +82,8 @@ impl Failure {
     }
 }
 
-/// Return the most precise text of an error and its sources: a TLS cause in plain words, or the innermost error.
+/// Return the most precise text of an error and its sources: a TLS cause in plain words, or the
+/// innermost error.
 pub(crate) fn describe(error: &(dyn Error + 'static)) -> String {
     let mut innermost = error.to_string();
     let mut next = Some(error);

@@ -1,5 +1,5 @@
-//! The client side of calls over the compact transport. It lets locks, values, secrets and logs share a session's
-//! socket, server and certificate.
+//! The client side of calls over the compact transport. It lets locks, values, secrets and logs
+//! share a session's socket, server and certificate.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -123,8 +123,8 @@ impl Drop for FramedBody {
 pub(super) struct FramedCalls {
     orders: UnboundedReceiver<Order>,
     unsent: VecDeque<Unsent>,
-    /// The unsent parts of started requests. They are sent round-robin, so that a large request does not delay a
-    /// renewal.
+    /// The unsent parts of started requests. They are sent round-robin, so that a large request
+    /// does not delay a renewal.
     sending: VecDeque<(u32, Bytes)>,
     open: BTreeMap<u32, UnboundedSender<Received>>,
     open_max: usize,

@@ -101,7 +101,8 @@ impl GrpcLink {
         ended.map(LinkEvent::Ended)
     }
 
-    /// Replace a failure by the socket's own error, which is more precise, unless the server gave the cause.
+    /// Replace a failure by the socket's own error, which is more precise, unless the server gave
+    /// the cause.
     fn explain(&self, failure: Failure) -> Failure {
         match self.connection.socket_error() {
             Some(reason) if !failure.by_server => Failure::lost(reason),

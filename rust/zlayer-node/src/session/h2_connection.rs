@@ -1,7 +1,7 @@
 //! The future that drives a client's HTTP/2 connection.
 //!
-//! hyper would spawn four tasks for a connection with one stream. Here they are part of one future: polling it drives
-//! the connection, and dropping it closes the socket at once.
+//! hyper would spawn four tasks for a connection with one stream. Here they are part of one future:
+//! polling it drives the connection, and dropping it closes the socket at once.
 
 use std::os::fd::AsRawFd;
 use std::pin::Pin;
@@ -79,7 +79,8 @@ async fn start_on(
 /// HTTP/2 settings for one or two quiet streams.
 fn builder(tasks: TaskList) -> http2::Builder<TaskList> {
     const WINDOW_BYTES: u32 = 65_535;
-    // Large enough for as many streams as a server allows, so that an unread stream blocks no other.
+    // Large enough for as many streams as a server allows, so that an unread stream blocks no
+    // other.
     const CONNECTION_WINDOW_BYTES: u32 = 128 * WINDOW_BYTES;
     const FRAME_BYTES: u32 = 16_384;
     const SEND_BUFFER_BYTES: usize = 16_384;
@@ -116,7 +117,8 @@ impl Future for H2Connection {
             let mut new = this.new_tasks.0.lock().unwrap_or_else(PoisonError::into_inner);
             this.tasks.append(&mut new);
         }
-        // The connection's own task is the oldest: polled last, it sends what the others have just queued.
+        // The connection's own task is the oldest: polled last, it sends what the others have just
+        // queued.
         for at in (0..this.tasks.len()).rev() {
             if this.tasks[at].as_mut().poll(cx).is_ready() {
                 drop(this.tasks.remove(at));

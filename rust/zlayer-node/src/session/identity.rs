@@ -1,4 +1,5 @@
-//! TLS configuration of a client: which servers it trusts, and the certificate that it shows. TLS 1.3 only.
+//! TLS configuration of a client: which servers it trusts, and the certificate that it shows. TLS
+//! 1.3 only.
 
 use std::sync::Arc;
 
@@ -11,7 +12,8 @@ use crate::peer_identity;
 use crate::server_verifier::ServerVerifier;
 use crate::tls;
 
-/// The servers that a client trusts: one CA, one server name. Cheap to clone; serves any number of sessions.
+/// The servers that a client trusts: one CA, one server name. Cheap to clone; serves any number of
+/// sessions.
 #[derive(Clone)]
 pub struct Trust {
     verifier: Arc<ServerVerifier>,
@@ -66,7 +68,8 @@ impl Trust {
     /// Make the configuration of a client with a certificate.
     ///
     /// # Errors
-    /// [`NodeError::Identity`] when the certificate and the key can't be used, or don't belong together.
+    /// [`NodeError::Identity`] when the certificate and the key can't be used, or don't belong
+    /// together.
     pub fn client(&self, certificate_pem: &str, key_pem: &str) -> Result<Identity, NodeError> {
         let chain = tls::certificates("certificate", certificate_pem)?;
         self.client_der(chain, tls::private_key(key_pem)?)
@@ -100,7 +103,8 @@ impl Trust {
         Ok(ClientConfig::builder_with_provider(tls::provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(|error| NodeError::Identity(error.to_string()))?
-            // "Dangerous" is what rustls calls every verifier that is not its own; this one is stricter.
+            // "Dangerous" is what rustls calls every verifier that is not its own; this one is
+            // stricter.
             .dangerous()
             .with_custom_certificate_verifier(self.verifier.clone()))
     }
@@ -114,8 +118,8 @@ impl Trust {
     }
 }
 
-/// Check that a certificate is what the cluster issues to this worker, so that a mistake in the files is an error at
-/// once and not a refusal at every dial.
+/// Check that a certificate is what the cluster issues to this worker, so that a mistake in the
+/// files is an error at once and not a refusal at every dial.
 ///
 /// # Errors
 /// [`NodeError::Identity`], which says what the certificate is for instead.

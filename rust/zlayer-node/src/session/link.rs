@@ -1,4 +1,5 @@
-//! One connection to a server, over either transport: the session and, once that is open, the watch.
+//! One connection to a server, over either transport: the session and, once that is open, the
+//! watch.
 
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -17,8 +18,8 @@ use super::identity::{Identity, Trust};
 use super::link_event::{LinkEvent, MESSAGE_BYTES_MAX};
 use crate::tls::COMPACT_ALPN;
 
-/// Maximum number of log responses sent concurrently; the others wait. A heartbeat shares the connection with each of
-/// them.
+/// Maximum number of log responses sent concurrently; the others wait. A heartbeat shares the
+/// connection with each of them.
 const SENDING_MAX: usize = 4;
 
 type Sending = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -106,7 +107,8 @@ impl Link {
         }
     }
 
-    /// Send output of a replica. A failure is ignored here: the requester notices the missing response.
+    /// Send output of a replica. A failure is ignored here: the requester notices the missing
+    /// response.
     pub fn send_logs(&mut self, answer: SendLogsRequest) {
         let mut client = self.client.clone();
         self.sending.push(Box::pin(async move { drop(client.send_logs(answer).await) }));

@@ -1,7 +1,8 @@
-//! Tells the cluster when a daemon's event loop has stopped running. Heartbeats continue without that loop, so the
-//! cluster would not notice otherwise.
+//! Tells the cluster when a daemon's event loop has stopped running. Heartbeats continue without
+//! that loop, so the cluster would not notice otherwise.
 //!
-//! The watchdog starts when it is first fed. A program that embeds a worker never feeds it, and may hold the GIL for any time.
+//! The watchdog starts when it is first fed. A program that embeds a worker never feeds it, and may
+//! hold the GIL for any time.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -15,11 +16,13 @@ use super::control::Control;
 /// Time between two checks, milliseconds.
 const CHECK_MS: u64 = 1_000;
 
-/// Checks in a row without a feeding after which the daemon is stalled. Checks are counted instead of time, so that a pause of the
-/// whole process or machine counts as one.
+/// Number of consecutive checks without a feed after which the daemon counts as stalled. Checks are
+/// counted instead of time, so that a pause of the whole process or machine counts as only one
+/// missed check.
 const CHECKS_MAX: u64 = STALL_MS / CHECK_MS;
 
-/// Passes replica reports to the session, and repeats the last one with `daemon_silent` when the event loop stalls.
+/// Passes replica reports to the session, and repeats the last one with `daemon_silent` when the
+/// event loop stalls.
 pub(super) struct LoopWatchdog {
     control: Control,
     state: Mutex<State>,
@@ -44,7 +47,8 @@ impl LoopWatchdog {
         self.send(&state);
     }
 
-    /// Note that the event loop runs. The first call starts the checks, which last as long as `runtime`.
+    /// Record that the event loop is running. The first call starts the checks, which last as long
+    /// as `runtime`.
     pub(super) fn feed(self: &Arc<Self>, runtime: &Handle) {
         let mut state = self.lock();
         match state.missed_checks.replace(0) {

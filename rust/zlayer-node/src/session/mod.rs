@@ -1,4 +1,5 @@
-//! The worker's session client: keeps one session open with one of the cluster's servers, for as long as it runs.
+//! The worker's session client: keeps one session open with one of the cluster's servers, for as
+//! long as it runs.
 //!
 //! ```text
 //!   WorkerSession (thread) ─┐

@@ -15,10 +15,11 @@ pub(super) const SERVERS_MAX: usize = 64;
 pub struct SessionOptions {
     /// Trust domain of every certificate, and part of the server name.
     pub cluster_id: String,
-    /// `host:port` of each server; `https://` or `http://` before it is accepted, and TLS is used in each case.
+    /// `host:port` of each server; `https://` or `http://` before it is accepted, and TLS is used
+    /// in each case.
     pub servers: Vec<String>,
-    /// Servers from a [`super::SessionEvent::Servers`] of an earlier session, dialled in addition to
-    /// `servers`. Invalid addresses are skipped.
+    /// Servers from a [`super::SessionEvent::Servers`] of an earlier session, dialled in addition
+    /// to `servers`. Invalid addresses are skipped.
     #[serde(default)]
     pub learned: Vec<String>,
     /// This worker's id, as in its certificate.
@@ -82,10 +83,11 @@ impl std::fmt::Debug for SessionOptions {
 pub struct Timing {
     /// A report without an answer for this long is repeated over another connection. Default 2 s.
     pub ack_timeout_ms: u64,
-    /// Longest time from the first packet of a dial to the answer to its hello. Less when the lease is about to end.
-    /// Default 5 s.
+    /// Longest time from the first packet of a dial to the answer to its hello. Less when the lease
+    /// is about to end. Default 5 s.
     pub dial_timeout_ms: u64,
-    /// Upper end of the wait after the first failed dial; doubles with each further one. Default 250 ms.
+    /// Upper end of the wait after the first failed dial; doubles with each further one. Default
+    /// 250 ms.
     pub backoff_base_ms: u64,
     /// Longest wait after failed dials. Default 15 s.
     pub backoff_max_ms: u64,

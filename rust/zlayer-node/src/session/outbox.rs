@@ -1,5 +1,6 @@
-//! A queue of one for the report that is to be sent. Only the newest report of a session matters, so one slot is
-//! enough. A channel would allocate a block of slots for each of ten thousand sessions.
+//! A queue of one for the report that is to be sent. Only the newest report of a session matters,
+//! so one slot is enough. A channel would allocate a block of slots for each of ten thousand
+//! sessions.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -33,7 +34,8 @@ pub(crate) fn outbox<T>() -> (Outbox<T>, OutboxStream<T>) {
 }
 
 impl<T> Outbox<T> {
-    /// Queue a message, replacing any unsent one. The caller must therefore make each report complete.
+    /// Queue a message, replacing any unsent one. The caller must therefore make each report
+    /// complete.
     pub(crate) fn put(&self, message: T) {
         let waker = {
             let mut slot = lock(&self.0);

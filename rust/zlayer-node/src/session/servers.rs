@@ -16,7 +16,8 @@ pub(crate) struct Servers {
 }
 
 impl Servers {
-    /// Make the list, of at least one configured server. The first dial goes to the one at `pick(last position)`.
+    /// Build the list, which needs at least one configured server. `pick` gets the last index, and
+    /// returns the index of the first server to dial.
     pub(crate) fn new(
         configured: &[String],
         learned: &[String],
@@ -46,8 +47,8 @@ impl Servers {
         self.next = Arc::clone(&self.all[next]);
     }
 
-    /// Begin a round at a random other server, and end it with `lost`. If all workers that lose a server moved to the
-    /// next one, that server would get twice its share.
+    /// Begin a round at a random other server, and end it with `lost`. If all workers that lose a
+    /// server moved to the next one, that server would get twice its share.
     pub(crate) fn leave(&mut self, lost: &str, jitter: &mut Jitter) {
         let index = self.all.iter().position(|server| **server == *lost);
         self.all.rotate_left(index.map_or(0, |index| index + 1));
@@ -69,8 +70,8 @@ impl Servers {
         is_known
     }
 
-    /// Replace the servers that the cluster announced. Returns the new list if it differs. Invalid addresses are
-    /// skipped, and an empty list changes nothing.
+    /// Replace the servers that the cluster announced. Returns the new list if it differs. Invalid
+    /// addresses are skipped, and an empty list changes nothing.
     pub(crate) fn learn(&mut self, announced: &[String]) -> Option<Vec<String>> {
         let readable = announced.iter().filter_map(|server| parse_server(server).ok());
         let learned: Vec<String> = readable.take(SERVERS_MAX).collect();

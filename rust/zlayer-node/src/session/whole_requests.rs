@@ -1,7 +1,7 @@
 //! A socket that lets HTTP/2 send a request's headers and its body in one write.
 //!
-//! hyper queues a body only when its stream is open, and h2 opens the stream just before it writes the headers. Each call would
-//! take two TLS records and two packets, and wake the server twice.
+//! hyper queues a body only when its stream is open, and h2 opens the stream just before it writes
+//! the headers. Each call would take two TLS records and two packets, and wake the server twice.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -15,7 +15,8 @@ const TYPE_AT: usize = 3;
 /// Type of a HEADERS frame.
 const HEADERS: u8 = 1;
 
-/// A client's socket that defers a write of headers until its task's next poll. It uses no timer and buffers nothing.
+/// A client's socket that defers a write of headers until its task's next poll. It uses no timer
+/// and buffers nothing.
 pub(crate) struct WholeRequests<S> {
     socket: S,
     /// The current write has already been deferred once.
@@ -27,8 +28,8 @@ impl<S: AsyncWrite + Unpin> WholeRequests<S> {
         Self { socket, has_yielded: false }
     }
 
-    /// Perform a write that begins with `first`. A write that begins inside a frame may be mistaken for headers, which
-    /// only costs a poll.
+    /// Perform a write that begins with `first`. A write that begins inside a frame may be mistaken
+    /// for headers, which only costs a poll.
     fn write(
         &mut self,
         cx: &mut Context<'_>,

@@ -1,4 +1,5 @@
-//! A session on a thread of its own, for a process whose main work is something else.
+//! Runs a worker's session on a dedicated thread, so that heartbeats do not depend on the embedding
+//! program.
 
 use std::collections::VecDeque;
 use std::io;
@@ -74,7 +75,8 @@ struct Inner {
     events: VecDeque<SessionEvent>,
     events_dropped: u64,
     assignments: Assignments,
-    /// Set once the thread has ended the session: true if the server confirmed that the worker left.
+    /// Set once the thread has ended the session: true if the server confirmed that the worker
+    /// left.
     ended: Option<bool>,
 }
 
@@ -195,8 +197,8 @@ impl WorkerSession {
         self.watchdog.set_replicas(report_to_wire(report));
     }
 
-    /// Note that the owner's event loop runs. After the first call, the node is reported as stalled
-    /// whenever 30 s pass without a call.
+    /// Record that the owner's event loop is running. After the first call, the node is reported as
+    /// stalled whenever 30 s pass without a call.
     pub fn feed_watchdog(&self) {
         self.watchdog.feed(&self.runtime);
     }
@@ -214,8 +216,8 @@ impl WorkerSession {
         serde_json::to_vec(&inner.assignments.plan(running)).unwrap_or_default()
     }
 
-    /// Open a connection with a new certificate, then close the old one, without a gap. Returns once the certificate is
-    /// read; [`SessionState`] and the events show the rest.
+    /// Open a connection with a new certificate, then close the old one, without a gap. Returns
+    /// once the certificate is read; [`SessionState`] and the events show the rest.
     ///
     /// # Errors
     /// [`NodeError::Identity`] when the certificate, key or CA can't be used; the old ones stay in
@@ -234,12 +236,14 @@ impl WorkerSession {
         Ok(())
     }
 
-    /// Announce which containers the worker can run now. The session moves to a new connection for that.
+    /// Announce which containers the worker can run now. The session moves to a new connection for
+    /// that.
     pub fn set_containers(&self, support: zlayer_core::node::container_support::ContainerSupport) {
         self.control.set_containers(support);
     }
 
-    /// Start fetching an artifact into the file `path`, from any server. It fails after `patience` without progress.
+    /// Start fetching an artifact into the file `path`, from any server. It fails after `patience`
+    /// without progress.
     ///
     /// # Errors
     /// [`NodeError`] when no thread can be started.
@@ -257,7 +261,8 @@ impl WorkerSession {
         })
     }
 
-    /// Start storing the file `path` as the outputs of a task of the lane `fence`. Each server is tried once.
+    /// Start storing the file `path` as the outputs of a task of the lane `fence`. Each server is
+    /// tried once.
     ///
     /// # Errors
     /// [`NodeError`] when no thread can be started.
@@ -329,7 +334,8 @@ impl WorkerSession {
         taken
     }
 
-    /// Report that the worker leaves, wait for the answer, and end; true if it came within `timeout`.
+    /// Report that the worker leaves, wait for the answer, and end; true if it came within
+    /// `timeout`.
     pub fn leave(&self, timeout: Duration) -> bool {
         self.control.leave();
         let inner = self.shared.lock();
@@ -410,7 +416,8 @@ impl Observer for StateObserver {
     }
 }
 
-/// Marks the session as ended when it is dropped, also by a panic of the thread, so that nobody waits for it.
+/// Marks the session as ended when it is dropped, also by a panic of the thread, so that nobody
+/// waits for it.
 struct EndGuard(Arc<ThreadState>);
 
 impl Drop for EndGuard {

@@ -5,7 +5,8 @@ use zlayer_core::access::scope::Scope;
 
 use super::*;
 
-/// Return a request of the project `red` as the leader gets it, and the leader's answer as the caller gets it.
+/// Return a request of the project `red` as the leader gets it, and the leader's answer as the
+/// caller gets it.
 fn in_red(request: Value, mut response: Value) -> (Value, Value) {
     let scope = Scope::of(Some("red"));
     let mut request: AdminRequest = serde_json::from_value(request).unwrap();
@@ -76,7 +77,8 @@ fn an_older_leader_is_refused_with_the_level_that_the_request_needs() {
     assert_eq!(needed(AdminRequest::Jobs(JobsQuery::default()), 6), 7);
 }
 
-/// Return one minimal document for each `Qualified` field that a schema has, with `name` in that field.
+/// Return one minimal document for each `Qualified` field that a schema has, with `name` in that
+/// field.
 #[cfg(feature = "schema")]
 fn documents_with_name(schema: &Value, definitions: &Value, name: &str) -> Vec<Value> {
     let within = |part: &Value| documents_with_name(part, definitions, name);

@@ -14,11 +14,12 @@ use crate::session::event::SessionState;
 use crate::session::failure::{Failure, FailureKind};
 use crate::wire_records::in_long_form;
 
-/// Minimum timeout of a dial, however near the lease's end is: enough for a handshake over a slow network.
+/// Minimum timeout of a dial, however near the lease's end is: enough for a handshake over a slow
+/// network.
 const DIAL_MIN_MS: u64 = 1_000;
 
-/// Time for which a server may still process an abandoned hello, which supersedes the session. It exceeds the longest
-/// default TTL.
+/// Time for which a server may still process an abandoned hello, which supersedes the session. It
+/// exceeds the longest default TTL.
 const ABANDONED_HELLO_MS: u64 = 660_000;
 
 impl Protocol {
@@ -29,8 +30,8 @@ impl Protocol {
         }
     }
 
-    /// Dial the server that the worker is asked to move to. The current session continues until that server answers a
-    /// hello, and stays if it never does.
+    /// Dial the server that the worker is asked to move to. The current session continues until
+    /// that server answers a hello, and stays if it never does.
     pub(super) fn move_to(&mut self, now: MonoMs, server: &str) {
         let is_connected = self.primary.as_ref().is_some_and(|primary| *primary.server == *server);
         if self.candidate.is_none() && !is_connected && self.servers.choose(server) {
@@ -42,8 +43,9 @@ impl Protocol {
         out.extend(self.abandon(now).and_then(|candidate| candidate.link()).map(Effect::Close));
     }
 
-    /// Drop the candidate, but remember that its hello may be in flight. An older server that has processed the hello
-    /// counts the session as lost when the connection ends, so send a heartbeat immediately to correct that.
+    /// Drop the candidate, but remember that its hello may be in flight. An older server that has
+    /// processed the hello counts the session as lost when the connection ends, so send a heartbeat
+    /// immediately to correct that.
     fn abandon(&mut self, now: MonoMs) -> Option<Candidate> {
         let candidate = self.candidate.take()?;
         if candidate.has_sent_hello() {
@@ -82,7 +84,8 @@ impl Protocol {
         self.candidate = Some(Candidate::Dialling { link, server, identity, until });
     }
 
-    /// Return a third of what is left of the lease, within bounds: a dead server must not use up the time for the others.
+    /// Return a third of what is left of the lease, within bounds: a dead server must not use up
+    /// the time for the others.
     fn dial_timeout_ms(&self, now: MonoMs) -> u64 {
         let longest = self.config.timing.dial_timeout_ms;
         match self.lease_left_ms(now) {
@@ -91,9 +94,9 @@ impl Protocol {
         }
     }
 
-    /// Return the maximum wait between two dials. The waits must not use up the current lease, nor the lease that a new
-    /// leader grants after an outage, which may be only TTL plus grace. So one round over all servers waits for at most
-    /// half of that.
+    /// Return the maximum wait between two dials. The waits must not use up the current lease, nor
+    /// the lease that a new leader grants after an outage, which may be only TTL plus grace. So one
+    /// round over all servers waits for at most half of that.
     fn wait_cap_ms(&self, now: MonoMs) -> u64 {
         let lease_cap = self.lease_left_ms(now).map(|left| left / 4);
         let round_cap = self.window_ms.map(|window| window / (2 * self.servers.count() as u64));
@@ -141,8 +144,8 @@ impl Protocol {
         out.push(Effect::Send(link, Box::new(report)));
     }
 
-    /// Handle the answer to a hello: the candidate becomes the primary. Returns false if the ack is not for the
-    /// candidate's hello.
+    /// Handle the answer to a hello: the candidate becomes the primary. Returns false if the ack is
+    /// not for the candidate's hello.
     pub(super) fn acked_candidate(
         &mut self,
         now: MonoMs,

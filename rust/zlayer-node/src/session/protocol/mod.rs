@@ -4,9 +4,10 @@
 //!   dials, acks, ends ──> Protocol::handle(now, input) ──> dial, send, watch, close, emit
 //! ```
 //!
-//! At most two links exist. The *primary* carries the session. The *candidate* is its successor: it waits, dials, sends
-//! its hello, and takes over when the hello is answered. A candidate exists whenever the primary is missing, does not
-//! answer, is too old, or has an outdated certificate, so that a new connection is open before the old one is closed.
+//! At most two links exist. The *primary* carries the session. The *candidate* is its successor: it
+//! waits, dials, sends its hello, and takes over when the hello is answered. A candidate exists
+//! whenever the primary is missing, does not answer, is too old, or has an outdated certificate, so
+//! that a new connection is open before the old one is closed.
 
 mod candidate;
 mod dialling;

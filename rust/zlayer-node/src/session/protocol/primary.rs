@@ -8,14 +8,16 @@ use zlayer_wire::v1::{ReplicaReport, ReportStatusResponse, Resources};
 use super::messages::LinkId;
 use crate::session::backoff::Backoff;
 
-/// Minimum time between a response and the next heartbeat. It limits the rate whatever a faulty server sends.
+/// Minimum time between a response and the next heartbeat. It limits the rate whatever a faulty
+/// server sends.
 pub(super) const BEAT_MIN_MS: u64 = 20;
 
-/// Minimum gap before a report that is sent early because replicas changed. It stays below the server's rate limit for
-/// reports.
+/// Minimum gap before a report that is sent early because replicas changed. It stays below the
+/// server's rate limit for reports.
 const CHANGE_GAP_MS: u64 = 110;
 
-/// The minimum gap for a report with task outcomes, while the server allows it: a user may be waiting for a short job.
+/// The minimum gap for a report with task outcomes, while the server allows it: a user may be
+/// waiting for a short job.
 const OUTCOMES_GAP_MS: u64 = 2;
 
 /// The link that carries the session.
@@ -31,7 +33,8 @@ pub(super) struct Primary {
     pub(super) beat: Beat,
     /// The resource usage that the server has, including the report in flight.
     pub(super) resources: Option<Resources>,
-    /// Number of the report of replicas that the server has, counting the one in flight.
+    /// Sequence number of the newest replica report that the server has, including the one in
+    /// flight.
     pub(super) replicas: u64,
     /// When the last report was sent.
     pub(super) sent: MonoMs,
@@ -46,7 +49,7 @@ pub(super) struct Primary {
     pub(super) watch_backoff: Backoff,
     /// Whether the watch has brought a list of servers.
     pub(super) has_server_list: bool,
-    /// When the server last repeated that list, as it does to probe a host that it does not hear.
+    /// When the server last repeated that list, which it does to probe a silent host.
     pub(super) probed: Option<MonoMs>,
 }
 
@@ -81,9 +84,10 @@ pub(super) enum Beat {
 }
 
 impl Beat {
-    /// Plan the next heartbeat for the time that the server gave, but never in a tight loop and never after the TTL. The
-    /// server counts from its receipt of the report: an answer that came late, or was read late by a process that had
-    /// been stopped, is counted from the sending of the report.
+    /// Plan the next heartbeat for the time that the server gave, but never in a tight loop and
+    /// never after the TTL. The server counts from its receipt of the report: an answer that came
+    /// late, or was read late by a process that had been stopped, is counted from the sending of
+    /// the report.
     pub(super) fn planned(
         now: MonoMs,
         sent: MonoMs,

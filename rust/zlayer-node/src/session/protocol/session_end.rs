@@ -10,8 +10,8 @@ use super::state_machine::Protocol;
 use crate::session::event::{SessionEvent, SessionState};
 use crate::session::failure::{Failure, FailureKind};
 
-/// Maximum time between a probe and the end of a connection that the server dropped, in milliseconds. Both were sent
-/// during the same network outage, and arrive together.
+/// Maximum time between a probe and the end of a connection that the server dropped, in
+/// milliseconds. Both were sent during the same network outage, and arrive together.
 const PROBED_MS: u64 = 1_000;
 
 impl Protocol {
@@ -49,8 +49,9 @@ impl Protocol {
         }
     }
 
-    /// Distinguish a takeover by another process from one by an abandoned hello of this process. The former is final,
-    /// or two processes would take the session from each other in turns. The latter is only a lost connection.
+    /// Distinguish a takeover by another process from a takeover by an abandoned hello of this
+    /// process. The first is final, or two processes would keep taking the session from each other.
+    /// The second counts as a lost connection.
     pub(super) fn classify(&self, now: MonoMs, failure: Failure) -> Failure {
         if failure.kind == FailureKind::Superseded && now < self.abandoned_hello_until {
             return Failure { kind: FailureKind::Lost, ..failure };
@@ -69,8 +70,8 @@ impl Protocol {
         let was_cut_off = primary.probed.is_some_and(|at| now.since(at) <= PROBED_MS);
         let spread_ms = match primary.beat {
             Beat::Planned { at } if !was_cut_off => self.spread_ms.min(at.since(now)),
-            // A worker that was cut off is not part of a reconnect storm, and must be back before its replicas leave
-            // the endpoints.
+            // A worker that was cut off is not part of a reconnect storm, and must be back before
+            // its replicas leave the endpoints.
             Beat::Planned { .. } | Beat::Sent { .. } => 0,
         };
         let leaving = self.status.state == SessionState::Leaving;
@@ -80,7 +81,8 @@ impl Protocol {
         self.candidate = Some(Candidate::waiting(planned.map_or(until, |at| at.min(until))));
     }
 
-    /// Close everything, and dial rarely from then on; not at all after a takeover by another process.
+    /// Close everything, and dial rarely from then on; not at all after a takeover by another
+    /// process.
     pub(super) fn refused(&mut self, now: MonoMs, failure: Failure, out: &mut Vec<Effect>) {
         self.close_all(now, out);
         self.announced = false;

@@ -223,8 +223,8 @@ impl Protocol {
         self.record_ack(ack, at);
         if overdue {
             self.announce_session(out);
-            // The primary answered before another connection took over. Keep a candidate whose hello is sent: the
-            // server may have processed the hello already.
+            // The primary answered before another connection took over. Keep a candidate whose
+            // hello is sent: the server may have processed the hello already.
             if !self.wants_candidate() && !self.has_sent_hello() {
                 self.drop_candidate(now, out);
             }
@@ -246,8 +246,8 @@ impl Protocol {
         self.candidate.as_ref().is_some_and(Candidate::has_sent_hello)
     }
 
-    /// Store the values of an ack. The lease is counted from when the report was sent, so it ends here before it ends
-    /// on the server.
+    /// Store the values of an ack. The lease is counted from when the report was sent, so it ends
+    /// here before it ends on the server.
     pub(super) fn record_ack(&mut self, ack: &ReportStatusResponse, sent: MonoMs) {
         if self.status.lease_until.is_some_and(|until| sent > until) {
             self.status.lapses += 1;

@@ -1,4 +1,4 @@
-//! Goodbyes and other ends.
+//! Tests of leaving and stopping.
 
 use super::*;
 

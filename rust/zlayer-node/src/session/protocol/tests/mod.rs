@@ -1,4 +1,4 @@
-//! Tests of the protocol on a bench that simulates clock, network and server.
+//! Tests of the protocol, with a harness that simulates the clock, the network and the server.
 
 #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
@@ -19,11 +19,11 @@ use crate::session::event::{SessionEvent, SessionState};
 use crate::session::failure::{Failure, FailureKind};
 use crate::session::options::Timing;
 
-/// TTL and grace of the bench's server.
+/// TTL and grace period of the simulated server.
 const TTL_MS: u64 = 10_000;
 const GRACE_MS: u64 = 10_000;
 
-/// A protocol, the time, and the effects that it has asked for and no test has taken yet.
+/// A protocol, the simulated time, and the effects that the test has not consumed yet.
 struct Harness {
     protocol: Protocol,
     now: MonoMs,
@@ -77,7 +77,7 @@ impl Harness {
         self.sleep_to(self.now.plus(ms));
     }
 
-    /// Sleep until something is asked for, at most `ms`; return how long it took.
+    /// Sleep for at most `ms`, until the protocol produces an effect; return how long that took.
     fn sleep_until_effect(&mut self, ms: u64) -> Option<u64> {
         let from = self.now;
         while self.pending.is_empty() {
@@ -122,7 +122,7 @@ impl Harness {
         (link, server)
     }
 
-    /// A bench that is connected, with nothing left in `pending`.
+    /// Return a connected harness without pending effects.
     fn connected(servers: usize, seed: u64, next_beat_in_ms: u64) -> (Self, LinkId, usize) {
         let mut harness = Self::new(servers, seed);
         let (link, server) = harness.connect(next_beat_in_ms);
@@ -135,7 +135,7 @@ impl Harness {
     }
 }
 
-/// Address of the bench's server with this number.
+/// Address of the simulated server with this number.
 fn address(number: usize) -> Arc<str> {
     format!("s{number}:1").into()
 }

@@ -10,7 +10,7 @@ enum LinkState {
     Open { last_seq: u64, watched: bool },
 }
 
-/// A bench with its links, as a driver holds them.
+/// A harness, with the links that a driver would hold.
 struct World {
     harness: Harness,
     random: Jitter,

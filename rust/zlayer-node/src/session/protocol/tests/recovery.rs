@@ -1,4 +1,4 @@
-//! What goes wrong, and how long it may take to mend.
+//! Tests of failures, and of how quickly the session recovers from them.
 
 use super::*;
 

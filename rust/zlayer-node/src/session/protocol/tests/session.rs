@@ -1,4 +1,5 @@
-//! A session that goes well: hello, beats at the server's pace, what each report carries, new identities, age.
+//! Tests of a healthy session: the hello, heartbeat timing, report contents, new identities and
+//! connection age.
 
 use zlayer_wire::v1::{ReplicaReport, TaskOutcome};
 
@@ -220,7 +221,8 @@ fn a_refused_new_identity_leaves_the_session_alone() {
     assert_eq!(harness.protocol.status().last_error.as_deref(), Some("s0:1: Refused"));
     harness.sleep(9_000);
     assert_eq!(harness.take_report().0, old);
-    // Without it, the slow retry would be too slow.
+    // Once the old session is lost too, the worker dials immediately instead of waiting for the
+    // slow retry.
     harness.feed(Input::Ended(old, failure(FailureKind::Lost)));
     assert!(matches!(harness.take().last(), Some(Effect::Dial(..))));
 }
