@@ -159,7 +159,8 @@ mod tests {
 
     #[test]
     fn refusals_round_trip_with_a_reason_from_the_proto_file() {
-        let (name, key) = ("7".to_owned(), "k".to_owned());
+        let name = "7".to_owned();
+        let key = "k".to_owned();
         let grant = "lock:7".parse().unwrap();
         for refusal in [
             Refusal::LockHeld { name, owner: "8".into(), fence: 9 },

@@ -147,7 +147,8 @@ impl ClusterClock {
 
     /// The cluster's time and the servers' differences from it, for display.
     pub(crate) fn document(&self) -> ClusterTime {
-        let (now, wall) = (self.clock.now(), Clock::unix());
+        let now = self.clock.now();
+        let wall = Clock::unix();
         let inner = self.inner();
         let servers: Vec<_> = inner
             .fresh(now)

@@ -176,7 +176,8 @@ mod tests {
 
     #[test]
     fn warnings_are_rate_limited_per_old_server() {
-        let (peers, now) = (OldPeers::default(), Instant::now());
+        let peers = OldPeers::default();
+        let now = Instant::now();
         let due = [(2, now), (2, now), (3, now), (2, now + WARNING_INTERVAL)];
         assert_eq!(due.map(|(server, at)| peers.is_due(server, at)), [true, false, true, true]);
     }

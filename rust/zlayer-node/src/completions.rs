@@ -194,7 +194,8 @@ mod tests {
         let (taken, _) = completions.take(9);
         let answers: Vec<_> =
             taken.into_iter().map(|completion| (completion.ticket, completion.result)).collect();
-        let (full, written) = (ProposeError::Overloaded.into(), ValueAnswer::Revision(7).into());
+        let full = ProposeError::Overloaded.into();
+        let written = ValueAnswer::Revision(7).into();
         assert_eq!(answers, [(4, Err(full)), (1, Ok(written)), (2, stopped()), (3, stopped())]);
         assert_eq!(completions.begin_all(vec![(5, ()); 3]).1.len(), 3, "all room is free again");
     }

@@ -35,7 +35,8 @@ pub(crate) async fn dial_any<T, E: Display, F: Future<Output = Result<T, E>>>(
             if is_one_name { reason } else { format!("{name}: {reason}") }
         })
     }));
-    let (mut failures, mut addresses) = (Vec::new(), Vec::new());
+    let mut failures = Vec::new();
+    let mut addresses = Vec::new();
     for lookup in lookups.await {
         match lookup {
             Ok(resolved) => addresses.extend(resolved),

@@ -147,7 +147,8 @@ pub fn guard_spec(
 }
 
 fn hard_limits(place: &Demand) -> Value {
-    let (memory, cpu) = (place.memory_bytes, place.cpu_millicores);
+    let memory = place.memory_bytes;
+    let cpu = place.cpu_millicores;
     json!({
         "memory_bytes": (memory > 0).then_some(memory),
         "cpu_millis": (cpu > 0).then_some(cpu.max(CPU_MILLIS_MIN)),

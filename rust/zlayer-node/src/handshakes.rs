@@ -161,7 +161,8 @@ impl Handshake {
 
 async fn drain(socket: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> std::io::Result<()> {
     socket.shutdown().await?;
-    let (mut chunk, mut remaining) = ([0; 1024], LINGER_BYTES);
+    let mut chunk = [0; 1024];
+    let mut remaining = LINGER_BYTES;
     loop {
         match socket.read(&mut chunk).await? {
             0 => return Ok(()),

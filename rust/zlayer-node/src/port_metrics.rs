@@ -83,7 +83,8 @@ mod tests {
 
     #[test]
     fn each_rejection_is_logged_once() {
-        let (metrics, mut turned_away) = (PortMetrics::default(), TurnedAway::default());
+        let metrics = PortMetrics::default();
+        let mut turned_away = TurnedAway::default();
         assert_eq!(turned_away.since_last(&metrics), None);
         metrics.note(HandshakeError::Limit("source_limit"));
         metrics.note(HandshakeError::Limit("source_limit"));

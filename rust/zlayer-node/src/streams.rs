@@ -55,7 +55,8 @@ pub(crate) struct Ticket {
 
 impl Ticket {
     pub(crate) async fn read(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Self> {
-        let (server, id) = (from.read_u64().await?, from.read_u64().await?);
+        let server = from.read_u64().await?;
+        let id = from.read_u64().await?;
         Ok(Self { server, id, node: from.read_u64().await? })
     }
 
@@ -127,7 +128,8 @@ pub(crate) async fn carry(mut near: impl Duplex, mut far: impl Duplex) -> io::Re
 
 /// Let a connection wait for a reader that stalls, however long, but not for a host that is gone.
 pub(crate) fn allow_stalls(socket: &TcpStream) -> io::Result<()> {
-    let (socket, probes) = (SockRef::from(socket), TcpKeepalive::new().with_retries(3));
+    let socket = SockRef::from(socket);
+    let probes = TcpKeepalive::new().with_retries(3);
     socket.set_tcp_user_timeout(None)?;
     socket.set_tcp_keepalive(&probes.with_time(PROBE_INTERVAL).with_interval(PROBE_INTERVAL))
 }

@@ -102,8 +102,8 @@ pub(crate) fn inventory_of(wire: &v1::Inventory) -> Inventory {
 }
 
 fn network_from_wire(wire: &v1::NodeNetwork) -> Option<NodeNetwork> {
-    let (support, range) =
-        (NetworkSupport::of_number(wire.support), Ipv4Text(wire.range.parse().ok()?));
+    let support = NetworkSupport::of_number(wire.support);
+    let range = Ipv4Text(wire.range.parse().ok()?);
     Some(NodeNetwork { support, range, port: port(wire.port), key: wire.key.clone() })
         .filter(NodeNetwork::has_valid_key)
 }
@@ -341,7 +341,8 @@ mod tests {
 
     #[test]
     fn a_report_of_thousands_of_failing_replicas_fits_into_a_message() {
-        let (state, detail) = (ReplicaState::Unhealthy, "é".repeat(DETAIL_MAX));
+        let state = ReplicaState::Unhealthy;
+        let detail = "é".repeat(DETAIL_MAX);
         let cause = Some(ReplicaCause::PortTaken(65_535));
         let failing = ReplicaStatus {
             fence: 1 << 40,

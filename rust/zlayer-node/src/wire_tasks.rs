@@ -126,7 +126,8 @@ fn outcome_to_wire(outcome: &TaskOutcome) -> v1::TaskOutcome {
         TaskEnd::Interrupted | TaskEnd::Cancelled => (v1::TaskEnd::Interrupted, 0, ""),
         TaskEnd::Returned => (v1::TaskEnd::Returned, 0, ""),
     };
-    let (end, detail) = (end.into(), detail.to_owned());
+    let end = end.into();
+    let detail = detail.to_owned();
     let usage = usage.map(|Usage { cpu_ms, peak_bytes, slowest_ms, slowest_task }| v1::TaskUsage {
         cpu_ms,
         peak_bytes,

@@ -29,7 +29,8 @@ pub(crate) fn disk_volumes_to_wire(
     volumes: &[DiskVolume],
     bytes_max: usize,
 ) -> (Vec<v1::DiskVolume>, usize) {
-    let (mut written, mut used) = (Vec::new(), 0);
+    let mut written = Vec::new();
+    let mut used = 0;
     for DiskVolume { service, slot, name, id, superseded_at, is_staged } in volumes.iter().cloned()
     {
         let wire = v1::DiskVolume { service, slot, name, id, superseded_at, staged: is_staged };

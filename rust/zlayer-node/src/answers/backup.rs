@@ -28,7 +28,8 @@ pub struct BackupWork {
 impl BackupWork {
     /// Collect this information from the state of a backup.
     pub fn of(state: &State) -> Self {
-        let (mut work, now) = (Self::default(), Clock::unix());
+        let mut work = Self::default();
+        let now = Clock::unix();
         for service in state.services_after("") {
             for (sha256, _) in service.stored() {
                 let users = work.artifacts.entry(sha256.to_owned()).or_default();

@@ -71,7 +71,8 @@ pub(crate) fn fetch(
             opened => break opened?,
         }
     };
-    let (mut last_progress, mut furthest) = (Instant::now(), partial.received());
+    let mut last_progress = Instant::now();
+    let mut furthest = partial.received();
     // A partial file from an earlier process may be damaged, so the first mismatch may not be a
     // server's fault.
     let mut may_start_over = furthest > 0;
@@ -85,7 +86,8 @@ pub(crate) fn fetch(
                 return Err(error);
             }
             if error.reason == Reason::Busy || partial.received() > furthest {
-                (last_progress, furthest) = (Instant::now(), furthest.max(partial.received()));
+                last_progress = Instant::now();
+                furthest = furthest.max(partial.received());
             }
             failures.push((source.label, error));
         }

@@ -90,7 +90,8 @@ impl Partial {
             .is_err_and(|error| matches!(error.reason, Reason::Corrupt | Reason::Disk))
         {
             self.file.set_len(0).map_err(|error| ArtifactError::disk(&self.part, &error))?;
-            (self.hash, self.received) = (Context::new(&SHA256), 0);
+            self.hash = Context::new(&SHA256);
+            self.received = 0;
         }
         result
     }
@@ -179,13 +180,15 @@ pub(crate) fn check_room(path: &Path, bytes: u64, spare_bytes: u64) -> Result<()
         sync_parent(folder).map_err(disk)?;
     }
     let space = rustix::fs::statvfs(folder).map_err(|error| disk(error.into()))?;
-    let (free, needed) =
-        (space.f_bavail.saturating_mul(space.f_frsize), bytes.saturating_add(spare_bytes));
+    let free = space.f_bavail.saturating_mul(space.f_frsize);
+    let needed = bytes.saturating_add(spare_bytes);
     // Some file systems report no size at all.
     if space.f_blocks == 0 || free >= needed {
         return Ok(());
     }
-    let (folder, free, needed) = (folder.display(), free >> 20, needed.div_ceil(1 << 20));
+    let folder = folder.display();
+    let free = free >> 20;
+    let needed = needed.div_ceil(1 << 20);
     let message = format!("no space left for {folder}: {free} MiB free, {needed} MiB needed");
     Err(ArtifactError::new(Reason::Disk, message))
 }
@@ -208,7 +211,9 @@ fn sync_parent(path: &Path) -> io::Result<()> {
 
 /// Hash a file up to its end; return also its size.
 fn hash_file(file: &mut File) -> io::Result<(Context, u64)> {
-    let (mut hash, mut size, mut chunk) = (Context::new(&SHA256), 0, vec![0; CHUNK_BYTES]);
+    let mut hash = Context::new(&SHA256);
+    let mut size = 0;
+    let mut chunk = vec![0; CHUNK_BYTES];
     loop {
         match file.read(&mut chunk)? {
             0 => return Ok((hash, size)),

@@ -214,8 +214,8 @@ impl ClusterClient {
     pub fn write(&self, writes: Vec<(u64, ValueWrite)>) {
         let (mut pending, writes) = self.completions.begin_all(writes);
         for group in transactions::groups(writes) {
-            let (calls, group_pending) =
-                (self.calls.clone(), pending.take_first(group.transactions.len()));
+            let calls = self.calls.clone();
+            let group_pending = pending.take_first(group.transactions.len());
             self.spawn(async move {
                 group_pending.complete(transactions::transact(&calls, group).await)
             });
@@ -227,7 +227,8 @@ impl ClusterClient {
     pub fn next(&self, ticket: u64, watch: u64, watched: Watched) {
         let pending = self.completions.begin_uncounted(ticket);
         // Get the watch here, because it may be closed before the task runs.
-        let (calls, watch) = (self.calls.clone(), self.watches.get(watch));
+        let calls = self.calls.clone();
+        let watch = self.watches.get(watch);
         self.spawn(async move {
             if let Some(answer) = watch.next(&calls, watched).await {
                 pending.complete(answer);

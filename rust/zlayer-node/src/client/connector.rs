@@ -77,7 +77,8 @@ impl Connector {
         let (requests, origin, mut connection) = self.dial().await;
         self.slot.put(Some((requests, origin)));
         let calls = self.calls.clone();
-        let (mut wait, mut is_renewing) = (Duration::ZERO, false);
+        let mut wait = Duration::ZERO;
+        let mut is_renewing = false;
         let mut listing = pin!(ask_servers(&calls, wait));
         let replaced = loop {
             tokio::select! {

@@ -81,7 +81,8 @@ impl Waiters {
     async fn poll_once(&self, calls: &Calls, locks: &[v1::HeldLock], wait_ms: u64) -> Option<bool> {
         let (number, client) = calls.channel.connection().await?;
         let parts = locks.chunks(LOCKS_PER_CALL).map(|part| {
-            let (mut client, locks) = (client.clone(), part.to_vec());
+            let mut client = client.clone();
+            let locks = part.to_vec();
             Box::pin(
                 async move { client.await_locks(v1::AwaitLocksRequest { locks, wait_ms }).await },
             )

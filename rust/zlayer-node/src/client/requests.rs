@@ -124,7 +124,8 @@ impl Calls {
             }
             ClientRequest::ListValues { prefix, after, stale } => {
                 let read = self.call(Repeat::Idempotent, |mut client| {
-                    let (prefix, after) = (prefix.clone(), after.clone());
+                    let prefix = prefix.clone();
+                    let after = after.clone();
                     let request = v1::ListValuesRequest { prefix, after, limit: 0, stale };
                     async move { client.list_values(request).await }
                 });

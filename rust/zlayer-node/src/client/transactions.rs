@@ -43,7 +43,9 @@ pub(super) fn groups(writes: Vec<ValueWrite>) -> Vec<Group> {
 
 /// Carry out each transaction of a group, at most once. Returns their answers in order.
 pub(super) async fn transact(calls: &Calls, Group { transactions, bytes }: Group) -> Vec<Answer> {
-    let (give_up, count, connection) = (deadline(), transactions.len(), calls.channel.number());
+    let give_up = deadline();
+    let count = transactions.len();
+    let connection = calls.channel.number();
     let task_calls = calls.clone();
     let send = move |groups| send_groups(task_calls, give_up, groups);
     let batcher = &calls.transactions;
@@ -105,7 +107,8 @@ async fn send_batch(
     let count = transactions.len();
     let sent = calls.call_until(give_up, Repeat::Never, |mut client| {
         let batch = TransactBatchRequest { transactions: transactions.to_vec() };
-        let (batcher, connection) = (&calls.transactions, calls.channel.number());
+        let batcher = &calls.transactions;
+        let connection = calls.channel.number();
         async move {
             match client.transact_batch(batch).await {
                 Ok(response) => Ok(response.map(|response| Some((connection, response.results)))),

@@ -125,7 +125,8 @@ impl Watch {
             let next = match progress.open.as_mut() {
                 None => match begin(calls, &watched, mark).await {
                     Ok(stream) => {
-                        (progress.open, reopened) = (Some(stream), true);
+                        progress.open = Some(stream);
+                        reopened = true;
                         continue;
                     }
                     Err(status) => Err(status),

@@ -48,7 +48,8 @@ impl FrameReader {
     /// Add received bytes.
     pub(crate) fn push(&mut self, bytes: Vec<u8>) {
         if self.at == self.bytes.len() {
-            (self.bytes, self.at) = (bytes, 0);
+            self.bytes = bytes;
+            self.at = 0;
         } else {
             self.bytes.drain(..std::mem::take(&mut self.at));
             self.bytes.extend_from_slice(&bytes);
@@ -72,7 +73,8 @@ impl FrameReader {
             else {
                 break;
             };
-            let (length, start) = (u32::from_be_bytes(length) as usize, self.at + HEADER_BYTES);
+            let length = u32::from_be_bytes(length) as usize;
+            let start = self.at + HEADER_BYTES;
             match FrameKind::numbered(number) {
                 Some(kind) if length <= limit => {
                     if self.bytes.len() - start < length {
@@ -82,7 +84,8 @@ impl FrameReader {
                     return Some(Frame { kind, payload: Ok(&self.bytes[start..self.at]) });
                 }
                 kind => {
-                    (self.at, self.skip) = (start, length);
+                    self.at = start;
+                    self.skip = length;
                     if let Some(kind) = kind {
                         return Some(Frame { kind, payload: Err(length) });
                     }

@@ -17,7 +17,8 @@ pub(crate) fn encode_status(status: &Status) -> Vec<u8> {
 pub(crate) fn decode_status(payload: &[u8]) -> Status {
     let Some((code, rest)) = payload.split_first() else { return Status::unknown("") };
     let mut parts = rest.splitn(2, |byte| *byte == 0);
-    let (reason, text) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+    let reason = parts.next().unwrap_or_default();
+    let text = parts.next().unwrap_or_default();
     let mut status = Status::new(Code::from(i32::from(*code)), String::from_utf8_lossy(text));
     if let Some(reason) = MetadataValue::try_from(reason).ok().filter(|_| !reason.is_empty()) {
         status.metadata_mut().insert(refusal::KEY, reason);

@@ -53,7 +53,8 @@ type Parsed = Vec<(u8, Result<Vec<u8>, usize>)>;
 fn expected(mut bytes: &[u8]) -> Parsed {
     let mut frames = Vec::new();
     while bytes.len() >= HEADER_BYTES {
-        let (kind, rest) = (bytes[0], &bytes[HEADER_BYTES..]);
+        let kind = bytes[0];
+        let rest = &bytes[HEADER_BYTES..];
         let length = u32::from_be_bytes(bytes[1..HEADER_BYTES].try_into().unwrap()) as usize;
         if (1..=18).contains(&kind) {
             if length > LIMIT {
@@ -69,7 +70,8 @@ fn expected(mut bytes: &[u8]) -> Parsed {
 
 /// Feed the bytes in random chunks, and check the reader's memory on the way.
 fn parsed(mut bytes: &[u8], random: &mut Random) -> (Parsed, FrameReader) {
-    let (mut reader, mut frames) = (FrameReader::default(), Vec::new());
+    let mut reader = FrameReader::default();
+    let mut frames = Vec::new();
     let chunk_max = [1, 7, CHUNK_MAX][random.below(3)];
     while !bytes.is_empty() {
         let (chunk, rest) = bytes.split_at(bytes.len().min(1 + random.below(chunk_max)));
@@ -108,7 +110,8 @@ fn corrupt_and_truncated_input_parses_like_the_model() {
         let random = &mut Random(!seed);
         let mut bytes = random.frames();
         for _ in 0..random.below(8) {
-            let (at, count) = (random.below(bytes.len() + 1), random.below(4));
+            let at = random.below(bytes.len() + 1);
+            let count = random.below(4);
             let end = bytes.len().min(at + random.below(4));
             bytes.splice(at..end, random.bytes(count));
         }
@@ -135,7 +138,8 @@ fn unread_frames_are_kept_while_more_arrive() {
 fn a_status_keeps_its_code_reason_and_text() {
     let round_trip = |status: &Status| decode_status(&encode_status(status));
     for refusal in (1..).map_while(SessionRefusal::from_u8) {
-        let (sent, read) = (refusal.status(), round_trip(&refusal.status()));
+        let sent = refusal.status();
+        let read = round_trip(&refusal.status());
         assert_eq!((read.code(), read.message()), (sent.code(), sent.message()));
         assert_eq!(SessionRefusal::of(&read), Some(refusal));
     }

@@ -87,9 +87,11 @@ impl HoldClock {
             while self.holders.load(Ordering::Acquire) == 0 {
                 self.held.notified().await;
             }
-            let (timers, clock) = (Instant::now(), self.now());
+            let timers = Instant::now();
+            let clock = self.now();
             sleep(SUSPEND_CHECK).await;
-            let (timers, clock) = (timers.elapsed(), self.now().saturating_sub(clock));
+            let timers = timers.elapsed();
+            let clock = self.now().saturating_sub(clock);
             if clock > timers + SUSPEND_MIN {
                 self.jumped.notify_waiters();
             }

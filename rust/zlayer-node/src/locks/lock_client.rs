@@ -88,7 +88,8 @@ impl LockClient {
     ) -> (Arc<Self>, impl Future<Output = ()> + Send + 'static) {
         let (renewals, sending) = LockRenewals::new(Arc::clone(&service));
         let suspends = Arc::clone(&clock).watch();
-        let (held, waiting) = (Mutex::default(), Mutex::default());
+        let held = Mutex::default();
+        let waiting = Mutex::default();
         let client = Arc::new(Self { service, held, waiting, renewals, clock });
         (client, join(sending, suspends).map(|((), ())| ()))
     }
@@ -298,7 +299,8 @@ mod tests {
     fn a_lease_ends_for_its_holder_before_it_ends_for_the_leader() {
         // The leader counts the TTL from the arrival of the request.
         for ttl_ms in [1_000, 15_000, 3_600_000] {
-            let (sent, ttl) = (Duration::from_secs(7), Duration::from_millis(ttl_ms));
+            let sent = Duration::from_secs(7);
+            let ttl = Duration::from_millis(ttl_ms);
             assert!(lease_end(sent, ttl) + ttl / 100 < sent + ttl, "{ttl:?}");
             assert!(lease_end(sent, ttl) > sent + ttl / 2, "{ttl:?}");
         }

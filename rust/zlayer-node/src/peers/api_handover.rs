@@ -40,7 +40,8 @@ pub(super) async fn is_for_api(
 ) -> Result<bool, &'static str> {
     let is_loopback =
         socket.local_addr().is_ok_and(|local| local.ip().to_canonical().is_loopback());
-    let (mut first, mut pause) = (vec![0; PEEK_BYTES], PAUSES.0);
+    let mut first = vec![0; PEEK_BYTES];
+    let mut pause = PAUSES.0;
     loop {
         let length = socket.peek(&mut first).await.ok().filter(|n| *n > 0).ok_or("closed")?;
         match classify(&first[..length], server_name, is_loopback) {

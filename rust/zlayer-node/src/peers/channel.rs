@@ -164,8 +164,10 @@ impl PeerChannel {
         }
         state.generation = credential.generation;
         state.number += 1;
-        let (target, cluster_id) = (self.target.clone(), self.credentials.cluster_id.clone());
-        let (addresses, is_pinged) = (Arc::clone(&self.addresses), self.is_pinged);
+        let target = self.target.clone();
+        let cluster_id = self.credentials.cluster_id.clone();
+        let addresses = Arc::clone(&self.addresses);
+        let is_pinged = self.is_pinged;
         let serving = self.serving.clone();
         let candidates = addresses.candidates(target.id, &target.addr);
         let task = self.dialling.spawn(async move {

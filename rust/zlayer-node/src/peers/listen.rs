@@ -72,7 +72,8 @@ impl PeerListener {
             loop {
                 let (socket, address) = listener.accept(&this.metrics).await;
                 let handshake = handshakes.admit(address.ip());
-                let (this, connections) = (Arc::clone(&this), Arc::clone(&connections));
+                let this = Arc::clone(&this);
+                let connections = Arc::clone(&connections);
                 tokio::spawn(async move {
                     this.serve(socket, address, handshake, &connections).await;
                 });
@@ -109,7 +110,8 @@ impl PeerListener {
         let Some(_permit) = connections.admit(address.ip()) else {
             return self.metrics.refused_connections.add("connections");
         };
-        let (others, old_peers) = (self.threads.others.clone(), Arc::clone(&self.old_peers));
+        let others = self.threads.others.clone();
+        let old_peers = Arc::clone(&self.old_peers);
         let service = HyperService::new(identity.node_id, &self.handler, others, old_peers);
         let closing = self.closing.clone();
         let valid_ms = identity.not_after.0.saturating_sub(Clock::unix().0);

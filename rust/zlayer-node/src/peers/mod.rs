@@ -94,7 +94,8 @@ impl PeerNet {
         let [raft, others] = runtimes.each_ref().map(|runtime| runtime.handle().clone());
         let threads = Threads { raft, others };
         let transport = Arc::new(PeerTransport::new(threads.clone(), Arc::clone(&credentials)));
-        let (handler, closing) = (Arc::new(OnceLock::new()), CancellationToken::new());
+        let handler = Arc::new(OnceLock::new());
+        let closing = CancellationToken::new();
         let metrics = Arc::new(PortMetrics::default());
         let nodes = options.static_cluster.as_ref().map_or(0, |cluster| cluster.peers.len());
         let transfers = Arc::new(OnceLock::new());

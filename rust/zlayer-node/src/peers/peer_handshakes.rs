@@ -29,7 +29,8 @@ pub(super) struct PeerHandshakes {
 
 impl PeerHandshakes {
     pub(super) fn new(addresses: Arc<AddressBook>) -> Self {
-        let (servers, strangers) = (Handshakes::new(SERVERS), Handshakes::new(STRANGERS));
+        let servers = Handshakes::new(SERVERS);
+        let strangers = Handshakes::new(STRANGERS);
         Self { addresses, servers, strangers }
     }
 
@@ -58,7 +59,8 @@ mod tests {
     #[tokio::test]
     async fn a_flood_of_unknown_hosts_evicts_no_handshake_of_a_known_server() {
         let addresses = Arc::<AddressBook>::default();
-        let (server, stranger) = (IpAddr::from([10, 0, 0, 1]), IpAddr::from([10, 0, 0, 2]));
+        let server = IpAddr::from([10, 0, 0, 1]);
+        let stranger = IpAddr::from([10, 0, 0, 2]);
         addresses.record_host(2, server);
         let handshakes = PeerHandshakes::new(addresses);
         let [mut server_handshake, mut stranger_handshake] = [server, stranger].map(|from| {

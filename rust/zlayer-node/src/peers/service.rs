@@ -127,7 +127,8 @@ impl PeerService for CallerService {
         &self,
         request: Request<ForwardBatchRequest>,
     ) -> Result<Response<ForwardBatchResponse>, Status> {
-        let (handler, from) = (Arc::clone(self.handler()?), self.from);
+        let handler = Arc::clone(self.handler()?);
+        let from = self.from;
         let commands = request.into_inner().bodies;
         // Spawn a task, so that a started batch is finished even if its caller disconnects.
         let answers =

@@ -267,7 +267,8 @@ async fn forward_batch(
 ) -> Vec<Option<Result<Bytes, TransportError>>> {
     let count = bodies.len();
     let call = async {
-        let (mut client, connection) = (channel.client().await?, channel.number());
+        let mut client = channel.client().await?;
+        let connection = channel.number();
         let answer = client.forward_batch(ForwardBatchRequest { bodies }).await;
         if answer.as_ref().is_err_and(|status| status.code() == Code::Unimplemented) {
             channel.commands.mark_unsupported(connection);

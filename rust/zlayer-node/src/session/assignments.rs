@@ -196,7 +196,9 @@ impl Assignments {
         }
         for item in &set {
             let volumes = item.volumes.iter().map(|volume| {
-                let (id, made, failed_moves) = (volume.id, volume.made, volume.failed_moves);
+                let id = volume.id;
+                let made = volume.made;
+                let failed_moves = volume.failed_moves;
                 (volume.name.clone(), AssignedVolume { id, made, failed_moves })
             });
             if item.volumes.is_empty() {
@@ -219,7 +221,8 @@ impl Assignments {
             return Ok(None);
         };
         let desired = self.desired.get_or_insert_default();
-        let (from, to) = (desired.revision(), response.revision);
+        let from = desired.revision();
+        let to = response.revision;
         desired.apply(if is_snapshot {
             Update::Snapshot { to, set }
         } else {

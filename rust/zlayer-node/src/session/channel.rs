@@ -37,7 +37,8 @@ pub(crate) struct ChannelSlot {
 /// Make both ends.
 pub(crate) fn channel_slot() -> (ChannelSlot, Channel) {
     let (sender, current) = watch::channel(None);
-    let (wanted, unusable) = (Arc::new(Notify::new()), Arc::new(watch::Sender::new(0)));
+    let wanted = Arc::new(Notify::new());
+    let unusable = Arc::new(watch::Sender::new(0));
     let channel = Channel { current, wanted: Arc::clone(&wanted), unusable: Arc::clone(&unusable) };
     (ChannelSlot { number: 0, current: sender, wanted, unusable }, channel)
 }

@@ -91,8 +91,8 @@ impl CompactLink {
     /// Start on a socket whose handshake has chosen this transport. Also returns the client for
     /// calls on it.
     pub(super) fn start(socket: TlsStream<TcpStream>) -> (H2Client, Self) {
-        let (socket_error, fork_entry) =
-            (CapturedError::default(), ForkEntry::new(socket.as_raw_fd()));
+        let socket_error = CapturedError::default();
+        let fork_entry = ForkEntry::new(socket.as_raw_fd());
         let (caller, calls) = FramedCalls::new();
         let link = Self {
             socket: ErrorCapturingIo::new(socket, fork_entry, socket_error.clone()),

@@ -331,7 +331,8 @@ impl<O: Observer> Driver<O> {
 
     fn dial(&mut self, id: LinkId, server: Arc<str>) {
         let Prepared { config, trust, identity, .. } = &self.session;
-        let (trust, identity) = (trust.clone(), identity.clone());
+        let trust = trust.clone();
+        let identity = identity.clone();
         let user_timeout = Duration::from_millis(config.timing.tcp_user_timeout_ms);
         let transport = self.session.transport;
         let dial =

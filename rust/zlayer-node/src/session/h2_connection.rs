@@ -72,7 +72,8 @@ async fn start_on(
         .handshake(TokioIo::new(WholeRequests::new(socket)))
         .await
         .map_err(|error| Failure::lost(socket_error.get().unwrap_or_else(|| describe(&error))))?;
-    let (http, tasks) = (Some(Box::pin(http) as Http), Vec::new());
+    let http = Some(Box::pin(http) as Http);
+    let tasks = Vec::new();
     Ok((requests, H2Connection { http, ended: None, new_tasks, tasks, socket_error }))
 }
 

@@ -34,7 +34,8 @@ impl LogsAnswer {
     /// Build the response, splitting the concatenated `data` among the records.
     pub(super) fn with_data(self, data: &[u8]) -> SendLogsRequest {
         let Self { id, fence, next, skipped, ended, error, error_code, records, tasks } = self;
-        let (mut rest, mut tasks) = (data, tasks.into_iter());
+        let mut rest = data;
+        let mut tasks = tasks.into_iter();
         let records = records.into_iter().map(|(at_ms, stream, length)| {
             let (data, after) = rest.split_at(length.min(rest.len()));
             rest = after;

@@ -166,8 +166,10 @@ impl WorkerSession {
             })
             .map_err(start)?;
         let SessionOptions { cluster_id, node_id, .. } = options;
-        let (process, thread) = (std::process::id(), Mutex::new(Some(thread)));
-        let (runtime, carrier) = (handle, ManuallyDrop::default());
+        let process = std::process::id();
+        let thread = Mutex::new(Some(thread));
+        let runtime = handle;
+        let carrier = ManuallyDrop::default();
         Ok(Self {
             watchdog: LoopWatchdog::new(control.clone()),
             control,

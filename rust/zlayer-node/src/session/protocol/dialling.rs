@@ -78,7 +78,8 @@ impl Protocol {
     fn start_dial(&mut self, now: MonoMs, out: &mut Vec<Effect>) {
         self.links += 1;
         let link = LinkId(self.links);
-        let (server, identity) = (self.servers.next(), self.identity);
+        let server = self.servers.next();
+        let identity = self.identity;
         let until = now.plus(self.dial_timeout_ms(now));
         out.push(Effect::Dial(link, Arc::clone(&server)));
         self.candidate = Some(Candidate::Dialling { link, server, identity, until });
@@ -116,7 +117,9 @@ impl Protocol {
             _ => return,
         };
         let leaving = self.status.state == SessionState::Leaving;
-        let (sent, resources, replicas) = (now, self.resources, self.replicas.0);
+        let sent = now;
+        let resources = self.resources;
+        let replicas = self.replicas.0;
         self.candidate = Some(Candidate::HelloSent(HelloSent {
             link,
             server,

@@ -107,7 +107,8 @@ fn a_lost_connection_is_followed_by_a_random_wait_within_the_spread_and_the_next
             assert_ne!(harness.take_dial().1, server);
         }
         assert!(waits.iter().all(|wait| *wait <= bound), "{waits:?}");
-        let (least, most) = (waits.iter().min().unwrap(), waits.iter().max().unwrap());
+        let least = waits.iter().min().unwrap();
+        let most = waits.iter().max().unwrap();
         assert!(*least < bound / 20 && *most > bound - bound / 20, "{least}..{most} of {bound}");
     }
 }
@@ -157,7 +158,8 @@ fn failed_dials_rotate_servers_with_a_backoff_that_a_success_resets() {
         );
         let (next, to) = harness.take_dial();
         assert_eq!(to, (server + 1) % 3);
-        (link, server) = (next, to);
+        link = next;
+        server = to;
     }
     assert_eq!(
         harness.protocol.status().last_error,
