@@ -117,7 +117,7 @@ def snake(name: str) -> str:
 def call_statuses() -> dict[str, tuple[str, str]]:
     """Reason to code and wait of calls on locks and values, in `call_refusal.rs`."""
     text = (NODE / "call_refusal.rs").read_text(encoding="utf-8")
-    refusals = text.partition("fn class(")[2].partition("\n}\n")[0]
+    refusals = text.partition("fn code_and_retry_delay(")[2].partition("\n}\n")[0]
     (other,) = re.findall(r"_ => \(Code::(\w+), None\)", refusals)
     # Those that calls meet without an arm of their own.
     found = dict.fromkeys(("binding_ended", "limit_reached", "revision_mismatch"), (other, ""))

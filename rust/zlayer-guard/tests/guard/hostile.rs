@@ -139,7 +139,7 @@ const SMALL_DISK: &str = "ZLAYER_TEST_SMALL_DISK";
 
 #[test]
 fn a_replica_that_fills_the_disk_stops_no_other_replica() {
-    let name = "hostile::one_that_fills_the_disk_stops_nobody_else";
+    let name = "hostile::a_replica_that_fills_the_disk_stops_no_other_replica";
     if std::env::var_os(SMALL_DISK).is_some() {
         return fill_the_disk();
     }
