@@ -1,4 +1,5 @@
-//! The state that every part of a server needs: its identity, its clocks, the control log, and its shutdown signal.
+//! The state that every part of a server needs: its identity, its clocks, the control log, and its
+//! shutdown signal.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicBool, Ordering};

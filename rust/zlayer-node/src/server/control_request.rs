@@ -24,10 +24,12 @@ const ADMIN_LIMIT: Duration = Duration::from_secs(70);
 /// Time limit for announcing this server's address, and for similar notices.
 pub(super) const ANNOUNCE_LIMIT: Duration = Duration::from_secs(2);
 
-/// Prefix of a request in `MessagePack`: a map with the single key `command`. No JSON starts with these bytes.
+/// Prefix of a request in `MessagePack`: a map with the single key `command`. No JSON starts with
+/// these bytes.
 const PACKED_COMMAND: &[u8] = b"\x81\xa7command";
 
-/// Maximum nesting depth of a packed command: twice that of a bound value in a transaction in a batch.
+/// Maximum nesting depth of a packed command: twice that of a bound value in a transaction in a
+/// batch.
 const PACKED_DEPTH_MAX: usize = 16;
 
 /// A request from a server's embedding program, or from another server.
@@ -45,9 +47,11 @@ pub(crate) enum ControlRequest {
     WorkerReports(WorkerReportsRequest),
     /// In mode `static`: adopt desired state from the sender, which is the leader.
     Adopt(Vec<DesiredState>),
-    /// In mode `static`: return the desired state that the sender is missing, given the lineages that it has.
+    /// In mode `static`: return the desired state that the sender is missing, given the lineages
+    /// that it has.
     ReadDesired(Vec<(ItemKey, Lineage)>),
-    /// In mode `static`: mark the sender as left, because its process with this incarnation is stopping.
+    /// In mode `static`: mark the sender as left, because its process with this incarnation is
+    /// stopping.
     Leave(u64),
 }
 
@@ -70,8 +74,8 @@ impl ControlRequest {
         }
     }
 
-    /// Encode the request for another server, as JSON. If that server `knows_packed`, writes of values use `MessagePack`, which
-    /// avoids base64.
+    /// Encode the request for another server, as JSON. If that server `knows_packed`, writes of
+    /// values use `MessagePack`, which avoids base64.
     pub(super) fn encode(&self, knows_packed: bool) -> Result<Vec<u8>, String> {
         if knows_packed
             && let Self::Command(
@@ -124,8 +128,8 @@ impl ControlRequest {
 /// Decode another server's response.
 ///
 /// # Errors
-/// The reason why the outcome is unknown. That includes the other server stopping: if its error were passed on, the caller would
-/// conclude that this server has stopped.
+/// The reason why the outcome is unknown. That includes the other server stopping: if its error
+/// were passed on, the caller would conclude that this server has stopped.
 pub(super) fn decode_response(bytes: &[u8]) -> Result<Result<AdminResponse, AdminError>, String> {
     match serde_json::from_slice(bytes) {
         Ok(Err(

@@ -1,7 +1,8 @@
-//! The server of the worker tier: worker port, sessions, leases, and the control log that several servers agree on.
+//! The server of the worker tier: worker port, sessions, leases, and the control log that several
+//! servers agree on.
 //!
-//! One server is the leader: its engine decides which nodes are alive. The others, its followers, relay their workers'
-//! reports to it.
+//! One server is the leader: its engine decides which nodes are alive. The others, its followers,
+//! relay their workers' reports to it.
 //!
 //! ```text
 //!  zlayer-control thread                           zlayer-io threads
@@ -157,7 +158,8 @@ impl ServerNode {
         }
     }
 
-    /// The servers as this one knows them, in the form of [`AdminRequest::Members`]; no items on a single server.
+    /// The servers as this one knows them, in the form of [`AdminRequest::Members`]; no items on a
+    /// single server.
     pub fn members_json(&self) -> Vec<u8> {
         members::members_json(self.admin(), self.parts.replicated.as_ref())
     }
@@ -316,7 +318,8 @@ impl ServerNode {
         api_token_views::api_tokens(self.admin())
     }
 
-    /// The API token whose secret has this SHA-256, in the form of an item of [`ServerNode::api_tokens_json`].
+    /// The API token whose secret has this SHA-256, in the form of an item of
+    /// [`ServerNode::api_tokens_json`].
     pub fn secret_holder_json(&self, hash: &str) -> Option<Vec<u8>> {
         api_token_views::secret_holder(self.admin(), hash)
     }
@@ -390,7 +393,8 @@ impl ServerNode {
         ca_views::ca_waiting(self.admin())
     }
 
-    /// A page of the ids of the nodes or servers that a token admitted: `{"items": [id…], "revision": n}`.
+    /// A page of the ids of the nodes or servers that a token admitted:
+    /// `{"items": [id…], "revision": n}`.
     pub fn token_nodes_json(&self, jti: &str, after: NodeId, limit: usize) -> Option<Vec<u8>> {
         token_views::token_nodes(self.admin(), jti, after, limit)
     }
@@ -424,7 +428,8 @@ impl ServerNode {
         views::value(self.admin(), key)
     }
 
-    /// A page of the keys that begin with `prefix`, after `after`: `{"items": […], "revision": index}`.
+    /// A page of the keys that begin with `prefix`, after `after`:
+    /// `{"items": […], "revision": index}`.
     pub fn values_json(&self, prefix: &str, after: &str, limit: usize) -> Vec<u8> {
         views::values(self.admin(), prefix, after, limit)
     }
@@ -518,8 +523,8 @@ impl ServerNode {
         result.recv_timeout(timeout).unwrap_or(false)
     }
 
-    /// Close the port, end the sessions, flush the log and end the threads. Workers are asked to try another server;
-    /// none is recorded as lost. Idempotent; waits for about `timeout` at most.
+    /// Close the port, end the sessions, flush the log and end the threads. Workers are asked to
+    /// try another server; none is recorded as lost. Idempotent; waits for about `timeout` at most.
     pub fn shutdown(&self, timeout: Duration) {
         let running = self.running.lock().unwrap_or_else(PoisonError::into_inner).take();
         let Some(running) = running else { return };

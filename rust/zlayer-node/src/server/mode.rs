@@ -33,7 +33,8 @@ pub(crate) trait Mode: Send + Sync {
         true
     }
 
-    /// The highest feature level whose fields the leader can read. It rejects a whole request that has a later field.
+    /// The highest feature level whose fields the leader can read. It rejects a whole request that
+    /// has a later field.
     fn level_of_leader(&self, common: &Common) -> FeatureLevel {
         common.state.with_state(State::feature_level)
     }
@@ -58,7 +59,8 @@ pub(crate) trait Mode: Send + Sync {
         command
     }
 
-    /// Replicate a committed decision to the other nodes; return the ids of those that did not get it.
+    /// Replicate a committed decision to the other nodes; return the ids of those that did not get
+    /// it.
     fn replicate<'a>(&'a self, _: &'a Common, _: &'a Command) -> BoxFuture<'a, Vec<NodeId>> {
         Box::pin(async { Vec::new() })
     }

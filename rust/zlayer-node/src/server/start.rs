@@ -300,7 +300,8 @@ fn start_tasks(
 }
 
 impl OtherServers {
-    /// Start the tasks that deal with the other servers; form the cluster if the options say that this server does.
+    /// Start the tasks that deal with the other servers; form the cluster if the options say that
+    /// this server does.
     fn begin(
         &self,
         shared: &Shared,
@@ -382,7 +383,8 @@ fn liveness_limits(options: &ServerOptions) -> LivenessLimits {
     let mut limits = LivenessLimits::default();
     if let Some(others) = &options.static_cluster {
         limits.reconnect_window_ms = others.threshold_ms;
-        // Disable the brake on mass expiry: each node is probed, so many silent nodes really are down.
+        // Disable the brake on mass expiry: each node is probed, so many silent nodes really are
+        // down.
         limits.brake.leases_min = u64::MAX;
     }
     limits
@@ -413,7 +415,8 @@ fn timers(heartbeat_ms: u64) -> Timers {
     let mut timers = Timers::default();
     if heartbeat_ms != 0 {
         timers.heartbeat = Duration::from_millis(heartbeat_ms);
-        // Keep the proportions of the defaults, so that configuring the default value changes nothing.
+        // Keep the proportions of the defaults, so that configuring the default value changes
+        // nothing.
         timers.election_min = timers.heartbeat * 2;
         timers.election_max = timers.heartbeat * 7 / 2;
     }

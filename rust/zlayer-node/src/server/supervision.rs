@@ -9,7 +9,8 @@ use tokio::task::JoinHandle;
 
 use super::common::Common;
 
-/// Run a task on `runtime`; if it panics, stop the server permanently with a reason that has the task's `name`.
+/// Run a task on `runtime`; if it panics, stop the server permanently with a reason that has the
+/// task's `name`.
 pub(crate) fn supervise(
     runtime: &Handle,
     common: &Common,

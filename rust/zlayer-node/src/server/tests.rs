@@ -1,4 +1,5 @@
-//! Tests of states that can't be reached from outside: dropped events, an engine that panics, and paused time.
+//! Tests of states that can't be reached from outside: dropped events, an engine that panics, and
+//! paused time.
 
 #![allow(clippy::unwrap_used)] // A test fails by panicking.
 

@@ -17,14 +17,16 @@ use crate::artifacts::error::{ArtifactError, Reason};
 use crate::requests::artifacts::{ArtifactRequest, ArtifactVerb};
 use crate::requests::{AdminError, AdminRequest, AdminResponse, NodesQuery};
 
-/// A server as seen from one scope. Within a project, names are local, and nothing of other projects is visible.
+/// A server as seen from one scope. Within a project, names are local, and nothing of other
+/// projects is visible.
 pub struct Within<'a> {
     pub(super) parts: &'a ServerParts,
     pub(super) scope: Scope,
 }
 
 impl Within<'_> {
-    /// Start an admin request, on the leader if it needs one. Its response is delivered under the ticket. Never blocks.
+    /// Start an admin request, on the leader if it needs one. Its response is delivered under the
+    /// ticket. Never blocks.
     pub fn admin_request(self, ticket: u64, request: AdminRequest) {
         let Self { parts, scope } = self;
         if let Some(pending) = parts.completions.begin(ticket) {
@@ -51,8 +53,9 @@ impl Within<'_> {
         views::status(&self.parts.shared.admin, &self.scope, env!("CARGO_PKG_VERSION"), &listen)
     }
 
-    /// A page of events: `{"items": […], "revision": newest, "first_kept": …}`. All events of the requested classes are retained
-    /// from `first_kept` on. A project also gets the events of nodes.
+    /// A page of events: `{"items": […], "revision": newest, "first_kept": …}`. All events of the
+    /// requested classes are retained from `first_kept` on. A project also gets the events of
+    /// nodes.
     pub fn events_json(&self, query: &EventsQuery) -> Vec<u8> {
         views::events(&self.parts.shared.admin, &self.scope, query)
     }
@@ -77,7 +80,8 @@ impl Within<'_> {
         secret_views::secrets(&self.parts.shared.admin, &self.scope)
     }
 
-    /// The services and jobs that an owner has running, queued or scheduled: `{"items": […], "total": n}`.
+    /// The services and jobs that an owner has running, queued or scheduled:
+    /// `{"items": […], "total": n}`.
     pub fn owned_work_json(&self, owner: &str) -> Vec<u8> {
         project_views::owned_work(&self.parts.shared.admin, &self.scope, owner)
     }
@@ -110,7 +114,8 @@ async fn handle_in_scope(
     Ok(answer)
 }
 
-/// Report another project's artifact as missing, and check an upload against its project's share of the disk.
+/// Report another project's artifact as missing, and check an upload against its project's share of
+/// the disk.
 async fn check_artifact(
     forwarder: &Forwarder,
     project: &str,

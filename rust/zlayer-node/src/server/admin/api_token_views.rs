@@ -69,7 +69,8 @@ pub(crate) fn api_tokens(admin: &Admin) -> Vec<u8> {
     })
 }
 
-/// The token whose secret has this hash, with that secret's expiry time; `None` if there is no such token.
+/// The token whose secret has this hash, with that secret's expiry time; `None` if there is no such
+/// token.
 pub(crate) fn secret_holder(admin: &Admin, hash: &str) -> Option<Vec<u8>> {
     admin.common.state.with_state(|state| {
         let view = match state.secret_holder(hash) {

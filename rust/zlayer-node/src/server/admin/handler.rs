@@ -1,4 +1,5 @@
-//! The handlers of admin requests. `relay::forward` brings each request to the server that its route names.
+//! The handlers of admin requests. `relay::forward` brings each request to the server that its
+//! route names.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -82,7 +83,8 @@ impl Handlers for Handler {
         Ok(Reply::DONE)
     }
 
-    /// The membership changes before the removal is recorded, so a rejected removal leaves no record.
+    /// The membership changes before the removal is recorded, so a rejected removal leaves no
+    /// record.
     async fn remove_server(
         &self,
         id: u64,
@@ -178,7 +180,8 @@ impl Handlers for Handler {
     }
 
     async fn preview_drain(&self, query: DrainQuery) -> Handled<DrainPreview> {
-        // Placing many replicas takes time, so the preview reads a copy of the state and does not hold up the log.
+        // Placing many replicas takes time, so the preview reads a copy of the state and does not
+        // hold up the log.
         read_planner(&self.admin.services, None, move |planner, state, now| {
             let preview = planner.preview_drain(&state.with_state(State::clone), &query, now);
             Some(preview.map_or_else(Reply::refused, |preview| Reply::new(&preview)))

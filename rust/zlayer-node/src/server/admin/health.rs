@@ -1,4 +1,5 @@
-//! The cluster's health. The leader gathers the facts for the core's verdict, and the other servers request it from the leader.
+//! The cluster's health. The leader gathers the facts for the core's verdict, and the other servers
+//! request it from the leader.
 
 use std::time::Duration;
 
@@ -20,16 +21,19 @@ use crate::server::services::scheduler::{leader_or_error, plan};
 /// Feature level from which a leader gives verdicts.
 const VERDICTS_FROM: FeatureLevel = 5;
 
-/// Time limit for the leader's verdict: longer than an election, and well within a Prometheus scrape.
+/// Time limit for the leader's verdict: longer than an election, and well within a Prometheus
+/// scrape.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(3);
 
-/// A verdict is cached for this multiple of the time that it took, which limits its cost to a tenth of a core.
+/// A verdict is cached for this multiple of the time that it took, which limits its cost to a tenth
+/// of a core.
 const CACHE_FACTOR: u64 = 9;
 
 /// Maximum time for which a verdict is cached, in milliseconds.
 const CACHE_MS_MAX: u64 = 2_000;
 
-/// Verdicts are not cached with up to this many nodes and services, because they then take less than a millisecond.
+/// Verdicts are not cached with up to this many nodes and services, because they then take less
+/// than a millisecond.
 const UNCACHED_MAX: usize = 100;
 
 /// Return the leader's verdict, which `request` fetches, or else this server's own assessment.
@@ -54,8 +58,8 @@ pub(crate) async fn fetch_or_assess(
     Ok(AdminResponse::document(&health))
 }
 
-/// Whether a server is known to act as the leader. In mode `static`, a leader that responds to probes but returns no verdict does
-/// not count.
+/// Whether a server is known to act as the leader. In mode `static`, a leader that responds to
+/// probes but returns no verdict does not count.
 fn has_leader(admin: &Admin) -> bool {
     let leadership = *admin.services.leadership.borrow();
     let other = leadership.leader.filter(|id| *id != admin.common.node_id);

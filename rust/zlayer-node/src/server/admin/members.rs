@@ -17,7 +17,8 @@ use crate::server::software::Software;
 /// Interval between attempts to form the cluster. The other servers usually start within seconds.
 const FORM_RETRY: Duration = Duration::from_millis(300);
 
-/// Milliseconds without a response after which a server counts as down. It is then neither promoted nor chosen as the successor.
+/// Milliseconds without a response after which a server counts as down. It is then neither promoted
+/// nor chosen as the successor.
 const SILENT_MS_MAX: u64 = 5_000;
 
 /// The `(raft_addr, api_addr)` of each server, by id.
@@ -25,7 +26,8 @@ pub(crate) fn addresses(members: Vec<MemberOptions>) -> BTreeMap<u64, (String, S
     members.into_iter().map(|member| (member.id, (member.raft_addr, member.api_addr))).collect()
 }
 
-/// Form the cluster of the configured servers, once all of them are up. Does nothing if the cluster already has members.
+/// Form the cluster of the configured servers, once all of them are up. Does nothing if the cluster
+/// already has members.
 pub(crate) async fn form(replicated: Arc<Replicated>, members: Vec<MemberOptions>) {
     let addresses = addresses(members);
     let mut last_error = None;
@@ -44,7 +46,8 @@ pub(crate) async fn form(replicated: Arc<Replicated>, members: Vec<MemberOptions
     }
 }
 
-/// Transfer the leadership to the most up-to-date voter. Returns whether another server has become the leader.
+/// Transfer the leadership to the most up-to-date voter. Returns whether another server has become
+/// the leader.
 pub(crate) async fn hand_over(replicated: Arc<Replicated>, limit: Duration) -> bool {
     match timeout(limit, transfer_to_any(&replicated)).await {
         Ok(Ok(to)) => {
@@ -63,7 +66,8 @@ pub(crate) async fn transfer_to_any(replicated: &Replicated) -> Result<u64, Memb
     let health = replicated.health();
     let to = successor(&health)?;
     match replicated.transfer_leadership(to).await {
-        // Another server won an election, which is just as good. Retrying there might transfer the leadership back.
+        // Another server won an election, which is just as good. Retrying there might transfer the
+        // leadership back.
         Err(MembershipError::NotLeader { leader })
             if health.peers.iter().any(|peer| peer.id == leader) =>
         {
@@ -96,7 +100,8 @@ pub(crate) fn members_json(admin: &Admin, replicated: Option<&Arc<Replicated>>) 
     serde_json::to_vec(&document).unwrap_or_default()
 }
 
-/// The members in mode `static`, which are the nodes that probe each other. The list is empty on a single server.
+/// The members in mode `static`, which are the nodes that probe each other. The list is empty on a
+/// single server.
 pub(crate) fn local_document(admin: &Admin) -> MembersView {
     let Some(Probed { leader, nodes, peers, lists, .. }) =
         admin.sessions.mode.probed(&admin.common)
@@ -156,7 +161,8 @@ pub(crate) fn local_document(admin: &Admin) -> MembersView {
 }
 
 impl Member {
-    /// Return the facts for this server's verdict. `is_observed` is true on the server that monitors the others.
+    /// Return the facts for this server's verdict. `is_observed` is true on the server that
+    /// monitors the others.
     pub(super) fn facts(&self, admin: &Admin, is_observed: bool) -> ServerFacts {
         let contact = match (&self.refused, self.silent_ms) {
             _ if !is_observed => Contact::NoLeader,
@@ -176,7 +182,8 @@ impl Member {
     }
 }
 
-/// The facts about a server that every server knows, with defaults for those that only the leader observes.
+/// The facts about a server that every server knows, with defaults for those that only the leader
+/// observes.
 pub(super) fn local_facts(admin: &Admin, id: u64) -> ServerFacts {
     ServerFacts {
         id,

@@ -1,4 +1,5 @@
-//! Handles admin requests on this server, and builds the views and metrics for the embedding program.
+//! Handles admin requests on this server, and builds the views and metrics for the embedding
+//! program.
 
 pub(super) mod api_token_views;
 pub(super) mod ca_views;

@@ -70,8 +70,8 @@ fn owned<'a>(scope: &Scope, service: &'a ServiceRecord, owner: &str) -> Option<O
     is_active.then_some(OwnedItem { name, is_job: job.is_some(), next_run_ms, runs, user })
 }
 
-/// Check whether a project member who is no admin may enter the replica with this fence or, without a fence, use the service's
-/// volumes.
+/// Check whether a project member who is no admin may enter the replica with this fence or, without
+/// a fence, use the service's volumes.
 pub(crate) fn access(admin: &Admin, name: &str, fence: Option<u64>, member: Member<'_>) -> Vec<u8> {
     let service = admin.common.state.with_state(|state| state.service(name).cloned());
     let checked = service.as_deref().map_or(Ok(None), |service| match fence {

@@ -1,7 +1,8 @@
-//! The dashboard's one-time sign-in codes that this server has issued. They are stored only in memory.
+//! The dashboard's one-time sign-in codes that this server has issued. They are stored only in
+//! memory.
 //!
-//! Behind a load balancer, a code may be redeemed at any server. That server forwards the request to the issuing server, so a
-//! code works once in the whole cluster, even without a leader.
+//! Behind a load balancer, a code may be redeemed at any server. That server forwards the request
+//! to the issuing server, so a code works once in the whole cluster, even without a leader.
 
 use std::sync::{Mutex, PoisonError};
 

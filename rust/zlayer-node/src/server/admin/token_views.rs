@@ -1,5 +1,6 @@
-//! Read-only views of bootstrap tokens, as JSON. A token may have as many uses as the cluster has nodes, so its uses are counted
-//! and listed in pages. A page of tokens also includes them, for clients of earlier releases.
+//! Read-only views of bootstrap tokens, as JSON. A token may have as many uses as the cluster has
+//! nodes, so its uses are counted and listed in pages. A page of tokens also includes them, for
+//! clients of earlier releases.
 
 use zlayer_core::record::{NodeId, TokenRecord};
 
@@ -12,11 +13,13 @@ use crate::requests::TokensQuery;
 /// Default page size, for tokens and for the nodes of one token.
 const PAGE_DEFAULT: usize = 1_000;
 
-/// Maximum number of uses on one page. That fits all uses of any one token, and takes about 11 MB, which the CLI still accepts.
+/// Maximum number of uses on one page. That fits all uses of any one token, and takes about 11 MB,
+/// which the CLI still accepts.
 const PAGE_USES_MAX: usize = 150_000;
 
 impl TokenView {
-    /// Build the view, including the token's uses if they fit into `budget`, which is reduced by their number.
+    /// Build the view, including the token's uses if they fit into `budget`, which is reduced by
+    /// their number.
     fn with_uses(record: &TokenRecord, budget: &mut usize) -> Self {
         let uses = budget.checked_sub(record.uses.len()).map(|left| {
             *budget = left;
@@ -64,7 +67,8 @@ pub(crate) fn token(admin: &Admin, jti: &str) -> Option<Vec<u8>> {
     Some(bytes(&view))
 }
 
-/// A page of the ids of the nodes or servers that a token admitted, above `after`; `None` if there is no such token.
+/// A page of the ids of the nodes or servers that a token admitted, above `after`; `None` if there
+/// is no such token.
 pub(crate) fn token_nodes(
     admin: &Admin,
     jti: &str,
@@ -89,7 +93,8 @@ fn page_size(limit: usize) -> usize {
     if limit == 0 { PAGE_DEFAULT } else { limit }
 }
 
-/// Return the `count` smallest ids in order, without duplicates. A server that is replaced enrols again with the same id.
+/// Return the `count` smallest ids in order, without duplicates. A server that is replaced enrols
+/// again with the same id.
 fn first_sorted(mut ids: Vec<NodeId>, count: usize) -> Vec<NodeId> {
     ids.sort_unstable();
     ids.dedup();

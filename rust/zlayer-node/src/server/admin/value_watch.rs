@@ -42,8 +42,8 @@ impl Watches {
 }
 
 impl Watch {
-    /// Wait for the next part; `None` once the watch is closed. The arguments are used only for the first part, which is returned
-    /// immediately.
+    /// Wait for the next part; `None` once the watch is closed. The arguments are used only for the
+    /// first part, which is returned immediately.
     pub(crate) async fn next(
         &self,
         admin: &Admin,

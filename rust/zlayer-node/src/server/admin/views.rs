@@ -318,7 +318,8 @@ pub(crate) fn node(admin: &Admin, scope: &Scope, id: NodeId) -> Option<Vec<u8>> 
     Some(bytes(&node_view(admin, admin.common.clock.now(), record)))
 }
 
-/// The declaration of a version of a service; `None` if that version is no longer retained, or belongs to a job.
+/// The declaration of a version of a service; `None` if that version is no longer retained, or
+/// belongs to a job.
 ///
 /// Version 0 means the version that an `apply` is compared with, and also works for a job.
 pub(crate) fn service_spec(admin: &Admin, name: &str, version: u64) -> Option<Vec<u8>> {
@@ -521,7 +522,8 @@ pub(crate) fn metrics(admin: &Admin, port_gauges: &[(&str, u64)]) -> Vec<u8> {
     let counts = admin.sessions.leases.engine.counts();
     let stats = admin.sessions.leases.engine.stats();
     let health = cluster_health(admin);
-    // A leader that has just resumed after a stall does not count as the leader until a quorum has responded to it.
+    // A leader that has just resumed after a stall does not count as the leader until a quorum has
+    // responded to it.
     let leads = admin.sessions.leases.engine.is_leader()
         && admin.sessions.mode.may_lead(&admin.common)
         && health.role == Role::Leader;

@@ -1,7 +1,9 @@
-//! Identifies outputs that no run can reference any more, so that their deletion need not wait for `keep_unused`.
+//! Identifies outputs that no run can reference any more, so that their deletion need not wait for
+//! `keep_unused`.
 //!
-//! An archive of outputs ends with the fence of its lane (`replicas/preparing/outputs.py`). So no other lane has the
-//! same hash, and once that lane is gone, no outcome with this hash can still arrive.
+//! An archive of outputs ends with the fence of its lane (`replicas/preparing/outputs.py`). So no
+//! other lane has the same hash, and once that lane is gone, no outcome with this hash can still
+//! arrive.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -17,7 +19,8 @@ const TRAILER_BYTES: usize = 512;
 #[derive(Default)]
 pub(super) struct OpenLanes {
     present: BTreeSet<u64>,
-    /// The newest fence in this server's state. A lane above it may exist without this server knowing yet.
+    /// The newest fence in this server's state. A lane above it may exist without this server
+    /// knowing yet.
     last_fence: u64,
 }
 

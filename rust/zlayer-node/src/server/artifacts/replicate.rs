@@ -10,8 +10,8 @@ use crate::artifacts::error::{ArtifactError, Reason};
 use crate::artifacts::fetch::Pauses;
 use crate::artifacts::link::{Answer, Link, Source, Verb};
 
-/// Ask all other servers concurrently; responses arrive as they are ready. A request finishes even if its response is
-/// no longer awaited.
+/// Ask all other servers concurrently; responses arrive as they are ready. A request finishes even
+/// if its response is no longer awaited.
 fn ask_all(
     holders: &Holders,
     ask: impl Fn(&Source) -> Answer + Clone + Send + 'static,

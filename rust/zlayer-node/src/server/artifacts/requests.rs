@@ -62,7 +62,8 @@ impl Artifacts {
         self.on_thread(|this| Ok(this.list())).await
     }
 
-    /// Copy the artifacts that a request depends on to a majority of the servers, before the request goes to the leader.
+    /// Copy the artifacts that a request depends on to a majority of the servers, before the
+    /// request goes to the leader.
     pub(crate) async fn prepare(
         self: &Arc<Self>,
         request: &AdminRequest,

@@ -13,14 +13,15 @@ use crate::artifacts::error::{ArtifactError, Reason};
 use crate::artifacts::link::{Accepted, Answer, Link, Request, Verb};
 use crate::artifacts::partial::{Partial, is_arriving};
 
-/// Number of open transfers at which a worker has to wait. They are enough to fill a network link; each takes a thread
-/// and 1 MiB.
+/// Number of open transfers at which a worker has to wait. They are enough to fill a network link;
+/// each takes a thread and 1 MiB.
 const TRANSFERS_MAX: usize = 16;
 
 /// Maximum open transfers of one worker, so that a single worker can't occupy the server.
 const PER_WORKER_MAX: usize = 4;
 
-/// Maximum open transfers of another server, enough for a few concurrent uploads. Workers can't use these up.
+/// Maximum open transfers of another server, enough for a few concurrent uploads. Workers can't use
+/// these up.
 const PER_SERVER_MAX: usize = 8;
 
 /// The peer that opened a transfer, as identified by its certificate and the port that it connected
@@ -136,14 +137,15 @@ impl Artifacts {
         }
     }
 
-    /// Check that a worker has this lane of a job with outputs or a checkpoint, and that the job and its project have
-    /// enough quota.
+    /// Check that a worker has this lane of a job with outputs or a checkpoint, and that the job
+    /// and its project have enough quota.
     fn admit_output(&self, node: NodeId, fence: u64, size: u64) -> Result<(), ArtifactError> {
         let used = self.common.state.with_state(|state| {
             let lane = state.assignments(node)?.items().find(|item| item.fence == fence)?;
             let job = state.service_by_id(lane.service)?;
             let declared = job.spec(lane.version).ok()?.job.as_ref()?;
-            // Runs share the outputs that carry over, and a task's next checkpoint replaces its last.
+            // Runs share the outputs that carry over, and a task's next checkpoint replaces its
+            // last.
             let mut sizes: BTreeMap<_, _> =
                 job.outputs().map(|output| (&output.sha256, output.size)).collect();
             let tasks = lane.lane.as_ref()?;

@@ -22,7 +22,8 @@ use crate::options::{ArtifactOptions, ServerOptions, StaticOptions};
 use crate::peers::PeerTransport;
 use crate::server::common::Common;
 
-/// Bytes that artifacts leave free on the disk, which usually also holds the control log and its snapshots.
+/// Bytes that artifacts leave free on the disk, which usually also holds the control log and its
+/// snapshots.
 pub(super) const SPARE_BYTES: u64 = 256 << 20;
 
 /// The artifacts of one server.
@@ -154,7 +155,8 @@ impl Artifacts {
         fetch(&wanted, sources, &self.common.stopping)
     }
 
-    /// Verify this server's copy, and delete it if it is damaged; another server's copy then replaces it.
+    /// Verify this server's copy, and delete it if it is damaged; another server's copy then
+    /// replaces it.
     pub(super) fn verify(&self, sha256: &str) {
         let Ok(path) = self.path(sha256) else { return };
         if sha256_of(&path).is_ok_and(|actual| actual != sha256) && fs::remove_file(&path).is_ok() {

@@ -14,7 +14,8 @@ use zlayer_core::state::State;
 use super::outputs::OpenLanes;
 use super::state::{Artifacts, InUse, in_use};
 
-/// Interval between checks of the control state. A check is cheap, and a new server gets its copies soon.
+/// Interval between checks of the control state. A check is cheap, and a new server gets its copies
+/// soon.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The checks use at most `1 / SCAN_SHARE` of a core, since each scans all services and jobs.
@@ -32,7 +33,8 @@ const OUTPUTS_GRACE: Duration = Duration::from_secs(5);
 /// The state that is carried from one round to the next.
 #[derive(Default)]
 struct RoundState {
-    /// Since when each file has been unused. A restart resets these times, since the state may lag then.
+    /// Since when each file has been unused. A restart resets these times, since the state may lag
+    /// then.
     unused: BTreeMap<String, Instant>,
     /// Artifacts that could not be fetched, and have been logged.
     missing: BTreeSet<String>,

@@ -30,8 +30,8 @@ const CATCH_UP_LIMIT: Duration = Duration::from_secs(5);
 /// worker or client follows the prefix. The caller needs no grant for these locks.
 const SESSION_PREFIX: &str = "session";
 
-/// Maximum number of fences that a connection remembers. A limit is needed because expired locks are never removed from
-/// the set.
+/// Maximum number of fences that a connection remembers. A limit is needed because expired locks
+/// are never removed from the set.
 const ACQUIRED_MAX: usize = 1_024;
 
 /// The identity that makes a call. The connection stays open while this exists.
@@ -189,8 +189,8 @@ impl Caller {
         confirmed.map_err(|_| call_refusal::of_error(&ProposeError::NoLeader.into()))
     }
 
-    /// Wait until the connection has capacity for this many transactions of a batch. The permit reserves it until
-    /// dropped.
+    /// Wait until the connection has capacity for this many transactions of a batch. The permit
+    /// reserves it until dropped.
     pub(super) async fn reserve_transactions(
         &self,
         transactions: usize,

@@ -143,8 +143,8 @@ impl Cursor for EventCursor {
     }
 }
 
-/// Convert the core's record of an event. The detail and the actor are included only for callers that may see all
-/// events.
+/// Convert the core's record of an event. The detail and the actor are included only for callers
+/// that may see all events.
 fn message(state: &State, event: &EventRecord, include_all: bool) -> v1::Event {
     let EventRecord { revision, at_ms, kind, node_id, node_name, service, reason, .. } =
         event.clone();

@@ -41,7 +41,8 @@ pub(crate) async fn renew(
     }
 }
 
-/// Return this server's view of a holder or waiter. A request that this server has not applied yet counts as waiting.
+/// Return this server's view of a holder or waiter. A request that this server has not applied yet
+/// counts as waiting.
 pub(crate) fn claim(common: &Common, lock: &HeldLock) -> Claim {
     common.state.with_state(|state| match state.lock(&lock.name) {
         Some(held) if held.fence == lock.fence => Claim::Held,

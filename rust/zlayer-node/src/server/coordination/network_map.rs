@@ -1,4 +1,5 @@
-//! Sends a worker the map of its private networks, as soon as the map differs from the worker's copy.
+//! Sends a worker the map of its private networks, as soon as the map differs from the worker's
+//! copy.
 
 use std::collections::BTreeSet;
 use std::future::pending;
@@ -52,7 +53,8 @@ pub(super) async fn answer(
     }
 }
 
-/// Wait for a page that the worker lacks. Meanwhile, `is_known` says whether this server can compute the map.
+/// Wait for a page that the worker lacks. Meanwhile, `is_known` says whether this server can
+/// compute the map.
 async fn changed_page(
     services: &Services,
     node: NodeId,

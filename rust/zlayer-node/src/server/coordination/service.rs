@@ -98,8 +98,8 @@ impl Coordination {
         Ok((caller, request.into_inner()))
     }
 
-    /// Split the locks into those that the caller may hold and the others. A lock whose grant was revoked is lost,
-    /// without affecting the rest.
+    /// Split the locks into those that the caller may hold and the others. A lock whose grant was
+    /// revoked is lost, without affecting the rest.
     async fn split(
         &self,
         caller: &Caller,
@@ -121,7 +121,8 @@ impl Coordination {
         Ok((allowed, refused))
     }
 
-    /// Check that a caller is within its limit for another lock of its own session, which needs no grant.
+    /// Check that a caller is within its limit for another lock of its own session, which needs no
+    /// grant.
     fn check_session_locks(
         &self,
         caller: &Caller,
@@ -129,7 +130,8 @@ impl Coordination {
     ) -> Result<(), Status> {
         let prefix = caller.session_prefix();
         let held = self.sessions.common.state.with_state(|state| {
-            // Don't count the lock itself, so that a retry of the call that acquired it gets the same response.
+            // Don't count the lock itself, so that a retry of the call that acquired it gets the
+            // same response.
             let others = state.locks().filter(|lock| lock.name != wanted.name);
             others.filter(|lock| lock.name.starts_with(&prefix)).count()
         });
@@ -171,7 +173,8 @@ impl Coordination {
         }
     }
 
-    /// As [`Coordination::write`] for each transaction. Those that are allowed go to the leader together.
+    /// As [`Coordination::write`] for each transaction. Those that are allowed go to the leader
+    /// together.
     async fn write_all(
         &self,
         caller: &Caller,
@@ -381,7 +384,8 @@ impl CoordinationService for Coordination {
         &self,
         mut request: Request<v1::ListServersRequest>,
     ) -> Result<Response<v1::ListServersResponse>, Status> {
-        // This call does not mark the connection as in use, since clients make it periodically on their own.
+        // This call does not mark the connection as in use, since clients make it periodically on
+        // their own.
         let connection = call::caller(&self.sessions, &mut request)?.connection;
         let addresses = self.sessions.server_list.load().to_vec();
         let due = |state: &State| state.renewal_due(connection.node_id, connection.not_after);

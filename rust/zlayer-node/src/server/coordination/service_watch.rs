@@ -18,8 +18,8 @@ use crate::server::services::table::{Item, ItemChange, TablePage};
 /// Maximum number of names in one request.
 pub(super) const NAMES_MAX: usize = 100;
 
-/// Maximum changes in one response. With the longest names, texts and port lists, it stays below the message size
-/// limit.
+/// Maximum changes in one response. With the longest names, texts and port lists, it stays below
+/// the message size limit.
 const CHANGES_MAX: usize = 150;
 
 /// Position of a watch.
@@ -29,7 +29,8 @@ pub(super) struct ServiceCursor {
 }
 
 impl ServiceCursor {
-    /// Begin a watch of a project's services with these names; of all its services if there are no names.
+    /// Begin a watch of a project's services with these names; of all its services if there are no
+    /// names.
     pub(super) fn new(services: Arc<Services>, project: String, names: &[String]) -> Self {
         let selection = if names.is_empty() {
             ServiceSelection::within(Some(project))

@@ -11,8 +11,8 @@ use super::caller::Caller;
 use super::values::message;
 use super::watching::Cursor;
 
-/// Number of revisions without a matching change after which a watch gets a progress notification, so that it can
-/// resume from there on another server. It is a fraction of the retained changes.
+/// Number of revisions without a matching change after which a watch gets a progress notification,
+/// so that it can resume from there on another server. It is a fraction of the retained changes.
 const PROGRESS_REVISIONS: u64 = 2_000;
 
 /// A caller's watch of values.

@@ -13,8 +13,8 @@ use tonic::Status;
 use super::caller::Caller;
 use super::thread_wakeups::on_this_thread;
 
-/// Maximum responses per second that one server sends to all watches together, which takes about a tenth of a core.
-/// Faster changes are merged into one response.
+/// Maximum responses per second that one server sends to all watches together, which takes about a
+/// tenth of a core. Faster changes are merged into one response.
 const RESPONSES_PER_SECOND: u32 = 10_000;
 
 /// Polls that an idle watch may save up, so that a short burst of changes is not delayed.
@@ -33,7 +33,8 @@ pub(super) trait Cursor: Send + 'static {
     /// The caller is no longer allowed to watch.
     fn next(&mut self, caller: &Caller) -> Result<Option<Self::Response>, Status>;
 
-    /// Whether the last response is known to contain all changes so far. That saves a poll, and its timer.
+    /// Whether the last response is known to contain all changes so far. That saves a poll, and its
+    /// timer.
     fn is_caught_up(&self) -> bool {
         false
     }

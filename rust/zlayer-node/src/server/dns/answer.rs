@@ -11,11 +11,12 @@ use zlayer_core::project::DEFAULT;
 
 use super::zone::Zone;
 
-/// Seconds for which an answer, also a negative one, may be cached. It is short because endpoints change with every
-/// update.
+/// Seconds for which an answer, also a negative one, may be cached. It is short because endpoints
+/// change with every update.
 const TTL_SECS: u32 = 1;
 
-/// Maximum size of an answer over UDP in bytes, whatever the client offers: the customary limit of EDNS.
+/// Maximum size of an answer over UDP in bytes, whatever the client offers: the customary limit of
+/// EDNS.
 const UDP_BYTES_MAX: u16 = 4_096;
 
 /// Bytes of the smallest record, an A record with a compressed name.
@@ -31,7 +32,8 @@ pub(super) enum Transport {
 /// The subset of the endpoints that an answer contains.
 #[derive(Clone, Copy)]
 struct Window {
-    /// A rotation that advances with each query, so that clients that use the first record spread over all endpoints.
+    /// A rotation that advances with each query, so that clients that use the first record spread
+    /// over all endpoints.
     turn: usize,
     /// An upper bound on the number of records that fit into the answer.
     records_max: usize,
@@ -115,8 +117,8 @@ fn respond(
     if exists { ResponseCode::NoError } else { ResponseCode::NXDomain }
 }
 
-/// Add the records of a name, given by its labels within the zone; return whether the name exists. None if the endpoints
-/// of its service are not known.
+/// Add the records of a name, given by its labels within the zone; return whether the name exists.
+/// None if the endpoints of its service are not known.
 fn look_up(
     zone: &Zone,
     query: &Query,
@@ -198,7 +200,8 @@ fn address_record(name: Name, address: IpAddr) -> Record {
     Record::from_rdata(name, TTL_SECS, data)
 }
 
-/// Return the name of an address, such as `10-0-0-5.addr.zlayer.internal`: node names need not be unique.
+/// Return the name of an address, such as `10-0-0-5.addr.zlayer.internal`: node names need not be
+/// unique.
 fn address_name(address: IpAddr) -> Option<Name> {
     let label = match address {
         IpAddr::V4(address) => address.to_string().replace('.', "-"),
@@ -227,7 +230,8 @@ fn encode(mut response: Message, limit: u16, transport: Transport) -> Option<Vec
         bytes = encode_within(&response, limit)?;
     }
     let header = Header::from_bytes(&bytes).ok()?;
-    // Over TCP a client has nothing larger to try, and may discard an answer that is marked as truncated.
+    // Over TCP a client has nothing larger to try, and may discard an answer that is marked as
+    // truncated.
     if header.truncation && transport == Transport::Tcp {
         response.answers.truncate(header.counts.answers.into());
         bytes = encode_within(&response, limit)?;

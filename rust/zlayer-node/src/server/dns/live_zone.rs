@@ -16,7 +16,8 @@ use crate::server::services::state::Services;
 /// Maximum number of changes read from the feed under one lock.
 const PAGE_MAX: usize = 1_000;
 
-/// The pause after a scan of the services' names, as a multiple of the scan's duration, and its maximum.
+/// The pause after a scan of the services' names, as a multiple of the scan's duration, and its
+/// maximum.
 const SCAN_PAUSE: (u32, Duration) = (100, Duration::from_millis(500));
 
 /// The zone, as it is updated. It keeps its contents while there is no leader.

@@ -1,4 +1,5 @@
-//! DNS for services: authoritative answers for `zlayer.internal` from this server's feed of services, without recursion.
+//! DNS for services: authoritative answers for `zlayer.internal` from this server's feed of
+//! services, without recursion.
 //!
 //! ```text
 //!  services::feed ──> live_zone ──> zone: endpoints by name ──> answer: one message ──> port: UDP, TCP and their limits

@@ -1,4 +1,5 @@
-//! The DNS port: UDP and TCP on one address. It has a thread of its own, so that queries never delay heartbeats or the tick.
+//! The DNS port: UDP and TCP on one address. It has a thread of its own, so that queries never
+//! delay heartbeats or the tick.
 
 use std::convert::Infallible;
 use std::io;
@@ -35,7 +36,8 @@ use crate::server::supervision::panic_text;
 /// Maximum size of a query in bytes. The longest name fits, with EDNS options and padding.
 const QUERY_BYTES_MAX: usize = 1_232;
 
-/// Maximum queries per second, in total and per source; further ones get no answer. They take a fraction of one core.
+/// Maximum queries per second, in total and per source; further ones get no answer. They take a
+/// fraction of one core.
 const QUERIES_PER_SECOND: (u32, u32) = (20_000, 2_000);
 
 /// Maximum TCP connections, in total and per source; a new one evicts the oldest.
@@ -44,7 +46,8 @@ const CONNECTIONS_MAX: (usize, usize) = (256, 32);
 /// Timeout for a query over TCP to arrive and for its answer to be sent, as RFC 7766 suggests.
 const IDLE_LIMIT: Duration = Duration::from_secs(10);
 
-/// Time for which a query waits for the endpoints of a service that was not watched. Resolvers give up after 2 to 5 s.
+/// Time for which a query waits for the endpoints of a service that was not watched. Resolvers give
+/// up after 2 to 5 s.
 const ENDPOINTS_WAIT: Duration = Duration::from_millis(1_500);
 
 /// Maximum number of UDP queries that wait for endpoints; further ones fail immediately.
@@ -156,14 +159,17 @@ impl Responder {
         }
     }
 
-    /// Answer a query, unless it `may_wait` for endpoints that are not known yet; `None` if the message is not a query.
+    /// Answer a query, unless it `may_wait` for endpoints that are not known yet; `None` if the
+    /// message is not a query.
     fn respond(&self, query: &[u8], transport: Transport, may_wait: bool) -> Option<Poll<Vec<u8>>> {
         let common = &self.services.common;
         let metrics = &self.services.sessions.metrics;
-        // Below that level nodes have no addresses, and every service would seem to have no endpoints.
+        // Below that level nodes have no addresses, and every service would seem to have no
+        // endpoints.
         let has_addresses = common.state.with_state(State::feature_level) >= ANNOUNCED_FROM;
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
-        // Scrambled: a client that asks for A and AAAA in turn would otherwise get only every second rotation.
+        // Scrambled: a client that asks for A and AAAA in turn would otherwise get only every
+        // second rotation.
         let turn = ((turn as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 40) as usize;
         let ((bytes, code), has_zone) = self.zone.read(|zone| {
             let zone = zone.filter(|_| has_addresses);

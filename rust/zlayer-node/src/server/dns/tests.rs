@@ -14,7 +14,8 @@ use crate::server::services::table::{Item, ReplicaSummary, ServiceSummary, Servi
 
 const SRV_NAME: &str = "_http._tcp.web.service.zlayer.internal.";
 
-/// A zone with one service, whose replicas have these addresses; those marked with `!` are not endpoints.
+/// A zone with one service, whose replicas have these addresses; those marked with `!` are not
+/// endpoints.
 fn zone(service: &str, addresses: impl IntoIterator<Item = impl AsRef<str>>) -> Zone {
     let replicas = (1..).zip(addresses).map(|(fence, address)| {
         let replica = ReplicaSummary {

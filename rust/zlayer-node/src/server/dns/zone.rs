@@ -35,12 +35,14 @@ pub(super) struct ServiceEntry {
     was_queried: AtomicBool,
     /// The endpoints' addresses, without duplicates.
     pub(super) addresses: Vec<IpAddr>,
-    /// The endpoints by the port's name in lower case. A port is listed even if none of its replicas is an endpoint.
+    /// The endpoints by the port's name in lower case. A port is listed even if none of its
+    /// replicas is an endpoint.
     pub(super) ports: BTreeMap<String, Vec<SocketAddr>>,
 }
 
 impl Zone {
-    /// Load the services of the control state, each with its number of replicas; return those to watch.
+    /// Load the services of the control state, each with its number of replicas; return those to
+    /// watch.
     pub(super) fn declare(&mut self, mut services: Vec<(usize, Arc<str>)>) -> ServiceSelection {
         self.entries().for_each(|entry| entry.is_declared = false);
         *self.has_new_query.get_mut() = false;
@@ -64,7 +66,8 @@ impl Zone {
         self.has_new_query.load(Ordering::Relaxed)
     }
 
-    /// Apply consecutive pages of the table of services. A removed service's name stays until [`Zone::declare`].
+    /// Apply consecutive pages of the table of services. A removed service's name stays until
+    /// [`Zone::declare`].
     pub(super) fn follow(&mut self, pages: Vec<TablePage>) {
         let mut changed = BTreeSet::new();
         for page in pages {
@@ -95,7 +98,8 @@ impl Zone {
         spellings.entry(Arc::clone(name)).or_default()
     }
 
-    /// Find a service by its name in lower case. Of several that differ only in case, one in lower case is preferred.
+    /// Find a service by its name in lower case. Of several that differ only in case, one in lower
+    /// case is preferred.
     pub(super) fn service(&self, project: &str, name: &str) -> Option<&ServiceEntry> {
         let entry = self.services.get(&qualify(project, name))?.values().next_back()?;
         if !entry.was_queried.swap(true, Ordering::Relaxed) {

@@ -16,7 +16,8 @@ use crate::requests::{AdminError, AdminRequest, AdminResponse};
 use crate::server::common::Common;
 use crate::server::control_request::ControlRequest;
 
-/// Sampling interval while the clocks agree. A wrong clock is reported within seconds, at almost no cost.
+/// Sampling interval while the clocks agree. A wrong clock is reported within seconds, at almost no
+/// cost.
 const SETTLED_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Sampling interval while the clocks disagree, or while some servers may be unable to reach each

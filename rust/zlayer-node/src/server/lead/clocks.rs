@@ -7,8 +7,8 @@ use crate::cluster_clock::{ClockChange, TOLERANCE_MS};
 use crate::server::common::Common;
 use crate::server::mode::Mode;
 
-/// The log's newest timestamp is corrected when it is more than this many milliseconds ahead of the cluster's time:
-/// twice the tolerance between clocks that agree.
+/// The log's newest timestamp is corrected when it is more than this many milliseconds ahead of the
+/// cluster's time: twice the tolerance between clocks that agree.
 const STAMP_AHEAD_MS: u64 = 2 * TOLERANCE_MS;
 
 /// Compare the servers' clocks, and log jumps and wrong clocks.

@@ -1,5 +1,5 @@
-//! Follows the events of the control state, on the leader and on followers, and applies them to the engine and to the
-//! connections.
+//! Follows the events of the control state, on the leader and on followers, and applies them to the
+//! engine and to the connections.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -131,7 +131,8 @@ impl EventFollower {
         for (node, fence) in connections.connected(node) {
             let state = &self.sessions.common.state;
             if state.with_state(|state| state.replica_grants(node, fence).is_none()) {
-                // Not final, as this server may lag behind a new replica. The next call gets the definite answer.
+                // Not final, as this server may lag behind a new replica. The next call gets the
+                // definite answer.
                 connections.end((node, fence), SessionRefusal::Aged);
             }
         }
@@ -146,8 +147,8 @@ impl EventFollower {
             EventKind::DrainStopped => self.set_draining(node, false),
             // The worker reconnects immediately, and its hello is checked against the new record.
             EventKind::MachineChosen => self.force_reconnect(node),
-            // The leader has forgotten the state of the node's replicas. Only a new session makes a worker that hung
-            // repeat its report.
+            // The leader has forgotten the state of the node's replicas. Only a new session makes a
+            // worker that hung repeat its report.
             EventKind::Unreachable if self.has_replicas(node) => self.force_reconnect(node),
             // The leader has recorded the departure that was reported here.
             EventKind::Left if !self.sessions.leases.engine.is_leader() => {
@@ -227,10 +228,11 @@ impl EventFollower {
         });
     }
 
-    /// Bring every node up to date, because some of the events since the last call are no longer retained.
+    /// Bring every node up to date, because some of the events since the last call are no longer
+    /// retained.
     fn resync_all(&self) {
-        // Check only the ids that this server knows: after a restore, nearly all ids below the next one were never
-        // assigned.
+        // Check only the ids that this server knows: after a restore, nearly all ids below the next
+        // one were never assigned.
         let mut removed = self.sessions.leases.engine.nodes();
         removed.extend(self.sessions.registry.nodes_seen());
         let members = self.sessions.common.state.with_state(|state| {

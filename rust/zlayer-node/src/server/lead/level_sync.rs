@@ -1,5 +1,5 @@
-//! Announces the feature levels that this server supports. On the leader, raises the active level once every member
-//! supports a higher one and the level is not on hold.
+//! Announces the feature levels that this server supports. On the leader, raises the active level
+//! once every member supports a higher one and the level is not on hold.
 
 use std::sync::Arc;
 use std::time::Duration;

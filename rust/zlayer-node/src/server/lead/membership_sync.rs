@@ -22,7 +22,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Wait after the first failure with a server; doubles up to [`RETRY_MAX`].
 const RETRY_FIRST: Duration = Duration::from_millis(500);
 
-/// Maximum retry delay for a server. A server that starts late is found soon, and one that never starts costs little.
+/// Maximum retry delay for a server. A server that starts late is found soon, and one that never
+/// starts costs little.
 const RETRY_MAX: Duration = Duration::from_secs(15);
 
 /// The change of membership that one server needs.
@@ -90,7 +91,8 @@ impl MembershipSync {
             let left_over = self.sessions.common.state.with_state(nodes_of_removed_servers);
             due.extend(left_over.into_iter().map(|id| (id, MembershipStep::RemoveNode)));
             for (id, step) in due {
-                // Checked each time rather than awaited: Raft admits one change of members at a time.
+                // Checked each time rather than awaited: Raft admits one change of members at a
+                // time.
                 if step == MembershipStep::Promote && !is_caught_up(&health, id) {
                     continue;
                 }
@@ -189,8 +191,9 @@ fn is_caught_up(health: &LogHealth, id: NodeId) -> bool {
         .any(|peer| is_responsive(peer) && peer.matched > 0 && peer.lag <= VOTER_LAG_MAX)
 }
 
-/// The nodes of removed servers that can be removed too. A node with a singleton stays until the singleton has moved by
-/// its `disconnect` policy: the server may be cut off, and not know of its removal.
+/// The nodes of removed servers that can be removed too. A node with a singleton stays until the
+/// singleton has moved by its `disconnect` policy: the server may be cut off, and not know of its
+/// removal.
 fn nodes_of_removed_servers(state: &State) -> Vec<NodeId> {
     let has_singleton = |id: NodeId| {
         state.assignments(id).into_iter().flat_map(|assigned| assigned.items()).any(|item| {

@@ -1,4 +1,5 @@
-//! The leader's tasks: ticking the liveness engine, and keeping members, clocks and feature levels in step.
+//! The leader's tasks: ticking the liveness engine, and keeping members, clocks and feature levels
+//! in step.
 
 pub(super) mod clock_sync;
 mod clocks;

@@ -1,4 +1,5 @@
-//! Removes, on the leader, the workers that [`zlayer_core::state::retention`] finds gone for too long.
+//! Removes, on the leader, the workers that [`zlayer_core::state::retention`] finds gone for too
+//! long.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

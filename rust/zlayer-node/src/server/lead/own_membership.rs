@@ -30,8 +30,8 @@ pub(crate) struct OwnMembership {
     pub(crate) replicated: Arc<Replicated>,
     pub(crate) transport: Arc<PeerTransport>,
     pub(crate) forwarder: Arc<Forwarder>,
-    /// This server, with the addresses at which the others should dial it; nothing is announced if `raft_addr` is
-    /// empty.
+    /// This server, with the addresses at which the others should dial it; nothing is announced if
+    /// `raft_addr` is empty.
     pub(crate) own_member: MemberOptions,
     /// Name of this server; empty keeps the recorded one.
     pub(crate) name: String,
@@ -42,7 +42,8 @@ impl OwnMembership {
     pub(crate) async fn run(self) {
         let stopping = self.sessions.common.stopping.clone();
         let mut checks = self.sessions.common.checks.every(CHECK_INTERVAL);
-        // Announce once at the start: a leader from before the restart may still dial this server's old address.
+        // Announce once at the start: a leader from before the restart may still dial this server's
+        // old address.
         let mut is_new = true;
         loop {
             tokio::select! {
@@ -112,7 +113,8 @@ impl OwnMembership {
         }
     }
 
-    /// Report to a CA rotation the nodes and clients that have connected here with a certificate of its current stage.
+    /// Report to a CA rotation the nodes and clients that have connected here with a certificate of
+    /// its current stage.
     async fn confirm_certificates(&self) {
         let node_ids = self.unconfirmed();
         if node_ids.is_empty() {
@@ -124,7 +126,8 @@ impl OwnMembership {
         }
     }
 
-    /// Return the nodes and clients that are connected here with a certificate that a CA rotation waits for.
+    /// Return the nodes and clients that are connected here with a certificate that a CA rotation
+    /// waits for.
     fn unconfirmed(&self) -> Vec<NodeId> {
         if self.sessions.common.state.with_state(|state| state.ca_rotation().is_none()) {
             return Vec::new();

@@ -22,8 +22,8 @@ pub(super) fn update_server_count(sessions: &Sessions) {
     sessions.leases.engine.set_servers(count as u64);
 }
 
-/// Return the moves for the next second. They are between this server, which leads, and the servers that respond, are
-/// caught up, and can be reached by workers.
+/// Return the moves for the next second. They are between this server, which leads, and the servers
+/// that respond, are caught up, and can be reached by workers.
 pub(super) fn next_moves(sessions: &Sessions) -> Option<SessionMoves> {
     let heard = |silent_ms: Option<u64>| silent_ms.is_some_and(|silent| silent < SILENT_MS_MAX);
     let peers = sessions.common.log.health().peers.into_iter();

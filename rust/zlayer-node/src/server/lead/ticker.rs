@@ -1,4 +1,5 @@
-//! The task that drives the engine: ticks it, carries out its effects, and follows leadership and control state.
+//! The task that drives the engine: ticks it, carries out its effects, and follows leadership and
+//! control state.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -30,8 +31,8 @@ use crate::server::session::state::Sessions;
 /// Interval between ticks. This is the engine's default, from which its time bounds are derived.
 const TICK: Duration = Duration::from_millis(100);
 
-/// Maximum number of extra ticks within one tick while the engine has work left. That is enough for about twice the
-/// number of nodes in the benchmarks.
+/// Maximum number of extra ticks within one tick while the engine has work left. That is enough for
+/// about twice the number of nodes in the benchmarks.
 const CATCH_UP_MAX: usize = 20;
 
 /// Maximum number of transitions in one command, which is then about 100 KiB of log.
@@ -67,7 +68,8 @@ pub(crate) struct Ticker {
 }
 
 impl Ticker {
-    /// Make the task. On a single server this fills the engine from the control state, before a worker can connect.
+    /// Make the task. On a single server this fills the engine from the control state, before a
+    /// worker can connect.
     pub(crate) fn new(port: Arc<Port>, effects: UnboundedReceiver<EngineEffect>) -> Self {
         let sessions = Arc::clone(&port.sessions);
         let events = EventFollower::new(Arc::clone(&port));
@@ -188,7 +190,8 @@ impl Ticker {
         clocks::evaluate(&self.sessions.common, &*self.sessions.mode);
     }
 
-    /// Release the locks whose leases have expired, if this server still leads in the same term when that is committed.
+    /// Release the locks whose leases have expired, if this server still leads in the same term
+    /// when that is committed.
     fn release_expired_locks(&self) {
         let now = self.sessions.common.clock.now();
         let items = self
@@ -224,8 +227,8 @@ impl Ticker {
         let Some((ahead_ms, to_ms)) = clocks::stamp_ahead(&self.sessions.common) else { return };
         let correction = Command::CorrectClock { to_ms };
         if self.sessions.common.state.with_state(|state| state.check_level(&correction).is_err()) {
-            // A server of the previous version does not know the command, so the correction waits for the feature
-            // level.
+            // A server of the previous version does not know the command, so the correction waits
+            // for the feature level.
             return;
         }
         tracing::warn!(
@@ -372,7 +375,8 @@ impl Ticker {
             None => Event::Removed { node },
         });
         if matches!(event, Event::Refreshed { liveness: Liveness::Left, .. }) {
-            // The proposal was committed, but its response was lost. Nothing else would notify the worker.
+            // The proposal was committed, but its response was lost. Nothing else would notify the
+            // worker.
             self.sessions.registry.for_each_of_node(node, Connection::mark_left);
         }
         self.sessions.leases.engine.handle(event);
@@ -427,8 +431,8 @@ async fn committed(
     }
 }
 
-/// Commit a batch, if this server still leads in the same term. A batch that expires a lease is proposed only after a
-/// quorum has confirmed the leader.
+/// Commit a batch, if this server still leads in the same term. A batch that expires a lease is
+/// proposed only after a quorum has confirmed the leader.
 async fn commit(
     log: Arc<dyn ControlLog>,
     leader: LeaderId,

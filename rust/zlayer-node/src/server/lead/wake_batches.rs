@@ -1,7 +1,7 @@
 //! Merges the wake-ups of workers while a large change of assignments goes through the log.
 //!
-//! Such a change takes many entries, and each gives a worker one replica or so. A message and a report for each of them cost
-//! the server more than the placement does.
+//! Such a change takes many entries, and each gives a worker one replica or so. A message and a
+//! report for each of them cost the server more than the placement does.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,13 +9,15 @@ use std::time::Duration;
 use tokio::time::Instant;
 use zlayer_core::record::NodeId;
 
-/// Number of nodes at which a change counts as large. Fewer are woken within a few tens of milliseconds.
+/// Number of nodes at which a change counts as large. Fewer are woken within a few tens of
+/// milliseconds.
 const LARGE_CHANGE_NODES: usize = 200;
 
 /// Delay before the next large batch, per node of the previous batch: about twice the cost of that
 /// node's message and report.
 ///
-/// With a fixed interval, the messages take so much CPU time that too few entries arrive within it to give any node two replicas.
+/// With a fixed interval, the messages take so much CPU time that too few entries arrive within it
+/// to give any node two replicas.
 const WAIT_PER_NODE: Duration = Duration::from_micros(250);
 
 /// Longest time between two large batches.

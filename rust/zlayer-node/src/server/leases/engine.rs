@@ -1,9 +1,10 @@
 //! Shares the liveness engine between threads, supplies it with the time, and sends its effects to
 //! the ticker.
 //!
-//! The lock is taken when a session opens or ends, at each tick and by the API. A heartbeat bypasses the lock, through
-//! [`BeatPath`]. Only the leader's engine decides. Each leadership begins with a new engine, counted by its generation;
-//! leases and effects of an earlier generation are void.
+//! The lock is taken when a session opens or ends, at each tick and by the API. A heartbeat
+//! bypasses the lock, through [`BeatPath`]. Only the leader's engine decides. Each leadership
+//! begins with a new engine, counted by its generation; leases and effects of an earlier generation
+//! are void.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -48,18 +49,19 @@ pub(crate) struct SharedLiveness {
     limits: LivenessLimits,
     liveness: Mutex<LivenessEngine>,
     current: ArcSwap<Current>,
-    /// Number of servers that share the workers. It outlasts an engine, so that a new leader's first acks already use
-    /// it.
+    /// Number of servers that share the workers. It outlasts an engine, so that a new leader's
+    /// first acks already use it.
     servers: AtomicU64,
     is_leader: AtomicBool,
-    /// The present generation, for tasks that end with it; `None` while this server is not the leader.
+    /// The present generation, for tasks that end with it; `None` while this server is not the
+    /// leader.
     generations: watch::Sender<Option<Generation>>,
     /// Whether a quorum has confirmed this leader so recently that no other server can lead yet.
     is_confirmed: Box<dyn Fn() -> bool + Send + Sync>,
     /// Whether a report was left unanswered because the leader was not confirmed.
     deferred: AtomicBool,
-    /// The channel is unbounded, but its length is bounded by the nodes: the core has at most one proposal per node in
-    /// flight.
+    /// The channel is unbounded, but its length is bounded by the nodes: the core has at most one
+    /// proposal per node in flight.
     effects: UnboundedSender<EngineEffect>,
 }
 
@@ -106,8 +108,8 @@ impl SharedLiveness {
         Ack { ttl_ms, grace_ms, next_beat_in_ms: ttl_ms, reconnect_spread_ms: 0 }
     }
 
-    /// Answer reports only while `is_confirmed` is true: a leader that resumes after a pause must first find out
-    /// whether another server leads.
+    /// Answer reports only while `is_confirmed` is true: a leader that resumes after a pause must
+    /// first find out whether another server leads.
     pub(crate) fn confirmed_by(
         self,
         is_confirmed: impl Fn() -> bool + Send + Sync + 'static,
@@ -120,7 +122,8 @@ impl SharedLiveness {
         self.is_leader() && (self.is_confirmed)()
     }
 
-    /// Whether a report can be answered now. If only this leader's confirmation is missing, the deferral is recorded.
+    /// Whether a report can be answered now. If only this leader's confirmation is missing, the
+    /// deferral is recorded.
     pub(crate) fn may_answer(&self) -> bool {
         self.is_leader() && self.check_confirmed()
     }
@@ -299,7 +302,8 @@ impl SharedLiveness {
             return Err(LeaseError::Stale(lease.lease.handle()));
         }
         let ack = current.beats.beat(&lease.lease, self.clock.now())?;
-        // Check after reading the time, so that a leader that was paused in between does not send a stale grant.
+        // Check after reading the time, so that a leader that was paused in between does not send a
+        // stale grant.
         if self.check_confirmed() { Ok(ack) } else { Err(LeaseError::Stale(lease.lease.handle())) }
     }
 

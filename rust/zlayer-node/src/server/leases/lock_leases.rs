@@ -1,5 +1,5 @@
-//! The lease deadlines of locks' holders and waiters, kept only in the leader's memory. The log records who holds each
-//! lock, and who waits for it.
+//! The lease deadlines of locks' holders and waiters, kept only in the leader's memory. The log
+//! records who holds each lock, and who waits for it.
 //!
 //! A holder counts its TTL from when it sent its renewal, and this table counts from when the
 //! renewal arrived. So a lease expires later here than for its holder. A renewal is acknowledged
@@ -13,16 +13,16 @@ use zlayer_core::command::HeldLock;
 use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
 
-/// A gap between two checks above this many milliseconds (three ticks) means that the leader itself was stalled, and
-/// renewals with it. All deadlines are then extended by the gap.
+/// A gap between two checks above this many milliseconds (three ticks) means that the leader itself
+/// was stalled, and renewals with it. All deadlines are then extended by the gap.
 const LATE_MS: u64 = 300;
 
 /// Milliseconds after which the release of an expired lock is proposed again, if it has not been
 /// applied.
 const RETRY_MS: u64 = 2_000;
 
-/// Maximum number of leases that expire in one entry. With the longest names, the entry stays below the log's record
-/// size limit.
+/// Maximum number of leases that expire in one entry. With the longest names, the entry stays below
+/// the log's record size limit.
 const DUE_MAX: usize = 1_500;
 
 /// The table of lock leases; empty while another server leads.
@@ -75,8 +75,8 @@ impl LockLeases {
         Some(gone)
     }
 
-    /// Locks whose leases have expired; none where this server does not lead. A lock is returned again only after
-    /// [`RETRY_MS`].
+    /// Locks whose leases have expired; none where this server does not lead. A lock is returned
+    /// again only after [`RETRY_MS`].
     pub(crate) fn due(&self, state: &State, now: MonoMs) -> Vec<HeldLock> {
         let mut table = self.table();
         let Some(table) = table.as_mut() else { return Vec::new() };

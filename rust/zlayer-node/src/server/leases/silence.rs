@@ -1,6 +1,7 @@
 //! Detects that another server has stopped responding, for servers that are also nodes.
 //!
-//! Silence is counted in checks, not in time, so that a pause of this process makes no other server look silent.
+//! Silence is counted in checks, not in time, so that a pause of this process makes no other server
+//! look silent.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,14 +13,16 @@ use zlayer_raft::PeerHealth;
 /// Interval between two checks: the same as between two heartbeats.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Consecutive missed checks after which a connected server counts as gone. It is then Suspect within a second.
+/// Consecutive missed checks after which a connected server counts as gone. It is then Suspect
+/// within a second.
 const MISSED_CHECKS_MAX: u32 = 6;
 
-/// The limit for a server that has no session yet, right after an election. Including the election, its death is
-/// noticed within a second.
+/// The limit for a server that has no session yet, right after an election. Including the election,
+/// its death is noticed within a second.
 const AWAITED_MISSED_CHECKS_MAX: u32 = 3;
 
-/// A check is missed if the last response is at least this many milliseconds old. This tolerates one lost heartbeat.
+/// A check is missed if the last response is at least this many milliseconds old. This tolerates
+/// one lost heartbeat.
 const FRESH_MS: u64 = 250;
 
 /// The number of consecutive checks in which one server had no fresh response.

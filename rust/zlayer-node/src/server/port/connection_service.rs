@@ -1,5 +1,5 @@
-//! The HTTP service of a connection to the server name: attaches the connection to each request, and routes the request
-//! to its gRPC service.
+//! The HTTP service of a connection to the server name: attaches the connection to each request,
+//! and routes the request to its gRPC service.
 
 use std::convert::Infallible;
 use std::future::ready;

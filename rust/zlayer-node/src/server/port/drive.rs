@@ -1,4 +1,5 @@
-//! The task of one worker connection: polls its transport, and closes it when it is idle, too old or ended.
+//! The task of one worker connection: polls its transport, and closes it when it is idle, too old
+//! or ended.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -13,8 +14,8 @@ use crate::refusal::SessionRefusal;
 use crate::server::session::connection::Connection;
 use crate::server::session::state::Sessions;
 
-/// Time to flush the last statuses of a connection that ends, before it is closed. It is well below the second in which
-/// a removed node's connection has to be closed.
+/// Time to flush the last statuses of a connection that ends, before it is closed. It is well below
+/// the second in which a removed node's connection has to be closed.
 const LINGER: Duration = Duration::from_millis(250);
 
 /// Idle timeout of a connection that has made calls. A lock holder renews several times within it.
@@ -84,7 +85,8 @@ impl<T: Transport> ConnectionDriver<T> {
     fn poll_timer(&mut self) -> Poll<()> {
         let in_use = self.connection.is_held_open();
         if self.phase != TimerPhase::Ending && self.connection.ending().is_some() {
-            // The streams see the ending in this round or the next one, before the socket is closed.
+            // The streams see the ending in this round or the next one, before the socket is
+            // closed.
             self.set_timer(TimerPhase::Ending, Instant::now() + LINGER);
             self.transport.shut_down();
         } else if self.phase == TimerPhase::Idle && in_use {
@@ -155,7 +157,8 @@ impl<T> Drop for ConnectionDriver<T> {
     }
 }
 
-/// When the connection must end, and why: its maximum age or the end of its certificate, whichever comes first.
+/// When the connection must end, and why: its maximum age or the end of its certificate, whichever
+/// comes first.
 fn end_of_life(sessions: &Sessions, connection: &Connection) -> (Instant, SessionRefusal) {
     // ± 10 %, by a hash of the connection's id: connections opened together end at different times.
     let age_ms = sessions.common.limits.connection_age_ms;

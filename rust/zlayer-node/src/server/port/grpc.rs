@@ -1,7 +1,7 @@
 //! gRPC on a connection: HTTP/2 and every stream on it, polled together.
 //!
-//! hyper would spawn a task for each stream. Polled here, a stream costs one boxed future, and a beat one poll of one
-//! task.
+//! hyper would spawn a task for each stream. Polled here, a stream costs one boxed future, and a
+//! beat one poll of one task.
 
 use std::error::Error;
 use std::pin::Pin;

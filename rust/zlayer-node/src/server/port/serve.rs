@@ -1,5 +1,5 @@
-//! Serves an accepted socket: routes it by its `ClientHello`, then either does the TLS handshake and serves the worker,
-//! or splices it to the Enrollment service.
+//! Serves an accepted socket: routes it by its `ClientHello`, then either does the TLS handshake
+//! and serves the worker, or splices it to the Enrollment service.
 
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
@@ -32,7 +32,8 @@ enum Routed {
     Join(tokio::net::TcpStream, Vec<u8>),
 }
 
-/// Serve one accepted socket until it is closed, or until a worker's connection has a task of its own.
+/// Serve one accepted socket until it is closed, or until a worker's connection has a task of its
+/// own.
 pub(crate) async fn serve(
     port: Arc<Port>,
     services: Arc<PortServices>,
@@ -52,7 +53,8 @@ pub(crate) async fn serve(
     }
 }
 
-/// Route a connection and do its handshake; `None` if it was refused and is closed, or was handed to a transfer.
+/// Route a connection and do its handshake; `None` if it was refused and is closed, or was handed
+/// to a transfer.
 async fn route_and_handshake(
     port: &Port,
     socket: TcpStream,

@@ -1,7 +1,8 @@
-//! The I/O threads that serve connections: each has a single-threaded runtime, and a connection stays on its thread.
+//! The I/O threads that serve connections: each has a single-threaded runtime, and a connection
+//! stays on its thread.
 //!
-//! A work-stealing runtime would wake a second thread for nearly every beat to look for work to steal, and a beat is
-//! only some microseconds of work.
+//! A work-stealing runtime would wake a second thread for nearly every beat to look for work to
+//! steal, and a beat is only some microseconds of work.
 
 use std::io;
 use std::sync::Arc;
@@ -30,7 +31,8 @@ struct Shard {
 pub(crate) struct Load(Arc<AtomicUsize>);
 
 impl Load {
-    /// Continue serving the socket in a new task on this thread, so that the memory of the present task is freed.
+    /// Continue serving the socket in a new task on this thread, so that the memory of the present
+    /// task is freed.
     pub(crate) fn continue_with(self, serve: impl Future<Output = ()> + Send + 'static) {
         // Not an async block, which would hold the future twice.
         tokio::spawn(serve.map(move |()| drop(self)));
@@ -63,7 +65,8 @@ impl Shards {
         Ok(started)
     }
 
-    /// Run a socket's future on the thread that serves the fewest sockets. It has to keep its [`Load`] while the socket is open.
+    /// Run a socket's future on the thread that serves the fewest sockets. It has to keep its
+    /// [`Load`] while the socket is open.
     pub(crate) fn spawn<F: Future<Output = ()> + Send + 'static>(
         &self,
         serve: impl FnOnce(Load) -> F,

@@ -1,7 +1,8 @@
 //! Routes a connection by the server name in its `ClientHello`.
 //!
-//! rustls' own acceptor parses the hello, so that there is no second parser that could disagree. The bytes are kept and
-//! replayed: to rustls for `server.<cluster>`, to the Enrollment service for `join.<cluster>`.
+//! rustls' own acceptor parses the hello, so that there is no second parser that could disagree.
+//! The bytes are kept and replayed: to rustls for `server.<cluster>`, to the Enrollment service for
+//! `join.<cluster>`.
 
 use std::io;
 
@@ -70,7 +71,8 @@ impl Names {
     }
 }
 
-/// Read at most `bytes_max` bytes, up to the end of the `ClientHello`, and route by its server name.
+/// Read at most `bytes_max` bytes, up to the end of the `ClientHello`, and route by its server
+/// name.
 ///
 /// After a cancellation the socket can only be dropped.
 ///
@@ -134,9 +136,9 @@ fn choose(
     if offers_tls13(&hello) { Ok(Route::Join(read)) } else { Err(HelloError::NoTls13) }
 }
 
-/// Whether the hello offers a TLS 1.3 suite. The Enrollment service's TLS also accepts 1.2, so such a hello must not
-/// reach it. The acceptor does not show the offered versions: a client that offers a 1.3 suite but negotiates 1.2 is
-/// refused by the service itself.
+/// Whether the hello offers a TLS 1.3 suite. The Enrollment service's TLS also accepts 1.2, so such
+/// a hello must not reach it. The acceptor does not show the offered versions: a client that offers
+/// a 1.3 suite but negotiates 1.2 is refused by the service itself.
 fn offers_tls13(hello: &ClientHello<'_>) -> bool {
     // RFC 8446 gives TLS 1.3 suites the first byte 0x13, and no other suite has it.
     hello.cipher_suites().iter().any(|suite| u16::from(*suite) >> 8 == 0x13)

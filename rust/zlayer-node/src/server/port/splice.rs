@@ -1,6 +1,7 @@
 //! Splices a connection to the Enrollment service, byte for byte, within limits.
 //!
-//! The limits are enforced here because the service sees only the splice's end and can't tell peers apart.
+//! The limits are enforced here because the service sees only the splice's end and can't tell peers
+//! apart.
 
 use std::io;
 use std::path::Path;
@@ -59,7 +60,8 @@ impl SpliceEnd {
     }
 }
 
-/// Copy `first` and then everything from `outer` to the socket at `path`, and everything from there back.
+/// Copy `first` and then everything from `outer` to the socket at `path`, and everything from there
+/// back.
 pub(crate) async fn splice(
     mut outer: TcpStream,
     first: Vec<u8>,

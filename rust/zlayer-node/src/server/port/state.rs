@@ -29,8 +29,9 @@ pub(crate) struct Port {
     /// Whether connections to the join name are accepted.
     pub(crate) join_open: AtomicBool,
     handshakes: Handshakes,
-    /// The handshakes from NATs and TCP balancers, from which thousands of workers return at once after the loss of a
-    /// server. Under the limit of one source, they would displace each other's half-finished handshakes.
+    /// The handshakes from NATs and TCP balancers, from which thousands of workers return at once
+    /// after the loss of a server. Under the limit of one source, they would displace each other's
+    /// half-finished handshakes.
     gateway_handshakes: Handshakes,
     pub(crate) connections: Arc<ConnectionLimit>,
     pub(crate) joins: Joins,
@@ -67,8 +68,8 @@ impl Port {
         }
     }
 
-    /// Admit a connection that was accepted now. A source counts as a gateway once it has as many authenticated connections as
-    /// another source may have handshakes.
+    /// Admit a connection that was accepted now. A source counts as a gateway once it has as many
+    /// authenticated connections as another source may have handshakes.
     pub(crate) fn admit(&self, address: IpAddr) -> Handshake {
         let is_gateway =
             self.connections.used_by(address) >= self.common.limits.handshakes_per_source_max;
@@ -88,8 +89,8 @@ impl Port {
         ]
     }
 
-    /// Accept connections to the join name only while they can be of use: a token is valid, or a node or
-    /// client may renew.
+    /// Accept connections to the join name only while they can be of use: a token is valid, or a
+    /// node or client may renew.
     pub(crate) fn refresh_join_open(&self) {
         let now = self.common.cluster_clock.now();
         let open = self.common.state.with_state(|state| {

@@ -1,8 +1,9 @@
 //! TLS on a worker's socket that keeps no buffers while the connection is idle.
 //!
-//! A connected worker is silent most of the time, and rustls' buffered connection keeps 4 KiB of read buffer for it.
-//! Here the connections of a thread share one scratch buffer. A connection keeps only partial records, plaintext that
-//! has not been read, and ciphertext that the kernel has not taken.
+//! A connected worker is silent most of the time, and rustls' buffered connection keeps 4 KiB of
+//! read buffer for it. Here the connections of a thread share one scratch buffer. A connection
+//! keeps only partial records, plaintext that has not been read, and ciphertext that the kernel has
+//! not taken.
 
 use std::cell::RefCell;
 use std::io;
@@ -20,7 +21,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 const FRAGMENT_BYTES: usize = 16 * 1024;
 /// A record with its header, at most (RFC 8446, section 5.2).
 const RECORD_BYTES: usize = 5 + FRAGMENT_BYTES + 256;
-/// Bytes of an unfinished handshake message, records and all: a client's certificate has less than 2 KiB.
+/// Bytes of an unfinished handshake message, records and all: a client's certificate has less than
+/// 2 KiB.
 const HANDSHAKE_BYTES_MAX: usize = 64 * 1024;
 /// Bytes that are read at once during the handshake.
 const CHUNK_BYTES: usize = 4 * 1024;
@@ -138,8 +140,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> TlsSocket<S> {
         Poll::Ready(Ok(std::mem::take(&mut self.plaintext)))
     }
 
-    /// Process bytes that the peer sent. Returns how many were used; the caller has to keep the rest, and put it before
-    /// the bytes that come next.
+    /// Process bytes that the peer sent. Returns how many were used; the caller has to keep the
+    /// rest, and put it before the bytes that come next.
     fn process(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         let mut used = 0;
         let mut failed = None;
@@ -147,7 +149,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> TlsSocket<S> {
             let status = self.tls.process_tls_records(&mut bytes[used..]);
             let mut discard = status.discard;
             match (status.state, failed.take()) {
-                // The next round yields the alert for the error, if there is one; it must be the last round.
+                // The next round yields the alert for the error, if there is one; it must be the
+                // last round.
                 (Err(error), None) => failed = Some(error),
                 (Ok(ConnectionState::EncodeTlsData(mut data)), before) => {
                     encode(&mut data, &mut self.outgoing)?;
@@ -210,7 +213,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> TlsSocket<S> {
             let received = &mut scratch[..kept + bytes];
             let result = self.process(received);
             if result.is_err() || !self.outgoing.is_empty() {
-                // Alerts and answers to key updates. What the kernel does not take now is sent by the next write.
+                // Alerts and answers to key updates. What the kernel does not take now is sent by
+                // the next write.
                 if let Poll::Ready(Err(error)) = self.poll_send(cx) {
                     return Poll::Ready(Err(error));
                 }
@@ -226,7 +230,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> TlsSocket<S> {
         })
     }
 
-    /// Encrypt with `seal`, and write as much as the kernel takes. Everything before must have been sent.
+    /// Encrypt with `seal`, and write as much as the kernel takes. Everything before must have been
+    /// sent.
     fn seal(
         &mut self,
         cx: &mut Context<'_>,

@@ -1,4 +1,5 @@
-//! Detects that the cluster spans several machines, and then moves this machine's workers off their loopback addresses.
+//! Detects that the cluster spans several machines, and then moves this machine's workers off their
+//! loopback addresses.
 
 use std::sync::Arc;
 
@@ -49,8 +50,8 @@ impl AddressWatch {
         }
     }
 
-    /// Record the addresses of the nodes that changed after the revision `seen`. If a server has joined, return the `host:port`
-    /// of all other servers.
+    /// Record the addresses of the nodes that changed after the revision `seen`. If a server has
+    /// joined, return the `host:port` of all other servers.
     fn record_members(&self, state: &State, seen: &mut Option<u64>) -> Vec<String> {
         let record = |node: &NodeRecord| {
             if let Some(ip) = node.address().and_then(|address| address.parse().ok()) {

@@ -1,4 +1,5 @@
-//! Decides which machine may use a node's identity, by the rules of [`zlayer_core::node::machine`], and records the result in the log.
+//! Decides which machine may use a node's identity, by the rules of [`zlayer_core::node::machine`],
+//! and records the result in the log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +21,8 @@ use crate::requests::{AdminRequest, AdminResponse};
 use crate::server::control_request::ControlRequest;
 use crate::server::session::claims::{BEAT_LIMIT, Claim, Ruling};
 
-/// Time after which a worker is told to retry. It is shorter than the worker's own time limit for a hello.
+/// Time after which a worker is told to retry. It is shorter than the worker's own time limit for a
+/// hello.
 const RULING_LIMIT: Duration = Duration::from_secs(4);
 
 /// Delay before repeating a step that made no progress.
@@ -29,7 +31,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval between checks whether the feature level has risen.
 const LEVEL_CHECK: Duration = Duration::from_millis(500);
 
-/// Maximum number of deferred claims recorded at each check: a small share of the proposals that a leader will queue.
+/// Maximum number of deferred claims recorded at each check: a small share of the proposals that a
+/// leader will queue.
 const DEFERRED_MAX: usize = 256;
 
 /// The task that decides on claims.
@@ -90,7 +93,8 @@ impl ClaimRelay {
         Box::pin(self.forwarder.submit(ControlRequest::Command(command))).await.is_ok()
     }
 
-    /// Decide on a claim, unless its connection closes first. Returns the claim if it was admitted but not recorded.
+    /// Decide on a claim, unless its connection closes first. Returns the claim if it was admitted
+    /// but not recorded.
     async fn answer(&self, claim: Claim, mut reply: oneshot::Sender<Ruling>) -> Option<Claim> {
         let node_id = claim.node_id;
         let mut session = HolderSession::Unasked;
@@ -114,8 +118,8 @@ impl ClaimRelay {
         is_unrecorded.then_some(claim)
     }
 
-    /// Repeat the steps of `judge_claim` until the claim is admitted or refused. `session` holds the result of the last probe of
-    /// the node's current worker.
+    /// Repeat the steps of `judge_claim` until the claim is admitted or refused. `session` holds
+    /// the result of the last probe of the node's current worker.
     async fn judge(&self, claim: Claim, session: &mut HolderSession) -> Ruling {
         let Claim { node_id, incarnation, machine, address } = claim;
         let sessions = &self.forwarder.admin.sessions;
@@ -165,7 +169,8 @@ impl ClaimRelay {
         }
     }
 
-    /// Have every server ask the node's current worker for a heartbeat. A server that is down does not delay the others.
+    /// Have every server ask the node's current worker for a heartbeat. A server that is down does
+    /// not delay the others.
     async fn probe_holder(&self, node_id: NodeId) -> HolderSession {
         let servers: Vec<NodeId> = match &self.forwarder.others {
             Some((replicated, _)) => replicated.members().peers.into_keys().collect(),

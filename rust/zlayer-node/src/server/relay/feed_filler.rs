@@ -1,4 +1,5 @@
-//! Keeps the feed of services up to date: on the leader from the planner, and on a follower from the leader.
+//! Keeps the feed of services up to date: on the leader from the planner, and on a follower from
+//! the leader.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -24,8 +25,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// long.
 const CPU_SHARE: u32 = 5;
 
-/// Interval between the leader's refreshes while nothing changes. A service can also change by a timeout, if its workers do not
-/// report.
+/// Interval between the leader's refreshes while nothing changes. A service can also change by a
+/// timeout, if its workers do not report.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The task that fills the feed.
@@ -70,8 +71,9 @@ impl FeedFiller {
         }
     }
 
-    /// Return once this server acts as the leader, which is a moment after its election. A request to the leader made in between
-    /// would wait for this server's own feed, which nothing fills until then.
+    /// Return once this server acts as the leader, which is a moment after its election. A request
+    /// to the leader made in between would wait for this server's own feed, which nothing fills
+    /// until then.
     async fn until_leading(&self) {
         while leader(&self.services).is_none() {
             sleep(RETRY_INTERVAL).await;
@@ -106,7 +108,8 @@ impl FeedFiller {
         }
     }
 
-    /// Build the request for the services watched on this server; `None` if the leader is too old and sends all services.
+    /// Build the request for the services watched on this server; `None` if the leader is too old
+    /// and sends all services.
     fn selected_news(&self, after: Option<TablePosition>) -> Option<AdminRequest> {
         leader_selects(&self.services).then(|| {
             let selection = Arc::unwrap_or_clone(self.services.feed.selected());
@@ -129,7 +132,8 @@ impl FeedFiller {
     /// Fetch the next changes from the leader, and apply them.
     async fn follow(&self, copied: &mut CopyProgress) {
         self.services.feed.tick(Instant::now());
-        // Readers use the control state to know which services exist, so a server that has just started catches up first.
+        // Readers use the control state to know which services exist, so a server that has just
+        // started catches up first.
         let barrier = ControlRequest::Admin(AdminRequest::Barrier {});
         if copied.position == TablePosition::default()
             && self.forwarder.submit(barrier).await.is_err()
@@ -155,8 +159,9 @@ impl FeedFiller {
     }
 }
 
-/// Return the pause after a refresh that took this long. It is capped, so that a refresh prolonged by a stall or by a wait for
-/// the planner does not leave the endpoints stale for several times as long.
+/// Return the pause after a refresh that took this long. It is capped, so that a refresh prolonged
+/// by a stall or by a wait for the planner does not leave the endpoints stale for several times as
+/// long.
 fn pause_after(took: Duration) -> Duration {
     (took * (CPU_SHARE - 1)).min(REFRESH_INTERVAL)
 }

@@ -21,11 +21,13 @@ use crate::server::leases::silence::{self, Silence};
 use crate::server::session::remote_sessions::{Answers, RemoteSession, ended};
 use crate::server::session::state::Sessions;
 
-/// Interval between checks whether a quorum has confirmed the leader again. The log checks at the same interval.
+/// Interval between checks whether a quorum has confirmed the leader again. The log checks at the
+/// same interval.
 const CONFIRMATION_CHECK: Duration = Duration::from_millis(20);
 
-/// Maximum time for which an unresponsive follower's leases are extended, in milliseconds. It covers a machine that swaps or is
-/// migrated; the workers of a dead follower become Unreachable this much later.
+/// Maximum time for which an unresponsive follower's leases are extended, in milliseconds. It
+/// covers a machine that swaps or is migrated; the workers of a dead follower become Unreachable
+/// this much later.
 const STALL_MAX_MS: u64 = 60_000;
 
 /// Interval between extensions, in milliseconds: well below the shortest TTL.
@@ -77,7 +79,8 @@ pub(crate) fn serve_follower(
     // The channel is bounded in effect: each session has a limited number of reports in flight.
     let (answers, responses) = unbounded_channel();
     let stopping = sessions.common.stopping.clone();
-    // An empty first message confirms that this server leads. Sending can't fail, because the receiver is still in scope.
+    // An empty first message confirms that this server leads. Sending can't fail, because the
+    // receiver is still in scope.
     let _ = answers.send(Ok(RelaySessionsResponse::default()));
     let mut follower =
         FollowerStream { sessions, from, answers, served: HashMap::new(), stall: None };
@@ -125,8 +128,9 @@ impl FollowerStream {
         }
     }
 
-    /// Extend the leases of the follower's sessions while it is unresponsive, for at most [`STALL_MAX_MS`]. Its workers may well
-    /// be alive, and those that know other servers will move there.
+    /// Extend the leases of the follower's sessions while it is unresponsive, for at most
+    /// [`STALL_MAX_MS`]. Its workers may well be alive, and those that know other servers will move
+    /// there.
     fn extend_while_silent(&mut self, is_silent: bool) {
         if !is_silent {
             if self.stall.take().is_some() {
@@ -253,7 +257,8 @@ impl FollowerStream {
             self.sessions.remote.remove(served.session);
             return Ok(());
         }
-        // This includes the first heartbeat under this leader, because in a large fleet the next may be ten minutes away.
+        // This includes the first heartbeat under this leader, because in a large fleet the next
+        // may be ten minutes away.
         if let (Ok(true), Some(ack)) = (is_renewed, response.acks.last_mut()) {
             ack.move_to =
                 self.sessions.leases.session_mover.take(self.from, served.node).unwrap_or(0);
@@ -263,7 +268,8 @@ impl FollowerStream {
         is_renewed.map(|_| self.sessions.metrics.beats.add(1))
     }
 
-    /// Grant a session its first lease, or a new one after an expiry. Returns false if the session is refused.
+    /// Grant a session its first lease, or a new one after an expiry. Returns false if the session
+    /// is refused.
     fn renew(
         &self,
         remote_id: u64,
@@ -298,8 +304,9 @@ impl FollowerStream {
 }
 
 impl Drop for FollowerStream {
-    /// End every session, because the follower or its stream is gone. Workers get time to reconnect. The follower's own session
-    /// is lost immediately, since no other server can serve it.
+    /// End every session, because the follower or its stream is gone. Workers get time to
+    /// reconnect. The follower's own session is lost immediately, since no other server can serve
+    /// it.
     fn drop(&mut self) {
         let handover =
             if self.stall.is_some() { Handover::ServerSilent } else { Handover::ServerEnded };

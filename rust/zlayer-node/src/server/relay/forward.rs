@@ -1,7 +1,7 @@
 //! Forwards commands and admin requests to the leader, so that every server accepts them.
 //!
-//! A request that certainly had no effect is retried with the next leader. If it may have had an effect, the caller is told that
-//! the outcome is unknown, unless the request is idempotent.
+//! A request that certainly had no effect is retried with the next leader. If it may have had an
+//! effect, the caller is told that the outcome is unknown, unless the request is idempotent.
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
@@ -35,11 +35,12 @@ use crate::server::static_cluster::cluster::StaticCluster;
 /// Time to wait for a leader: several elections, and less than a user would wait.
 const LEADER_WAIT: Duration = Duration::from_secs(5);
 
-/// Delay before retrying at a server that no longer leads. The next leader is usually known by then.
+/// Delay before retrying at a server that no longer leads. The next leader is usually known by
+/// then.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Time to wait for a former leader's response once another server leads. After an orderly transfer the response comes much
-/// sooner, even on a busy machine.
+/// Time to wait for a former leader's response once another server leads. After an orderly transfer
+/// the response comes much sooner, even on a busy machine.
 const REPLACED_WAIT: Duration = Duration::from_millis(500);
 
 /// First feature level with services.
@@ -48,7 +49,8 @@ const SERVICES_FROM: FeatureLevel = 2;
 /// Submits requests to the leader, here or on another server.
 pub(crate) struct Forwarder {
     pub(crate) admin: Arc<Admin>,
-    /// The Raft log and the transport to the other servers; `None` on a single server and in mode `static`.
+    /// The Raft log and the transport to the other servers; `None` on a single server and in mode
+    /// `static`.
     pub(crate) others: Option<(Arc<Replicated>, Arc<PeerTransport>)>,
     /// The other nodes, in mode `static`.
     pub(crate) static_cluster: Option<Arc<StaticCluster>>,
@@ -126,10 +128,12 @@ impl Forwarder {
         self.route(request).await
     }
 
-    /// Remove the optional keys that the leader does not know. Returns a refusal if the change needs a higher feature level.
+    /// Remove the optional keys that the leader does not know. Returns a refusal if the change
+    /// needs a higher feature level.
     ///
-    /// A new cluster leaves its first level within a second, so this catches up first. Otherwise a version would be adapted to
-    /// the first level, be stored at the next, and lack those keys permanently.
+    /// A new cluster leaves its first level within a second, so this catches up first. Otherwise a
+    /// version would be adapted to the first level, be stored at the next, and lack those keys
+    /// permanently.
     async fn adapt_to_leader(
         &self,
         change: &mut ServiceRequest,
@@ -139,7 +143,8 @@ impl Forwarder {
             self.route(ControlRequest::Admin(AdminRequest::Barrier {})).await?;
         }
         let level = active();
-        // In mode static each node has its own level, so `static_requests` adapts the change to the node that gets it.
+        // In mode static each node has its own level, so `static_requests` adapts the change to the
+        // node that gets it.
         if self.static_cluster.is_none() {
             change.suit_leader(level);
         }
@@ -190,7 +195,8 @@ impl Forwarder {
         }
     }
 
-    /// Submit independent writes of values, and return their responses in order. From [`BATCH_LEVEL`] on, they share log entries.
+    /// Submit independent writes of values, and return their responses in order. From
+    /// [`BATCH_LEVEL`] on, they share log entries.
     pub(crate) async fn submit_writes(
         &self,
         writes: Vec<Command>,
@@ -223,7 +229,8 @@ impl Forwarder {
             (Ok(AdminResponse::Outcome(Outcome::Batch { outcomes })), _) => {
                 outcomes.into_iter().map(|outcome| Ok(outcome.into())).collect()
             }
-            // The batch as a whole was refused, for example by a new leader that has not applied the feature level yet.
+            // The batch as a whole was refused, for example by a new leader that has not applied
+            // the feature level yet.
             (
                 Ok(AdminResponse::Outcome(Outcome::Refused { .. })),
                 ControlRequest::Command(Command::Batch { writes }),
@@ -239,9 +246,11 @@ impl Forwarder {
     ) -> Result<AdminResponse, AdminError> {
         let policy = request.policy();
         let is_handled_here = self.others.is_none() || policy.route == Route::Local;
-        // Time spent in a former leader's queue does not count towards the wait for the next leader.
+        // Time spent in a former leader's queue does not count towards the wait for the next
+        // leader.
         let mut deadline = (policy.effect != Effect::Queued).then(|| Instant::now() + LEADER_WAIT);
-        // Once an attempt may have had an effect, the outcome stays unknown, even if a later attempt finds no leader.
+        // Once an attempt may have had an effect, the outcome stays unknown, even if a later
+        // attempt finds no leader.
         let mut lost = None;
         let mut leadership = self.admin.common.log.leadership();
         let began = Instant::now();
@@ -289,7 +298,8 @@ impl Forwarder {
         }
     }
 
-    /// Return the refusal for a request that the leader could not read, because it runs an earlier release.
+    /// Return the refusal for a request that the leader could not read, because it runs an earlier
+    /// release.
     fn refuse_if_too_new(&self, request: &ControlRequest, reason: &str) -> Option<Refusal> {
         if !zlayer_core::events::released_texts::is_unreadable_request(reason) {
             return None;
@@ -308,7 +318,8 @@ impl Forwarder {
         })
     }
 
-    /// Return the first response that is not null: try this server, and then all others concurrently.
+    /// Return the first response that is not null: try this server, and then all others
+    /// concurrently.
     async fn submit_to_any(&self, request: ControlRequest) -> Result<AdminResponse, AdminError> {
         let null = AdminResponse::Document(serde_json::Value::Null);
         let local = self.handle_here(request.clone()).await?;
@@ -326,7 +337,8 @@ impl Forwarder {
         Ok(first.unwrap_or(null))
     }
 
-    /// If there is no leader because the quorum is lost, replace the error with one that names the unreachable servers.
+    /// If there is no leader because the quorum is lost, replace the error with one that names the
+    /// unreachable servers.
     async fn explain_no_leader(
         &self,
         result: Result<AdminResponse, AdminError>,
@@ -335,8 +347,8 @@ impl Forwarder {
         replicated.why_no_quorum().await.map_or(result, |reason| Err(reason.into()))
     }
 
-    /// Send a request to the leader, and abandon it soon after another server becomes the leader. Otherwise the connection to an
-    /// unresponsive leader would take seconds to fail.
+    /// Send a request to the leader, and abandon it soon after another server becomes the leader.
+    /// Otherwise the connection to an unresponsive leader would take seconds to fail.
     async fn send_to_leader(&self, leader: NodeId, request: &ControlRequest) -> Forwarded {
         let replaced = async {
             let mut leadership = self.admin.common.log.leadership();
@@ -369,7 +381,8 @@ impl Forwarder {
         };
         let target = Target { id: leader, addr };
         let sent = async {
-            // Only commands share a call: a query may wait for a long time, and would delay the other responses.
+            // Only commands share a call: a query may wait for a long time, and would delay the
+            // other responses.
             if matches!(request, ControlRequest::Command(_)) {
                 return transport.forward_command(&target, body).await;
             }

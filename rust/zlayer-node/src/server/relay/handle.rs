@@ -33,7 +33,8 @@ pub(crate) async fn handle_request(
         ControlRequest::WorkerReports(request) => {
             scheduler::take_reports(&admin.services, request.reports).await
         }
-        // `PeerRpc` handles announcements, because it knows the sender. The other requests exist only in mode `static`.
+        // `PeerRpc` handles announcements, because it knows the sender. The other requests exist
+        // only in mode `static`.
         ControlRequest::Announce(_)
         | ControlRequest::Adopt(_)
         | ControlRequest::ReadDesired(_)
@@ -63,8 +64,8 @@ fn refuse_node_of_server(
     Some(Refusal::Invalid { field: "node_id".into(), why: reason })
 }
 
-/// A new server gets the id after the last recorded one. Skip this server's own id, which is recorded only a moment after it has
-/// formed the cluster.
+/// A new server gets the id after the last recorded one. Skip this server's own id, which is
+/// recorded only a moment after it has formed the cluster.
 fn skip_own_unrecorded_id(admin: &Admin, command: &mut Command) {
     let own_id = admin.common.node_id;
     if let Command::RedeemServer { id: id @ 0, .. } = command
@@ -74,15 +75,17 @@ fn skip_own_unrecorded_id(admin: &Admin, command: &mut Command) {
     }
 }
 
-/// Refuse to enrol a server beyond the limit. This is checked before proposing, so that committed entries apply identically on
-/// every server. A server that has already enrolled may repeat its request.
+/// Refuse to enrol a server beyond the limit. This is checked before proposing, so that committed
+/// entries apply identically on every server. A server that has already enrolled may repeat its
+/// request.
 fn refuse_too_many_servers(
     admin: &Admin,
     replicated: Option<&Arc<Replicated>>,
     command: &Command,
 ) -> Option<Refusal> {
     let Command::RedeemServer { jti, certificate, .. } = command else { return None };
-    // A new member is recorded in the control state a moment after it has joined Raft, so both are counted.
+    // A new member is recorded in the control state a moment after it has joined Raft, so both are
+    // counted.
     let members = replicated.map(|replicated| replicated.members().peers).unwrap_or_default();
     admin.common.state.with_state(|state| {
         let uses = state.token(jti).map(|token| &token.uses);

@@ -1,5 +1,6 @@
-//! A follower's end of the stream to the leader. It relays its workers' reports in batches, and the acknowledgements back.
-//! Without a leader, reports are not acknowledged, because only a leader may grant a lease.
+//! A follower's end of the stream to the leader. It relays its workers' reports in batches, and the
+//! acknowledgements back. Without a leader, reports are not acknowledged, because only a leader may
+//! grant a lease.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,8 +17,8 @@ use crate::peers::PeerTransport;
 use crate::refusal::SessionRefusal;
 use crate::server::session::state::Sessions;
 
-/// Time for which updates are collected into a batch: too short for a worker to notice, and long enough for many heartbeats to
-/// share a message.
+/// Time for which updates are collected into a batch: too short for a worker to notice, and long
+/// enough for many heartbeats to share a message.
 const BATCH_DELAY: Duration = Duration::from_millis(50);
 
 /// Interval between attempts to reach the leader: well below a worker's time limit for a response.
@@ -26,7 +27,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(30);
 /// Time limit for the leader's first message.
 const ACCEPT_LIMIT: Duration = Duration::from_secs(3);
 
-/// Time without a leader after which the workers are asked to try other servers. It allows for several elections.
+/// Time without a leader after which the workers are asked to try other servers. It allows for
+/// several elections.
 const OUTAGE_MAX: Duration = Duration::from_secs(4);
 
 /// Interval between checks while there is no leader.
@@ -63,7 +65,8 @@ impl LeaderRelay {
             }
             let other = leader.filter(|leader| *leader != self.sessions.common.node_id);
             let Some(target) = other.and_then(|id| self.target(id)) else {
-                // Poll, because the leader's address may arrive with a membership change, which does not wake this watch.
+                // Poll, because the leader's address may arrive with a membership change, which
+                // does not wake this watch.
                 let _ = timeout(OUTAGE_CHECK, leadership.changed()).await;
                 continue;
             };
@@ -93,7 +96,8 @@ impl LeaderRelay {
         members.peers.get(&id).map(|peer| Target { id, addr: peer.raft_addr.clone() })
     }
 
-    /// Announce all sessions to the leader, then relay updates and responses until either end closes the stream.
+    /// Announce all sessions to the leader, then relay updates and responses until either end
+    /// closes the stream.
     async fn relay_to(&self, target: &Target) -> Result<(), Status> {
         let unreachable =
             |error: zlayer_raft::TransportError| Status::unavailable(error.to_string());

@@ -1,4 +1,5 @@
-//! Communication between servers: followers forward sessions, reports and requests to the leader, and copy its feed of services.
+//! Communication between servers: followers forward sessions, reports and requests to the leader,
+//! and copy its feed of services.
 
 pub(super) mod address_watch;
 pub(super) mod claim_relay;

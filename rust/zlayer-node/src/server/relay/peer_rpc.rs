@@ -18,8 +18,8 @@ use crate::requests::{AdminError, AdminResponse, Route};
 use crate::server::admin::state::Admin;
 use crate::server::control_request::ControlRequest;
 
-/// Handler of the other servers' RPCs. Its references are weak, so that an RPC in flight keeps neither the log nor the
-/// server alive.
+/// Handler of the other servers' RPCs. Its references are weak, so that an RPC in flight keeps
+/// neither the log nor the server alive.
 pub(crate) struct PeerRpc {
     pub(crate) replicated: Weak<Replicated>,
     pub(crate) admin: Weak<Admin>,

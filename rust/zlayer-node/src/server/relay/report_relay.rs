@@ -1,4 +1,5 @@
-//! Sends the reports of this server's workers to the leader, and records their inventories in the log.
+//! Sends the reports of this server's workers to the leader, and records their inventories in the
+//! log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +25,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Delay before a rejected inventory is proposed again. The feature level may have risen by then.
 const REFUSED_INTERVAL: Duration = Duration::from_secs(2);
 
-/// In mode `static`, the interval at which all reports are sent again, because the leader may have restarted unnoticed.
+/// In mode `static`, the interval at which all reports are sent again, because the leader may have
+/// restarted unnoticed.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Maximum number of inventories proposed concurrently: one group commit of the log.
@@ -43,7 +45,8 @@ impl ReportRelay {
         let reports = &self.services.sessions.worker_reports;
         let has_raft = self.services.sessions.mode.has_common_log();
         let mut repeat = interval(REPEAT_INTERVAL);
-        // The leader's feature level when fields were last removed from reports. They are sent again once it rises.
+        // The leader's feature level when fields were last removed from reports. They are sent
+        // again once it rises.
         let mut stripped_at: Option<FeatureLevel> = None;
         loop {
             tokio::select! {

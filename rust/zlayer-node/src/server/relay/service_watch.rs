@@ -1,8 +1,9 @@
 //! Lets a new watch of services catch up with the leader.
 //!
-//! A server's feed lags a moment behind the leader. A new watch first waits for the feed, so a script that has seen a replica
-//! become ready also finds it among the endpoints. If the feed does not catch up in time, the watch starts with the last known
-//! state, and its page is marked as stale.
+//! A server's feed lags a moment behind the leader. A new watch first waits for the feed, so a
+//! script that has seen a replica become ready also finds it among the endpoints. If the feed does
+//! not catch up in time, the watch starts with the last known state, and its page is marked as
+//! stale.
 
 use tokio::time::timeout;
 

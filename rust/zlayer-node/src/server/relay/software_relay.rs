@@ -49,7 +49,8 @@ impl SoftwareRelay {
         }
     }
 
-    /// Record a worker's software. After a failure it is retried, unless the worker has announced a newer version.
+    /// Record a worker's software. After a failure it is retried, unless the worker has announced a
+    /// newer version.
     async fn record(&self, node_id: NodeId, software: &Software) {
         let Software { version, commit } = software.clone();
         let command = Command::NoteSoftware { node_id, version, commit };

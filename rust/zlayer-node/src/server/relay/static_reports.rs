@@ -1,4 +1,5 @@
-//! Translates the revisions in replica reports in mode `static`, where each node numbers its own revisions.
+//! Translates the revisions in replica reports in mode `static`, where each node numbers its own
+//! revisions.
 
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;

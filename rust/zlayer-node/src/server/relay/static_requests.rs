@@ -1,8 +1,9 @@
-//! Requests between the nodes in mode `static`: to the leader, and from the leader to all other nodes.
+//! Requests between the nodes in mode `static`: to the leader, and from the leader to all other
+//! nodes.
 //!
-//! A node handles its own callers' requests if it leads, and otherwise forwards them to the node that it considers the leader. A
-//! request from another node is never forwarded again, and a node accepts desired state only from the node that it considers the
-//! leader.
+//! A node handles its own callers' requests if it leads, and otherwise forwards them to the node
+//! that it considers the leader. A request from another node is never forwarded again, and a node
+//! accepts desired state only from the node that it considers the leader.
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
@@ -40,14 +41,15 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Time limit for the leader's response.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(15);
 
-/// Time limit for the leader's observations of nodes. It is short because listing nodes waits for it, even while the leader is
-/// cut off.
+/// Time limit for the leader's observations of nodes. It is short because listing nodes waits for
+/// it, even while the leader is cut off.
 const OBSERVED_LIMIT: Duration = Duration::from_millis(500);
 
 /// Feature level from which nodes copy API tokens and secrets to each other.
 const TOKENS_AND_SECRETS_FROM: FeatureLevel = 4;
 
-/// Maximum number of outputs in the retained runs of a job. Nodes copy the job's whole record, with their hashes, in one message.
+/// Maximum number of outputs in the retained runs of a job. Nodes copy the job's whole record, with
+/// their hashes, in one message.
 const OUTPUTS_MAX: u32 = zlayer_scheduler::scheduling::STATIC_OUTPUTS_MAX;
 
 /// Handle a request from this node's callers or workers, here or on the leader.
@@ -98,7 +100,8 @@ pub(crate) async fn submit(
         let mut answer = submit_to(leader, cluster, admin, request).await;
         if is_not_leader(&answer) && policy.effect != Effect::Background {
             cluster.hurry();
-            // This node has come back, but the others still follow the node that led in its absence.
+            // This node has come back, but the others still follow the node that led in its
+            // absence.
             if let Some(former) = cluster.rival().filter(|_| leader == cluster.node_id) {
                 answer = submit_to(former, cluster, admin, request).await;
             }
@@ -134,7 +137,8 @@ async fn submit_to(
     }
     let mut request = request.clone();
     if let ControlRequest::Admin(AdminRequest::ChangeService(change)) = &mut request {
-        // Wait until the leader's level is known: a wrong guess would remove optional keys from the version permanently.
+        // Wait until the leader's level is known: a wrong guess would remove optional keys from the
+        // version permanently.
         change.suit_leader(cluster.heard_level(leader).ok_or(ProposeError::NoLeader)?);
         let _permit = admin.services.forwarded.enter().await;
         return cluster.ask(leader, &request, request.limit()).await;
@@ -211,8 +215,8 @@ fn refuse(request: &ControlRequest) -> Option<Refusal> {
     }
 }
 
-/// Refuse the cluster's first API token or secret until every node is known to support them. An older node would be unable to
-/// read any desired state.
+/// Refuse the cluster's first API token or secret until every node is known to support them. An
+/// older node would be unable to read any desired state.
 fn refuse_first_token_or_secret(
     cluster: &StaticCluster,
     admin: &Admin,
@@ -243,7 +247,8 @@ fn refuse_grants(request: &ControlRequest) -> Option<Refusal> {
     Some(Refusal::Invalid { field: "allow".into(), why: reason })
 }
 
-/// Refuse a job whose record is too large to copy, or that both sides of a network partition could start.
+/// Refuse a job whose record is too large to copy, or that both sides of a network partition could
+/// start.
 fn refuse_job(cluster: &StaticCluster, request: &ControlRequest) -> Option<Refusal> {
     let ControlRequest::Admin(AdminRequest::ChangeService(change)) = request else { return None };
     let ServiceVerb::Apply { spec, .. } = &change.verb else { return None };

@@ -17,8 +17,8 @@ use crate::server::control_request::ControlRequest;
 use crate::server::static_cluster::cluster::StaticCluster;
 use crate::server::static_cluster::health::HealthDocument;
 
-/// Handler of the other nodes' requests. Its reference to the server is weak, so that a request in flight does not keep it
-/// alive.
+/// Handler of the other nodes' requests. Its reference to the server is weak, so that a request in
+/// flight does not keep it alive.
 pub(crate) struct StaticRpc {
     pub(crate) cluster: Arc<StaticCluster>,
     pub(crate) admin: Weak<Admin>,

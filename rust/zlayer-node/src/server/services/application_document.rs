@@ -179,7 +179,8 @@ pub(super) fn set_revision(document: &mut ApplicationChanged, revision: u64) {
     changed.for_each(|part| part.revision = revision);
 }
 
-/// Return a note on the consequences of changing an application's member directly, without a release.
+/// Return a note on the consequences of changing an application's member directly, without a
+/// release.
 pub(super) fn direct_change_note(
     state: &State,
     after: &ServiceRecord,

@@ -130,7 +130,8 @@ fn view(
     Some(ApplicationView { summary, releases, members })
 }
 
-/// List the services and jobs that were applied from the files of a folder, from this server's state.
+/// List the services and jobs that were applied from the files of a folder, from this server's
+/// state.
 pub(crate) fn sources(state: &StateView, query: &SourcesQuery) -> SourcesPage {
     let matches = |service: &&Arc<ServiceRecord>| {
         let folder = service.source.split_once('/').map(|(folder, _)| folder);

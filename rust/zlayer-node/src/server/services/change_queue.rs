@@ -5,12 +5,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::{Mutex as Turn, OwnedMutexGuard, Semaphore, SemaphorePermit};
 
-/// Maximum number of waiting changes for one service. Each takes a disk write, and the last must still finish within its time
-/// limit.
+/// Maximum number of waiting changes for one service. Each takes a disk write, and the last must
+/// still finish within its time limit.
 const WAITING_MAX: usize = 2_000;
 
-/// Maximum number of changes in flight from this server to the leader: half of a connection's streams, so that lock renewals
-/// still get through.
+/// Maximum number of changes in flight from this server to the leader: half of a connection's
+/// streams, so that lock renewals still get through.
 const FORWARDED_MAX: usize = 512;
 
 /// Limits the number of changes in flight to the leader.
@@ -61,7 +61,8 @@ impl ChangeQueue {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Wait until all earlier changes of the service have finished; `None` if too many are waiting already.
+    /// Wait until all earlier changes of the service have finished; `None` if too many are waiting
+    /// already.
     pub(crate) async fn enter<'a>(&'a self, service: &'a str) -> Option<ChangePermit<'a>> {
         let turn = {
             let mut entries = self.entries();
@@ -72,7 +73,8 @@ impl ChangeQueue {
             entry.changes += 1;
             Arc::clone(&entry.turn)
         };
-        // From here on the count is decremented on drop, even if the caller is cancelled while waiting.
+        // From here on the count is decremented on drop, even if the caller is cancelled while
+        // waiting.
         let place = Place { queue: self, service };
         Some(ChangePermit { _turn: turn.lock_owned().await, _place: place })
     }

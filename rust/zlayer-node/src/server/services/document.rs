@@ -89,7 +89,8 @@ fn notes(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Vec<String> {
     notes
 }
 
-/// Return a note that old replicas stop first, if a node has no capacity for a successor beside its old replica.
+/// Return a note that old replicas stop first, if a node has no capacity for a successor beside its
+/// old replica.
 fn stop_first_note(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Option<String> {
     let Decision { service, change, .. } = decision;
     let started: BTreeSet<u32> = change.starts().map(|replica| replica.slot).collect();
@@ -268,7 +269,8 @@ fn phase(phase: Phase) -> ShownPhase {
     }
 }
 
-/// One service with its replicas, and the reasons why no more are placed. The caller adds `changes_waiting` and `superseded`.
+/// One service with its replicas, and the reasons why no more are placed. The caller adds
+/// `changes_waiting` and `superseded`.
 pub(super) fn service(
     fleet: &FleetState,
     service: &ServiceRecord,
@@ -363,7 +365,8 @@ pub(super) fn replica(
     }
 }
 
-/// The worker's detail on a replica. For a healthy replica with ports, also a warning if its address may be unreachable.
+/// The worker's detail on a replica. For a healthy replica with ports, also a warning if its
+/// address may be unreachable.
 fn detail(fleet: &FleetState, replica: &ReplicaRecord) -> String {
     let reported = fleet.statuses.get(&replica.fence).map(|status| status.detail.clone());
     let serves =
@@ -383,7 +386,8 @@ fn ports(service: &ServiceRecord, replica: &ReplicaRecord) -> BTreeMap<String, u
     spec.map(|spec| spec.ports_by_name(&replica.grant.ports)).unwrap_or_default()
 }
 
-/// Return [`reported_state`], but `healthy` only for a replica that serves now. Watches get the reported state, which time does not change.
+/// Return [`reported_state`], but `healthy` only for a replica that serves now. Watches get the
+/// reported state, which time does not change.
 fn current_state(fleet: &FleetState, replica: &ReplicaRecord, now: MonoMs) -> ShownState {
     match (reported_state(fleet, replica), fleet.serving(replica, now)) {
         (ShownState::Healthy, Serving::Unknown) => ShownState::Unknown,

@@ -4,9 +4,10 @@
 //!  (leader) planner ──> feed ── SelectedNews ──> feed of a follower ──> its watches
 //! ```
 //!
-//! The state of replicas is not in the log, so only the leader knows it. A follower makes one request to the leader for all of
-//! its watches. The task in `feed_filler` fills the feed in both roles. The leader's table has the services that are selected on
-//! any server, and a follower copies all of it.
+//! The state of replicas is not in the log, so only the leader knows it. A follower makes one
+//! request to the leader for all of its watches. The task in `feed_filler` fills the feed in both
+//! roles. The leader's table has the services that are selected on any server, and a follower
+//! copies all of it.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -20,11 +21,13 @@ use super::feed_reader::{Declared, FeedReader};
 use super::table::{ItemKey, NOTICE, ServiceItems, ServiceTable, TablePage};
 use crate::requests::{ServiceSelection, TablePosition};
 
-/// Time for which a server keeps its table after the last request. A service stays in the table for one to two such periods after
-/// it was last selected. An active watch renews its selection much sooner.
+/// Time for which a server keeps its table after the last request. A service stays in the table for
+/// one to two such periods after it was last selected. An active watch renews its selection much
+/// sooner.
 const RETENTION: Duration = Duration::from_secs(30);
 
-/// Services that have changed, with their items if they are selected. A removed service has no items.
+/// Services that have changed, with their items if they are selected. A removed service has no
+/// items.
 pub(crate) type ChangedServices = Vec<(Arc<str>, Option<ServiceItems>)>;
 
 /// The services as this server knows them.
@@ -33,7 +36,8 @@ pub(crate) struct ServiceFeed {
     inner: Mutex<Inner>,
     /// Signalled whenever the table may have changed, or a new reader subscribes.
     changes: watch::Sender<u64>,
-    /// Signalled whenever more services are selected, or a reader waits for the leader's next refresh.
+    /// Signalled whenever more services are selected, or a reader waits for the leader's next
+    /// refresh.
     growth: watch::Sender<()>,
 }
 
@@ -118,8 +122,8 @@ impl ServiceFeed {
         }
     }
 
-    /// Wait for a refresh by this leader that starts after the call, and return the end of the table. Returns `None` while a new
-    /// leader is still waiting for the workers' reports.
+    /// Wait for a refresh by this leader that starts after the call, and return the end of the
+    /// table. Returns `None` while a new leader is still waiting for the workers' reports.
     pub(crate) async fn refreshed(&self, leader: LeaderId) -> Option<TablePosition> {
         let requested_at = Instant::now();
         self.growth.send_replace(());
@@ -154,8 +158,8 @@ impl ServiceFeed {
         self.read_as(None, reader, declared, limit)
     }
 
-    /// As [`ServiceFeed::read`]. With a `leader`, the page is for another server, and the table must be up to date in that
-    /// leadership.
+    /// As [`ServiceFeed::read`]. With a `leader`, the page is for another server, and the table
+    /// must be up to date in that leadership.
     pub(crate) fn read_as(
         &self,
         leader: Option<LeaderId>,
@@ -175,7 +179,8 @@ impl ServiceFeed {
         page
     }
 
-    /// Select these services, and return the fences of their endpoints; `None` until the table has all of them.
+    /// Select these services, and return the fences of their endpoints; `None` until the table has
+    /// all of them.
     pub(crate) fn endpoints(&self, selection: &ServiceSelection) -> Option<BTreeSet<u64>> {
         let mut inner = self.inner();
         self.renew(&mut inner, selection);
@@ -207,8 +212,8 @@ impl ServiceFeed {
         };
     }
 
-    /// Drop the services that were not selected for a whole period, and wake the readers that must renew their selection or read
-    /// again.
+    /// Drop the services that were not selected for a whole period, and wake the readers that must
+    /// renew their selection or read again.
     pub(crate) fn tick(&self, now: Instant) {
         let mut inner = self.inner();
         let has_period_ended = *inner.period.1.get_or_insert(now + RETENTION) <= now;
@@ -229,7 +234,8 @@ impl ServiceFeed {
         }
     }
 
-    /// Start a refresh on the leader. Returns the selection, and the services to refresh even if they have not changed.
+    /// Start a refresh on the leader. Returns the selection, and the services to refresh even if
+    /// they have not changed.
     pub(crate) fn start_refresh(
         &self,
         leader: LeaderId,
@@ -238,7 +244,8 @@ impl ServiceFeed {
         let mut inner = self.inner();
         let mut unchecked = Vec::new();
         if inner.filled_by.replace(leader) != Some(leader) {
-            // Followers that watched these services through the former leader will now ask this server.
+            // Followers that watched these services through the former leader will now ask this
+            // server.
             unchecked.extend(inner.table.services());
             self.renew(&mut inner, &ServiceSelection::named(unchecked.iter().cloned()));
             inner.has_grown = true;
@@ -250,7 +257,8 @@ impl ServiceFeed {
         (Arc::clone(&inner.selected), unchecked)
     }
 
-    /// Apply the result of a refresh that started at `start`. `is_all` says that the table is correct for all other services.
+    /// Apply the result of a refresh that started at `start`. `is_all` says that the table is
+    /// correct for all other services.
     pub(crate) fn lead(
         &self,
         leader: LeaderId,
@@ -275,8 +283,8 @@ impl ServiceFeed {
         self.notify();
     }
 
-    /// Apply a page of the leader's table. After a reset, items that the leader no longer has are removed only with the last
-    /// page, so that no reader mistakes a late item for a removed one.
+    /// Apply a page of the leader's table. After a reset, items that the leader no longer has are
+    /// removed only with the last page, so that no reader mistakes a late item for a removed one.
     pub(crate) fn follow(&self, copied: &mut CopyProgress, page: TablePage) {
         let mut inner = self.inner();
         inner.leads = None;

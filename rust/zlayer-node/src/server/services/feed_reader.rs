@@ -1,7 +1,8 @@
 //! A reader of the table of watched services.
 //!
-//! The table has a service only while it is watched. A reader therefore never gets a page that makes a service look absent while
-//! the control state has it. It waits instead, and keeps the endpoints that it knows.
+//! The table has a service only while it is watched. A reader therefore never gets a page that
+//! makes a service look absent while the control state has it. It waits instead, and keeps the
+//! endpoints that it knows.
 
 use std::sync::Arc;
 
@@ -57,7 +58,8 @@ pub(crate) struct FeedReader {
     pub(super) period: Option<u64>,
     shown: Shown,
     position: TablePosition,
-    /// The services that the next full listing waits for. Services that are declared later do not prolong the wait.
+    /// The services that the next full listing waits for. Services that are declared later do not
+    /// prolong the wait.
     awaited: Option<Vec<Arc<str>>>,
 }
 
@@ -73,7 +75,8 @@ impl FeedReader {
         self.awaited = None;
     }
 
-    /// Read the next page; `None` while it would omit a selected service, or remove one that exists.
+    /// Read the next page; `None` while it would omit a selected service, or remove one that
+    /// exists.
     pub(super) fn read(
         &mut self,
         table: &ServiceTable,

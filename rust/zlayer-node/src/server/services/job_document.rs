@@ -26,7 +26,8 @@ use crate::answers::names::Qualified;
 use crate::answers::services::ServiceChanged;
 use crate::requests::JobQuery;
 
-/// Maximum number of listed task ranges in a failure group, and of listed avoided nodes. It keeps responses small.
+/// Maximum number of listed task ranges in a failure group, and of listed avoided nodes. It keeps
+/// responses small.
 const RANGES_MAX: usize = 100;
 
 /// Maximum number of letters in the overview of a run's tasks.
@@ -91,7 +92,8 @@ impl<'a> JobDocument<'a> {
         })
     }
 
-    /// The verdict on the job, with the details of the run that caused it. `shown` is a run whose summary has been built already.
+    /// The verdict on the job, with the details of the run that caused it. `shown` is a run whose
+    /// summary has been built already.
     pub(super) fn verdict(&self, shown: Option<&RunSummary>) -> Option<Verdict> {
         let (verdict, cause_run) = JobFacts::of(self.planner, self.service, self.now)?.verdict();
         let detail = cause_run.and_then(|number| {
@@ -100,7 +102,8 @@ impl<'a> JobDocument<'a> {
                 shown.filter(|shown| shown.run == number).map(|summary| summary.message.clone());
             detail(run, shown.unwrap_or_else(|| self.run(number, run).message))
         });
-        // A healthy job's verdict has no reason of its own, so show what the requested run is waiting for.
+        // A healthy job's verdict has no reason of its own, so show what the requested run is
+        // waiting for.
         let waiting = shown.filter(|run| verdict.reason.is_empty() && run.ended_ms.is_none());
         let verdict = verdict.with_detail(detail.or_else(|| waiting?.message.clone()));
         Some(self.with_advice(verdict, cause_run))

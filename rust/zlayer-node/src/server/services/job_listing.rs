@@ -14,8 +14,8 @@ use crate::answers::job_listing::{DeclaredKeys, TaskRow, TaskRowState};
 use crate::answers::jobs::JobSummary;
 use crate::requests::JobsQuery;
 
-/// Estimated size of tasks and keys at which a page ends early. Together with the summaries and one more job of the largest size,
-/// that still fits into a message between servers.
+/// Estimated size of tasks and keys at which a page ends early. Together with the summaries and one
+/// more job of the largest size, that still fits into a message between servers.
 const PAGE_BYTES: usize = 1 << 20;
 
 /// Estimated bytes of one row of tasks, and of a job's keys without their texts.

@@ -1,6 +1,7 @@
 //! Reads on the leader, after a quorum has confirmed its leadership.
 //!
-//! Each read is boxed, so that all of them share one copy of the code that runs it on the planner's thread.
+//! Each read is boxed, so that all of them share one copy of the code that runs it on the planner's
+//! thread.
 
 use std::sync::Arc;
 
@@ -27,8 +28,8 @@ pub(super) async fn read<T>(
     run(services, None, boxed).await.map(Reply::retyped)
 }
 
-/// Run a read with the planner, after bringing the planner up to date. `read` returns `None` while the planner can't respond
-/// yet. The request is refused if `project` does not exist.
+/// Run a read with the planner, after bringing the planner up to date. `read` returns `None` while
+/// the planner can't respond yet. The request is refused if `project` does not exist.
 pub(crate) async fn read_planner<T>(
     services: &Arc<Services>,
     project: Option<String>,

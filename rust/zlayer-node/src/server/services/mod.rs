@@ -1,4 +1,5 @@
-//! Services on the server: the leader's decisions about what runs where, and the workers' reports on it.
+//! Services on the server: the leader's decisions about what runs where, and the workers' reports
+//! on it.
 //!
 //! ```text
 //!  worker ── report ──> report_relay ────> (leader) planner ── decision ──> scheduler ──> control log

@@ -17,33 +17,39 @@ use crate::requests::{
     TablePosition,
 };
 
-/// Maximum wait before an empty page is returned. It is below the time limit of requests to the leader.
+/// Maximum wait before an empty page is returned. It is below the time limit of requests to the
+/// leader.
 const NEWS_LIMIT: Duration = Duration::from_secs(10);
 
-/// Maximum time that a new watch waits for the leader's newest state: several refreshes of a busy leader. After that, the watch
-/// starts with stale data.
+/// Maximum time that a new watch waits for the leader's newest state: several refreshes of a busy
+/// leader. After that, the watch starts with stale data.
 pub(crate) const CATCH_UP_LIMIT: Duration = Duration::from_secs(2);
 
-/// Longest wait for changes in a watch that is catching up, so that the watch soon learns that it is current again.
+/// Longest wait for changes in a watch that is catching up, so that the watch soon learns that it
+/// is current again.
 const STALE_WAIT: Duration = Duration::from_millis(500);
 
-/// Maximum number of changes in one response. Even with the longest names and texts, that fits into a message between servers.
+/// Maximum number of changes in one response. Even with the longest names and texts, that fits into
+/// a message between servers.
 const NEWS_MAX: usize = 5_000;
 
 /// First feature level at which the leader supports `SelectedNews` and `NodeReplicas`.
 const SELECTION_LEVEL: FeatureLevel = 7;
 
-/// Whether the leader supports those requests. Neither writes to the log, so they do not wait for the active level.
+/// Whether the leader supports those requests. Neither writes to the log, so they do not wait for
+/// the active level.
 pub(crate) fn leader_selects(services: &Services) -> bool {
     !services.sessions.mode.is_leader_below(&services.common, SELECTION_LEVEL)
 }
 
-/// Wait for changes of all services since a position, on the leader. Followers of earlier releases request this.
+/// Wait for changes of all services since a position, on the leader. Followers of earlier releases
+/// request this.
 pub(crate) async fn service_news(services: &Services, after: TablePosition) -> Handled<TablePage> {
     Ok(Reply::new(&leader_page(services, ServiceSelection::within(None), after).await?))
 }
 
-/// Add services to the leader's table, and wait for the table's changes since a position, or for its current end.
+/// Add services to the leader's table, and wait for the table's changes since a position, or for
+/// its current end.
 pub(crate) async fn selected_news(
     services: &Services,
     SelectedNewsQuery { after, selection }: SelectedNewsQuery,
@@ -102,7 +108,8 @@ fn has_port(service: &ServiceRecord, name: &str) -> bool {
     ports.any(|port| port.name == name)
 }
 
-/// Wait for a reader's next page of this server's table. After [`NEWS_LIMIT`], an empty page is returned.
+/// Wait for a reader's next page of this server's table. After [`NEWS_LIMIT`], an empty page is
+/// returned.
 pub(super) async fn next_page(
     services: &Services,
     reader: FeedReader,

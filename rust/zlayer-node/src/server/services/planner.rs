@@ -1,5 +1,5 @@
-//! Shares the leader's [`Planner`] between threads, and builds responses from it. It proposes nothing: `scheduler` commits the
-//! decisions.
+//! Shares the leader's [`Planner`] between threads, and builds responses from it. It proposes
+//! nothing: `scheduler` commits the decisions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -39,16 +39,19 @@ const SERVICES_DEFAULT: usize = 1_000;
 const JOBS_DEFAULT: usize = 200;
 const JOBS_MAX: usize = 1_000;
 
-/// Total [`ServiceRecord::weight`] that is processed before the planner's lock is released. That takes a few milliseconds.
+/// Total [`ServiceRecord::weight`] that is processed before the planner's lock is released. That
+/// takes a few milliseconds.
 const TURN_WEIGHT: usize = 4_000;
 
-/// Number of reports that are processed before the lock is released. That takes as long if each has a few hundred new replicas.
+/// Number of reports that are processed before the lock is released. That takes as long if each has
+/// a few hundred new replicas.
 const TURN_REPORTS: usize = 16;
 
 /// The leader's planner behind a fair lock. It is empty while another server leads.
 pub(crate) struct SharedPlanner {
     leading: Mutex<Option<Leading>>,
-    /// Held by the next thread in line. Without it, long work would lock `leading` again before a waiting thread has woken.
+    /// Held by the next thread in line. Without it, long work would lock `leading` again before a
+    /// waiting thread has woken.
     next: Mutex<()>,
     /// The planner's stalled workers, for readers that must not wait for it.
     stalled: Mutex<Arc<BTreeMap<NodeId, Stall>>>,
@@ -109,7 +112,8 @@ impl SharedPlanner {
         self.leading.try_lock().is_ok_and(|leading| leading.as_ref().is_some_and(is_ready))
     }
 
-    /// Run `work` with the planner of a leadership, after bringing it up to date with the control state.
+    /// Run `work` with the planner of a leadership, after bringing it up to date with the control
+    /// state.
     pub(super) fn with<T>(
         &self,
         state: &StateView,
@@ -120,8 +124,9 @@ impl SharedPlanner {
         work(&mut self.follow(&mut self.lock(), state, leader, now).planner)
     }
 
-    /// As [`SharedPlanner::with`], for work that makes no decisions. Such work may take many turns. If this server has been
-    /// re-elected in the meantime, the work continues with the new planner instead of replacing it.
+    /// As [`SharedPlanner::with`], for work that makes no decisions. Such work may take many turns.
+    /// If this server has been re-elected in the meantime, the work continues with the new planner
+    /// instead of replacing it.
     fn read<T>(
         &self,
         state: &StateView,
@@ -137,7 +142,8 @@ impl SharedPlanner {
         work(self.follow(&mut leading, state, newer.unwrap_or(leader), now))
     }
 
-    /// Return the planner of a leadership, creating it if needed, and bring it up to date with the control state.
+    /// Return the planner of a leadership, creating it if needed, and bring it up to date with the
+    /// control state.
     fn follow<'a>(
         &self,
         leading: &'a mut Option<Leading>,
@@ -156,7 +162,8 @@ impl SharedPlanner {
         leading.planner.set_time_open(!self.clock.is_decided());
         leading.planner.set_time(now, self.clock.now());
         if leading.planner.is_about_to_load() {
-            // Loading scans all replicas, so it reads a copy of the state and does not block the log.
+            // Loading scans all replicas, so it reads a copy of the state and does not block the
+            // log.
             leading.planner.follow(&state.with_state(State::clone), now);
         }
         state.with_state(|state| leading.planner.follow(state, now));
@@ -165,7 +172,8 @@ impl SharedPlanner {
         leading
     }
 
-    /// Process items in turns, releasing the lock in between. `work` returns the weight of the item that it processed.
+    /// Process items in turns, releasing the lock in between. `work` returns the weight of the item
+    /// that it processed.
     fn in_turns<Item>(
         &self,
         (state, leader, now): (&StateView, LeaderId, MonoMs),
@@ -185,13 +193,14 @@ impl SharedPlanner {
 
     /// Drop the planner, unless its term is `open_term`, in which this server may lead again.
     ///
-    /// A leader that has lost its quorum for a while can resume without an election. Followers that have not noticed do not send
-    /// their workers' reports again, so the planner must keep them.
+    /// A leader that has lost its quorum for a while can resume without an election. Followers that
+    /// have not noticed do not send their workers' reports again, so the planner must keep them.
     pub(crate) fn end(&self, open_term: Option<u64>) {
         self.lock().take_if(|leading| Some(leading.leader.term) != open_term);
     }
 
-    /// Reload the placements from the control state, after something other than the planner has changed them.
+    /// Reload the placements from the control state, after something other than the planner has
+    /// changed them.
     pub(crate) fn reload(&self) {
         if let Some(leading) = &mut *self.lock() {
             leading.planner.reload();
@@ -214,8 +223,8 @@ impl SharedPlanner {
         }
     }
 
-    /// Make one turn's worth of decisions for the services that have changed. Also return the commands that record incidents and
-    /// found volumes, and the time of the next pass.
+    /// Make one turn's worth of decisions for the services that have changed. Also return the
+    /// commands that record incidents and found volumes, and the time of the next pass.
     pub(crate) fn pass(
         &self,
         state: &StateView,
@@ -273,7 +282,8 @@ impl SharedPlanner {
             let before = state.service(&request.name).map(AsRef::as_ref);
             Effects::of_service(&request.verb, before, &decision.service)
         });
-        // If the check of a real apply finds a part up to date, no other request for that part follows.
+        // If the check of a real apply finds a part up to date, no other request for that part
+        // follows.
         let is_final = !request.dry_run || document.up_to_date && arrival.submission.is_some();
         if let Err(refusal) = self.admit_in_order(state, leader, now, effects, arrival, is_final) {
             self.settle(state, leader, now, &decision, CommitOutcome::NotCommitted);
@@ -282,7 +292,8 @@ impl SharedPlanner {
         Ok((decision, document))
     }
 
-    /// Refuse an apply that would overwrite a later change. If the request `is_final`, earlier applies may not overwrite it.
+    /// Refuse an apply that would overwrite a later change. If the request `is_final`, earlier
+    /// applies may not overwrite it.
     pub(super) fn admit_in_order(
         &self,
         state: &StateView,
@@ -489,8 +500,8 @@ impl SharedPlanner {
         })
     }
 
-    /// Return the services that may have changed since the last call in this leadership, including the `unchecked` ones, and
-    /// whether that list is complete.
+    /// Return the services that may have changed since the last call in this leadership, including
+    /// the `unchecked` ones, and whether that list is complete.
     pub(crate) fn changed(
         &self,
         state: &StateView,

@@ -1,7 +1,7 @@
 //! The quota of bytes that the declarations of all services share.
 //!
-//! The leader checks the quota before it proposes, so that applying an entry does not depend on it. Changes that are in flight at
-//! the same time may exceed it by their own size.
+//! The leader checks the quota before it proposes, so that applying an entry does not depend on it.
+//! Changes that are in flight at the same time may exceed it by their own size.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,7 +16,8 @@ use zlayer_core::state::{RESERVE_LEVEL, SERVICES_BYTES_MAX, SharedStore};
 #[derive(Debug)]
 pub(super) struct ServiceQuota {
     limit: usize,
-    /// An upper bound: the last count, plus all growth admitted since. `None` before the first count.
+    /// An upper bound: the last count, plus all growth admitted since. `None` before the first
+    /// count.
     at_most: Option<usize>,
     /// Revision and bytes of each service at the last count.
     counted: HashMap<ServiceId, (u64, usize)>,
@@ -29,8 +30,9 @@ impl Default for ServiceQuota {
 }
 
 impl ServiceQuota {
-    /// Admit the change of a service from `before` to `after`. A change that adds nothing, such as a rollback, is always
-    /// admitted. `all` returns the services of the control state, and is called only if the estimate exceeds the limit.
+    /// Admit the change of a service from `before` to `after`. A change that adds nothing, such as
+    /// a rollback, is always admitted. `all` returns the services of the control state, and is
+    /// called only if the estimate exceeds the limit.
     ///
     /// # Errors
     /// [`Refusal::LimitReached`].

@@ -7,8 +7,8 @@ use zlayer_scheduler::scheduling::{FleetState, Obstacle, Wanted};
 
 use crate::answers::services::{NodeReason, ReasonCount};
 
-/// Group the nodes by the kind of reason. Each group names the node that comes closest to fitting, and the closest group is
-/// first.
+/// Group the nodes by the kind of reason. Each group names the node that comes closest to fitting,
+/// and the closest group is first.
 pub(super) fn counts(fleet: &FleetState, wanted: &Wanted<'_>) -> Vec<ReasonCount> {
     let mut misses = fleet.misses(wanted);
     misses.sort_by_key(Miss::distance);

@@ -32,7 +32,8 @@ pub(super) fn on_change(state: &State, decision: &Decision, verb: &ServiceVerb) 
     remarks
 }
 
-/// Warn of the volumes that a new declaration leaves unused. A release has these warnings for all of its services together.
+/// Warn of the volumes that a new declaration leaves unused. A release has these warnings for all
+/// of its services together.
 fn volume_warnings(state: &State, after: &ServiceRecord, verb: &ServiceVerb) -> Vec<String> {
     let declares = matches!(verb, ServiceVerb::Apply { .. } | ServiceVerb::RollBack { .. });
     if !declares || verb.application().is_some() {
@@ -84,8 +85,8 @@ fn moved_tag(before: &ServiceRecord, after: &ServiceRecord) -> Option<String> {
     ))
 }
 
-/// Announce that replicas will be replaced, if the first step starts and stops none because their nodes first prepare the
-/// version.
+/// Announce that replicas will be replaced, if the first step starts and stops none because their
+/// nodes first prepare the version.
 fn replacements(Decision { service, change, .. }: &Decision) -> Option<String> {
     let target = service.rollout.target();
     let count = service

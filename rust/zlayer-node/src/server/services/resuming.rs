@@ -1,4 +1,5 @@
-//! Notes on work that a change continues: tasks that carry over, and runs that a retry queues again.
+//! Notes on work that a change continues: tasks that carry over, and runs that a retry queues
+//! again.
 
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::job::{JobVerb, Only};
@@ -15,7 +16,8 @@ const LISTED_MAX: usize = 1_000;
 /// Maximum number of runs that the notes name.
 pub(super) const NAMED_MAX: usize = 10;
 
-/// Add to the response what a change carries over or revives. `after` is the changed job, which `state` does not have yet.
+/// Add to the response what a change carries over or revives. `after` is the changed job, which
+/// `state` does not have yet.
 pub(super) fn describe(
     state: &State,
     after: &ServiceRecord,

@@ -12,9 +12,11 @@ use crate::answers::services::{RevivedRun, ServiceChanged};
 /// Maximum time to wait for the revived runs. Each step of a pipeline takes one commit.
 const REVIVAL_LIMIT: Duration = Duration::from_secs(5);
 
-/// Wait until the runs that a committed retry should revive are queued again, and remove the others from the response.
+/// Wait until the runs that a committed retry should revive are queued again, and remove the others
+/// from the response.
 ///
-/// Otherwise a caller that next waits for the last step of its pipeline could still find that step cancelled.
+/// Otherwise a caller that next waits for the last step of its pipeline could still find that step
+/// cancelled.
 pub(super) async fn confirm_revivals(services: &Services, response: &mut ServiceChanged) {
     if response.revived.is_empty() {
         return;
@@ -28,7 +30,8 @@ pub(super) async fn confirm_revivals(services: &Services, response: &mut Service
             let run = job.and_then(|job| job.runs.get(&candidate.run));
             let retry = state.service(&retried).and_then(|record| record.job.as_ref());
             let retry = retry.and_then(|job| job.runs.get(&response.run?));
-            // Compare timestamps and not states: the retry may have failed already, and cancelled the run again.
+            // Compare timestamps and not states: the retry may have failed already, and cancelled
+            // the run again.
             run.zip(retry)
                 .is_some_and(|(run, retry)| run.revives && run.created_ms >= retry.created_ms)
         })

@@ -9,7 +9,8 @@ use zlayer_core::service::{Intent, Rollback, ServiceRecord, Spec};
 /// Maximum number of keys that a note names, so that it fits in a line or two.
 const KEYS_MAX: usize = 8;
 
-/// Describe a rollback to the version `to`, or to the default version. `service` is the record before the rollback.
+/// Describe a rollback to the version `to`, or to the default version. `service` is the record
+/// before the rollback.
 pub(super) fn describe(service: &ServiceRecord, to: Option<u64>) -> String {
     let target = service.rollout.target();
     let rollback = service.rollback();

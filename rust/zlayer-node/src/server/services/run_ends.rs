@@ -13,8 +13,8 @@ pub(super) fn is_gang(service: &ServiceRecord, run: &RunRecord) -> bool {
     spec.is_some_and(|job| job.gang)
 }
 
-/// Return the tasks of a group that really failed with its cause. In a gang that is one task, because the others were only
-/// stopped.
+/// Return the tasks of a group that really failed with its cause. In a gang that is one task,
+/// because the others were only stopped.
 pub(super) fn own_failures(group: &FailureGroup, is_gang: bool) -> Cow<'_, IndexSet> {
     if !is_gang {
         return Cow::Borrowed(&group.tasks);
@@ -44,7 +44,8 @@ fn applied_by(name: &str) -> String {
     if name.is_empty() { String::new() } else { format!(", applied by {name}") }
 }
 
-/// Warn if a declaration starts a run that hides another owner's run, which is still active or has outputs.
+/// Warn if a declaration starts a run that hides another owner's run, which is still active or has
+/// outputs.
 pub(super) fn hidden_run(
     state: &State,
     service: &ServiceRecord,
@@ -64,7 +65,8 @@ pub(super) fn hidden_run(
     })
 }
 
-/// Return the runs that a request cancels and, for a declaration, a note about each. `service` is the job after the request.
+/// Return the runs that a request cancels and, for a declaration, a note about each. `service` is
+/// the job after the request.
 pub(super) fn cancelled_runs(
     state: &State,
     service: &ServiceRecord,

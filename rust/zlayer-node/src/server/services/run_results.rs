@@ -1,4 +1,5 @@
-//! Explains the results of a run: files left on nodes, and outputs that can't be stored or are gone.
+//! Explains the results of a run: files left on nodes, and outputs that can't be stored or are
+//! gone.
 
 use std::collections::BTreeSet;
 

@@ -20,8 +20,8 @@ use super::state::Services;
 use crate::answers::services::ServiceChanged;
 use crate::requests::{AdminError, AdminResponse, Handled, Reply, ServiceRequest, refusal_of};
 
-/// Maximum time that a request waits for other changes of the same service: a full queue on a slow disk. With its own commit,
-/// that stays below the time limit of a forwarded request.
+/// Maximum time that a request waits for other changes of the same service: a full queue on a slow
+/// disk. With its own commit, that stays below the time limit of a forwarded request.
 const BUSY_LIMIT: Duration = Duration::from_secs(45);
 
 /// Interval between attempts while a new leader waits for its first reports.
@@ -30,18 +30,20 @@ const BUSY_INTERVAL: Duration = Duration::from_millis(50);
 /// Interval between passes while nothing is due. The leadership is checked just as often.
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Up to this many reports are processed on the caller's thread if the planner is free, because switching threads would cost as
-/// much.
+/// Up to this many reports are processed on the caller's thread if the planner is free, because
+/// switching threads would cost as much.
 const INLINE_REPORTS_MAX: usize = 4;
 
-/// Delay before an entry with an unknown outcome is proposed again. The disk or the other servers are slow in that case.
+/// Delay before an entry with an unknown outcome is proposed again. The disk or the other servers
+/// are slow in that case.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Number of removed services and jobs whose memory is worth returning to the system: about a megabyte.
+/// Number of removed services and jobs whose memory is worth returning to the system: about a
+/// megabyte.
 const REMOVALS_MIN: usize = 100;
 
-/// Peak number of services and jobs from which the events are repacked too. Repacking blocks commits, so it is skipped in a large
-/// fleet, which retains many events.
+/// Peak number of services and jobs from which the events are repacked too. Repacking blocks
+/// commits, so it is skipped in a large fleet, which retains many events.
 const REPACK_PEAK_MIN: usize = 2_000;
 
 /// The task that runs the planner for services that have changed.
@@ -158,8 +160,8 @@ fn trim_after_removals(services: &Services, Peaks { since_trim, overall }: &mut 
     }
 }
 
-/// Run `work` on a blocking thread. A panic is logged and does not stop the server: the next leader would panic on the same
-/// services, and no server would be left for heartbeats.
+/// Run `work` on a blocking thread. A panic is logged and does not stop the server: the next leader
+/// would panic on the same services, and no server would be left for heartbeats.
 pub(crate) async fn plan<T: Send + 'static>(
     services: &Arc<Services>,
     work: impl FnOnce(&Services) -> T + Send + 'static,
@@ -194,8 +196,8 @@ async fn commit(
     let command = decided(decision.command.clone());
     let mut outcome = services.common.log.propose_if_leader(leader, command.clone()).await;
     let mut unknown = None;
-    // The entry is conditional, so it can safely be proposed again. Once the second attempt has an outcome, the first can no
-    // longer commit.
+    // The entry is conditional, so it can safely be proposed again. Once the second attempt has an
+    // outcome, the first can no longer commit.
     while let Err(error @ ProposeError::Unknown { .. }) = outcome {
         unknown = Some(error);
         sleep(RETRY_INTERVAL).await;
@@ -222,7 +224,8 @@ async fn commit(
     outcome
 }
 
-/// Pause if the log was full or overloaded, because the planner would repeat the same decision immediately.
+/// Pause if the log was full or overloaded, because the planner would repeat the same decision
+/// immediately.
 async fn pause_if_full(outcome: &Result<Outcome, ProposeError>) {
     if matches!(outcome, Err(ProposeError::LogFull { .. } | ProposeError::Overloaded)) {
         sleep(RETRY_INTERVAL).await;
@@ -231,7 +234,8 @@ async fn pause_if_full(outcome: &Result<Outcome, ProposeError>) {
 
 /// Apply a requested change to a service, together with its effects on the replicas, in one entry.
 ///
-/// The work continues if the caller is cancelled, because the planner must learn the outcome of its decision.
+/// The work continues if the caller is cancelled, because the planner must learn the outcome of its
+/// decision.
 pub(crate) async fn change_service(
     services: &Arc<Services>,
     request: ServiceRequest,
@@ -306,7 +310,8 @@ async fn decide_and_commit(
             }
             // A node that was lost has come back, so decide again.
             Outcome::Refused { refusal: Refusal::ServiceBusy { .. } } => {}
-            // Something else, such as the removal of a node, has changed the service in the meantime.
+            // Something else, such as the removal of a node, has changed the service in the
+            // meantime.
             Outcome::Refused { refusal: Refusal::RevisionMismatch { .. } }
                 if request.if_revision.is_none() => {}
             outcome => return Ok(Reply::refused(refusal_of(outcome)?)),

@@ -1,7 +1,8 @@
 //! The current state of the watched services and their replicas, ordered by their latest change.
 //!
-//! A reader that starts at position 0 gets each item once, and after that only changes. Removals are retained for a while, for
-//! readers that reconnect. A reader that was away for longer starts over.
+//! A reader that starts at position 0 gets each item once, and after that only changes. Removals
+//! are retained for a while, for readers that reconnect. A reader that was away for longer starts
+//! over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
@@ -16,8 +17,8 @@ use crate::requests::TablePosition;
 /// Maximum number of retained removals: enough for the rollout of a large service.
 const REMOVED_MAX: usize = 10_000;
 
-/// The fence of a notice, which only says that a service outside the table has changed. A notice is retained like a removal, and
-/// followers of earlier releases treat it as one.
+/// The fence of a notice, which only says that a service outside the table has changed. A notice is
+/// retained like a removal, and followers of earlier releases treat it as one.
 pub(crate) const NOTICE: u64 = u64::MAX;
 
 /// The key of an item: the service's name, and the replica's fence or 0 for the service itself.
@@ -46,7 +47,8 @@ pub(crate) struct ServiceTable {
 impl Default for ServiceTable {
     fn default() -> Self {
         Self {
-            // The standard library's hash keys are random. The id is never 0, which means "no table".
+            // The standard library's hash keys are random. The id is never 0, which means "no
+            // table".
             id: RandomState::new().hash_one(0) | 1,
             newest: 0,
             items: BTreeMap::new(),
@@ -143,7 +145,8 @@ impl ServiceTable {
         after.table != self.id || after.change.max(after.begin) < self.complete_after
     }
 
-    /// Return one change without an item for each service that has changed since a position. A reset returns none.
+    /// Return one change without an item for each service that has changed since a position. A
+    /// reset returns none.
     pub(crate) fn read_names(&self, after: TablePosition) -> TablePage {
         let reset = self.is_reset(after);
         let keys = self.by_change.range(after.change + 1..).take_while(|_| !reset);

@@ -1,4 +1,5 @@
-//! Adds details to the core's verdicts on services: which replica, on which node, and what its worker reports.
+//! Adds details to the core's verdicts on services: which replica, on which node, and what its
+//! worker reports.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -18,11 +19,12 @@ use zlayer_scheduler::verdict::{
 use super::document::{Judged, hold_note, message, placement_request};
 use super::job_document::JobDocument;
 
-/// Maximum number of nodes examined to explain pending replicas, summed over the services of one response. That takes a few
-/// milliseconds.
+/// Maximum number of nodes examined to explain pending replicas, summed over the services of one
+/// response. That takes a few milliseconds.
 pub(super) const EXPLAINED_MAX: usize = 200_000;
 
-/// Call [`ServiceFacts::excuse_return`], locking the state only for the few services that it may concern.
+/// Call [`ServiceFacts::excuse_return`], locking the state only for the few services that it may
+/// concern.
 pub(super) fn excuse_return(state: &StateView, service: &ServiceRecord, facts: &mut ServiceFacts) {
     if facts.abandoned.is_some() {
         state.with_state(|state| facts.excuse_return(state, service));

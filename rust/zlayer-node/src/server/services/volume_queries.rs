@@ -12,7 +12,8 @@ use super::state::Services;
 use crate::answers::disks::{DisksView, FoundCopy, TiedSlot, VolumeRecord};
 use crate::requests::{Handled, Reply, VolumesQuery};
 
-/// Maximum number of unrecorded copies in one response, so that it fits into a message between servers.
+/// Maximum number of unrecorded copies in one response, so that it fits into a message between
+/// servers.
 const FOUND_MAX: usize = 5_000;
 
 /// Compare the volumes that workers have reported with their records.

@@ -1,4 +1,5 @@
-//! Chooses an address for workers that advertise none, by the rules of [`zlayer_core::node::address`].
+//! Chooses an address for workers that advertise none, by the rules of
+//! [`zlayer_core::node::address`].
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
@@ -19,8 +20,8 @@ pub(crate) struct Addresses {
     other_machine: OnceLock<IpAddr>,
     /// Workers on this machine whose sessions began without an address for other machines.
     local: Mutex<BTreeMap<NodeId, LocalWorker>>,
-    /// Chosen addresses that differ from the worker's source address. These are rare, so `Connection` has no field for
-    /// them.
+    /// Chosen addresses that differ from the worker's source address. These are rare, so
+    /// `Connection` has no field for them.
     chosen: Mutex<BTreeMap<NodeId, IpAddr>>,
 }
 
@@ -75,7 +76,8 @@ impl Addresses {
         }
     }
 
-    /// Choose again for the workers on this machine; return the inventories that differ from the recorded ones.
+    /// Choose again for the workers on this machine; return the inventories that differ from the
+    /// recorded ones.
     pub(crate) fn reassign(&self, state: &State) -> Vec<(NodeId, Inventory)> {
         let mut changed = Vec::new();
         if !self.has_other_machine() || state.feature_level() < ANNOUNCED_FROM {
@@ -89,7 +91,8 @@ impl Addresses {
                 worker.is_final =
                     self.choose(state, &connection, worker.origin, &mut worker.inventory);
             }
-            // Compare even after it was recorded: the inventory from the worker's hello may reach the log later.
+            // Compare even after it was recorded: the inventory from the worker's hello may reach
+            // the log later.
             if state
                 .node(*node)
                 .is_some_and(|record| record.inventory.as_ref() != Some(&worker.inventory))
@@ -103,7 +106,8 @@ impl Addresses {
 
     /// Set the address in an inventory, and return whether it is final for the rest of the session.
     ///
-    /// The address is stored while the state is locked, so replicas that are assigned later start with it.
+    /// The address is stored while the state is locked, so replicas that are assigned later start
+    /// with it.
     fn choose(
         &self,
         state: &State,

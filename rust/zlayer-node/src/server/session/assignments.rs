@@ -13,8 +13,8 @@ use zlayer_wire::v1::{
 use crate::wire_records::assignment_to_wire;
 use crate::wire_volumes::identities_to_wire;
 
-/// Size in bytes above which a response is split into parts. Even with the largest declaration, a part stays below the
-/// message size limit.
+/// Size in bytes above which a response is split into parts. Even with the largest declaration, a
+/// part stays below the message size limit.
 const PART_BYTES: usize = 64 << 10;
 
 /// Approximate wire size of an assignment, in bytes.
@@ -24,11 +24,12 @@ const ASSIGNMENT_BYTES: usize = 48;
 const RANGE_BYTES: usize = 24;
 const LANE_BYTES: usize = 80;
 
-/// Return the responses that bring a worker up to date from `revision`: none, one, or several parts of one update.
+/// Return the responses that bring a worker up to date from `revision`: none, one, or several parts
+/// of one update.
 ///
 /// # Arguments
-/// * `is_first` - whether the watch is just starting. A worker without a revision then gets a snapshot, even an empty
-///   one.
+/// * `is_first` - whether the watch is just starting. A worker without a revision then gets a
+///   snapshot, even an empty one.
 pub(super) fn responses(
     state: &State,
     node: NodeId,

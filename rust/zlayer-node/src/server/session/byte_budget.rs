@@ -84,7 +84,8 @@ impl ByteBudget {
         }
     }
 
-    /// Record a report that is within the report rate limit, and refill the allowance for the next one.
+    /// Record a report that is within the report rate limit, and refill the allowance for the next
+    /// one.
     pub(crate) fn record_report(&self) {
         self.report_allowance.store(self.report_bytes.load(Relaxed), Relaxed);
     }

@@ -80,7 +80,8 @@ pub(crate) fn is_over(deadline: &mut Option<Pin<Box<Sleep>>>, cx: &mut Context<'
     deadline.as_mut().is_some_and(|deadline| deadline.as_mut().poll(cx).is_ready())
 }
 
-/// Wait for the response of a call, but not beyond its deadline. A stream continues after its initial response.
+/// Wait for the response of a call, but not beyond its deadline. A stream continues after its
+/// initial response.
 pub(crate) async fn until_deadline<E>(
     answer: impl Future<Output = Result<Response<Body>, E>>,
     deadline: Deadline,
@@ -218,7 +219,8 @@ fn parse_timeout(text: &[u8]) -> Option<Duration> {
     })
 }
 
-/// Map tonic's status for an unreadable message to this protocol's refusal; `None` for any other status.
+/// Map tonic's status for an unreadable message to this protocol's refusal; `None` for any other
+/// status.
 pub(crate) fn unreadable(status: &Status) -> Option<Refused> {
     let text = status.message().to_owned();
     match status.code() {

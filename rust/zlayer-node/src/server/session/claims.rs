@@ -1,5 +1,5 @@
-//! Hellos from a machine other than the node's recorded one. They wait here for a ruling before any of their contents
-//! are used.
+//! Hellos from a machine other than the node's recorded one. They wait here for a ruling before any
+//! of their contents are used.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Mutex, PoisonError};
@@ -16,8 +16,8 @@ use super::connection::Connection;
 use super::registry::Registry;
 use crate::refusal::Refused;
 
-/// Timeout for a worker to send a requested heartbeat. A machine that has rebooted behind a proxy has to wait this
-/// long.
+/// Timeout for a worker to send a requested heartbeat. A machine that has rebooted behind a proxy
+/// has to wait this long.
 pub(crate) const BEAT_LIMIT: Duration = Duration::from_secs(1);
 
 /// Interval between checks for the requested heartbeat.
@@ -41,8 +41,8 @@ impl Claim {
         }
         let source = connection.address.ip().to_canonical();
         let address = hello.local_address.parse::<SocketAddr>().map_or(source, |local| local.ip());
-        // Use both: machines behind one proxy share the source address, and containers on different hosts may share
-        // their local address.
+        // Use both: machines behind one proxy share the source address, and containers on different
+        // hosts may share their local address.
         let both = format!("{address} {source}");
         let machine = Machine::new(&named.machine_id, &named.boot_id, &named.data_folder, &both);
         Some(Self { node_id: connection.node_id, incarnation: hello.incarnation, machine, address })

@@ -21,8 +21,9 @@ use crate::options::ServerLimits;
 use crate::peer_identity::WorkerIdentity;
 use crate::refusal::SessionRefusal;
 
-/// Maximum number of one connection's batched transactions that run concurrently; further batches wait. It is a small
-/// share of a leader's pending proposals, so that one caller can't crowd out the others.
+/// Maximum number of one connection's batched transactions that run concurrently; further batches
+/// wait. It is a small share of a leader's pending proposals, so that one caller can't crowd out
+/// the others.
 const BATCHED_MAX: usize = 512;
 
 /// Maximum number of requests queued for a worker that does not read its watch.
@@ -35,7 +36,8 @@ pub(crate) struct Connection {
     pub(crate) id: u64,
     /// Node id of the certificate.
     pub(crate) node_id: NodeId,
-    /// Fence of the replica, if the certificate is that of a replica on this node. It counts as a client.
+    /// Fence of the replica, if the certificate is that of a replica on this node. It counts as a
+    /// client.
     pub(crate) replica: Option<u64>,
     /// End of the certificate's validity.
     pub(crate) not_after: UnixMs,
@@ -187,7 +189,8 @@ impl Connection {
         SessionRefusal::from_u8(self.ending.load(Ordering::Acquire))
     }
 
-    /// How the connection ended, as the reason for the node's next transition. Called when a session on it ends.
+    /// How the connection ended, as the reason for the node's next transition. Called when a
+    /// session on it ends.
     pub(crate) fn how_ended(&self) -> ConnectionEnd {
         match self.ending() {
             Some(SessionRefusal::TooManyConnections) => ConnectionEnd::ConnectionCount,
@@ -248,7 +251,8 @@ impl Connection {
     pub(crate) fn granted(&self, now: MonoMs) -> Granted {
         let next_beat =
             Some(MonoMs(self.next_beat.load(Ordering::Relaxed))).filter(|due| due.0 != 0);
-        // Should the last answer be lost, the worker relies on an earlier one, which may have had a longer TTL.
+        // Should the last answer be lost, the worker relies on an earlier one, which may have had a
+        // longer TTL.
         let left_ms =
             MonoMs(u64::from(self.lease_end_secs.load(Ordering::Relaxed)) * 1_000).since(now);
         let window_ms = u64::from(self.window_secs.load(Ordering::Relaxed)) * 1_000;
@@ -385,8 +389,8 @@ pub(crate) struct CallSource {
     pub(crate) usage: Arc<NodeUsage>,
 }
 
-/// The resources that a node reported last. Written by a beat's thread and read by the API without a lock: each value
-/// is consistent by itself, but two of them may come from different reports.
+/// The resources that a node reported last. Written by a beat's thread and read by the API without
+/// a lock: each value is consistent by itself, but two of them may come from different reports.
 #[derive(Debug, Default)]
 pub(crate) struct LastResources {
     reported: AtomicBool,

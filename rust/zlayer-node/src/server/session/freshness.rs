@@ -1,5 +1,5 @@
-//! Confirms that this server has applied everything that the cluster has acknowledged. Concurrent callers share one
-//! read barrier.
+//! Confirms that this server has applied everything that the cluster has acknowledged. Concurrent
+//! callers share one read barrier.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

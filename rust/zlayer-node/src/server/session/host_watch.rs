@@ -1,6 +1,8 @@
-//! Closes the connections of workers whose hosts are gone, by the rules of [`zlayer_core::liveness::host_probe`].
+//! Closes the connections of workers whose hosts are gone, by the rules of
+//! [`zlayer_core::liveness::host_probe`].
 //!
-//! Only a host's TCP stack has to answer, so this works for every kind of worker, and a paused one stays connected.
+//! Only a host's TCP stack has to answer, so this works for every kind of worker, and a paused one
+//! stays connected.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,8 +19,8 @@ use super::meter::SocketState;
 
 /// Monitors the hosts of all connections that have carried a session.
 ///
-/// A large fleet needs about 1,400 checks a second, each on uncached memory. So the hosts of one tick are stored
-/// contiguously, and checking a responsive host touches only its socket.
+/// A large fleet needs about 1,400 checks a second, each on uncached memory. So the hosts of one
+/// tick are stored contiguously, and checking a responsive host touches only its socket.
 #[derive(Debug, Default)]
 pub(crate) struct HostWatch {
     added: Mutex<Vec<Host>>,
@@ -43,8 +45,8 @@ impl HostWatch {
         }
     }
 
-    /// Check the hosts that are due, in a fleet of `nodes`. If most are silent, they are given `user_timeout_ms` to
-    /// respond.
+    /// Check the hosts that are due, in a fleet of `nodes`. If most are silent, they are given
+    /// `user_timeout_ms` to respond.
     pub(crate) fn tick(&self, now: MonoMs, nodes: usize, user_timeout_ms: u64) {
         let mut hosts =
             std::mem::take(&mut *self.added.lock().unwrap_or_else(PoisonError::into_inner));
@@ -52,7 +54,8 @@ impl HostWatch {
         while let Some(entry) = due.first_entry().filter(|entry| *entry.key() <= now) {
             hosts.append(&mut entry.remove());
         }
-        // A separate pass without system calls, so that the processor can prefetch the sockets' states together.
+        // A separate pass without system calls, so that the processor can prefetch the sockets'
+        // states together.
         hosts.retain(|host| host.socket.end().is_none());
         // A silent host is due at every tick.
         let silent = hosts.iter().filter(|host| host.probe.is_silent()).count();
@@ -80,7 +83,8 @@ impl Host {
         }
     }
 
-    /// Act on the kernel's TCP statistics. Return the milliseconds until the next check, or `None` if the host is gone.
+    /// Act on the kernel's TCP statistics. Return the milliseconds until the next check, or `None`
+    /// if the host is gone.
     fn check(&mut self, keepalive_secs: u64, patience_ms: u64) -> io::Result<Option<u64>> {
         let tcp = &self.socket.tcp;
         if self.keepalive_secs != keepalive_secs {
@@ -90,7 +94,8 @@ impl Host {
         match self.probe.look(tcp.heard()?, keepalive_secs, patience_ms) {
             HostVerdict::Answers(wait_ms) => Ok(Some(wait_ms)),
             HostVerdict::Probe => {
-                // Probe with data too: Linux answers only two keepalive probes a second, but acknowledges all data.
+                // Probe with data too: Linux answers only two keepalive probes a second, but
+                // acknowledges all data.
                 tcp.keep_alive_after(keepalive_secs)?;
                 if let Some(connection) = self.connection.upgrade() {
                     connection.ask_for_probe();
@@ -121,7 +126,8 @@ mod tests {
     use crate::clock::Clock;
     use crate::peer_identity::WorkerIdentity;
 
-    /// A watched connection that the kernel would keep for ten minutes, with the server's and the worker's socket.
+    /// A watched connection that the kernel would keep for ten minutes, with the server's and the
+    /// worker's socket.
     fn connect(watch: &HostWatch, id: u64) -> (Arc<Connection>, Metered<TcpStream>, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let worker = TcpStream::connect(listener.local_addr().unwrap()).unwrap();

@@ -1,7 +1,8 @@
-//! The sessions on this server's own connections, and the updates about them that the leader has to get.
+//! The sessions on this server's own connections, and the updates about them that the leader has to
+//! get.
 //!
-//! Locked when a session opens or ends. A beat takes the lock only where another server leads, or if it carries
-//! resources.
+//! Locked when a session opens or ends. A beat takes the lock only where another server leads, or
+//! if it carries resources.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -20,8 +21,8 @@ use super::connection::Connection;
 /// Maximum number of sessions in one message, which is then about 30 KiB.
 const BATCH_MAX: usize = 1_000;
 
-/// How long a session that its worker closed is still reported to a new leader, in milliseconds. It is longer than an
-/// election, and too short for a live worker to have backed off far.
+/// How long a session that its worker closed is still reported to a new leader, in milliseconds. It
+/// is longer than an election, and too short for a live worker to have backed off far.
 const CLOSED_KEPT_MS: u64 = 4_000;
 
 /// A session on one of this server's connections.
@@ -174,8 +175,9 @@ impl LocalSessions {
         self.notify.notify_one();
     }
 
-    /// Record that the session's worker is leaving, for the leader. Return whether all its reports are answered. If so
-    /// and this server leads, the caller must notify the engine now; otherwise whoever answers the reports does that.
+    /// Record that the session's worker is leaving, for the leader. Return whether all its reports
+    /// are answered. If so and this server leads, the caller must notify the engine now; otherwise
+    /// whoever answers the reports does that.
     pub(crate) fn mark_leaving(&self, session: SessionId) -> bool {
         let mut inner = self.inner();
         let Some(entry) = inner.sessions.get_mut(&session) else { return false };
@@ -270,7 +272,8 @@ impl LocalSessions {
             granted: entry.connection.granted(now),
         });
         let mut all: Vec<_> = infos.collect();
-        // Ids grow in the order of opening, and of two sessions of one node the newer one must come last.
+        // Ids grow in the order of opening, and of two sessions of one node the newer one must come
+        // last.
         all.sort_unstable_by_key(|info| info.session);
         all
     }
@@ -289,7 +292,8 @@ impl LocalSessions {
             for session in part {
                 let Some(entry) = inner.sessions.get_mut(session) else { continue };
                 if !entry.flags.acked && entry.flags.awaited == 0 {
-                    // The session's hello is about to announce it. Announcing it twice would produce one ack too many.
+                    // The session's hello is about to announce it. Announcing it twice would
+                    // produce one ack too many.
                     continue;
                 }
                 entry.announced = true;
@@ -470,7 +474,8 @@ mod tests {
         sessions.request_ack(SESSION);
         assert_eq!(sessions.begin_relay(NOW)[0].beats, [3]);
         sessions.end_relay();
-        // A session that opens under a leader is announced by its hello, and its other reports follow.
+        // A session that opens under a leader is announced by its hello, and its other reports
+        // follow.
         for opens_first in [false, true] {
             let sessions = LocalSessions::default();
             if opens_first {

@@ -69,7 +69,8 @@ impl LogRequests {
         })
     }
 
-    /// Deliver a worker's response. It is dropped if no request waits for it, or if the request was for another worker.
+    /// Deliver a worker's response. It is dropped if no request waits for it, or if the request was
+    /// for another worker.
     pub(crate) fn answer(&self, node: NodeId, answer: SendLogsRequest) {
         let mut waiting = self.waiting();
         if waiting.get(&answer.id).is_some_and(|(requested_node, _)| *requested_node == node)

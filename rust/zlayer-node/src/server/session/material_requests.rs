@@ -1,4 +1,5 @@
-//! Requests for the private material of replicas, queued for the embedding program, which has the keys.
+//! Requests for the private material of replicas, queued for the embedding program, which has the
+//! keys.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -10,7 +11,8 @@ use zlayer_core::record::NodeId;
 
 use crate::answers::material::{MaterialOrder, MaterialRequest};
 
-/// Maximum number of pending requests. Each holds up to 64 KiB, and takes the event loop well under a millisecond.
+/// Maximum number of pending requests. Each holds up to 64 KiB, and takes the event loop well under
+/// a millisecond.
 const WAITING_MAX: usize = 1_024;
 
 /// Maximum number of pending requests per worker, so that one worker can't starve the others.

@@ -1,8 +1,8 @@
-//! Wake-ups for futures that are polled inside another task. A wake-up during the poll makes the task poll them again;
-//! a later one wakes the task.
+//! Wake-ups for futures that are polled inside another task. A wake-up during the poll makes the
+//! task poll them again; a later one wakes the task.
 //!
-//! A beat passes from the connection to its stream and back. If each step woke the task through the runtime, it would
-//! be scheduled three times a beat; this way it only polls once more.
+//! A beat passes from the connection to its stream and back. If each step woke the task through the
+//! runtime, it would be scheduled three times a beat; this way it only polls once more.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::task::Waker;
@@ -29,8 +29,8 @@ impl Nudge {
         self.state.swap(POLLING, Ordering::AcqRel);
     }
 
-    /// End a round. Returns true if nothing was woken meanwhile, so that the task may sleep; otherwise another round has
-    /// begun.
+    /// End a round. Returns true if nothing was woken meanwhile, so that the task may sleep;
+    /// otherwise another round has begun.
     pub(crate) fn try_sleep(&self) -> bool {
         let may_sleep =
             self.state.compare_exchange(POLLING, IDLE, Ordering::AcqRel, Ordering::Acquire).is_ok();
@@ -47,7 +47,8 @@ impl Nudge {
         }
     }
 
-    /// Drop the waker of a task that has ended: the task's memory is freed only with its last waker.
+    /// Drop the waker of a task that has ended: the task's memory is freed only with its last
+    /// waker.
     pub(crate) fn release(&self) {
         drop(self.task.take());
     }

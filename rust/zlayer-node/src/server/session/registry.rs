@@ -40,8 +40,8 @@ pub(crate) struct ObservedNode {
 }
 
 impl Entry {
-    /// Return the newest connection with a session. A connection whose hello is unanswered ranks last: it may come from
-    /// a copy of the worker.
+    /// Return the newest connection with a session. A connection whose hello is unanswered ranks
+    /// last: it may come from a copy of the worker.
     fn in_session(&self) -> Option<&Arc<Connection>> {
         let open = self.connections.iter().filter(|connection| connection.session().is_some());
         open.max_by_key(|connection| connection.was_answered())

@@ -1,4 +1,5 @@
-//! The open connections of replicas. They are kept apart from those of their nodes, and don't count against a node's limit.
+//! The open connections of replicas. They are kept apart from those of their nodes, and don't count
+//! against a node's limit.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

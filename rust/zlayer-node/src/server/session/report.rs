@@ -1,7 +1,7 @@
 //! The response stream of `ReportStatus`: polls the worker's reports and yields the acks.
 //!
-//! It has no task and no channel of its own. The connection's task polls it, so a beat goes from the socket to the
-//! lease and back within one task.
+//! It has no task and no channel of its own. The connection's task polls it, so a beat goes from
+//! the socket to the lease and back within one task.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -32,19 +32,20 @@ use crate::server::leases::open_error::SessionOpenError;
 use crate::server::software::Software;
 use crate::wire_records::{inventory_of, report_of};
 
-/// Burst of reports, in seconds of the allowed rate. It allows an unanswered heartbeat to be repeated immediately.
+/// Burst of reports, in seconds of the allowed rate. It allows an unanswered heartbeat to be
+/// repeated immediately.
 const BURST_SECONDS: u32 = 4;
 
-/// Maximum delay of an ack for throttling, in milliseconds: one step of the lowest rate, and half of a worker's ack
-/// timeout.
+/// Maximum delay of an ack for throttling, in milliseconds: one step of the lowest rate, and half
+/// of a worker's ack timeout.
 const HOLD_MAX_MS: u64 = 1_000;
 
-/// Maximum number of one session's reports that wait for the leader's ack; further ones are not read. It exceeds the
-/// burst.
+/// Maximum number of one session's reports that wait for the leader's ack; further ones are not
+/// read. It exceeds the burst.
 const AWAITED_MAX: usize = 64;
 
-/// Timeout for a departure to become durable. It exceeds a proposal's timeout, so that the departure can be proposed
-/// twice.
+/// Timeout for a departure to become durable. It exceeds a proposal's timeout, so that the
+/// departure can be proposed twice.
 const LEAVING_LIMIT: Duration = Duration::from_secs(15);
 
 /// One session of a worker, whose transport yields the reports as `I`.
@@ -78,7 +79,8 @@ enum SessionPhase {
     Claiming(Box<(ReportStatusRequest, oneshot::Receiver<Ruling>)>),
     /// The worker's machine is confirmed to be the node.
     Admitted,
-    /// Reports renew the lease, here or at the leader. The incarnation is for a new lease after an expiry.
+    /// Reports renew the lease, here or at the leader. The incarnation is for a new lease after an
+    /// expiry.
     Open { lease: Option<EngineLease>, incarnation: u64 },
     /// The worker is leaving. Its last report is acknowledged once the departure is committed.
     Leaving,
@@ -146,12 +148,14 @@ impl<I> ReportStream<I> {
             self.phase = SessionPhase::Claiming(Box::new((report.clone(), ruling)));
             return Ok(None);
         }
-        // A worker sends its next report after the answer to this one, so a late answer slows it down.
+        // A worker sends its next report after the answer to this one, so a late answer slows it
+        // down.
         if report.replicas.is_some() && report.hello.is_none() && !report.leaving {
             let hold_ms = reports.wait_ms(now, rate, burst / 2).min(HOLD_MAX_MS);
             self.hold = (hold_ms > 0).then(|| Box::pin(sleep(Duration::from_millis(hold_ms))));
         }
-        // A worker of the first release skips the number of a report that a newer one replaced before it was sent.
+        // A worker of the first release skips the number of a report that a newer one replaced
+        // before it was sent.
         if report.seq != self.seq.wrapping_add(1) && self.first_release.is_none() {
             return Err(SessionRefusal::Protocol.saying(format!(
                 "the report after seq {} has seq {}: it is 1 in the first report and grows by 1",
@@ -243,8 +247,8 @@ impl<I> ReportStream<I> {
         Some(self.message(seq, ack))
     }
 
-    /// The ack for a departing worker whose leader was replaced before answering: the previous ack, or else the
-    /// shortest lease.
+    /// The ack for a departing worker whose leader was replaced before answering: the previous ack,
+    /// or else the shortest lease.
     fn last_known(&self) -> Ack {
         self.last.unwrap_or_else(|| self.sessions.leases.engine.shortest_lease())
     }
@@ -283,8 +287,8 @@ impl<I> ReportStream<I> {
         Ok(ack)
     }
 
-    /// Have the worker's software version recorded if it has changed. Servers report their versions to each other
-    /// separately.
+    /// Have the worker's software version recorded if it has changed. Servers report their versions
+    /// to each other separately.
     fn record_software(&self, hello: &Hello) {
         let node = self.caller.connection.node_id;
         let has_changed = |software: &Software| {
@@ -324,7 +328,8 @@ impl<I> ReportStream<I> {
             (is_known, state.assignments(node).is_some())
         });
         if inventory.is_none() && (is_assigned || !is_known) {
-            // The worker ran services before, and will send no replica report now: mark all its assignments as ended.
+            // The worker ran services before, and will send no replica report now: mark all its
+            // assignments as ended.
             let report = NodeReport { revision: u64::MAX, ..NodeReport::default() };
             self.sessions.worker_reports.queue_report(node, self.session, report);
         }
@@ -409,7 +414,8 @@ impl<I> ReportStream<I> {
         })
     }
 
-    /// End the session from this side. The other streams of the connection end with the same status.
+    /// End the session from this side. The other streams of the connection end with the same
+    /// status.
     fn refuse(&mut self, refused: Refused) -> Status {
         let refusal = refused.why;
         self.sessions.metrics.sessions_refused.add(refusal.name());
@@ -449,7 +455,8 @@ impl<I> ReportStream<I> {
         if matches!(phase, SessionPhase::Open { .. } | SessionPhase::Leaving) {
             self.caller.connection.release_hold();
             self.sessions.worker_reports.forget(node, self.session);
-            // Record this before closing, so that a new leader learns of the session either as open or as closed.
+            // Record this before closing, so that a new leader learns of the session either as open
+            // or as closed.
             if matches!(end, ConnectionEnd::Closed | ConnectionEnd::Reset) && !hand_over {
                 let now = self.sessions.common.clock.now();
                 self.sessions.local.record_closed(&self.caller.connection, now);

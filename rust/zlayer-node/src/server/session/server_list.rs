@@ -1,5 +1,6 @@
-//! Information that is broadcast to all workers: the servers' addresses, so that a worker needs only one address
-//! however servers move or are replaced; and when a CA rotation requires new certificates.
+//! Information that is broadcast to all workers: the servers' addresses, so that a worker needs
+//! only one address however servers move or are replaced; and when a CA rotation requires new
+//! certificates.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,7 +18,8 @@ pub(crate) struct ServerList {
     /// recorded it.
     own: String,
     addresses: ArcSwap<Vec<String>>,
-    /// The stage of a CA rotation that every server has reached, as [`ServerList::renewals`] numbers it.
+    /// The stage of a CA rotation that every server has reached, as [`ServerList::renewals`]
+    /// numbers it.
     renewals: AtomicU64,
 }
 
@@ -37,7 +39,8 @@ impl ServerList {
         self.addresses.load_full()
     }
 
-    /// Whether the list differs from `sent`. Each heartbeat calls this, so it writes to no shared memory.
+    /// Whether the list differs from `sent`. Each heartbeat calls this, so it writes to no shared
+    /// memory.
     pub(crate) fn differs_from(&self, sent: &Arc<Vec<String>>) -> bool {
         *self.addresses.load() != *sent
     }
@@ -48,7 +51,8 @@ impl ServerList {
         self.renewals.load(Ordering::Relaxed)
     }
 
-    /// Reload the addresses and the rotation stage from the control state. Returns whether either has changed.
+    /// Reload the addresses and the rotation stage from the control state. Returns whether either
+    /// has changed.
     pub(crate) fn refresh(&self, state: &State) -> bool {
         let servers = state.servers().filter(|server| !server.removed);
         let addresses = servers.map(|server| {

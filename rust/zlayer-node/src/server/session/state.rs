@@ -30,8 +30,8 @@ use crate::server::mode::Mode;
 /// Feature level from which workers can deliver streams.
 const STREAMS_FROM: FeatureLevel = 5;
 
-/// The connections of workers and clients, and their sessions. It contains `common` and `leases` by value: a heartbeat
-/// reaches all that it needs through one pointer.
+/// The connections of workers and clients, and their sessions. It contains `common` and `leases` by
+/// value: a heartbeat reaches all that it needs through one pointer.
 pub(crate) struct Sessions {
     pub(crate) common: Common,
     pub(crate) mode: Arc<dyn Mode>,
@@ -121,7 +121,8 @@ impl Sessions {
         let mut draining = self.leases.member(connection.node_id)?;
         loop {
             connection.draining.store(draining, Ordering::Relaxed);
-            // If the flag changes after this second read, the event follower sets it, and does so after our store.
+            // If the flag changes after this second read, the event follower sets it, and does so
+            // after our store.
             match self.leases.member(connection.node_id)? {
                 same if same == draining => return Ok(()),
                 newer => draining = newer,
@@ -129,8 +130,8 @@ impl Sessions {
         }
     }
 
-    /// Ask a worker to deliver a stream; return whether it supports that, or `None` if it has no session with this
-    /// server.
+    /// Ask a worker to deliver a stream; return whether it supports that, or `None` if it has no
+    /// session with this server.
     pub(crate) fn ask_for_stream(&self, query: StreamQuery) -> Option<bool> {
         let StreamQuery { node_id, server, id } = query;
         let connection = self.registry.in_session(node_id)?;
@@ -145,7 +146,8 @@ impl Sessions {
         Some(has_streams)
     }
 
-    /// Probe the hosts of workers that have gone silent, and close the connections of those that stay so.
+    /// Probe the hosts of workers that have gone silent, and close the connections of those that
+    /// stay so.
     pub(crate) fn watch_hosts(&self) {
         let nodes = self.common.state.with_state(zlayer_core::state::State::node_count);
         self.hosts.tick(self.common.clock.now(), nodes, self.common.limits.tcp_user_timeout_ms);

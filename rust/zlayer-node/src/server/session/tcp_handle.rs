@@ -11,7 +11,8 @@ use std::time::Duration;
 use rustix::net::{Shutdown, shutdown, sockopt};
 use zlayer_core::liveness::host_probe::Heard;
 
-/// A handle to a socket that is owned elsewhere. Every call fails with `NotConnected` while no socket is attached.
+/// A handle to a socket that is owned elsewhere. Every call fails with `NotConnected` while no
+/// socket is attached.
 #[derive(Debug, Default)]
 pub(crate) struct TcpHandle(Mutex<Option<RawFd>>);
 
@@ -25,7 +26,8 @@ impl TcpHandle {
     fn with<T>(&self, call: impl FnOnce(BorrowedFd<'_>) -> io::Result<T>) -> io::Result<T> {
         let attached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let socket = attached.ok_or(io::ErrorKind::NotConnected)?;
-        // SAFETY: the owner detaches the socket before it closes it, and needs the lock that is held here for that.
+        // SAFETY: the owner detaches the socket before it closes it, and needs the lock that is
+        // held here for that.
         call(unsafe { BorrowedFd::borrow_raw(socket) })
     }
 
@@ -55,7 +57,8 @@ impl TcpHandle {
         })
     }
 
-    /// Have the kernel probe the peer after this much silence; at once if it has been silent for that long.
+    /// Have the kernel probe the peer after this much silence; at once if it has been silent for
+    /// that long.
     pub(crate) fn keep_alive_after(&self, secs: u64) -> io::Result<()> {
         self.with(|socket| Ok(sockopt::set_tcp_keepidle(socket, Duration::from_secs(secs))?))
     }

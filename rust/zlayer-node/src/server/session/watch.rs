@@ -27,7 +27,8 @@ const CATCH_UP_INTERVAL: Duration = Duration::from_millis(20);
 /// existed in this cluster.
 const CATCH_UP_CHECKS: u32 = 500;
 
-/// Reports per replica that are exempt from the rate limit: one for its task's outcome, and one for its end.
+/// Reports per replica that are exempt from the rate limit: one for its task's outcome, and one for
+/// its end.
 const REPORTS_PER_REPLICA: usize = 2;
 
 /// The conditions that a watch waits for before its first response.
@@ -36,7 +37,8 @@ struct Opening {
     last_revision: u64,
     /// Done when this server has applied what the cluster had acknowledged before this watch began.
     fresh: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
-    /// The timer of the next check and the number of checks left, while this server is behind the worker's revision.
+    /// The timer of the next check and the number of checks left, while this server is behind the
+    /// worker's revision.
     catch_up: Option<(Pin<Box<Sleep>>, u32)>,
 }
 
@@ -131,7 +133,8 @@ impl AssignmentStream {
             self.servers_sent = Arc::clone(&servers);
             let listed =
                 self.side_message(Kind::Servers(ServerList { addresses: servers.to_vec() }));
-            // Include the address here: a worker that reconnects from another address may get no assignment update.
+            // Include the address here: a worker that reconnects from another address may get no
+            // assignment update.
             let source_address = self.sessions.addresses.get(&self.connection).to_string();
             return Some(WatchAssignmentsResponse { source_address, ..listed });
         }
@@ -158,9 +161,10 @@ impl AssignmentStream {
 
     /// Whether the assignments may have changed, and may be sent.
     ///
-    /// A reconnected worker starts whatever it is sent, so it must not get stale assignments. Nothing is sent until
-    /// this server has caught up with both the cluster and the worker's revision, and the log has recorded the worker's
-    /// return. From then on the leader does not reassign the worker's replicas.
+    /// A reconnected worker starts whatever it is sent, so it must not get stale assignments.
+    /// Nothing is sent until this server has caught up with both the cluster and the worker's
+    /// revision, and the log has recorded the worker's return. From then on the leader does not
+    /// reassign the worker's replicas.
     fn should_load(&mut self, cx: &mut Context<'_>) -> bool {
         let Progress::Opening(opening) = &mut self.progress else {
             return self.connection.take_assignments_changed();

@@ -1,4 +1,5 @@
-//! Queues the reports of this server's workers, about their replicas and machines, until the leader has them.
+//! Queues the reports of this server's workers, about their replicas and machines, until the leader
+//! has them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -14,8 +15,8 @@ use crate::server::software::SoftwareTable;
 /// Maximum number of reports in one request to the leader: about 300 KiB with ten replicas each.
 const BATCH_MAX: usize = 500;
 
-/// Size in bytes at which a request takes no further report. Even with the largest report, it stays below the message
-/// size limit between servers.
+/// Size in bytes at which a request takes no further report. Even with the largest report, it stays
+/// below the message size limit between servers.
 const BATCH_BYTES: usize = 2 << 20;
 
 /// Approximate bytes of one replica in a request, without its detail.
@@ -145,7 +146,8 @@ impl WorkerReports {
         taken
     }
 
-    /// Requeue reports that did not reach the leader. If a node has a newer report by now, that one is sent.
+    /// Requeue reports that did not reach the leader. If a node has a newer report by now, that one
+    /// is sent.
     pub(crate) fn put_back(&self, reports: &[(NodeId, NodeReport)]) {
         self.inner().unsent.extend(reports.iter().map(|(node, _)| *node));
     }

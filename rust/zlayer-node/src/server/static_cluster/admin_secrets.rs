@@ -1,4 +1,5 @@
-//! Hashes of the admin secrets of the nodes' machines. Each node announces its own in its health document.
+//! Hashes of the admin secrets of the nodes' machines. Each node announces its own in its health
+//! document.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

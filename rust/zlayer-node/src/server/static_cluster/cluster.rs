@@ -74,7 +74,8 @@ impl StaticCluster {
         }
     }
 
-    /// Id of the leader as this node sees it: the lowest id of a live node. This node always counts as alive.
+    /// Id of the leader as this node sees it: the lowest id of a live node. This node always counts
+    /// as alive.
     pub(crate) fn leader(&self, state: &StateView) -> NodeId {
         state.with_state(|state| state.lowest_alive(self.node_id))
     }
@@ -118,8 +119,8 @@ impl StaticCluster {
         ids.filter(|id| *id != self.node_id && view.named_by(*id).is_none()).collect()
     }
 
-    /// Another node's view of the cluster; `None` if it does not respond, or does not report one. This node follows
-    /// `own_leader`.
+    /// Another node's view of the cluster; `None` if it does not respond, or does not report one.
+    /// This node follows `own_leader`.
     pub(crate) fn member_view(&self, id: NodeId, own_leader: NodeId) -> Option<MemberSight> {
         if id == self.node_id {
             let misses = self.misses().into_iter().collect();
@@ -143,7 +144,8 @@ impl StaticCluster {
         self.leadership.subscribe()
     }
 
-    /// Find out who leads, and whether this node may act: see [`PeerView::may_act`](zlayer_core::servers::peer_view::PeerView::may_act).
+    /// Find out who leads, and whether this node may act: see
+    /// [`PeerView::may_act`](zlayer_core::servers::peer_view::PeerView::may_act).
     pub(super) fn update_leadership(
         &self,
         state: &StateView,
@@ -163,7 +165,8 @@ impl StaticCluster {
         leader
     }
 
-    /// Ids of the nodes that healthy peers have considered the leader for a while, although this node does not.
+    /// Ids of the nodes that healthy peers have considered the leader for a while, although this
+    /// node does not.
     pub(crate) fn other_leaders(&self) -> Vec<NodeId> {
         self.other_leaders.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -182,7 +185,8 @@ impl StaticCluster {
         self.lists.is_admitted() && self.observations.view().is_ready(now)
     }
 
-    /// Wait until this node has caught up with the others. Its replicas get no instructions before that.
+    /// Wait until this node has caught up with the others. Its replicas get no instructions before
+    /// that.
     pub(crate) async fn caught_up(&self, clock: Clock) {
         while !(self.is_ready(clock.now()) && self.lists.is_listed()) {
             sleep(READY_POLL_INTERVAL).await;

@@ -18,11 +18,12 @@ use crate::requests::{AdminError, AdminResponse};
 use crate::server::common::Common;
 use crate::server::control_request::{ControlRequest, decode_response};
 
-/// Timeout for a node to adopt desired state. It allows for a slow disk; a slower node gets the state with the next
-/// probe.
+/// Timeout for a node to adopt desired state. It allows for a slow disk; a slower node gets the
+/// state with the next probe.
 const COPY_LIMIT: Duration = Duration::from_secs(2);
 
-/// Timeout for the response to a departure notice. A slower node notices the departure by its probes.
+/// Timeout for the response to a departure notice. A slower node notices the departure by its
+/// probes.
 const LEAVE_LIMIT: Duration = Duration::from_secs(1);
 
 /// The response to a request between nodes.
@@ -54,8 +55,8 @@ impl StaticCluster {
         self.copy_to_others(common, &key).await
     }
 
-    /// Copy the desired state of one service or node to all others; return the ids of those that do not have it. They get it
-    /// when they answer their probes again.
+    /// Copy the desired state of one service or node to all others; return the ids of those that do
+    /// not have it. They get it when they answer their probes again.
     async fn copy_to_others(&self, common: &Common, key: &ItemKey) -> Vec<NodeId> {
         let Some(item) = common.state.with_state(|state| state.desired_item(key)) else {
             return Vec::new();
@@ -72,8 +73,8 @@ impl StaticCluster {
         join_all(copies).await.into_iter().flatten().collect()
     }
 
-    /// Adopt the desired state that another node has and this one lacks. Then, if this node leads, send the other node
-    /// what it lacks.
+    /// Adopt the desired state that another node has and this one lacks. Then, if this node leads,
+    /// send the other node what it lacks.
     ///
     /// # Errors
     /// A message for operators that says what failed.

@@ -19,7 +19,8 @@ use crate::server::common::Common;
 /// its start.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Maximum interval between checks of the leader: a node may become the leader again without an event.
+/// Maximum interval between checks of the leader: a node may become the leader again without an
+/// event.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Run until the server stops.
@@ -49,8 +50,8 @@ async fn declare(cluster: &StaticCluster, common: &Common) {
 
 /// The listed nodes, and unlisted ones that may still run replicas.
 ///
-/// Unlisted nodes are not probed, so they stay for the failure threshold. That gives them time to learn that they are
-/// excluded, and to stop.
+/// Unlisted nodes are not probed, so they stay for the failure threshold. That gives them time to
+/// learn that they are excluded, and to stop.
 fn wanted_nodes(cluster: &StaticCluster, state: &State) -> Vec<DeclaredNode> {
     let mut nodes = BTreeMap::new();
     if state.lowest_alive(cluster.node_id) == cluster.node_id {
@@ -134,7 +135,8 @@ async fn watch_leader(cluster: &StaticCluster, common: &Common) {
             others = named;
             since = common.clock.now();
         }
-        // Every node notices a change within three probes, so a longer disagreement means a network partition.
+        // Every node notices a change within three probes, so a longer disagreement means a network
+        // partition.
         let lasts = common.clock.now().since(since) > 4 * cluster.options.interval_ms;
         let disagree = if lasts && cluster.lists.is_listed() { others.clone() } else { Vec::new() };
         if cluster.set_other_leaders(&disagree) && !disagree.is_empty() {

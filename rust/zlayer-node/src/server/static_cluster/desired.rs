@@ -6,8 +6,8 @@ use zlayer_core::state::State;
 
 use crate::requests::{AdminError, AdminResponse};
 
-/// Maximum size of a response in bytes, unless it has a single item. It is well below the message size limit; a node
-/// that lacks more asks again.
+/// Maximum size of a response in bytes, unless it has a single item. It is well below the message
+/// size limit; a node that lacks more asks again.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 /// As much of the requester's missing desired state as fits into a response, and all of the
@@ -41,7 +41,8 @@ pub(crate) fn read(answer: Result<AdminResponse, AdminError>) -> Result<DesiredA
     let failed = |reason: String| format!("its desired state can't be read: {reason}");
     match answer {
         Ok(AdminResponse::Document(document)) => {
-            // As bytes, like requests: reading a `Value` would compile the large derived code again.
+            // As bytes, like requests: reading a `Value` would compile the large derived code
+            // again.
             serde_json::from_slice(document.to_string().as_bytes())
                 .map_err(|error| failed(error.to_string()))
         }

@@ -48,8 +48,8 @@ pub(crate) struct HealthDocument {
     pub(super) desired: String,
     /// Unix time by its wall clock, milliseconds.
     pub(super) wall_ms: u64,
-    /// The resources that the node offers to replicas; `None` if it runs none. The feature level is left out, since
-    /// older nodes would reject it.
+    /// The resources that the node offers to replicas; `None` if it runs none. The feature level is
+    /// left out, since older nodes would reject it.
     pub(super) inventory: Option<Inventory>,
     /// Highest feature level that it supports; none before level 4.
     #[serde(default)]

@@ -6,8 +6,8 @@
 //!   └─ a healthy response counts as a heartbeat ──> engine: leases, TTL ──> control state of this node ──> leader
 //! ```
 //!
-//! Each node has its own control state, and decides independently which nodes are alive. Nodes with the same view have
-//! the same leader.
+//! Each node has its own control state, and decides independently which nodes are alive. Nodes with
+//! the same view have the same leader.
 
 mod admin_secrets;
 pub(super) mod cluster;

@@ -35,8 +35,8 @@ impl Mode for StaticCluster {
         self.is_healthy(self.leader(&common.state)) && self.leader_level(&common.state) < level
     }
 
-    /// This node, and the nodes that it has heard from recently. A wrong clock would give a node a certificate that no
-    /// other node accepts.
+    /// This node, and the nodes that it has heard from recently. A wrong clock would give a node a
+    /// certificate that no other node accepts.
     fn clock_voters(&self, common: &Common) -> BTreeSet<NodeId> {
         let now = common.clock.now();
         let within = self.options.threshold_ms.min(FRESH_MS);

@@ -1,11 +1,13 @@
-//! Compares this node's list of peers with those of the others, so that the list can change on one node at a time.
+//! Compares this node's list of peers with those of the others, so that the list can change on one
+//! node at a time.
 //!
 //! Nodes count each other as alive even if their lists differ. Two rules prevent a second leader:
 //!
-//! * Where lists differ by one node, that node is *excluded* for as long as a list lacks it: it is not ready, does not lead,
-//!   and runs no replicas. So all nodes that take part list each other, and the majorities of both lists overlap.
-//! * A node that meets a list which differs by more, or which it can't compare, does not act as the leader. It stops nothing:
-//!   that list may be a mistake.
+//! * Where lists differ by one node, that node is *excluded* for as long as a list lacks it: it is
+//!   not ready, does not lead, and runs no replicas. So all nodes that take part list each other,
+//!   and the majorities of both lists overlap.
+//! * A node that meets a list which differs by more, or which it can't compare, does not act as the
+//!   leader. It stops nothing: that list may be a mistake.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -74,7 +76,8 @@ impl PeerLists {
         required.unwrap_or_else(|| self.hash.clone())
     }
 
-    /// Compare another node's list with this one's. A node of an earlier release sends the hash without the ids.
+    /// Compare another node's list with this one's. A node of an earlier release sends the hash
+    /// without the ids.
     pub(super) fn compare(&self, hash: &str, runs: Option<&[(NodeId, NodeId)]>) -> Difference {
         let differs = hash != self.hash;
         let Some(runs) = runs else {
@@ -95,7 +98,8 @@ impl PeerLists {
     /// Record the result of a probe, which is `None` if the node did not respond. Returns whether
     /// it has changed.
     ///
-    /// A list that lacks this node is remembered: a removed node must not take over when it loses sight of the others.
+    /// A list that lacks this node is remembered: a removed node must not take over when it loses
+    /// sight of the others.
     pub(super) fn record(&self, id: NodeId, difference: Option<Difference>) -> bool {
         let mut seen = self.seen();
         let kept = || seen.get(&id).filter(|before| before.lacks_own).cloned();

@@ -23,12 +23,12 @@ use crate::peers::PeerTransport;
 use crate::server::leases::engine::EngineLease;
 use crate::server::session::state::Sessions;
 
-/// Time between two probes of a node that has not answered yet, right after the start. A cluster whose nodes are
-/// started together is then complete within a second.
+/// Time between two probes of a node that has not answered yet, right after the start. A cluster
+/// whose nodes are started together is then complete within a second.
 const FIRST_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Minimum time between two probes of a node while a request waits for a leader. The former leader's last decision is
-/// committed by then.
+/// Minimum time between two probes of a node while a request waits for a leader. The former
+/// leader's last decision is committed by then.
 const HURRIED_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The reason that is given for a node that has not caught up yet.
@@ -138,8 +138,8 @@ impl PeerProbe {
                 // A node accepts no requests from a node that it does not list.
                 let reconciled =
                     if list.lacks_own { Ok(()) } else { self.reconcile(&health).await };
-                // Record the list only after reconciling, so that a node that was excluded catches up before it takes
-                // part.
+                // Record the list only after reconciling, so that a node that was excluded catches
+                // up before it takes part.
                 self.record_list(Some(list));
                 if !health.ready {
                     // A node that was ready when its session began, and is not now, is stopping.
@@ -208,7 +208,8 @@ impl PeerProbe {
         result.unwrap_or(Err(TransportError::TimedOut)).map_err(|error| error.to_string())
     }
 
-    /// Whether a good response to the probe sent at `sent` counts. It counts immediately, unless the node had failed.
+    /// Whether a good response to the probe sent at `sent` counts. It counts immediately, unless
+    /// the node had failed.
     fn may_count(&self, sent: MonoMs) -> bool {
         self.session.is_some()
             || !self.has_failed()
@@ -246,7 +247,8 @@ impl PeerProbe {
             Ok((lease, _)) => {
                 self.session = Some(PeerSession { id: session, incarnation, lease });
             }
-            // The declaration of the nodes is not in the control state yet; the next probe comes soon.
+            // The declaration of the nodes is not in the control state yet; the next probe comes
+            // soon.
             Err(error) => {
                 self.session = None;
                 tracing::debug!(node = id, ?error, "a node's answer does not count yet");
@@ -254,8 +256,8 @@ impl PeerProbe {
         }
     }
 
-    /// Adopt the other node's desired state if it differs, when that node sees this one as the leader or this node is
-    /// not ready yet.
+    /// Adopt the other node's desired state if it differs, when that node sees this one as the
+    /// leader or this node is not ready yet.
     async fn reconcile(&self, health: &HealthDocument) -> Result<(), String> {
         let cluster = &self.cluster;
         let sessions = &self.sessions;

@@ -74,7 +74,8 @@ impl FramedCalls {
             },
         };
         self.confirm(part.len(), limits, out);
-        // The service rejects an oversized message by its length prefix, so the rest need not be kept.
+        // The service rejects an oversized message by its length prefix, so the rest need not be
+        // kept.
         let capacity = request_bytes_max(limits) + HEAD_BYTES_MAX - request.len();
         request.extend_from_slice(&part[..part.len().min(capacity)]);
         let stage = match frame.kind {
@@ -126,7 +127,8 @@ impl Stage {
         out: &mut FrameWriter,
         full: usize,
     ) -> Poll<HeaderMap> {
-        // Poll the method even without space in `out`: other connections may wait for something that it holds.
+        // Poll the method even without space in `out`: other connections may wait for something
+        // that it holds.
         if let Self::Waiting(answer) = self {
             let Ok(response) = ready!(Pin::new(answer).poll(cx));
             let (head, body) = response.into_parts();

@@ -18,15 +18,16 @@ use crate::server::session::connection::Connection;
 use crate::server::session::state::Sessions;
 use crate::tls::CALLS_ALPN;
 
-/// Queued bytes in either direction at which reading from the socket stops. It is twice what assignments and calls can
-/// queue, so only a peer that does not wait for responses reaches it.
+/// Queued bytes in either direction at which reading from the socket stops. It is twice what
+/// assignments and calls can queue, so only a peer that does not wait for responses reaches it.
 const BACKLOG_BYTES: usize = 128 * 1024;
 
-/// Maximum socket reads before the streams are polled. A heartbeat takes two, the second without a system call.
+/// Maximum socket reads before the streams are polled. A heartbeat takes two, the second without a
+/// system call.
 const READS_MAX: usize = 4;
 
-/// Watches and HTTP/2 connections that a peer may open each second, with a burst of `streams_max`. Each costs the
-/// server far more than its five bytes, and a worker needs one now and then.
+/// Watches and HTTP/2 connections that a peer may open each second, with a burst of `streams_max`.
+/// Each costs the server far more than its five bytes, and a worker needs one now and then.
 const OPENINGS_PER_SECOND: u32 = 10;
 
 /// The compact transport on a worker's socket.

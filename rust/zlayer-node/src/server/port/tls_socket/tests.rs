@@ -202,7 +202,8 @@ async fn key_updates_of_the_peer_are_handled() {
     }
 }
 
-/// Each request for new keys has to be answered; a peer that asks and reads nothing must not fill our memory.
+/// Each request for new keys has to be answered; a peer that asks and reads nothing must not fill
+/// our memory.
 #[tokio::test]
 async fn key_updates_from_a_peer_that_does_not_read_use_bounded_memory() {
     let (accepted, dialled) = tokio::io::duplex(1_024);
