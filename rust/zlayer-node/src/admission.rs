@@ -17,7 +17,7 @@ pub(crate) const PORT_LIMIT: &str = "port_limit";
 
 /// Return the address by which connections are counted. For IPv6 that is the /64 prefix, since one
 /// host may use any address in it.
-pub(crate) fn source_of(address: IpAddr) -> IpAddr {
+pub(crate) fn source_address(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => {
             IpAddr::V6(Ipv6Addr::from_bits(address.to_bits() & !u128::from(u64::MAX)))
@@ -44,7 +44,7 @@ struct Admitted {
 
 /// The slot of one connection; dropping it frees the slot.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct Slot {
     admission: Arc<Admission>,
     source: IpAddr,
     id: u64,
@@ -58,8 +58,8 @@ impl Admission {
     }
 
     /// Admit a connection from `address`, evicting another one if necessary.
-    pub(crate) fn admit(self: &Arc<Self>, address: IpAddr) -> Place {
-        let source = source_of(address);
+    pub(crate) fn admit(self: &Arc<Self>, address: IpAddr) -> Slot {
+        let source = source_address(address);
         let (close, closed) = oneshot::channel();
         let mut open = self.open();
         let source_count = open.by_source.get(&source).map_or(0, BTreeMap::len);
@@ -74,7 +74,7 @@ impl Admission {
         open.total += 1;
         let id = open.last_id;
         open.by_source.entry(source).or_default().insert(id, close);
-        Place { admission: Arc::clone(self), source, id, closed }
+        Slot { admission: Arc::clone(self), source, id, closed }
     }
 
     /// Return the number of admitted connections.
@@ -118,7 +118,7 @@ impl Admitted {
     }
 }
 
-impl Place {
+impl Slot {
     /// Wait until the connection is evicted; return the reason.
     pub(crate) async fn closed(&mut self) -> &'static str {
         match (&mut self.closed).await {
@@ -129,7 +129,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Slot {
     fn drop(&mut self) {
         self.admission.open().remove(self.source, self.id);
     }
@@ -145,8 +145,8 @@ mod tests {
         IpAddr::from([10, 0, 0, last])
     }
 
-    fn closed(place: &mut Place) -> Option<&'static str> {
-        place.closed.try_recv().ok()
+    fn closed(slot: &mut Slot) -> Option<&'static str> {
+        slot.closed.try_recv().ok()
     }
 
     #[test]
@@ -157,8 +157,8 @@ mod tests {
         let mut other = admission.admit(source(2));
         let mut third = admission.admit(source(1));
         assert_eq!(closed(&mut first), Some(SOURCE_LIMIT));
-        for place in [&mut second, &mut other, &mut third] {
-            assert_eq!(closed(place), None);
+        for slot in [&mut second, &mut other, &mut third] {
+            assert_eq!(closed(slot), None);
         }
         assert_eq!(admission.used(), 3);
         drop(first);
@@ -172,8 +172,8 @@ mod tests {
         let mut flood: Vec<_> = (0..3).map(|_| admission.admit(source(2))).collect();
         let mut newest = admission.admit(source(3));
         assert_eq!(closed(&mut flood[0]), Some(PORT_LIMIT));
-        for place in [&mut single, &mut newest] {
-            assert_eq!(closed(place), None);
+        for slot in [&mut single, &mut newest] {
+            assert_eq!(closed(slot), None);
         }
         assert_eq!((closed(&mut flood[1]), closed(&mut flood[2])), (None, None));
         drop((single, flood, newest));
@@ -184,14 +184,14 @@ mod tests {
     #[test]
     fn the_oldest_connection_is_evicted_when_sources_tie() {
         let admission = Admission::new(3, 3);
-        let mut places: Vec<_> = (1..=4).map(|last| admission.admit(source(last))).collect();
-        assert_eq!(closed(&mut places[0]), Some(PORT_LIMIT));
-        assert!(places[1..].iter_mut().all(|place| closed(place).is_none()));
+        let mut slots: Vec<_> = (1..=4).map(|last| admission.admit(source(last))).collect();
+        assert_eq!(closed(&mut slots[0]), Some(PORT_LIMIT));
+        assert!(slots[1..].iter_mut().all(|slot| closed(slot).is_none()));
     }
 
     #[test]
     fn an_ipv6_network_of_64_bits_is_one_source() {
-        let source = |text: &str| source_of(text.parse().unwrap());
+        let source = |text: &str| source_address(text.parse().unwrap());
         assert_eq!(source("2001:db8:1:2:3::4"), source("2001:db8:1:2:ffff:ffff:ffff:ffff"));
         assert_ne!(source("2001:db8:1:2::1"), source("2001:db8:1:3::1"));
         assert_eq!(source("::ffff:10.0.0.1"), source("10.0.0.1"));

@@ -32,7 +32,7 @@ struct RoleVerifier {
 ///
 /// # Errors
 /// [`NodeError::Identity`] when the CA can't be used.
-pub(crate) fn of_workers(
+pub(crate) fn for_workers(
     cluster_id: &str,
     ca_pem: &str,
 ) -> Result<Arc<dyn ClientCertVerifier>, NodeError> {
@@ -45,7 +45,7 @@ pub(crate) fn of_workers(
 ///
 /// # Errors
 /// [`NodeError::Identity`] when the CA can't be used.
-pub(crate) fn of_servers(
+pub(crate) fn for_servers(
     cluster_id: &str,
     ca_pem: &str,
 ) -> Result<Arc<dyn ClientCertVerifier>, NodeError> {
@@ -186,8 +186,8 @@ mod tests {
         let good = KeyPair::generate().unwrap();
         let p384 = KeyPair::generate_for(&PKCS_ECDSA_P384_SHA384).unwrap();
         let verifiers = [
-            (1_000, of_workers("zl-test", &pem).unwrap()),
-            (1, of_servers("zl-test", &pem).unwrap()),
+            (1_000, for_workers("zl-test", &pem).unwrap()),
+            (1, for_servers("zl-test", &pem).unwrap()),
         ];
         for (id, verifier) in verifiers {
             let verify = |leaf: &CertificateDer<'_>| {

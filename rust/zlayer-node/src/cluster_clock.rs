@@ -131,7 +131,13 @@ impl ClusterClock {
 
     /// Record a reading of another server's wall clock, taken between `sent` and `received` on this
     /// server's monotonic clock.
-    pub(crate) fn note(&self, server: NodeId, wall: UnixMs, sent: MonoMs, received: MonoMs) {
+    pub(crate) fn record_reading(
+        &self,
+        server: NodeId,
+        wall: UnixMs,
+        sent: MonoMs,
+        received: MonoMs,
+    ) {
         let rtt_ms = received.since(sent);
         let reading = Reading::new(wall, sent.plus(rtt_ms / 2), rtt_ms);
         self.inner().readings.insert(server, reading);

@@ -8,7 +8,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::admission::{Admission, Place};
+use crate::admission::{Admission, Slot};
 use crate::descriptors;
 
 /// Time for a peer to receive an alert and close: a few round trips.
@@ -48,7 +48,7 @@ pub(crate) struct Handshakes {
 /// One unfinished handshake. Dropping it frees its place.
 #[derive(Debug)]
 pub(crate) struct Handshake {
-    place: Place,
+    slot: Slot,
     greeted: Arc<Admission>,
     address: IpAddr,
     first_byte: Instant,
@@ -93,7 +93,7 @@ impl Handshakes {
     pub(crate) fn admit(&self, address: IpAddr) -> Handshake {
         let now = Instant::now();
         Handshake {
-            place: self.opening.admit(address),
+            slot: self.opening.admit(address),
             greeted: Arc::clone(&self.greeted),
             address,
             first_byte: now + self.limits.first_byte.min(self.limits.whole),
@@ -120,7 +120,7 @@ impl Handshake {
                 Ok(Err(_)) => Err(HandshakeError::Failed("socket")),
                 Err(_) => Err(HandshakeError::Late("no_request")),
             },
-            limit = self.place.closed() => Err(HandshakeError::Limit(limit)),
+            limit = self.slot.closed() => Err(HandshakeError::Limit(limit)),
         }
     }
 
@@ -139,14 +139,14 @@ impl Handshake {
                 Ok(done) => done.map_err(HandshakeError::Failed),
                 Err(_) => Err(HandshakeError::Late("timeout")),
             },
-            limit = self.place.closed() => Err(HandshakeError::Limit(limit)),
+            limit = self.slot.closed() => Err(HandshakeError::Limit(limit)),
         }
     }
 
     /// Move to the class of connections that have sent a complete hello with a name of this
     /// cluster.
     pub(crate) fn greet(&mut self) {
-        self.place = self.greeted.admit(self.address);
+        self.slot = self.greeted.admit(self.address);
     }
 
     /// Close a socket so that the peer gets the alert that was written: a close with unread bytes
@@ -154,7 +154,7 @@ impl Handshake {
     pub(crate) async fn linger(&mut self, socket: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
         tokio::select! {
             _ = timeout(LINGER, drain(socket)) => {}
-            _ = self.place.closed() => {}
+            _ = self.slot.closed() => {}
         }
     }
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use zlayer_core::time::MonoMs;
 
-use crate::admission::source_of;
+use crate::admission::source_address;
 
 /// Counts open connections, and limits them in total and per source address.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ impl ConnectionLimit {
 
     /// Admit one more from the source of `address`, or return `None` at either maximum.
     pub(crate) fn admit(self: &Arc<Self>, address: IpAddr) -> Option<Permit> {
-        let source = source_of(address);
+        let source = source_address(address);
         let mut used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
         if used.total >= self.total_max {
             return None;
@@ -55,7 +55,7 @@ impl ConnectionLimit {
     /// Return the number of admitted connections from the source of `address`.
     pub(crate) fn used_by(&self, address: IpAddr) -> usize {
         let used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
-        used.by_source.get(&source_of(address)).copied().unwrap_or(0)
+        used.by_source.get(&source_address(address)).copied().unwrap_or(0)
     }
 
     /// Return the number of admitted connections.
@@ -139,7 +139,7 @@ impl SharedRate {
     }
 
     /// Refund `count` tokens. This does not enlarge the burst.
-    pub(crate) fn give_back(&self, count: usize, per_second: u32) {
+    pub(crate) fn refund(&self, count: usize, per_second: u32) {
         let Some(step_us) = 1_000_000_u64.checked_div(u64::from(per_second)) else { return };
         let earlier = |due_us: u64| Some(due_us.saturating_sub(step_us * count as u64));
         let _ = self.due_us.fetch_update(Ordering::Relaxed, Ordering::Relaxed, earlier);
@@ -181,7 +181,7 @@ impl RateLimits {
 
     /// Admit one more from the source of `address`; false when it exceeds either rate.
     pub(crate) fn admit(&self, now: MonoMs, address: IpAddr) -> bool {
-        let source = source_of(address);
+        let source = source_address(address);
         let mut buckets = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
         let rate = self.per_second_per_source;
         if buckets.by_source.len() >= SOURCES_MAX && !buckets.by_source.contains_key(&source) {
@@ -255,9 +255,9 @@ mod tests {
         let rate = SharedRate::default();
         let taken = || (0..10).filter(|_| rate.take(MonoMs(7_000), 2, 4)).count();
         assert_eq!(taken(), 4);
-        rate.give_back(3, 2);
+        rate.refund(3, 2);
         assert_eq!(taken(), 3);
-        rate.give_back(1_000, 2);
+        rate.refund(1_000, 2);
         assert_eq!(taken(), 4);
     }
 

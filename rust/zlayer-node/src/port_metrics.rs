@@ -38,7 +38,7 @@ pub(crate) struct PortMetrics {
 
 impl PortMetrics {
     /// Count a handshake that was not finished.
-    pub(crate) fn note(&self, error: HandshakeError) {
+    pub(crate) fn record_failure(&self, error: HandshakeError) {
         match error {
             HandshakeError::Limit(reason) => self.refused_connections.add(reason),
             HandshakeError::Late(reason) | HandshakeError::Failed(reason) => {
@@ -86,14 +86,14 @@ mod tests {
         let metrics = PortMetrics::default();
         let mut turned_away = TurnedAway::default();
         assert_eq!(turned_away.since_last(&metrics), None);
-        metrics.note(HandshakeError::Limit("source_limit"));
-        metrics.note(HandshakeError::Limit("source_limit"));
-        metrics.note(HandshakeError::Limit("port_limit"));
-        metrics.note(HandshakeError::Failed("closed"));
+        metrics.record_failure(HandshakeError::Limit("source_limit"));
+        metrics.record_failure(HandshakeError::Limit("source_limit"));
+        metrics.record_failure(HandshakeError::Limit("port_limit"));
+        metrics.record_failure(HandshakeError::Failed("closed"));
         let summary = turned_away.since_last(&metrics);
         assert_eq!(summary.as_deref(), Some("port_limit 1, source_limit 2"));
         assert_eq!(turned_away.since_last(&metrics), None);
-        metrics.note(HandshakeError::Limit("source_limit"));
+        metrics.record_failure(HandshakeError::Limit("source_limit"));
         assert_eq!(turned_away.since_last(&metrics).as_deref(), Some("source_limit 1"));
     }
 }

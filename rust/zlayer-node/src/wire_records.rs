@@ -144,7 +144,7 @@ const HEALTHY_MAX: usize = 32_768;
 
 /// Read a worker's report; texts are truncated, and replicas in a state that is not known are taken
 /// as starting.
-pub(crate) fn report_of(wire: &v1::ReplicaReport) -> NodeReport {
+pub(crate) fn report_from_wire(wire: &v1::ReplicaReport) -> NodeReport {
     let replicas = wire.replicas.iter().map(|replica| ReplicaStatus {
         fence: replica.fence,
         state: match replica.state() {
@@ -436,13 +436,13 @@ mod tests {
                 is_staged: true,
             }],
         };
-        assert_eq!(report_of(&report_to_wire(&report)), report);
+        assert_eq!(report_from_wire(&report_to_wire(&report)), report);
         let mut report = report;
         report.replicas.push(ReplicaStatus::healthy(8));
         let short = report_to_wire(&report);
         assert_eq!((short.replicas.len(), &*short.healthy), (7, &[8][..]));
-        assert_eq!(report_of(&short), report.clone().packed());
-        assert_eq!(report_of(&in_long_form(short)), report);
+        assert_eq!(report_from_wire(&short), report.clone().packed());
+        assert_eq!(report_from_wire(&in_long_form(short)), report);
     }
 
     #[test]

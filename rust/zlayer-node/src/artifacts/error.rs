@@ -57,7 +57,7 @@ impl ArtifactError {
 
     /// Join the failures of several servers, each with the server's name; the most informative
     /// reason wins.
-    pub(crate) fn of_all(summary: &str, failures: &[(String, Self)]) -> Self {
+    pub(crate) fn combine(summary: &str, failures: &[(String, Self)]) -> Self {
         let reason = failures.iter().map(|(_, error)| error.reason).max();
         let details = failures.iter().map(|(server, error)| format!("{server}: {error}"));
         let parts: Vec<String> = std::iter::once(summary.to_owned()).chain(details).collect();

@@ -40,9 +40,9 @@ pub(crate) struct Wanted<'a> {
 }
 
 /// Exponential backoff between attempts, with jitter so that callers do not retry in step.
-pub(crate) struct Pauses(Duration);
+pub(crate) struct Backoff(Duration);
 
-impl Pauses {
+impl Backoff {
     pub(crate) fn new() -> Self {
         Self(PAUSE_FIRST)
     }
@@ -61,13 +61,13 @@ pub(crate) fn fetch(
     sources: impl Fn() -> Vec<Source>,
     cancel: &CancellationToken,
 ) -> Result<(), ArtifactError> {
-    let mut pauses = Pauses::new();
+    let mut backoff = Backoff::new();
     let mut partial = loop {
         if wanted.path.metadata().is_ok_and(|metadata| metadata.len() == wanted.size) {
             return Ok(());
         }
         match Partial::open(wanted.path, (wanted.sha256, wanted.size), wanted.spare_bytes) {
-            Err(error) if error.reason == Reason::Busy => pauses.wait(cancel)?,
+            Err(error) if error.reason == Reason::Busy => backoff.wait(cancel)?,
             opened => break opened?,
         }
     };
@@ -92,12 +92,12 @@ pub(crate) fn fetch(
             failures.push((source.label, error));
         }
         let summary = format!("can't fetch the artifact {}", wanted.sha256);
-        let error = ArtifactError::of_all(&summary, &failures);
+        let error = ArtifactError::combine(&summary, &failures);
         let is_retried = error.reason == Reason::Corrupt && std::mem::take(&mut may_start_over);
         if last_progress.elapsed() >= wanted.patience && !is_retried {
             return Err(error);
         }
-        pauses.wait(cancel)?;
+        backoff.wait(cancel)?;
     }
 }
 
@@ -108,7 +108,7 @@ fn fetch_from(
     cancel: &CancellationToken,
 ) -> Result<(), ArtifactError> {
     let (mut link, size) =
-        Link::ask(source, wanted.sha256, Verb::Get { offset: partial.received() })?;
+        Link::request(source, wanted.sha256, Verb::Get { offset: partial.received() })?;
     let result = if size == wanted.size {
         partial.complete(|chunk| link.read_exact(chunk), cancel)
     } else {
@@ -118,7 +118,7 @@ fn fetch_from(
     drop(link);
     if result.as_ref().is_err_and(|error| error.reason == Reason::Corrupt) {
         // Ask the server to verify its copy. The result shows in the next attempt.
-        let _ = Link::ask(source, wanted.sha256, Verb::Check);
+        let _ = Link::request(source, wanted.sha256, Verb::Check);
     }
     result
 }
@@ -133,11 +133,12 @@ pub(crate) fn keep(
 ) -> Result<(), ArtifactError> {
     let mut failures = Vec::new();
     for source in sources {
-        let sent =
-            Link::ask(source, sha256, Verb::Keep { size, fence }).and_then(|(mut link, offset)| {
+        let sent = Link::request(source, sha256, Verb::Keep { size, fence }).and_then(
+            |(mut link, offset)| {
                 link.send_file(path, offset, cancel)?;
                 link.receive_upload_response(size)
-            });
+            },
+        );
         match sent {
             Ok(_) => return Ok(()),
             Err(error) if error.reason == Reason::TooLarge || cancel.is_cancelled() => {
@@ -146,7 +147,7 @@ pub(crate) fn keep(
             Err(error) => failures.push((source.label.clone(), error)),
         }
     }
-    Err(ArtifactError::of_all("no server has stored them", &failures))
+    Err(ArtifactError::combine("no server has stored them", &failures))
 }
 
 /// A worker's transfer, on its own thread. Dropping it cancels it.

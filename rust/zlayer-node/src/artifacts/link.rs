@@ -143,7 +143,7 @@ impl Link {
     }
 
     /// Dial a server and send a request; return the link and the first answer.
-    pub(crate) fn ask(
+    pub(crate) fn request(
         source: &Source,
         sha256: &str,
         verb: Verb,

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::admission::source_of;
+use crate::admission::source_address;
 
 /// Maximum number of hosts kept per server; the oldest is forgotten first. Enough for several
 /// interfaces, before and after a move.
@@ -48,7 +48,7 @@ impl AddressBook {
     /// Record an address at which this server dials another server, or from which that server has
     /// authenticated.
     pub(crate) fn record_host(&self, id: u64, address: IpAddr) {
-        let host = source_of(address);
+        let host = source_address(address);
         let mut known = self.known();
         let hosts = &mut known.entry(id).or_default().hosts;
         if !hosts.contains(&host) {
@@ -59,7 +59,7 @@ impl AddressBook {
 
     /// Whether another server is known to be at this address.
     pub(crate) fn is_host(&self, address: IpAddr) -> bool {
-        let host = source_of(address);
+        let host = source_address(address);
         self.known().values().any(|known| known.hosts.contains(&host))
     }
 

@@ -84,7 +84,7 @@ fn read(
     let chain = tls::certificates("server certificate", certificate_pem)?;
     peer_identity::server_identity(Some(&chain), cluster_id)
         .map_err(|error| NodeError::Identity(format!("server certificate: {error}")))?;
-    let servers = client_verifier::of_servers(cluster_id, ca_pem)?;
+    let servers = client_verifier::for_servers(cluster_id, ca_pem)?;
     let server = tls::server_config(cluster_id, certificate_pem, key_pem, servers)?;
     let trust = Trust::of_servers(cluster_id, ca_pem)?;
     let identity = trust.client(certificate_pem, key_pem)?;

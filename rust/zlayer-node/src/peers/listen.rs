@@ -96,7 +96,7 @@ impl PeerListener {
             Ok(Some(handshaken)) => handshaken,
             Ok(None) => return,
             Err(error) => {
-                self.metrics.note(error);
+                self.metrics.record_failure(error);
                 return tracing::debug!(%address, why = error.name(), "refused on the raft port");
             }
         };

@@ -490,7 +490,7 @@ impl ServerNode {
         ca_pem: &str,
     ) -> Result<(), NodeError> {
         let cluster_id = &self.shared().common.cluster_id;
-        let workers = client_verifier::of_workers(cluster_id, ca_pem)?;
+        let workers = client_verifier::for_workers(cluster_id, ca_pem)?;
         let config = tls::server_config(cluster_id, certificate_pem, key_pem, workers)?;
         if let Some(net) = &self.parts.net {
             net.set_identity(certificate_pem, key_pem, ca_pem)?;

@@ -126,7 +126,7 @@ pub(super) fn start(
         &options.cluster_id,
         &options.certificate_pem,
         &options.key_pem,
-        client_verifier::of_workers(&options.cluster_id, &options.ca_pem)?,
+        client_verifier::for_workers(&options.cluster_id, &options.ca_pem)?,
     )?;
     let listener = accept::bind(&options.listen)?;
     let local_addr = listener.local_addr();

@@ -59,7 +59,7 @@ impl Fixture {
                     "max_heartbeats_per_second": 50, "failover_ttl_secs": 900},
         });
         let options = ServerOptions::from_json(options.to_string().as_bytes()).unwrap();
-        let workers = client_verifier::of_workers(CLUSTER, &pem).unwrap();
+        let workers = client_verifier::for_workers(CLUSTER, &pem).unwrap();
         let config = tls::server_config(CLUSTER, &pem, &options.key_pem, workers).unwrap();
         let log = SingleVoter::open(LogOptions {
             dir: options.control_dir.clone(),

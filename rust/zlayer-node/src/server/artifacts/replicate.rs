@@ -7,7 +7,7 @@ use zlayer_core::record::NodeId;
 
 use super::state::{Artifacts, Holders, spawn};
 use crate::artifacts::error::{ArtifactError, Reason};
-use crate::artifacts::fetch::Pauses;
+use crate::artifacts::fetch::Backoff;
 use crate::artifacts::link::{Answer, Link, Source, Verb};
 
 /// Ask all other servers concurrently; responses arrive as they are ready. A request finishes even
@@ -40,7 +40,7 @@ impl Artifacts {
         let mut lacking = 1;
         let mut failures = Vec::new();
         for (_, label, answer) in
-            ask_all(&holders, move |source| Ok(Link::ask(source, &hash, Verb::Find)?.1))
+            ask_all(&holders, move |source| Ok(Link::request(source, &hash, Verb::Find)?.1))
         {
             match answer {
                 Ok(size) => return Ok(size),
@@ -52,7 +52,7 @@ impl Artifacts {
             }
         }
         let error =
-            ArtifactError::of_all(&format!("no server has the artifact {sha256}"), &failures);
+            ArtifactError::combine(&format!("no server has the artifact {sha256}"), &failures);
         Err(ArtifactError { reason: Reason::Missing, ..error })
     }
 
@@ -88,7 +88,7 @@ impl Artifacts {
                     let summary = format!(
                         "the artifact is on {copies} of {voters} servers, and needs {needed}"
                     );
-                    let error = ArtifactError::of_all(&summary, &failures);
+                    let error = ArtifactError::combine(&summary, &failures);
                     let is_permanent = error.reason >= Reason::Corrupt;
                     let reason = if is_permanent { error.reason } else { Reason::Unavailable };
                     return Err(ArtifactError { reason, ..error });
@@ -102,9 +102,9 @@ impl Artifacts {
     /// busy.
     fn put(&self, to: &Source, sha256: &str, size: u64) -> Answer {
         let stopping = &self.common.stopping;
-        let mut pauses = Pauses::new();
+        let mut pauses = Backoff::new();
         let (mut link, offset) = loop {
-            match Link::ask(to, sha256, Verb::Put { size }) {
+            match Link::request(to, sha256, Verb::Put { size }) {
                 Err(error) if error.reason == Reason::Busy => pauses.wait(stopping)?,
                 result => break result?,
             }

@@ -79,7 +79,7 @@ impl ClockSync {
         if let Ok(Ok(AdminResponse::Document(document))) = answer
             && let Some(wall_ms) = document["wall_ms"].as_u64()
         {
-            self.common.cluster_clock.note(id, UnixMs(wall_ms), sent, received);
+            self.common.cluster_clock.record_reading(id, UnixMs(wall_ms), sent, received);
             self.common.disks.record(id, serde_json::from_value(document["disk"].clone()).ok());
             let text = |key: &str| document[key].as_str().unwrap_or_default();
             self.common.servers_software.record(id, text("version"), text("commit"));

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crate::admission::{Admission, Place, SOURCE_LIMIT};
+use crate::admission::{Admission, SOURCE_LIMIT, Slot};
 use crate::clock::Clock;
 use crate::descriptors;
 use crate::limits::{ConnectionLimit, RateLimits};
@@ -44,7 +44,7 @@ impl Joins {
     }
 
     /// Admit a connection, evicting an older one if necessary; `None` above the rate limit.
-    pub(crate) fn admit(&self, address: IpAddr, workers: &ConnectionLimit) -> Option<Place> {
+    pub(crate) fn admit(&self, address: IpAddr, workers: &ConnectionLimit) -> Option<Slot> {
         let class = if workers.used_by(address) > 0 { &self.known } else { &self.unknown };
         class.rates.admit(self.clock.now(), address).then(|| class.places.admit(address))
     }

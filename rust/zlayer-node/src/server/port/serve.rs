@@ -113,7 +113,7 @@ async fn route_and_handshake(
 }
 
 fn record_rejection(port: &Port, address: SocketAddr, error: HandshakeError) {
-    port.sessions.metrics.port.note(error);
+    port.sessions.metrics.port.record_failure(error);
     tracing::debug!(%address, why = error.name(), "connection refused");
 }
 

@@ -157,7 +157,7 @@ impl Registry {
     /// Refund `count` reports to a node's rate limit, which is `per_second`.
     pub(crate) fn allow_reports(&self, node_id: NodeId, count: usize, per_second: u32) {
         if let Some(entry) = self.nodes().get(&node_id) {
-            entry.usage.reports.give_back(count, per_second);
+            entry.usage.reports.refund(count, per_second);
         }
     }
 

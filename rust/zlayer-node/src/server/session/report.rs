@@ -30,7 +30,7 @@ use crate::refusal::{Refused, SessionRefusal};
 use crate::server::leases::engine::EngineLease;
 use crate::server::leases::open_error::SessionOpenError;
 use crate::server::software::Software;
-use crate::wire_records::{inventory_of, report_of};
+use crate::wire_records::{inventory_of, report_from_wire};
 
 /// Burst of reports, in seconds of the allowed rate. It allows an unanswered heartbeat to be
 /// repeated immediately.
@@ -190,7 +190,7 @@ impl<I> ReportStream<I> {
             self.sessions.worker_reports.queue_report(
                 node,
                 self.session,
-                report_of(replicas).packed(),
+                report_from_wire(replicas).packed(),
             );
             // The outcomes of the worker's other tasks wait for this answer.
             if ack.is_none() && !replicas.outcomes.is_empty() && self.may_report_at_once(now) {

@@ -129,7 +129,12 @@ impl PeerProbe {
             .and_then(|answer| HealthDocument::read(&answer, id, &self.sessions.common.cluster_id));
         let checked = match checked {
             Ok((health, incarnation)) => {
-                self.sessions.common.cluster_clock.note(id, UnixMs(health.wall_ms), sent, received);
+                self.sessions.common.cluster_clock.record_reading(
+                    id,
+                    UnixMs(health.wall_ms),
+                    sent,
+                    received,
+                );
                 self.sessions.common.disks.record(id, health.disk);
                 self.sessions.common.servers_software.record(id, &health.version, &health.commit);
                 self.cluster.secrets.record(id, &health.secret_hash);
