@@ -126,7 +126,7 @@ def call_statuses() -> dict[str, tuple[str, str]]:
     ):
         for kind in re.findall(r"Refusal::(\w+)", kinds):
             found[snake(kind).lower()] = (code, "1000" if wait == "Some" else "")
-    errors = text.partition("fn of_error(")[2].partition("\n}\n")[0]
+    errors = text.partition("fn status_from_error(")[2].partition("\n}\n")[0]
     for reason, code in re.findall(r'\("(\w+)", Code::(\w+)\)', errors):
         found[reason] = (code, "" if code == "Internal" else "1000")
     return {reason: (snake(code).upper(), wait) for reason, (code, wait) in found.items()}

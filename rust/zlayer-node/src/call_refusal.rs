@@ -30,7 +30,7 @@ fn code_and_retry_delay(refusal: &Refusal) -> (Code, Option<u64>) {
 }
 
 /// Return the status of a refusal.
-pub(crate) fn of_refusal(refused: &Refusal) -> Status {
+pub(crate) fn status_from_refusal(refused: &Refusal) -> Status {
     let (code, retry_after_ms) = code_and_retry_delay(refused);
     // A tagged enum is serialized as an object.
     let mut fields = match serde_json::to_value(refused) {
@@ -53,7 +53,7 @@ pub(crate) fn is_not_granted(status: &Status) -> bool {
 }
 
 /// Return the status of a call that failed.
-pub(crate) fn of_error(error: &AdminError) -> Status {
+pub(crate) fn status_from_error(error: &AdminError) -> Status {
     let (name, code) = match error {
         AdminError::Log(error) => match error {
             ProposeError::Overloaded | ProposeError::LogFull { .. } => {
@@ -172,7 +172,7 @@ mod tests {
             Refusal::NotAssigned { node_id: 1_000, fence: 7 },
             Refusal::FeatureLevelTooLow { command: key, needed: 3, level: 2 },
         ] {
-            let status = of_refusal(&refusal);
+            let status = status_from_refusal(&refusal);
             let reason = status.metadata().get(KEY).unwrap().to_str().unwrap().to_uppercase();
             assert!(Reason::from_str_name(&format!("REASON_{reason}")).is_some(), "{reason}");
             assert_eq!(read_result(to_result(Err(status.clone()))), read(&status));
@@ -183,15 +183,15 @@ mod tests {
     #[test]
     fn only_calls_that_were_certainly_not_executed_are_retried() {
         let unknown = AdminError::Log(ProposeError::Unknown { why: "x".into() });
-        assert!(matches!(read(&of_error(&unknown)), Ok(Err(_))));
+        assert!(matches!(read(&status_from_error(&unknown)), Ok(Err(_))));
         let stopped = ProposeError::stopped(&"x").into();
-        assert!(matches!(read(&of_error(&stopped)), Ok(Err(_))));
-        assert!(read(&of_error(&ProposeError::NoLeader.into())).is_err());
+        assert!(matches!(read(&status_from_error(&stopped)), Ok(Err(_))));
+        assert!(read(&status_from_error(&ProposeError::NoLeader.into())).is_err());
     }
 
     #[test]
     fn a_transaction_of_a_batch_is_repeated_only_if_it_was_certainly_not_done() {
-        let no_leader = to_result(Err(of_error(&ProposeError::NoLeader.into())));
+        let no_leader = to_result(Err(status_from_error(&ProposeError::NoLeader.into())));
         assert!(read_result(no_leader).is_err());
         for unclear in [to_result(Err(Status::internal("x"))), TransactResult::default()] {
             let answer = read_result(unclear);

@@ -183,11 +183,11 @@ impl SessionRefusal {
 
     /// Return the status that the worker gets.
     pub fn status(self) -> Status {
-        self.saying(self.text()).status()
+        self.with_text(self.text()).status()
     }
 
     /// Return the refusal with a text of its own, which names what was wrong.
-    pub(crate) fn saying(self, text: impl Into<Cow<'static, str>>) -> Refused {
+    pub(crate) fn with_text(self, text: impl Into<Cow<'static, str>>) -> Refused {
         Refused { why: self, text: text.into() }
     }
 
@@ -216,7 +216,7 @@ pub(crate) struct Refused {
 
 impl From<SessionRefusal> for Refused {
     fn from(why: SessionRefusal) -> Self {
-        why.saying(why.text())
+        why.with_text(why.text())
     }
 }
 

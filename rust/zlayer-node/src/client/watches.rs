@@ -190,7 +190,7 @@ fn refusal(calls: &Calls, status: &Status) -> Option<Failed> {
 
 async fn begin(calls: &Calls, watched: &Watched, mark: u64) -> Result<OpenStream, Status> {
     let Some((_, mut client)) = calls.channel.connection().await else {
-        return Err(call_refusal::of_error(&ProposeError::stopped(&"the client").into()));
+        return Err(call_refusal::status_from_error(&ProposeError::stopped(&"the client").into()));
     };
     match watched.clone() {
         Watched::Values { prefix, after } => {

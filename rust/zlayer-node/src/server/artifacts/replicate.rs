@@ -102,10 +102,10 @@ impl Artifacts {
     /// busy.
     fn put(&self, to: &Source, sha256: &str, size: u64) -> Answer {
         let stopping = &self.common.stopping;
-        let mut pauses = Backoff::new();
+        let mut backoff = Backoff::new();
         let (mut link, offset) = loop {
             match Link::request(to, sha256, Verb::Put { size }) {
-                Err(error) if error.reason == Reason::Busy => pauses.wait(stopping)?,
+                Err(error) if error.reason == Reason::Busy => backoff.wait(stopping)?,
                 result => break result?,
             }
         };

@@ -170,13 +170,13 @@ impl Caller {
                     return Ok(());
                 }
                 let refusal = Refusal::NotGranted { node_id, grant: needed };
-                return Err(call_refusal::of_refusal(&refusal));
+                return Err(call_refusal::status_from_refusal(&refusal));
             }
             // The connection of an identity that was removed ends a moment later.
             state.identity(self.node_id()).ok_or_else(|| SessionRefusal::Removed.status())?;
             state
                 .check_grant(self.node_id(), needed)
-                .map_err(|refusal| call_refusal::of_refusal(&refusal))
+                .map_err(|refusal| call_refusal::status_from_refusal(&refusal))
         })
     }
 
@@ -186,7 +186,7 @@ impl Caller {
     /// There is no leader.
     pub(super) async fn catch_up(&self) -> Result<(), Status> {
         let confirmed = timeout(CATCH_UP_LIMIT, self.sessions.freshness.confirm()).await;
-        confirmed.map_err(|_| call_refusal::of_error(&ProposeError::NoLeader.into()))
+        confirmed.map_err(|_| call_refusal::status_from_error(&ProposeError::NoLeader.into()))
     }
 
     /// Wait until the connection has capacity for this many transactions of a batch. The permit

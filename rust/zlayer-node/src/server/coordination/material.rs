@@ -15,7 +15,7 @@ use zlayer_wire::v1::get_replica_material_request::Wanted;
 
 use super::caller::Caller;
 use crate::answers::material::MaterialOrder;
-use crate::call_refusal::{of_error, of_refusal};
+use crate::call_refusal::{status_from_error, status_from_refusal};
 use crate::server::services::state::Services;
 
 /// Maximum outputs in one response. With the longest names, it stays below 100 KiB.
@@ -36,10 +36,10 @@ pub(super) async fn answer(
     let sessions = &caller.sessions;
     let node_id = caller.node_id();
     if caller.replica().is_some() {
-        return Err(of_refusal(&Refusal::NotAssigned { node_id, fence }));
+        return Err(status_from_refusal(&Refusal::NotAssigned { node_id, fence }));
     }
     let unavailable =
-        |reason| of_refusal(&Refusal::Invalid { field: "request".into(), why: reason });
+        |reason| status_from_refusal(&Refusal::Invalid { field: "request".into(), why: reason });
     let wanted = wanted.ok_or_else(|| unavailable("names nothing that this server has".into()))?;
     if let Wanted::NetworkMap(request) = wanted {
         return Box::pin(super::network_map::answer(caller, services, request)).await;
@@ -61,7 +61,9 @@ pub(super) async fn answer(
     }
     let order = read(caller, |state| order(state, node_id, fence, &wanted)).await?;
     let produced = caller.until_end(sessions.material_requests.ask(node_id, fence, order)).await?;
-    produced.ok_or_else(|| of_error(&ProposeError::Overloaded.into()))?.map_err(unavailable)
+    produced
+        .ok_or_else(|| status_from_error(&ProposeError::Overloaded.into()))?
+        .map_err(unavailable)
 }
 
 async fn read<T>(
@@ -73,7 +75,12 @@ async fn read<T>(
     }
     // The worker may have its assignment from a server that is ahead of this one.
     caller.catch_up().await?;
-    caller.sessions.common.state.with_state(&lookup).map_err(|refusal| of_refusal(&refusal))
+    caller
+        .sessions
+        .common
+        .state
+        .with_state(&lookup)
+        .map_err(|refusal| status_from_refusal(&refusal))
 }
 
 /// Return the addresses that a node's replica gets, and a page of the outputs that it reads.

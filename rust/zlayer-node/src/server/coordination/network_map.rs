@@ -49,7 +49,7 @@ pub(super) async fn answer(
     match caller.until_end(timeout(WAIT_LIMIT, page)).await? {
         Ok(page) => Ok(page),
         Err(_) if is_known => Ok(Vec::new()),
-        Err(_) => Err(call_refusal::of_error(&ProposeError::NoLeader.into())),
+        Err(_) => Err(call_refusal::status_from_error(&ProposeError::NoLeader.into())),
     }
 }
 

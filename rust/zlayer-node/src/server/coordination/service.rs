@@ -69,18 +69,21 @@ pub(crate) fn request_bytes_max(limits: &ServerLimits) -> usize {
 }
 
 fn invalid(field: &str, reason: &impl ToString) -> Status {
-    call_refusal::of_refusal(&Refusal::Invalid { field: field.into(), why: reason.to_string() })
+    call_refusal::status_from_refusal(&Refusal::Invalid {
+        field: field.into(),
+        why: reason.to_string(),
+    })
 }
 
 /// Return the outcome of a command, or the status of its refusal or failure.
 fn outcome(answer: Result<AdminResponse, AdminError>) -> Result<Outcome, Status> {
     match answer {
         Ok(AdminResponse::Outcome(Outcome::Refused { refusal })) => {
-            Err(call_refusal::of_refusal(&refusal))
+            Err(call_refusal::status_from_refusal(&refusal))
         }
         Ok(AdminResponse::Outcome(outcome)) => Ok(outcome),
         Ok(_) => Err(Status::internal("unexpected response to a command")),
-        Err(error) => Err(call_refusal::of_error(&error)),
+        Err(error) => Err(call_refusal::status_from_error(&error)),
     }
 }
 
@@ -153,8 +156,8 @@ impl Coordination {
         caller: &Caller,
         request: v1::TransactRequest,
     ) -> Result<Option<Command>, Status> {
-        let (needed, command) =
-            transaction(caller, request).map_err(|refusal| call_refusal::of_refusal(&refusal))?;
+        let (needed, command) = transaction(caller, request)
+            .map_err(|refusal| call_refusal::status_from_refusal(&refusal))?;
         if needed.is_empty() {
             caller.catch_up().await?;
             return Ok(None);
@@ -247,7 +250,7 @@ impl CoordinationService for Coordination {
         let gone = lock_calls::renew(&self.forwarder, locks).await.map_err(|reason| {
             let error = zlayer_raft::ProposeError::NoLeader;
             tracing::debug!(why = reason, "leases of locks were not renewed");
-            call_refusal::of_error(&error.into())
+            call_refusal::status_from_error(&error.into())
         })?;
         let gone = gone.into_iter().map(lock_message).chain(refused).collect();
         Ok(Response::new(v1::RenewLocksResponse { gone }))

@@ -6,7 +6,7 @@ use zlayer_core::state::State;
 use zlayer_wire::v1::{EndedLane, FindUnlistedLanesResponse};
 
 use super::caller::Caller;
-use crate::call_refusal::of_refusal;
+use crate::call_refusal::status_from_refusal;
 
 /// Maximum number of lanes in one request: the control state is locked while they are looked up.
 const LANES_MAX: usize = 1_000;
@@ -21,7 +21,7 @@ pub(super) async fn answer(
 ) -> Result<FindUnlistedLanesResponse, Status> {
     if !caller.is_node() || caller.replica().is_some() || lanes.len() > LANES_MAX {
         let reason = format!("only a worker may ask, about at most {LANES_MAX} lanes");
-        return Err(of_refusal(&Refusal::Invalid { field: "lanes".into(), why: reason }));
+        return Err(status_from_refusal(&Refusal::Invalid { field: "lanes".into(), why: reason }));
     }
     let lookup = || caller.sessions.common.state.with_state(|state| unlisted(state, lanes));
     let response = lookup();

@@ -104,10 +104,10 @@ impl ClaimRelay {
         };
         let ruling = judged.unwrap_or_else(|_| {
             Err(if session == HolderSession::Unasked {
-                SessionRefusal::NoLeader.saying("no leader has recorded this machine yet")
+                SessionRefusal::NoLeader.with_text("no leader has recorded this machine yet")
             } else {
                 let text = format!("node {node_id} may still run on another machine");
-                SessionRefusal::InDoubt.saying(text)
+                SessionRefusal::InDoubt.with_text(text)
             })
         });
         let state = &self.forwarder.admin.common.state;
@@ -150,7 +150,7 @@ impl ClaimRelay {
                 ClaimStep::Admit => return Ok(()),
                 ClaimStep::Refuse => {
                     let choose = Advice::new(AdviceVerb::NodeChooseRefused, node_id);
-                    return Err(SessionRefusal::Copied.saying(format!(
+                    return Err(SessionRefusal::Copied.with_text(format!(
                         "another machine is node {node_id} (if that one is the copy, run {choose})"
                     )));
                 }

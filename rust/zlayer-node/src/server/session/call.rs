@@ -118,7 +118,7 @@ impl CallError {
             Self::Unimplemented(text) => Status::unimplemented(text).into_http(),
             Self::Timeout => {
                 let text = "the header grpc-timeout has to be 1 to 8 digits and one of HMSmun";
-                SessionRefusal::Malformed.saying(text).status().into_http()
+                SessionRefusal::Malformed.with_text(text).status().into_http()
             }
         }
     }
@@ -224,9 +224,9 @@ fn parse_timeout(text: &[u8]) -> Option<Duration> {
 pub(crate) fn unreadable(status: &Status) -> Option<Refused> {
     let text = status.message().to_owned();
     match status.code() {
-        Code::OutOfRange => Some(SessionRefusal::TooLarge.saying(text)),
+        Code::OutOfRange => Some(SessionRefusal::TooLarge.with_text(text)),
         // The methods themselves never answer INTERNAL.
-        Code::Internal => Some(SessionRefusal::Malformed.saying(text)),
+        Code::Internal => Some(SessionRefusal::Malformed.with_text(text)),
         _ => None,
     }
 }

@@ -123,7 +123,7 @@ impl<I> ReportStream<I> {
     ) -> Result<Option<ReportStatusResponse>, Refused> {
         let connection = &self.caller.connection;
         if report.node_id != 0 && report.node_id != connection.node_id {
-            return Err(SessionRefusal::WrongNode.saying(format!(
+            return Err(SessionRefusal::WrongNode.with_text(format!(
                 "the report names node {}, the certificate node {}",
                 report.node_id, connection.node_id
             )));
@@ -139,7 +139,7 @@ impl<I> ReportStream<I> {
             connection.socket.record_end(ConnectionEnd::ReportRate);
             let text =
                 format!("more reports than the limit: beats_per_second_per_worker is {rate}");
-            return Err(SessionRefusal::TooFast.saying(text));
+            return Err(SessionRefusal::TooFast.with_text(text));
         }
         connection.socket.budget.record_report();
         connection.record_report();
@@ -157,7 +157,7 @@ impl<I> ReportStream<I> {
         // A worker of the first release skips the number of a report that a newer one replaced
         // before it was sent.
         if report.seq != self.seq.wrapping_add(1) && self.first_release.is_none() {
-            return Err(SessionRefusal::Protocol.saying(format!(
+            return Err(SessionRefusal::Protocol.with_text(format!(
                 "the report after seq {} has seq {}: it is 1 in the first report and grows by 1",
                 self.seq, report.seq
             )));
@@ -167,7 +167,7 @@ impl<I> ReportStream<I> {
             SessionPhase::Fresh | SessionPhase::Admitted => self.open(report)?,
             SessionPhase::Open { .. } if report.hello.is_some() => {
                 let text = "only the first report may have a hello";
-                return Err(SessionRefusal::Protocol.saying(text));
+                return Err(SessionRefusal::Protocol.with_text(text));
             }
             SessionPhase::Open { lease, incarnation } => {
                 let incarnation = *incarnation;
@@ -256,14 +256,14 @@ impl<I> ReportStream<I> {
     /// Open the session with its first report.
     fn open(&mut self, report: &ReportStatusRequest) -> Result<Option<Ack>, Refused> {
         let Some(hello) = &report.hello else {
-            return Err(SessionRefusal::Protocol.saying("the first report must have a hello"));
+            return Err(SessionRefusal::Protocol.with_text("the first report must have a hello"));
         };
         if hello.incarnation == 0 {
             let text = "the incarnation in the hello is 0: it is a random number of the process";
-            return Err(SessionRefusal::Protocol.saying(text));
+            return Err(SessionRefusal::Protocol.with_text(text));
         }
         if let Some(feature) = hello.required_features.first() {
-            return Err(SessionRefusal::Feature.saying(format!(
+            return Err(SessionRefusal::Feature.with_text(format!(
                 "this server does not know the required feature {:?}",
                 feature.chars().take(QUOTED_MAX).collect::<String>()
             )));
@@ -503,7 +503,9 @@ where
             }
             if call::is_over(&mut this.leaving_limit, cx) {
                 let text = "the node's departure could not be recorded in time: report it again";
-                return Poll::Ready(Some(Err(this.refuse(SessionRefusal::NoLeader.saying(text)))));
+                return Poll::Ready(Some(Err(
+                    this.refuse(SessionRefusal::NoLeader.with_text(text))
+                )));
             }
             if let Some(hold) = &mut this.hold {
                 ready!(hold.as_mut().poll(cx));

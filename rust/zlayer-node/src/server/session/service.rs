@@ -38,7 +38,7 @@ fn check_worker(sessions: &Sessions, caller: &CallSource) -> Result<(), Status> 
     call::check_served(sessions, &caller.connection)?;
     if caller.connection.is_client.load(Ordering::Relaxed) {
         let text = "this is the certificate of a client, which has no session: enrol with a token for workers";
-        return Err(call::refuse(sessions, SessionRefusal::Protocol.saying(text)));
+        return Err(call::refuse(sessions, SessionRefusal::Protocol.with_text(text)));
     }
     Ok(())
 }
@@ -58,7 +58,7 @@ pub(crate) fn open_session<I>(
     let session = SessionId(sessions.registry.next_id());
     if !caller.connection.take_session(session) {
         let text = "this connection has an open session: one ReportStatus at a time";
-        return Err(call::refuse(sessions, SessionRefusal::Protocol.saying(text)));
+        return Err(call::refuse(sessions, SessionRefusal::Protocol.with_text(text)));
     }
     Ok(ReportStream::new(Arc::clone(sessions), caller, session, inbound, deadline, release))
 }
