@@ -10,8 +10,8 @@ use zlayer_sim::{ServiceFailure, SharedWorld};
 fn main() -> Result<(), Box<ServiceFailure>> {
     SharedWorld::new(1).crowd((100, 10_400), |step| {
         let samples = (0..1_200).filter_map(|_| {
-            let begin = Instant::now();
-            (step() > 0).then(|| begin.elapsed())
+            let started_at = Instant::now();
+            (step() > 0).then(|| started_at.elapsed())
         });
         let mut times: Vec<_> = samples.collect();
         times.sort_unstable();

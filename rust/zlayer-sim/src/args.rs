@@ -104,7 +104,7 @@ impl Args {
     /// # Errors
     /// Names the argument and what it may be.
     pub(crate) fn read(args: impl Iterator<Item = String>) -> Result<Option<Self>, BadArgs> {
-        let mut read = Self {
+        let mut parsed = Self {
             seeds: 1..=1,
             workers: 200,
             servers: *SERVERS.end(),
@@ -131,31 +131,31 @@ impl Args {
                 _ => None,
             };
             if let Some(kind) = kind {
-                read.kind = kind;
+                parsed.kind = kind;
                 continue;
             }
             let value = args.next().ok_or_else(|| BadArgs(format!("{name} needs a value")))?;
-            let number = |most: u64| number(&name, &value, most);
+            let number = |max: u64| parse_number(&name, &value, max);
             match name.as_str() {
                 "--seed" => {
                     let seed = number(u64::MAX)?;
-                    read.seeds = seed..=seed;
+                    parsed.seeds = seed..=seed;
                 }
-                "--seeds" => read.seeds = parse_seeds(&value)?,
-                "--workers" => read.workers = number(NODES_MAX as u64)?.max(1) as u32,
-                "--servers" => read.servers = servers(&value)?,
-                "--hours" => read.length_ms = number(MINUTES_MAX / 60)?.max(1) * 3_600_000,
-                "--minutes" => read.length_ms = number(MINUTES_MAX)?.max(1) * 60_000,
-                "--facts" => read.facts = number(100_000)? as usize,
-                "--scenario" => read.scenario = scenario(&value)?,
-                "--bug" => read.bug = Some(bug(&value)?),
+                "--seeds" => parsed.seeds = parse_seeds(&value)?,
+                "--workers" => parsed.workers = number(NODES_MAX as u64)?.max(1) as u32,
+                "--servers" => parsed.servers = parse_servers(&value)?,
+                "--hours" => parsed.length_ms = number(MINUTES_MAX / 60)?.max(1) * 3_600_000,
+                "--minutes" => parsed.length_ms = number(MINUTES_MAX)?.max(1) * 60_000,
+                "--facts" => parsed.facts = number(100_000)? as usize,
+                "--scenario" => parsed.scenario = parse_scenario(&value)?,
+                "--bug" => parsed.bug = Some(parse_bug(&value)?),
                 _ => return Err(BadArgs(format!("there is no {name}"))),
             }
         }
-        if read.kind != Kind::Fleet && read.workers > WORKERS_MAX {
+        if parsed.kind != Kind::Fleet && parsed.workers > WORKERS_MAX {
             return Err(BadArgs(format!("--workers is up to {WORKERS_MAX} without --fleet")));
         }
-        Ok(Some(read))
+        Ok(Some(parsed))
     }
 
     /// Settings of the large fleet with this seed.
@@ -170,15 +170,15 @@ impl Args {
     }
 }
 
-fn number(name: &str, value: &str, most: u64) -> Result<u64, BadArgs> {
-    let number = value.parse().ok().filter(|number| *number <= most);
-    number.ok_or_else(|| BadArgs(format!("{name} is a whole number up to {most}, not {value:?}")))
+fn parse_number(name: &str, value: &str, max: u64) -> Result<u64, BadArgs> {
+    let number = value.parse().ok().filter(|number| *number <= max);
+    number.ok_or_else(|| BadArgs(format!("{name} is a whole number up to {max}, not {value:?}")))
 }
 
-fn servers(value: &str) -> Result<u32, BadArgs> {
-    let (least, most) = (SERVERS.start(), SERVERS.end());
+fn parse_servers(value: &str) -> Result<u32, BadArgs> {
+    let (min, max) = (SERVERS.start(), SERVERS.end());
     let servers = value.parse().ok().filter(|servers| SERVERS.contains(servers));
-    servers.ok_or_else(|| BadArgs(format!("--servers is {least} to {most}, not {value:?}")))
+    servers.ok_or_else(|| BadArgs(format!("--servers is {min} to {max}, not {value:?}")))
 }
 
 pub(crate) fn parse_seeds(value: &str) -> Result<RangeInclusive<u64>, BadArgs> {
@@ -190,14 +190,14 @@ pub(crate) fn parse_seeds(value: &str) -> Result<RangeInclusive<u64>, BadArgs> {
     parse().ok_or_else(|| BadArgs(format!("--seeds is A..B with A <= B, not {value:?}")))
 }
 
-fn scenario(value: &str) -> Result<Scenario, BadArgs> {
+fn parse_scenario(value: &str) -> Result<Scenario, BadArgs> {
     Scenario::named(value).ok_or_else(|| {
         let names: Vec<_> = SCENARIOS.iter().map(|scenario| scenario.name()).collect();
         BadArgs(format!("--scenario is one of {}, not {value:?}", names.join(", ")))
     })
 }
 
-fn bug(value: &str) -> Result<PlantedBug, BadArgs> {
+fn parse_bug(value: &str) -> Result<PlantedBug, BadArgs> {
     PlantedBug::named(value).ok_or_else(|| {
         let names: Vec<_> = PlantedBug::all().into_iter().map(PlantedBug::name).collect();
         let more = if cfg!(feature = "planted-bugs") {
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_asked_for_is_what_is_made() {
+    fn parses_arguments_into_settings() {
         let args = read("--seeds 3..5 --workers 70 --minutes 30 --scenario storms --bug NoBrake");
         let args = args.unwrap().unwrap();
         assert_eq!(args.seeds, 3..=5);
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_named() {
+    fn errors_name_the_invalid_argument() {
         for (line, part) in [
             ("--seed", "--seed needs a value"),
             ("--seed x", "--seed is a whole number"),

@@ -14,7 +14,7 @@ pub(crate) struct Connection {
     /// The server's handshake is in progress.
     pub(crate) handshaking: bool,
     /// The server's end, once the handshake is done.
-    pub(crate) served: Option<Served>,
+    pub(crate) served: Option<ServerEnd>,
     pub(crate) up: Channel,
     pub(crate) down: Channel,
     /// When the server reads its socket, after a sleep.
@@ -33,7 +33,7 @@ pub(crate) struct Channel {
 }
 
 /// The server's end of a connection.
-pub(crate) struct Served {
+pub(crate) struct ServerEnd {
     /// Id of its session, once the stream is open.
     pub(crate) session: Option<SessionId>,
     pub(crate) phase: Phase,

@@ -14,8 +14,8 @@ pub(crate) struct EventQueue<T> {
 
 struct Item<T> {
     at: Ms,
-    number: u64,
-    what: T,
+    sequence: u64,
+    event: T,
 }
 
 impl<T> EventQueue<T> {
@@ -23,22 +23,22 @@ impl<T> EventQueue<T> {
         Self { heap: BinaryHeap::new(), pushed: 0 }
     }
 
-    pub(crate) fn push(&mut self, at: Ms, what: T) {
+    pub(crate) fn push(&mut self, at: Ms, event: T) {
         self.pushed += 1;
-        self.heap.push(Item { at, number: self.pushed, what });
+        self.heap.push(Item { at, sequence: self.pushed, event });
     }
 
     /// Take the next event, unless it is due after `end`.
     pub(crate) fn pop_until(&mut self, end: Ms) -> Option<(Ms, T)> {
         self.heap.peek().filter(|item| item.at <= end)?;
-        self.heap.pop().map(|item| (item.at, item.what))
+        self.heap.pop().map(|item| (item.at, item.event))
     }
 }
 
 // `BinaryHeap` is a max-heap, so the earliest item must compare as the greatest.
 impl<T> Ord for Item<T> {
     fn cmp(&self, other: &Self) -> Ordering {
-        (other.at, other.number).cmp(&(self.at, self.number))
+        (other.at, other.sequence).cmp(&(self.at, self.sequence))
     }
 }
 
@@ -61,10 +61,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_come_by_time_and_then_in_the_order_of_pushing() {
+    fn events_are_ordered_by_time_and_then_by_insertion() {
         let mut queue = EventQueue::new();
-        for (at, what) in [(5, 'a'), (3, 'b'), (5, 'c'), (3, 'd'), (9, 'e')] {
-            queue.push(at, what);
+        for (at, event) in [(5, 'a'), (3, 'b'), (5, 'c'), (3, 'd'), (9, 'e')] {
+            queue.push(at, event);
         }
         let order: Vec<_> = std::iter::from_fn(|| queue.pop_until(5)).collect();
         assert_eq!(order, [(3, 'b'), (3, 'd'), (5, 'a'), (5, 'c')]);

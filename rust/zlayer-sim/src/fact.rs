@@ -114,7 +114,7 @@ impl Fact {
     }
 
     /// Return the words that the trace hashes: kind and numbers.
-    pub(crate) fn words(&self) -> [u64; 4] {
+    pub(crate) fn hash_words(&self) -> [u64; 4] {
         match *self {
             Self::Fault(fault) => [1, fault as u64, 0, 0],
             Self::Booted => [2, 0, 0, 0],

@@ -33,7 +33,7 @@ mod suspicion;
 #[cfg(test)]
 mod tests;
 
-use invariant::{Breach, Invariant, Moment};
+use invariant::{Breach, Context, Invariant};
 pub(crate) use invariant::{Peaks, Rules};
 
 use crate::Ms;
@@ -68,12 +68,12 @@ impl Invariants {
     }
 
     /// Pass a fact to all invariants. Returns the first violation.
-    pub(crate) fn note(&mut self, now: Ms, fact: &Fact) -> Option<Violation> {
-        self.server_time.note(now, fact);
-        let moment = Moment { now, server_time: &self.server_time, rules: &self.rules };
+    pub(crate) fn observe(&mut self, now: Ms, fact: &Fact) -> Option<Violation> {
+        self.server_time.observe(now, fact);
+        let context = Context { now, server_time: &self.server_time, rules: &self.rules };
         self.all.iter_mut().find_map(|invariant| {
-            let Breach { node, what } = invariant.note(&moment, fact).err()?;
-            Some(Violation { invariant: invariant.name(), at: now, node, what })
+            let Breach { node, message } = invariant.observe(&context, fact).err()?;
+            Some(Violation { invariant: invariant.name(), at: now, node, message })
         })
     }
 

@@ -45,8 +45,8 @@ pub(crate) struct Journal {
     /// Offset of the server's wall clock. No lease depends on it.
     pub(crate) clock_off_ms: i64,
     /// Planted bug: acknowledged entries are lost, one time out of fifty.
-    pub(crate) forgetful: bool,
-    forgotten: bool,
+    pub(crate) loses_entries: bool,
+    has_lost_entries: bool,
 }
 
 impl Journal {
@@ -60,8 +60,8 @@ impl Journal {
             pending: VecDeque::new(),
             tokens: 0,
             clock_off_ms: 0,
-            forgetful: false,
-            forgotten: false,
+            loses_entries: false,
+            has_lost_entries: false,
         }
     }
 
@@ -76,8 +76,8 @@ impl Journal {
 
     /// Queue a command. Returns when it is durable: at `durable_at`, or with the proposal before it if that is later.
     pub(crate) fn propose(&mut self, durable_at: Ms, command: Command, waiter: Waiter) -> Ms {
-        let before = self.pending.back().map_or(0, |proposal| proposal.durable_at);
-        let durable_at = durable_at.max(before);
+        let previous_at = self.pending.back().map_or(0, |proposal| proposal.durable_at);
+        let durable_at = durable_at.max(previous_at);
         self.pending.push_back(Proposal { durable_at, command, waiter });
         durable_at
     }
@@ -95,12 +95,12 @@ impl Journal {
         let entry = Entry { stamp_ms, command };
         self.index += 1;
         let outcome = self.state.apply(self.index, &entry);
-        if self.forgetful && self.index.is_multiple_of(50) {
-            self.forgotten = true;
+        if self.loses_entries && self.index.is_multiple_of(50) {
+            self.has_lost_entries = true;
         } else {
             self.tail.push((self.index, entry));
         }
-        if self.tail.len() > TAIL_MAX && !self.forgotten {
+        if self.tail.len() > TAIL_MAX && !self.has_lost_entries {
             self.save();
         }
         outcome
@@ -144,18 +144,18 @@ impl Journal {
     /// # Errors
     /// If the replay leads to another state than the old process had.
     pub(crate) fn recover(&mut self) -> Result<(), String> {
-        let mut again = self.saved.clone();
+        let mut replayed = self.saved.clone();
         for (index, entry) in &self.tail {
-            again.apply(*index, entry);
+            replayed.apply(*index, entry);
         }
-        if again.hash() != self.state.hash() || again.revision() != self.state.revision() {
-            let (old, new) = (self.state.revision(), again.revision());
+        if replayed.hash() != self.state.hash() || replayed.revision() != self.state.revision() {
+            let (old, new) = (self.state.revision(), replayed.revision());
             return Err(format!(
                 "reading the log again gives another state (events: {new}, were {old})"
             ));
         }
-        again.check_invariants();
-        self.state = again;
+        replayed.check_invariants();
+        self.state = replayed;
         self.save();
         Ok(())
     }
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_read_again_is_what_was_applied() {
+    fn replay_restores_the_applied_state() {
         let (mut journal, jti) = journal();
         assert_eq!(journal.enrol(10, &jti, 77), Some(1_000));
         let hash = journal.state().hash();
@@ -255,9 +255,9 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_entry_is_seen() {
+    fn replay_reports_a_lost_entry() {
         let (mut journal, jti) = journal();
-        journal.forgetful = true;
+        journal.loses_entries = true;
         for key in 0..60 {
             journal.enrol(10 + key, &jti, key);
         }

@@ -18,7 +18,7 @@ use zlayer_sim::{
 fn main() -> ExitCode {
     if std::env::args().nth(1).is_some_and(|word| word == "--exhaustive") {
         return SearchArgs::read(std::env::args().skip(2))
-            .map_or_else(refuse, |args| search(&args));
+            .map_or_else(usage_error, |args| search(&args));
     }
     let args = match Args::read(std::env::args().skip(1)) {
         Ok(Some(args)) => args,
@@ -26,12 +26,12 @@ fn main() -> ExitCode {
             print_line(USAGE);
             return ExitCode::SUCCESS;
         }
-        Err(error) => return refuse(error),
+        Err(error) => return usage_error(error),
     };
     let mut failed = false;
     for seed in args.seeds.clone() {
         let result = match args.kind {
-            Kind::Workers => run(&args, seed),
+            Kind::Workers => run_liveness(&args, seed),
             Kind::Services => run_services(seed),
             Kind::Jobs => run_jobs(&args, seed),
             Kind::Static => run_static(seed),
@@ -47,7 +47,7 @@ fn main() -> ExitCode {
     ExitCode::from(u8::from(failed))
 }
 
-fn refuse(error: impl Display) -> ExitCode {
+fn usage_error(error: impl Display) -> ExitCode {
     eprintln!("{error}\n{USAGE}");
     ExitCode::from(2)
 }
@@ -75,7 +75,7 @@ fn search(args: &SearchArgs) -> ExitCode {
 }
 
 /// Run a world of workers that come and go; return a line about it, or the report of a failure.
-fn run(args: &Args, seed: u64) -> Result<String, String> {
+fn run_liveness(args: &Args, seed: u64) -> Result<String, String> {
     let settings = args.settings(seed);
     let world = World::new(settings.clone()).with_report_facts(args.facts);
     let summary = world.run().map_err(|failure| failure.to_string())?;

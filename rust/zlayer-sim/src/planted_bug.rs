@@ -44,7 +44,7 @@ pub enum PlantedBug {
 }
 
 /// All bugs outside the core.
-const AROUND: [PlantedBug; 14] = [
+const OUTSIDE_CORE: [PlantedBug; 14] = [
     PlantedBug::NoSecondLook,
     PlantedBug::SleepUnnoticed,
     PlantedBug::NoBrake,
@@ -81,7 +81,7 @@ impl PlantedBug {
         let in_core = IN_CORE.map(Self::Core);
         #[cfg(not(feature = "planted-bugs"))]
         let in_core = [];
-        in_core.into_iter().chain(AROUND).collect()
+        in_core.into_iter().chain(OUTSIDE_CORE).collect()
     }
 
     /// Return the name that the command line takes.
@@ -89,7 +89,7 @@ impl PlantedBug {
         match self {
             #[cfg(feature = "planted-bugs")]
             Self::Core(bug) => format!("{bug:?}"),
-            around => format!("{around:?}"),
+            other => format!("{other:?}"),
         }
     }
 
@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_read_as_they_are_written() {
+    fn bug_names_round_trip() {
         for bug in PlantedBug::all() {
             assert_eq!(PlantedBug::named(&bug.name()), Some(bug));
         }

@@ -19,7 +19,7 @@ pub struct Violation {
     /// The node that it is about, if it is about one.
     pub node: Option<NodeId>,
     /// Description of what was seen, in one line.
-    pub what: String,
+    pub message: String,
 }
 
 /// A world that broke an invariant.
@@ -30,9 +30,9 @@ pub struct Failure {
     /// The first violation.
     pub violation: Violation,
     /// The last facts about the node, oldest first.
-    pub(crate) of_node: Vec<(Ms, Fact)>,
+    pub(crate) node_facts: Vec<(Ms, Fact)>,
     /// The last facts of all, oldest first.
-    pub(crate) of_all: Vec<(Ms, Fact)>,
+    pub(crate) all_facts: Vec<(Ms, Fact)>,
 }
 
 /// Figures of a world in which every invariant held.
@@ -112,18 +112,18 @@ impl std::error::Error for Failure {}
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Violation { invariant, at, node, what } = &self.violation;
+        let Violation { invariant, at, node, message } = &self.violation;
         writeln!(f, "{}: {invariant} is broken at {}", self.settings, Clock(*at))?;
         match node {
-            Some(node) => writeln!(f, "  node {node}: {what}")?,
-            None => writeln!(f, "  {what}")?,
+            Some(node) => writeln!(f, "  node {node}: {message}")?,
+            None => writeln!(f, "  {message}")?,
         }
         if let Some(node) = node {
             writeln!(f, "the last that happened to node {node} or to the server:")?;
-            write_facts(f, &self.of_node)?;
+            write_facts(f, &self.node_facts)?;
         }
         writeln!(f, "the last that happened at all:")?;
-        write_facts(f, &self.of_all)?;
+        write_facts(f, &self.all_facts)?;
         write!(f, "again: {}", self.settings.command())
     }
 }
@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_written_for_people() {
+    fn formats_times_as_hours_minutes_and_seconds() {
         assert_eq!(Clock(0).to_string(), "0:00:00.000");
         assert_eq!(Clock(90_061_007).to_string(), "25:01:01.007");
     }

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_and_a_stream_fix_every_choice() {
+    fn the_seed_and_the_stream_determine_all_draws() {
         let draw = |seed, stream| {
             let mut rng = SimRng::new(seed, stream);
             [(); 8].map(|()| rng.below(u64::MAX))
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn choices_stay_in_their_ranges_and_use_them() {
+    fn draws_cover_their_ranges_and_stay_within_them() {
         let mut rng = SimRng::new(7, Stream::Faults);
         let (mut low, mut high, mut sum) = (u64::MAX, 0, 0);
         for _ in 0..10_000 {

@@ -87,7 +87,7 @@ pub(crate) const FAULTS: [Fault; 23] = [
 
 impl Fault {
     /// Return the mean time between two faults of this kind in a mixed world, and whether it is for each worker.
-    const fn mean(self) -> (Ms, bool) {
+    const fn mean_interval(self) -> (Ms, bool) {
         match self {
             Self::Reset => (2 * HOUR, true),
             Self::Cut => (6 * HOUR, true),
@@ -219,11 +219,12 @@ impl FaultPlan {
         let mixed = scenario == Scenario::Mix;
         let gaps = scenario.faults().iter().filter_map(|&fault| {
             // In quarters of the usual frequency. A large world has all kinds.
-            let least = if workers > 1_000 { 2 } else { 0 };
-            let often = if mixed { [least, 2, 4, 4, 8][rng.below(5) as usize] } else { 8 };
-            let (mean, each_worker) = fault.mean();
+            let min_frequency = if workers > 1_000 { 2 } else { 0 };
+            let frequency =
+                if mixed { [min_frequency, 2, 4, 4, 8][rng.below(5) as usize] } else { 8 };
+            let (mean, each_worker) = fault.mean_interval();
             let share = if each_worker { u64::from(workers.max(1)) } else { 1 };
-            (often > 0).then(|| (fault, (mean * 4 / often / share).max(1)))
+            (frequency > 0).then(|| (fault, (mean * 4 / frequency / share).max(1)))
         });
         let gaps = gaps.collect();
         let (lost_ppm, late_ppm) = match scenario {
@@ -241,7 +242,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_kind_is_in_the_list_once_and_in_a_family_of_its_own() {
+    fn every_fault_is_listed_once_and_has_a_dedicated_scenario() {
         for (index, fault) in FAULTS.into_iter().enumerate() {
             assert_eq!(fault as usize, index, "{fault:?}");
             let families = SCENARIOS.iter().filter(|family| family.faults().contains(&fault));
@@ -250,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_read_as_they_are_written() {
+    fn scenario_names_round_trip() {
         for scenario in SCENARIOS {
             assert_eq!(Scenario::named(scenario.name()), Some(scenario));
         }
@@ -258,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mixed_world_leaves_kinds_out_and_another_seed_leaves_out_others() {
+    fn the_seed_selects_the_faults_of_a_mixed_world() {
         let kinds = |seed| -> Vec<_> {
             let plan = FaultPlan::new(Scenario::Mix, seed, 100);
             plan.gaps.into_iter().map(|(fault, _)| fault).collect()

@@ -56,7 +56,7 @@ impl Interval {
 
 impl ServerTime {
     /// Take in a fact. Called before any invariant sees it.
-    pub(crate) fn note(&mut self, now: Ms, fact: &Fact) {
+    pub(crate) fn observe(&mut self, now: Ms, fact: &Fact) {
         self.now = now;
         match *fact {
             Fact::Stopped => self.stopped_at = Some(now),
@@ -86,12 +86,12 @@ impl ServerTime {
     }
 
     /// Return the time in which the server could decide and record.
-    pub(crate) fn able(&self) -> i64 {
-        self.able_when_noticed() - self.unticked as i64
+    pub(crate) fn working(&self) -> i64 {
+        self.working_at_renewal() - self.unticked as i64
     }
 
-    /// Return [`Self::able`] for a lease that is renewed now: a sleep that the engine has not noticed extends it.
-    pub(crate) fn able_when_noticed(&self) -> i64 {
+    /// Return [`Self::working`] for a lease that is renewed now: a sleep that the engine has not noticed extends it.
+    pub(crate) fn working_at_renewal(&self) -> i64 {
         let lost = self.excused + self.busy.sum(self.now);
         self.stopped_at.unwrap_or(self.now) as i64 - lost as i64
     }
@@ -102,7 +102,7 @@ impl ServerTime {
     }
 
     /// Return how long the server has been up and awake without a break.
-    pub(crate) fn well_ms(&self) -> u64 {
+    pub(crate) fn uninterrupted_ms(&self) -> u64 {
         self.now - self.resumed_at.max(self.booted_at)
     }
 
@@ -117,12 +117,12 @@ mod tests {
     use super::*;
 
     fn at(times: &mut ServerTime, now: Ms, fact: Fact) -> (u64, i64) {
-        times.note(now, &fact);
-        (times.awake(), times.able())
+        times.observe(now, &fact);
+        (times.awake(), times.working())
     }
 
     #[test]
-    fn a_sleep_does_not_count_and_a_stutter_does() {
+    fn awake_time_excludes_a_sleep_but_includes_a_stutter() {
         let mut times = ServerTime::default();
         assert_eq!(at(&mut times, 10_000, Fact::Audit), (10_000, 10_000));
         at(&mut times, 10_000, Fact::Stopped);
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_log_and_a_held_brake_excuse_as_long_as_they_last() {
+    fn slow_commits_and_the_brake_are_excused_for_their_duration() {
         let mut times = ServerTime::default();
         at(&mut times, 1_000, Fact::Busy { until: 3_000 });
         assert_eq!(at(&mut times, 2_000, Fact::Audit), (2_000, 1_000));

@@ -86,12 +86,12 @@ impl StallWorld {
     pub fn run(mut self) -> Result<(), &'static str> {
         for _ in 0..STALLS {
             let (calm, stall) = (self.rng.between(150, 1_000), self.rng.between(500, 5_000));
-            self.pass(calm)?;
+            self.run_for(calm)?;
             for server in &mut self.servers {
                 server.stalled_until = self.now + stall + self.rng.below(30);
             }
             self.now += stall;
-            self.pass(150)?;
+            self.run_for(150)?;
             if self.is_replaced || !self.leader_has_quorum() {
                 return Err("steady");
             }
@@ -102,11 +102,11 @@ impl StallWorld {
         if self.rng.once_in(2) {
             self.servers[LEADER].stalled_until = self.now + timeout;
         }
-        self.pass(timeout)?;
+        self.run_for(timeout)?;
         if !self.is_replaced {
             return Err("replaced");
         }
-        self.pass(1_000)
+        self.run_for(1_000)
     }
 
     fn running_time(&self, id: usize) -> Duration {
@@ -135,7 +135,7 @@ impl StallWorld {
         }
     }
 
-    fn pass(&mut self, time: Ms) -> Result<(), &'static str> {
+    fn run_for(&mut self, time: Ms) -> Result<(), &'static str> {
         for _ in 0..time {
             self.now += 1;
             // Timers come before the sockets are read, which is the worse order.

@@ -22,9 +22,9 @@ impl Trace {
         Self { hash: 0xcbf2_9ce4_8422_2325, facts: 0, recent: VecDeque::new() }
     }
 
-    pub(crate) fn note(&mut self, at: Ms, fact: Fact) {
+    pub(crate) fn record(&mut self, at: Ms, fact: Fact) {
         self.facts += 1;
-        for word in fact.words().into_iter().chain([at]) {
+        for word in fact.hash_words().into_iter().chain([at]) {
             self.hash = (self.hash ^ word).wrapping_mul(0x9E37_79B9_7F4A_7C15);
             self.hash ^= self.hash >> 29;
         }
@@ -49,15 +49,21 @@ impl Trace {
     }
 
     /// Return the last `most` facts of a node, or of all; oldest first.
-    pub(crate) fn last(&self, node: Option<NodeId>, most: usize) -> Vec<(Ms, Fact)> {
-        let about = |fact: &Fact| match (node, fact.node()) {
+    pub(crate) fn last(&self, node: Option<NodeId>, limit: usize) -> Vec<(Ms, Fact)> {
+        let is_relevant = |fact: &Fact| match (node, fact.node()) {
             (Some(node), Some(other)) => node == other,
             // A fact about the server concerns every node.
             (Some(_), None) => !matches!(fact, Fact::Ticked { .. }),
             (None, _) => true,
         };
-        let mut last: Vec<_> =
-            self.recent.iter().rev().filter(|(_, fact)| about(fact)).take(most).copied().collect();
+        let mut last: Vec<_> = self
+            .recent
+            .iter()
+            .rev()
+            .filter(|(_, fact)| is_relevant(fact))
+            .take(limit)
+            .copied()
+            .collect();
         last.reverse();
         last
     }
@@ -68,11 +74,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_number_one_time_and_one_order_make_a_difference() {
+    fn the_hash_depends_on_values_times_and_order() {
         let hash = |facts: &[(Ms, Fact)]| {
             let mut trace = Trace::new();
             for &(at, fact) in facts {
-                trace.note(at, fact);
+                trace.record(at, fact);
             }
             trace.hash()
         };
@@ -87,12 +93,12 @@ mod tests {
     fn the_last_facts_of_a_node_are_found_among_others() {
         let mut trace = Trace::new();
         for node in 1_000..1_010 {
-            trace.note(node, Fact::Enrolled { node });
-            trace.note(node, Fact::Ticked { decisions: 3 });
+            trace.record(node, Fact::Enrolled { node });
+            trace.record(node, Fact::Ticked { decisions: 3 });
         }
-        trace.note(2_000, Fact::Slept { ms: 5 });
-        let times = |node, most| -> Vec<_> {
-            trace.last(node, most).into_iter().map(|(at, _)| at).collect()
+        trace.record(2_000, Fact::Slept { ms: 5 });
+        let times = |node, limit| -> Vec<_> {
+            trace.last(node, limit).into_iter().map(|(at, _)| at).collect()
         };
         assert_eq!(times(Some(1_004), 9), [1_004, 2_000]);
         assert_eq!(times(None, 2), [1_009, 2_000]);

@@ -48,13 +48,13 @@ pub struct World {
     rng: RngStreams,
     hosts: Vec<Host>,
     /// Hosts of each node, by node id minus the first id.
-    hosts_of: Vec<Vec<u32>>,
+    hosts_by_node: Vec<Vec<u32>>,
     server: Server,
     journal: Journal,
     invariants: Invariants,
     trace: Trace,
     broken: Option<Violation>,
-    sum: Summary,
+    summary: Summary,
     audits: u64,
     /// Bit set of the kinds of faults that were injected.
     fault_kinds: u32,
@@ -74,21 +74,21 @@ impl World {
     /// # Errors
     /// The first violation of an invariant or of the core's own checks.
     pub fn run(mut self) -> Result<Summary, Box<Failure>> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         // The core's own checks panic; the world is only read afterwards.
-        let ran = catch_unwind(AssertUnwindSafe(|| self.run_events()));
-        if let Err(panic) = ran {
+        let result = catch_unwind(AssertUnwindSafe(|| self.run_events()));
+        if let Err(panic) = result {
             let text = panic.downcast_ref::<String>().cloned();
             let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).into()));
             self.report_violation("core", None, text.unwrap_or_else(|| "a panic".into()));
         }
         if let Some(violation) = self.broken {
-            let most = self.report_facts;
-            let of_node = violation.node.map(|node| self.trace.last(Some(node), most));
+            let limit = self.report_facts;
+            let node_facts = violation.node.map(|node| self.trace.last(Some(node), limit));
             return Err(Box::new(Failure {
                 settings: self.settings,
-                of_node: of_node.unwrap_or_default(),
-                of_all: self.trace.last(None, most / 2),
+                node_facts: node_facts.unwrap_or_default(),
+                all_facts: self.trace.last(None, limit / 2),
                 violation,
             }));
         }
@@ -97,33 +97,33 @@ impl World {
             hash: self.trace.hash(),
             facts: self.trace.facts(),
             simulated_ms: self.now,
-            took: began.elapsed(),
+            took: started_at.elapsed(),
             paced_peak: peaks.paced,
             beats_peak: peaks.beats,
             plan_peak: peaks.planned,
             hellos_peak: peaks.hellos,
             entries: self.journal.entries(),
             kinds: self.fault_kinds.count_ones(),
-            ..self.sum
+            ..self.summary
         })
     }
 
     fn run_events(&mut self) {
         while self.broken.is_none()
-            && let Some((at, what)) = self.queue.pop_until(self.settings.length_ms)
+            && let Some((at, event)) = self.queue.pop_until(self.settings.length_ms)
         {
             self.now = at;
-            self.dispatch(what);
+            self.dispatch(event);
         }
         if self.broken.is_none() {
             self.now = self.settings.length_ms;
             self.self_check();
-            self.note(Fact::Ended);
+            self.record(Fact::Ended);
         }
     }
 
-    fn dispatch(&mut self, what: SimEvent) {
-        match what {
+    fn dispatch(&mut self, event: SimEvent) {
+        match event {
             SimEvent::Wake { worker } => self.wake(worker),
             SimEvent::AtWorker { id, down } => self.at_worker(id, down),
             SimEvent::AtServer { .. }
@@ -131,7 +131,7 @@ impl World {
             | SimEvent::GivenUp { .. }
             | SimEvent::Old { .. }
             | SimEvent::Tick { .. }
-            | SimEvent::Durable { .. } => self.at_server(what),
+            | SimEvent::Durable { .. } => self.at_server(event),
             SimEvent::Resume => self.resume(),
             SimEvent::Boot => self.boot(),
             SimEvent::Unpause { worker } => self.unpause(worker),
@@ -143,13 +143,13 @@ impl World {
             SimEvent::Audit => self.audit(),
             SimEvent::Calm => {
                 self.calm = true;
-                self.note(Fact::Calm);
+                self.record(Fact::Calm);
             }
         }
     }
 
     fn audit(&mut self) {
-        self.note(Fact::Audit);
+        self.record(Fact::Audit);
         self.queue.push(self.now + 1_000, SimEvent::Audit);
         self.audits += 1;
         // The checks would dominate the run time of large fleets.
@@ -167,15 +167,15 @@ impl World {
     }
 
     /// Record a fact in the trace and pass it to every invariant.
-    fn note(&mut self, fact: Fact) {
-        self.trace.note(self.now, fact);
-        if let Some(violation) = self.invariants.note(self.now, &fact) {
+    fn record(&mut self, fact: Fact) {
+        self.trace.record(self.now, fact);
+        if let Some(violation) = self.invariants.observe(self.now, &fact) {
             self.broken.get_or_insert(violation);
         }
     }
 
-    fn report_violation(&mut self, invariant: &'static str, node: Option<NodeId>, what: String) {
-        let violation = Violation { invariant, at: self.now, node, what };
+    fn report_violation(&mut self, invariant: &'static str, node: Option<NodeId>, message: String) {
+        let violation = Violation { invariant, at: self.now, node, message };
         self.broken.get_or_insert(violation);
     }
 
@@ -183,9 +183,9 @@ impl World {
         &mut self.hosts[worker as usize]
     }
 
-    fn hosts_of(&self, node: NodeId) -> &[u32] {
+    fn hosts_by_node(&self, node: NodeId) -> &[u32] {
         let index = (node - FIRST_WORKER_ID) as usize;
-        self.hosts_of.get(index).map_or(&[], Vec::as_slice)
+        self.hosts_by_node.get(index).map_or(&[], Vec::as_slice)
     }
 
     fn connection(&mut self, id: ConnectionId) -> Option<&mut Connection> {

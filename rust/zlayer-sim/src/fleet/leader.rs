@@ -88,7 +88,7 @@ impl Leader {
         for effect in std::mem::take(&mut self.effects) {
             match effect {
                 Effect::Propose(transition) => self.transitions.push_back(transition),
-                Effect::Refresh { node } => self.handle(now, record_of(state, node)),
+                Effect::Refresh { node } => self.handle(now, refresh_event(state, node)),
                 // No identity is copied or removed here, and a hold of the brake shows as a late expiry.
                 Effect::CloseSession { .. }
                 | Effect::DuplicateSession { .. }
@@ -98,7 +98,7 @@ impl Leader {
     }
 }
 
-fn record_of(state: &State, node: NodeId) -> Event {
+fn refresh_event(state: &State, node: NodeId) -> Event {
     state.node(node).map_or(Event::Removed { node }, |record| Event::Refreshed {
         node,
         liveness: record.liveness,

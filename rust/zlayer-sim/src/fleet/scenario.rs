@@ -41,7 +41,7 @@ pub struct FleetSettings {
 
 /// What the scenario does.
 #[derive(Debug)]
-pub(super) enum Act {
+pub(super) enum Action {
     /// An operator declares a version of a service.
     Declare(Box<ServiceRequest>),
     /// One machine in a thousand loses power, for good.
@@ -88,35 +88,36 @@ impl FleetSettings {
     }
 
     /// Return all acts with their times, in order.
-    pub(super) fn acts(&self) -> VecDeque<(Ms, Act)> {
+    pub(super) fn actions(&self) -> VecDeque<(Ms, Action)> {
         let mut at = self.spread_ms() + 10_000;
-        let mut acts: VecDeque<_> = (0..self.services()).map(|one| (at, declare(one, 1))).collect();
+        let mut actions: VecDeque<_> =
+            (0..self.services()).map(|service| (at, declare(service, 1))).collect();
         at += u64::from(self.services()) * STEP_MS + 10_000;
         for round in 0..ROUNDS {
-            let updated = (0..self.services()).filter(|one| one % UPDATED_ONE_IN == round);
-            acts.extend(updated.map(|one| (at, declare(one, 2))));
+            let updated = (0..self.services()).filter(|service| service % UPDATED_ONE_IN == round);
+            actions.extend(updated.map(|service| (at, declare(service, 2))));
             at += KILL_AFTER_MS;
-            acts.push_back((at, Act::PowerOff));
+            actions.push_back((at, Action::PowerOff));
             // Two at once only where a majority is left.
             if round % 3 == 1 || round % 3 == 2 && self.servers >= 5 {
-                acts.push_back((at, Act::KillFollower));
+                actions.push_back((at, Action::KillFollower));
             }
             if round % 3 != 1 {
-                acts.push_back((at, Act::KillLeader));
+                actions.push_back((at, Action::KillLeader));
             }
             at += DOWN_MS;
-            acts.push_back((at, Act::Restart));
+            actions.push_back((at, Action::Restart));
             at += self.spread_ms() + 30_000;
         }
         // The last machines are found to be gone, their replicas are given up, and updates that waited for them end.
         at += self.detection_ms() + Disconnect::default().lost_after_ms + 120_000;
-        acts.push_back((at, Act::End));
-        acts
+        actions.push_back((at, Action::End));
+        actions
     }
 }
 
 /// Declare a version of the service with this number.
-fn declare(service: u32, version: u32) -> Act {
+fn declare(service: u32, version: u32) -> Action {
     let spec = Spec {
         place: Demand { cpu_millicores: 100, ..Demand::default() },
         update: UpdatePolicy {
@@ -127,7 +128,7 @@ fn declare(service: u32, version: u32) -> Act {
         },
         ..Spec::new(Run::Exec(vec![format!("version-{version}")]))
     };
-    Act::Declare(Box::new(ServiceRequest {
+    Action::Declare(Box::new(ServiceRequest {
         name: format!("service-{service}"),
         verb: ServiceVerb::Apply { replicas: Some(REPLICAS), spec: Box::new(spec) },
         actor: String::new(),

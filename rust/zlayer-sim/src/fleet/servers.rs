@@ -26,14 +26,14 @@ pub(super) struct Server {
 /// The entries that were committed since the workers enrolled.
 pub(super) struct Log {
     /// Index and stamp of the last entry before them.
-    begin: (u64, UnixMs),
+    base: (u64, UnixMs),
     entries: Vec<Entry>,
 }
 
 impl Log {
     /// Make the log that follows a state.
     pub(super) fn after(state: &State) -> Self {
-        Self { begin: (state.entry_index(), state.stamp()), entries: Vec::new() }
+        Self { base: (state.entry_index(), state.stamp()), entries: Vec::new() }
     }
 
     pub(super) fn entries(&self) -> usize {
@@ -42,8 +42,8 @@ impl Log {
 
     /// Commit a command of the leader, and apply it there. The others apply it in the next step.
     pub(super) fn commit(&mut self, now: Ms, leader: &mut Server, command: Command) -> Outcome {
-        let entry = Entry { stamp_ms: UnixMs(self.begin.1.0 + now), command };
-        let outcome = leader.apply(self.begin.0, &entry);
+        let entry = Entry { stamp_ms: UnixMs(self.base.1.0 + now), command };
+        let outcome = leader.apply(self.base.0, &entry);
         self.entries.push(entry);
         outcome
     }
@@ -64,13 +64,13 @@ impl Server {
     /// Apply the entries that it lacks.
     pub(super) fn catch_up(&mut self, log: &Log) {
         for entry in &log.entries[self.applied..] {
-            self.apply(log.begin.0, entry);
+            self.apply(log.base.0, entry);
         }
     }
 
-    fn apply(&mut self, begin: u64, entry: &Entry) -> Outcome {
+    fn apply(&mut self, base: u64, entry: &Entry) -> Outcome {
         self.applied += 1;
-        self.state.apply(begin + self.applied as u64, entry)
+        self.state.apply(base + self.applied as u64, entry)
     }
 
     /// Return its workers whose assignments have changed after this index.

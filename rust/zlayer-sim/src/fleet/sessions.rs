@@ -6,7 +6,7 @@ use zlayer_core::time::MonoMs;
 
 use super::leader::Leader;
 use super::scenario::STEP_MS;
-use super::summary::Broken;
+use super::summary::InvariantError;
 use super::worker::index;
 use super::world::FleetWorld;
 use crate::Ms;
@@ -23,9 +23,11 @@ const INCARNATION: u64 = 1;
 
 impl FleetWorld {
     /// Let every worker whose time has come dial or beat.
-    pub(super) fn wake_workers(&mut self) -> Result<(), Broken> {
+    pub(super) fn wake_workers(&mut self) -> Result<(), InvariantError> {
         if let Some(leader) = &self.leader {
-            leader.beats.set_servers(self.servers.iter().filter(|one| one.is_up).count() as u64);
+            leader
+                .beats
+                .set_servers(self.servers.iter().filter(|server| server.is_up).count() as u64);
         }
         while let Some((at, node)) = self.timers.pop_until(self.now) {
             let worker = &self.workers[index(node)];
@@ -48,39 +50,40 @@ impl FleetWorld {
     fn dial(&mut self, node: NodeId) -> bool {
         let count = self.servers.len();
         let first = self.rng.below(count as u64) as usize;
-        let found = (first..first + count).map(|at| at % count).find(|at| {
-            let server = &self.servers[*at];
-            let has_room = server.sessions.len() < self.settings.connections_max;
-            server.is_up && has_room && server.handshakes < HANDSHAKES_MAX
-        });
+        let accepting_server =
+            (first..first + count).map(|position| position % count).find(|position| {
+                let server = &self.servers[*position];
+                let has_room = server.sessions.len() < self.settings.connections_max;
+                server.is_up && has_room && server.handshakes < HANDSHAKES_MAX
+            });
         let worker = &mut self.workers[index(node)];
-        let Some(at) = found else {
-            let longest = (BACKOFF_MS.0 << worker.failed_dials.min(8)).min(BACKOFF_MS.1);
+        let Some(position) = accepting_server else {
+            let backoff_ms = (BACKOFF_MS.0 << worker.failed_dials.min(8)).min(BACKOFF_MS.1);
             worker.failed_dials += 1;
-            let again = self.now + self.rng.between(1, longest);
-            self.wake_at(node, again);
+            let retry_at = self.now + self.rng.between(1, backoff_ms);
+            self.wake_at(node, retry_at);
             return false;
         };
-        let server = &mut self.servers[at];
+        let server = &mut self.servers[position];
         server.handshakes += 1;
         server.sessions.insert(node);
         server.unsent.insert(node);
         worker.watch(&server.state, node);
-        (worker.server, worker.failed_dials) = (Some(at), 0);
+        (worker.server, worker.failed_dials) = (Some(position), 0);
         if let Some(leader) = &mut self.leader {
             worker.session = leader.next_session();
         }
-        let sum = &mut self.summary;
-        sum.sessions_max = sum.sessions_max.max(server.sessions.len() as u64);
+        let summary = &mut self.summary;
+        summary.sessions_max = summary.sessions_max.max(server.sessions.len() as u64);
         if let Some(lost_at) = worker.lost_at.take() {
-            sum.reconnects += 1;
-            sum.reconnect_ms_max = sum.reconnect_ms_max.max(self.now - lost_at);
+            summary.reconnects += 1;
+            summary.reconnect_ms_max = summary.reconnect_ms_max.max(self.now - lost_at);
         }
         true
     }
 
     /// Bring a worker's report to the leader, and its ack back. Without a leader the server holds it.
-    fn beat(&mut self, node: NodeId) -> Result<(), Broken> {
+    fn beat(&mut self, node: NodeId) -> Result<(), InvariantError> {
         let Some(leader) = &mut self.leader else {
             self.wake_at(node, self.now + STEP_MS);
             return Ok(());
@@ -92,7 +95,8 @@ impl FleetWorld {
         } else {
             let opened =
                 leader.engine.open(now, node, worker.session, INCARNATION, &mut leader.effects);
-            let (lease, ack) = opened.map_err(|why| ("session", format!("node {node}: {why}")))?;
+            let (lease, ack) =
+                opened.map_err(|error| ("session", format!("node {node}: {error}")))?;
             worker.lease = Some(lease);
             ack
         };
@@ -105,8 +109,8 @@ impl FleetWorld {
     }
 
     /// Make a server the leader. The others announce their sessions to it, and send all reports again.
-    pub(super) fn elect(&mut self, at: usize) -> Result<(), Broken> {
-        let mut leader = Leader::new(at, &self.servers[at].state, self.now);
+    pub(super) fn elect(&mut self, position: usize) -> Result<(), InvariantError> {
+        let mut leader = Leader::new(position, &self.servers[position].state, self.now);
         for server in &mut self.servers {
             server.unsent.clone_from(&server.sessions);
             for &node in &server.sessions {
@@ -124,7 +128,7 @@ impl FleetWorld {
                     granted,
                     effects,
                 );
-                announced.map_err(|why| ("session", format!("node {node}: {why}")))?;
+                announced.map_err(|error| ("session", format!("node {node}: {error}")))?;
             }
         }
         self.leader = Some(leader);
@@ -133,18 +137,18 @@ impl FleetWorld {
     }
 
     /// Kill a server. Its workers dial after a random wait that does not pass their next beat.
-    pub(super) fn kill(&mut self, at: usize) {
+    pub(super) fn kill(&mut self, position: usize) {
         self.summary.servers_killed += 1;
-        self.servers[at].is_up = false;
-        self.servers[at].unsent.clear();
+        self.servers[position].is_up = false;
+        self.servers[position].unsent.clear();
         let return_ms =
             self.leader.as_ref().map_or(0, |leader| leader.beats.return_ms(Handover::ServerEnded));
-        for node in std::mem::take(&mut self.servers[at].sessions) {
+        for node in std::mem::take(&mut self.servers[position].sessions) {
             self.end_session(node, ConnectionEnd::ServerLost, return_ms);
             let worker = &mut self.workers[index(node)];
             worker.lost_at = Some(self.now);
-            let longest = worker.spread_ms.min(worker.wake_at.saturating_sub(self.now));
-            let dial_at = self.now + self.rng.between(0, longest);
+            let delay_ms_max = worker.spread_ms.min(worker.wake_at.saturating_sub(self.now));
+            let dial_at = self.now + self.rng.between(0, delay_ms_max);
             self.wake_at(node, dial_at);
         }
     }
@@ -157,9 +161,9 @@ impl FleetWorld {
         }
         worker.off_at = Some(self.now);
         self.summary.powered_off += 1;
-        if let Some(at) = worker.server {
-            self.servers[at].sessions.remove(&node);
-            self.servers[at].unsent.remove(&node);
+        if let Some(position) = worker.server {
+            self.servers[position].sessions.remove(&node);
+            self.servers[position].unsent.remove(&node);
             self.end_session(node, ConnectionEnd::TimedOut, PROBES_MS);
         }
     }

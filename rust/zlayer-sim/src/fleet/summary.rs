@@ -7,7 +7,7 @@ use crate::Ms;
 use crate::report::Clock;
 
 /// The name of a broken invariant, and what was seen.
-pub(super) type Broken = (&'static str, String);
+pub(super) type InvariantError = (&'static str, String);
 
 /// Figures of a fleet in which every invariant held.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -48,16 +48,16 @@ pub struct FleetFailure {
     /// Simulated time.
     pub at: Ms,
     /// What was seen.
-    pub what: String,
+    pub message: String,
 }
 
 impl std::error::Error for FleetFailure {}
 
 impl fmt::Display for FleetFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { settings, invariant, at, what } = self;
+        let Self { settings, invariant, at, message } = self;
         let FleetSettings { seed, workers, servers, .. } = settings;
-        writeln!(f, "seed {seed}: {invariant} is broken at {}\n  {what}", Clock(*at))?;
+        writeln!(f, "seed {seed}: {invariant} is broken at {}\n  {message}", Clock(*at))?;
         let options = format!("--fleet --seed {seed} --workers {workers} --servers {servers}");
         write!(f, "again: cargo run --release -p zlayer-sim -- {options}")
     }

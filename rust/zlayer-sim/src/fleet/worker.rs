@@ -43,10 +43,11 @@ pub(super) struct Worker {
 impl Worker {
     /// Take what a server assigns; return whether that is news.
     pub(super) fn watch(&mut self, state: &State, node: NodeId) -> bool {
-        let known = self.desired.revision();
+        let known_revision = self.desired.revision();
         // A server that is behind the worker says nothing until it has caught up.
-        let assigned = state.assignments(node).filter(|assigned| assigned.revision() > known);
-        let update = assigned.and_then(|assigned| assigned.since(known));
+        let assigned =
+            state.assignments(node).filter(|assigned| assigned.revision() > known_revision);
+        let update = assigned.and_then(|assigned| assigned.since(known_revision));
         update.is_some_and(|update| self.desired.apply(update).is_ok())
     }
 

@@ -10,9 +10,9 @@ use zlayer_core::time::MonoMs;
 use zlayer_scheduler::scheduling::{ServiceRequest, Undecided};
 
 use super::leader::Leader;
-use super::scenario::{Act, FleetSettings, STEP_MS};
+use super::scenario::{Action, FleetSettings, STEP_MS};
 use super::servers::{Log, Server};
-use super::summary::{Broken, FleetFailure, FleetSummary};
+use super::summary::{FleetFailure, FleetSummary, InvariantError};
 use super::worker::{Worker, index};
 use crate::Ms;
 use crate::event_queue::EventQueue;
@@ -88,74 +88,78 @@ impl FleetWorld {
     /// # Errors
     /// The first invariant that is broken.
     pub fn run(mut self) -> Result<FleetSummary, FleetFailure> {
-        let (settings, ended) = (self.settings, self.run_acts());
+        let (settings, result) = (self.settings, self.run_actions());
         let at = self.now;
-        let replicas =
-            ended.map_err(|(invariant, what)| FleetFailure { settings, invariant, at, what })?;
+        let replicas = result.map_err(|(invariant, message)| FleetFailure {
+            settings,
+            invariant,
+            at,
+            message,
+        })?;
         let entries = self.log.entries() as u64;
         Ok(FleetSummary { simulated_ms: at, replicas, entries, ..self.summary })
     }
 
     /// Carry out the scenario; return the number of replicas that run in the end.
-    fn run_acts(&mut self) -> Result<u64, Broken> {
-        for (at, act) in self.settings.acts() {
+    fn run_actions(&mut self) -> Result<u64, InvariantError> {
+        for (at, action) in self.settings.actions() {
             while self.now < at {
                 self.step()?;
             }
-            self.act(act);
+            self.perform(action);
         }
         self.replicate();
         self.check_end()
     }
 
-    fn act(&mut self, act: Act) {
-        match act {
-            Act::Declare(request) => self.requests.push_back(request),
-            Act::PowerOff => {
+    fn perform(&mut self, action: Action) {
+        match action {
+            Action::Declare(request) => self.requests.push_back(request),
+            Action::PowerOff => {
                 for _ in 0..self.settings.workers.div_ceil(1_000) {
                     let node = FIRST_WORKER_ID + self.rng.below(self.settings.workers.into());
                     self.power_off(node);
                 }
             }
-            Act::KillFollower => {
-                if let Some(at) = self.any_follower() {
-                    self.kill(at);
+            Action::KillFollower => {
+                if let Some(position) = self.random_follower() {
+                    self.kill(position);
                 }
             }
             // What it has not committed is lost with it.
-            Act::KillLeader => {
+            Action::KillLeader => {
                 if let Some(leader) = self.leader.take() {
                     self.kill(leader.server);
                     self.election_at = self.now + self.rng.between(ELECTION_MS.0, ELECTION_MS.1);
                 }
             }
-            Act::Restart => self.servers.iter_mut().for_each(|server| server.is_up = true),
-            Act::End => {}
+            Action::Restart => self.servers.iter_mut().for_each(|server| server.is_up = true),
+            Action::End => {}
         }
     }
 
-    fn any_follower(&mut self) -> Option<usize> {
+    fn random_follower(&mut self) -> Option<usize> {
         let leader = self.leader.as_ref().map(|leader| leader.server);
-        let follows = |at: &usize| self.servers[*at].is_up && Some(*at) != leader;
+        let follows = |position: &usize| self.servers[*position].is_up && Some(*position) != leader;
         let followers: Vec<usize> = (0..self.servers.len()).filter(follows).collect();
         followers.get(self.rng.below(followers.len() as u64) as usize).copied()
     }
 
-    fn step(&mut self) -> Result<(), Broken> {
+    fn step(&mut self) -> Result<(), InvariantError> {
         self.now += STEP_MS;
         self.replicate();
         if self.leader.is_none()
             && self.now >= self.election_at
-            && let Some(at) = self.any_follower()
+            && let Some(position) = self.random_follower()
         {
-            self.elect(at)?;
+            self.elect(position)?;
         }
         self.wake_workers()?;
         let Some(mut leader) = self.leader.take() else { return Ok(()) };
         let applied = self.servers[leader.server].state.applied_index();
         self.record_liveness(&mut leader)?;
         self.commit_decisions(&mut leader)?;
-        self.tell_workers(leader.server, applied);
+        self.send_assignments(leader.server, applied);
         self.plan(&mut leader)?;
         self.leader = Some(leader);
         Ok(())
@@ -163,20 +167,20 @@ impl FleetWorld {
 
     /// Let every running server apply what was committed.
     fn replicate(&mut self) {
-        for at in 0..self.servers.len() {
-            let server = &mut self.servers[at];
+        for position in 0..self.servers.len() {
+            let server = &mut self.servers[position];
             server.handshakes = 0;
             if server.is_up {
                 let applied = server.state.applied_index();
                 server.catch_up(&self.log);
-                self.tell_workers(at, applied);
+                self.send_assignments(position, applied);
             }
         }
     }
 
     /// Send a server's workers what has changed after an index.
-    fn tell_workers(&mut self, at: usize, after: u64) {
-        let server = &mut self.servers[at];
+    fn send_assignments(&mut self, position: usize, after: u64) {
+        let server = &mut self.servers[position];
         if server.state.applied_index() == after {
             return;
         }
@@ -188,7 +192,7 @@ impl FleetWorld {
     }
 
     /// Commit the transitions that the engine proposes.
-    fn record_liveness(&mut self, leader: &mut Leader) -> Result<(), Broken> {
+    fn record_liveness(&mut self, leader: &mut Leader) -> Result<(), InvariantError> {
         let server = &mut self.servers[leader.server];
         leader.tick(self.now, &server.state);
         let count = leader.transitions.len().min(TRANSITIONS_MAX);
@@ -211,7 +215,7 @@ impl FleetWorld {
     }
 
     /// Commit the decisions of the last step.
-    fn commit_decisions(&mut self, leader: &mut Leader) -> Result<(), Broken> {
+    fn commit_decisions(&mut self, leader: &mut Leader) -> Result<(), InvariantError> {
         for decision in std::mem::take(&mut leader.decisions) {
             self.check_decided(&decision)?;
             let server = &mut self.servers[leader.server];
@@ -230,7 +234,7 @@ impl FleetWorld {
     }
 
     /// Bring the workers' reports to the planner, and let it decide on the oldest request and on all that has changed.
-    fn plan(&mut self, leader: &mut Leader) -> Result<(), Broken> {
+    fn plan(&mut self, leader: &mut Leader) -> Result<(), InvariantError> {
         let mut reports = Vec::new();
         for server in &mut self.servers {
             let nodes = std::iter::from_fn(|| server.unsent.pop_first()).take(REPORTS_MAX);
@@ -242,8 +246,8 @@ impl FleetWorld {
             match leader.planner.draft(state, request, now) {
                 Ok(draft) => leader.decisions.extend(leader.planner.decide(draft, now)),
                 Err(Undecided::Busy) => {}
-                Err(Undecided::Refused(why)) => {
-                    return Err(("convergence", format!("{} is refused: {why}", request.name)));
+                Err(Undecided::Refused(refusal)) => {
+                    return Err(("convergence", format!("{} is refused: {refusal}", request.name)));
                 }
             }
         }

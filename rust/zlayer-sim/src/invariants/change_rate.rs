@@ -9,28 +9,28 @@ use crate::Ms;
 #[derive(Debug, Default)]
 pub(super) struct ChangeRate {
     /// From when on a whole burst may be proposed again.
-    rested_at: Ms,
+    refilled_at: Ms,
     /// The same before the proposal in flight.
-    rested_before: Ms,
+    previous_refilled_at: Ms,
 }
 
 impl ChangeRate {
     /// Return from when on the next change may be proposed.
     pub(super) fn due(&self, limits: &LivenessLimits) -> Ms {
         let others = u64::from(limits.changes_burst) - 1;
-        self.rested_at.saturating_sub(others * limits.change_interval_ms)
+        self.refilled_at.saturating_sub(others * limits.change_interval_ms)
     }
 
     /// Note a proposal.
     pub(super) fn propose(&mut self, now: Ms, limits: &LivenessLimits) {
-        self.rested_before = self.rested_at;
-        self.rested_at = self.rested_at.max(now) + limits.change_interval_ms;
+        self.previous_refilled_at = self.refilled_at;
+        self.refilled_at = self.refilled_at.max(now) + limits.change_interval_ms;
     }
 
     /// Note the outcome of the proposal in flight. One that was not committed does not count.
     pub(super) fn answer(&mut self, committed: bool) {
         if !committed {
-            self.rested_at = self.rested_before;
+            self.refilled_at = self.previous_refilled_at;
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use zlayer_core::record::Liveness;
 
-use super::invariant::{CheckResult, Invariant, Moment, broken};
+use super::invariant::{CheckResult, Context, Invariant, violation};
 use super::per_node::PerNode;
 use crate::fact::Fact;
 
@@ -24,19 +24,19 @@ impl Invariant for Convergence {
         "convergence"
     }
 
-    fn note(&mut self, _: &Moment<'_>, fact: &Fact) -> CheckResult {
+    fn observe(&mut self, _: &Context<'_>, fact: &Fact) -> CheckResult {
         match *fact {
             Fact::Process { node, running } => {
-                let processes = &mut self.nodes.of(node).processes;
+                let processes = &mut self.nodes.entry(node).processes;
                 *processes = if running { *processes + 1 } else { *processes - 1 };
             }
-            Fact::Booted => self.nodes.each().for_each(|(_, node)| node.in_flight = false),
-            Fact::Enrolled { node } => self.nodes.of(node).recorded = Some(Liveness::Suspect),
-            Fact::Recorded { node, liveness } => self.nodes.of(node).recorded = Some(liveness),
-            Fact::Removed { node } => self.nodes.of(node).recorded = None,
-            Fact::Proposed { node, .. } => self.nodes.of(node).in_flight = true,
-            Fact::Answered { node, .. } => self.nodes.of(node).in_flight = false,
-            Fact::Ended => return self.judge(),
+            Fact::Booted => self.nodes.iter_mut().for_each(|(_, node)| node.in_flight = false),
+            Fact::Enrolled { node } => self.nodes.entry(node).recorded = Some(Liveness::Suspect),
+            Fact::Recorded { node, liveness } => self.nodes.entry(node).recorded = Some(liveness),
+            Fact::Removed { node } => self.nodes.entry(node).recorded = None,
+            Fact::Proposed { node, .. } => self.nodes.entry(node).in_flight = true,
+            Fact::Answered { node, .. } => self.nodes.entry(node).in_flight = false,
+            Fact::Ended => return self.check(),
             _ => {}
         }
         Ok(())
@@ -44,19 +44,22 @@ impl Invariant for Convergence {
 }
 
 impl Convergence {
-    fn judge(&mut self) -> CheckResult {
-        for (id, node) in self.nodes.each() {
+    fn check(&mut self) -> CheckResult {
+        for (id, node) in self.nodes.iter_mut() {
             // A removed node's process goes on dialling, and is refused.
             let Some(recorded) = node.recorded else { continue };
             let gone = matches!(recorded, Liveness::Unreachable | Liveness::Left);
             if node.in_flight {
-                return broken(id, "something is under way for it, and nothing happens".into());
+                return violation(id, "something is under way for it, and nothing happens".into());
             }
             if node.processes == 0 && !gone {
-                return broken(id, format!("{recorded:?}, and nothing of it runs"));
+                return violation(id, format!("{recorded:?}, and nothing of it runs"));
             }
             if node.processes > 0 && recorded != Liveness::Ready {
-                return broken(id, format!("{recorded:?}, and it runs and nothing is in its way"));
+                return violation(
+                    id,
+                    format!("{recorded:?}, and it runs and nothing is in its way"),
+                );
             }
         }
         Ok(())

@@ -4,7 +4,7 @@
 use zlayer_core::record::Liveness;
 
 use super::change_rate::ChangeRate;
-use super::invariant::{CheckResult, Invariant, Moment, broken};
+use super::invariant::{CheckResult, Context, Invariant, violation};
 use super::per_node::PerNode;
 use crate::fact::Fact;
 
@@ -18,18 +18,18 @@ impl Invariant for Damping {
         "damping"
     }
 
-    fn note(&mut self, moment: &Moment<'_>, fact: &Fact) -> CheckResult {
+    fn observe(&mut self, context: &Context<'_>, fact: &Fact) -> CheckResult {
         match *fact {
             Fact::Booted => *self = Self::default(),
             Fact::Proposed { node, to, .. } => {
-                let rate = self.nodes.of(node);
-                let early = rate.due(&moment.rules.limits).saturating_sub(moment.now);
-                rate.propose(moment.now, &moment.rules.limits);
+                let rate = self.nodes.entry(node);
+                let early = rate.due(&context.rules.limits).saturating_sub(context.now);
+                rate.propose(context.now, &context.rules.limits);
                 if early > 0 && to != Liveness::Unreachable {
-                    return broken(node, format!("{to:?} is proposed {early} ms too soon"));
+                    return violation(node, format!("{to:?} is proposed {early} ms too soon"));
                 }
             }
-            Fact::Answered { node, committed } => self.nodes.of(node).answer(committed),
+            Fact::Answered { node, committed } => self.nodes.entry(node).answer(committed),
             _ => {}
         }
         Ok(())

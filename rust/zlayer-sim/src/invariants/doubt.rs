@@ -3,7 +3,7 @@
 
 use zlayer_core::record::Liveness;
 
-use super::invariant::{CheckResult, Invariant, Moment, broken};
+use super::invariant::{CheckResult, Context, Invariant, violation};
 use super::per_node::PerNode;
 use crate::Ms;
 use crate::fact::Fact;
@@ -20,7 +20,7 @@ struct Lease {
     /// When the lease is due, in the time that the server was awake.
     due: u64,
     /// Its end was proposed; the proposal may have been rejected.
-    concluded: bool,
+    expiry_proposed: bool,
     /// When the node's last proposal was answered.
     answered_at: Ms,
 }
@@ -30,31 +30,31 @@ impl Invariant for Doubt {
         "doubt"
     }
 
-    fn note(&mut self, moment: &Moment<'_>, fact: &Fact) -> CheckResult {
-        let limits = &moment.rules.limits;
+    fn observe(&mut self, context: &Context<'_>, fact: &Fact) -> CheckResult {
+        let limits = &context.rules.limits;
         match *fact {
             Fact::Opened { node, ack, .. } | Fact::Beat { node, ack, .. } => {
-                let lease = self.nodes.of(node);
-                lease.due = lease.due.max(moment.server_time.awake() + ack.ttl_ms + ack.grace_ms);
-                lease.concluded = false;
+                let lease = self.nodes.entry(node);
+                lease.due = lease.due.max(context.server_time.awake() + ack.ttl_ms + ack.grace_ms);
+                lease.expiry_proposed = false;
             }
-            Fact::Booted => self.nodes.each().for_each(|(_, lease)| *lease = Lease::default()),
-            Fact::Answered { node, .. } => self.nodes.of(node).answered_at = moment.now,
+            Fact::Booted => self.nodes.iter_mut().for_each(|(_, lease)| *lease = Lease::default()),
+            Fact::Answered { node, .. } => self.nodes.entry(node).answered_at = context.now,
             Fact::Slept { ms } if ms > SLEEP_MIN_MS => self.slept = true,
-            Fact::Leaving { node, .. } => *self.nodes.of(node) = Lease::default(),
+            Fact::Leaving { node, .. } => *self.nodes.entry(node) = Lease::default(),
             Fact::Proposed { node, to: Liveness::Unreachable, .. } => {
-                let lease = self.nodes.of(node);
-                let overdue = moment.server_time.awake().saturating_sub(lease.due);
-                let decided_now = !std::mem::replace(&mut lease.concluded, true)
-                    && lease.answered_at < moment.now;
+                let lease = self.nodes.entry(node);
+                let overdue = context.server_time.awake().saturating_sub(lease.due);
+                let decided_now = !std::mem::replace(&mut lease.expiry_proposed, true)
+                    && lease.answered_at < context.now;
                 if overdue < limits.confirm_ms {
-                    let what =
+                    let message =
                         format!("expired {overdue} ms after its lease was due, at first look");
-                    return broken(node, what);
+                    return violation(node, message);
                 }
-                let awake = moment.server_time.since_sleep_ms();
+                let awake = context.server_time.since_sleep_ms();
                 if self.slept && decided_now && awake < limits.drain_hold_ms {
-                    return broken(node, format!("expired {awake} ms after the server slept"));
+                    return violation(node, format!("expired {awake} ms after the server slept"));
                 }
             }
             _ => {}

@@ -5,7 +5,7 @@
 
 use zlayer_core::record::Liveness;
 
-use super::invariant::{CheckResult, Invariant, Moment, broken};
+use super::invariant::{CheckResult, Context, Invariant, violation};
 use super::per_node::PerNode;
 use crate::fact::Fact;
 
@@ -18,10 +18,10 @@ pub(super) struct EarlyExpiry {
 #[derive(Default)]
 struct LeaseEnds {
     /// Granted by this server process.
-    answered: u64,
+    granted: u64,
     /// Granted by an earlier process, as far as the worker received the answer, or by the enrolment.
-    told_before: u64,
-    told: u64,
+    inherited: u64,
+    received: u64,
 }
 
 impl Invariant for EarlyExpiry {
@@ -29,38 +29,41 @@ impl Invariant for EarlyExpiry {
         "early_expiry"
     }
 
-    fn note(&mut self, moment: &Moment<'_>, fact: &Fact) -> CheckResult {
+    fn observe(&mut self, context: &Context<'_>, fact: &Fact) -> CheckResult {
         match *fact {
             Fact::Opened { node, ack, .. } | Fact::Beat { node, ack, .. } => {
-                let ends = self.nodes.of(node);
-                let until = moment.server_time.awake() + ack.ttl_ms + ack.grace_ms;
-                ends.answered = ends.answered.max(until);
+                let ends = self.nodes.entry(node);
+                let until = context.server_time.awake() + ack.ttl_ms + ack.grace_ms;
+                ends.granted = ends.granted.max(until);
                 // From now on the node counts as one that has just beaten.
-                ends.told_before = 0;
+                ends.inherited = 0;
             }
             Fact::Acknowledged { node, lease_end } => {
-                let ends = self.nodes.of(node);
-                ends.told = ends.told.max(lease_end);
+                let ends = self.nodes.entry(node);
+                ends.received = ends.received.max(lease_end);
             }
             Fact::Enrolled { node } => {
-                let config = &moment.rules.config;
+                let config = &context.rules.config;
                 let window_ms = config.ttl_ms(1) + config.grace_ms();
-                let window_ms = window_ms.max(moment.rules.limits.reconnect_window_ms);
-                self.nodes.of(node).told_before = moment.server_time.awake() + window_ms;
+                let window_ms = window_ms.max(context.rules.limits.reconnect_window_ms);
+                self.nodes.entry(node).inherited = context.server_time.awake() + window_ms;
             }
-            Fact::Booted => self.nodes.each().for_each(|(_, ends)| {
-                ends.answered = 0;
-                ends.told_before = ends.told;
+            Fact::Booted => self.nodes.iter_mut().for_each(|(_, ends)| {
+                ends.granted = 0;
+                ends.inherited = ends.received;
             }),
             // A goodbye gives the lease back.
-            Fact::Leaving { node, .. } => *self.nodes.of(node) = LeaseEnds::default(),
+            Fact::Leaving { node, .. } => *self.nodes.entry(node) = LeaseEnds::default(),
             Fact::Proposed { node, to: Liveness::Unreachable, .. } => {
-                let awake = moment.server_time.awake();
-                let ends = self.nodes.of(node);
-                let until = ends.answered.max(ends.told_before);
+                let awake = context.server_time.awake();
+                let ends = self.nodes.entry(node);
+                let until = ends.granted.max(ends.inherited);
                 if awake < until {
                     let early = until - awake;
-                    return broken(node, format!("its lease ends {early} ms before its promise"));
+                    return violation(
+                        node,
+                        format!("its lease ends {early} ms before its promise"),
+                    );
                 }
             }
             _ => {}

@@ -3,7 +3,7 @@
 
 use zlayer_core::record::{Liveness, Reason};
 
-use super::invariant::{CheckResult, Invariant, Moment, broken};
+use super::invariant::{CheckResult, Context, Invariant, violation};
 use super::per_node::PerNode;
 use crate::fact::Fact;
 
@@ -14,7 +14,7 @@ pub(super) struct Failover {
     loaded: u64,
     longest_ttl_ms: u64,
     /// First tick of this server process, in the time that it was awake.
-    began: Option<u64>,
+    first_tick_at: Option<u64>,
 }
 
 impl Invariant for Failover {
@@ -22,21 +22,21 @@ impl Invariant for Failover {
         "failover"
     }
 
-    fn note(&mut self, moment: &Moment<'_>, fact: &Fact) -> CheckResult {
+    fn observe(&mut self, context: &Context<'_>, fact: &Fact) -> CheckResult {
         match *fact {
             Fact::Booted => *self = Self::default(),
             Fact::Loaded { node, liveness, ttl_ms } => {
                 let held = matches!(liveness, Liveness::Ready | Liveness::Suspect);
-                *self.awaited.of(node) = held;
+                *self.awaited.entry(node) = held;
                 self.loaded += u64::from(held);
                 self.longest_ttl_ms = self.longest_ttl_ms.max(ttl_ms);
             }
             Fact::Ticked { .. } => {
-                self.began.get_or_insert(moment.server_time.awake());
+                self.first_tick_at.get_or_insert(context.server_time.awake());
             }
-            Fact::Opened { node, .. } => *self.awaited.of(node) = false,
-            Fact::Proposed { node, to, reason } if *self.awaited.of(node) => {
-                return self.judge(moment, node, to, reason);
+            Fact::Opened { node, .. } => *self.awaited.entry(node) = false,
+            Fact::Proposed { node, to, reason } if *self.awaited.entry(node) => {
+                return self.check(context, node, to, reason);
             }
             _ => {}
         }
@@ -45,10 +45,12 @@ impl Invariant for Failover {
 }
 
 impl Failover {
-    fn judge(&self, moment: &Moment<'_>, node: u64, to: Liveness, reason: Reason) -> CheckResult {
-        let rules = moment.rules;
+    fn check(&self, context: &Context<'_>, node: u64, to: Liveness, reason: Reason) -> CheckResult {
+        let rules = context.rules;
         // The fact of a tick comes after the facts of its decisions.
-        let since = self.began.map_or(0, |began| moment.server_time.awake() - began);
+        let since = self
+            .first_tick_at
+            .map_or(0, |first_tick_at| context.server_time.awake() - first_tick_at);
         let window = match to {
             Liveness::Unreachable => rules.config.failover_window_ms(self.longest_ttl_ms),
             Liveness::Suspect if reason == Reason::NotReconnected => {
@@ -61,6 +63,9 @@ impl Failover {
         if since >= window {
             return Ok(());
         }
-        broken(node, format!("{to:?} {since} ms after a new server began to wait, not {window} ms"))
+        violation(
+            node,
+            format!("{to:?} {since} ms after a new server began to wait, not {window} ms"),
+        )
     }
 }

@@ -7,7 +7,7 @@
 
 use zlayer_core::record::Liveness;
 
-use super::invariant::{CheckResult, Invariant, Moment, broken};
+use super::invariant::{CheckResult, Context, Invariant, violation};
 use super::per_node::PerNode;
 use crate::Ms;
 use crate::fact::{Fact, Impact};
@@ -19,12 +19,12 @@ const RECOVERY_MS: u64 = 75_000;
 const AFTER_REFUSAL_MS: u64 = RECOVERY_MS + 60_000;
 
 /// Time that a worker has to beat when it reads an answer after a long stop.
-const ACT_MS: u64 = 1_000;
+const REACTION_MS: u64 = 1_000;
 
 #[derive(Default)]
 pub(super) struct FalseDown {
     nodes: PerNode<Worker>,
-    server_began: Ms,
+    server_booted_at: Ms,
 }
 
 #[derive(Default)]
@@ -32,7 +32,7 @@ struct Worker {
     processes: u32,
     acked_at: Option<Ms>,
     /// Light impacts since the last answer.
-    lights: u32,
+    light_impacts: u32,
     /// Whether a heavy impact came since the last answer.
     heavy: bool,
     /// Times of the last two light impacts.
@@ -47,33 +47,35 @@ impl Invariant for FalseDown {
         "false_down"
     }
 
-    fn note(&mut self, moment: &Moment<'_>, fact: &Fact) -> CheckResult {
+    fn observe(&mut self, context: &Context<'_>, fact: &Fact) -> CheckResult {
         match *fact {
-            Fact::Booted => self.server_began = moment.now,
+            Fact::Booted => self.server_booted_at = context.now,
             Fact::Process { node, running: true } => {
-                let worker = self.nodes.of(node);
+                let worker = self.nodes.entry(node);
                 worker.processes += 1;
-                worker.note_impact(Impact::Heavy, moment.now);
+                worker.record_impact(Impact::Heavy, context.now);
             }
             Fact::Process { node, running: false } => {
-                let worker = self.nodes.of(node);
+                let worker = self.nodes.entry(node);
                 worker.processes -= 1;
                 // The node's other process may have been refused because of this one.
-                worker.note_impact(Impact::Heavy, moment.now);
+                worker.record_impact(Impact::Heavy, context.now);
             }
             Fact::Cut { node, until } => {
-                self.nodes.of(node).note_impact(Impact::Heavy, moment.now);
-                self.nodes.of(node).note_impact(Impact::Heavy, until);
+                self.nodes.entry(node).record_impact(Impact::Heavy, context.now);
+                self.nodes.entry(node).record_impact(Impact::Heavy, until);
             }
-            Fact::Affected { node, impact } => self.nodes.of(node).note_impact(impact, moment.now),
+            Fact::Affected { node, impact } => {
+                self.nodes.entry(node).record_impact(impact, context.now)
+            }
             Fact::Acknowledged { node, .. } => {
-                let worker = self.nodes.of(node);
-                worker.acked_at = Some(moment.now);
+                let worker = self.nodes.entry(node);
+                worker.acked_at = Some(context.now);
                 // An answer that was in flight when the network was cut proves nothing.
-                (worker.lights, worker.heavy) = (0, worker.heavy_at > moment.now);
+                (worker.light_impacts, worker.heavy) = (0, worker.heavy_at > context.now);
             }
             Fact::Proposed { node, to: Liveness::Unreachable, .. } => {
-                return self.judge(moment, node);
+                return self.check(context, node);
             }
             _ => {}
         }
@@ -82,10 +84,10 @@ impl Invariant for FalseDown {
 }
 
 impl Worker {
-    fn note_impact(&mut self, impact: Impact, now: Ms) {
+    fn record_impact(&mut self, impact: Impact, now: Ms) {
         match impact {
             Impact::Light => {
-                self.lights += 1;
+                self.light_impacts += 1;
                 self.light_at = [self.light_at[1], now];
             }
             Impact::Heavy | Impact::Refused => {
@@ -100,27 +102,31 @@ impl Worker {
 }
 
 impl FalseDown {
-    fn judge(&mut self, moment: &Moment<'_>, node: u64) -> CheckResult {
-        let server_began = self.server_began;
-        let worker = self.nodes.of(node);
+    fn check(&mut self, context: &Context<'_>, node: u64) -> CheckResult {
+        let server_booted_at = self.server_booted_at;
+        let worker = self.nodes.entry(node);
         if worker.processes == 0 {
             return Ok(());
         }
-        if let Some(acked_at) = worker.acked_at.filter(|&at| at > server_began)
+        if let Some(acked_at) = worker.acked_at.filter(|&at| at > server_booted_at)
             && !worker.heavy
-            && worker.lights <= 1
-            && moment.now - acked_at > ACT_MS
+            && worker.light_impacts <= 1
+            && context.now - acked_at > REACTION_MS
         {
-            let (ago, lights) = (moment.now - acked_at, worker.lights);
-            let what =
-                format!("given up {ago} ms after an answer, {lights} messages lost or late since");
-            return broken(node, what);
+            let (ago, light_impacts) = (context.now - acked_at, worker.light_impacts);
+            let message = format!(
+                "given up {ago} ms after an answer, {light_impacts} messages lost or late since"
+            );
+            return violation(node, message);
         }
-        let quiet = moment.now.saturating_sub(worker.heavy_at.max(worker.light_at[0]));
-        let well = moment.server_time.well_ms().min(quiet);
-        let refused = worker.refused_at.is_some_and(|at| moment.now - at <= AFTER_REFUSAL_MS);
-        if well > RECOVERY_MS && !refused {
-            return broken(node, format!("given up, and it could speak for {well} ms"));
+        let since_fault_ms = context.now.saturating_sub(worker.heavy_at.max(worker.light_at[0]));
+        let undisturbed_ms = context.server_time.uninterrupted_ms().min(since_fault_ms);
+        let refused = worker.refused_at.is_some_and(|at| context.now - at <= AFTER_REFUSAL_MS);
+        if undisturbed_ms > RECOVERY_MS && !refused {
+            return violation(
+                node,
+                format!("given up, and it could speak for {undisturbed_ms} ms"),
+            );
         }
         Ok(())
     }

@@ -18,7 +18,7 @@ pub(crate) struct Rules {
 }
 
 /// Time and rules that an invariant sees beside the fact.
-pub(super) struct Moment<'a> {
+pub(super) struct Context<'a> {
     pub(super) now: Ms,
     pub(super) server_time: &'a ServerTime,
     pub(super) rules: &'a Rules,
@@ -27,19 +27,19 @@ pub(super) struct Moment<'a> {
 /// A violation before it is dated: the node that it is about, and what was seen.
 pub(super) struct Breach {
     pub(super) node: Option<NodeId>,
-    pub(super) what: String,
+    pub(super) message: String,
 }
 
 pub(super) type CheckResult = Result<(), Breach>;
 
-pub(super) fn broken(node: impl Into<Option<NodeId>>, what: String) -> CheckResult {
-    Err(Breach { node: node.into(), what })
+pub(super) fn violation(node: impl Into<Option<NodeId>>, message: String) -> CheckResult {
+    Err(Breach { node: node.into(), message })
 }
 
 /// One property that must hold in every world.
 pub(super) trait Invariant {
     fn name(&self) -> &'static str;
-    fn note(&mut self, moment: &Moment<'_>, fact: &Fact) -> CheckResult;
+    fn observe(&mut self, context: &Context<'_>, fact: &Fact) -> CheckResult;
     /// Return the peaks that it measured, if it measures any.
     fn peaks(&self) -> Option<Peaks> {
         None

@@ -8,7 +8,7 @@ use std::collections::BinaryHeap;
 
 use zlayer_core::record::{Liveness, NodeId};
 
-use super::invariant::{CheckResult, Invariant, Moment, broken};
+use super::invariant::{CheckResult, Context, Invariant, violation};
 use super::per_node::PerNode;
 use crate::Ms;
 use crate::fact::Fact;
@@ -21,12 +21,12 @@ const SLACK_MS: i64 = 1_000;
 pub(super) struct LateExpiry {
     nodes: PerNode<Lease>,
     /// When to check each node next, one entry a node.
-    looks: BinaryHeap<Reverse<(Ms, NodeId)>>,
+    checks: BinaryHeap<Reverse<(Ms, NodeId)>>,
     loaded: u64,
     /// Nodes that were loaded or have enrolled: no more than these hold a lease.
     members: u64,
     longest_ttl_ms: u64,
-    began: bool,
+    has_ticked: bool,
 }
 
 #[derive(Default)]
@@ -38,11 +38,11 @@ struct Lease {
     /// End of the lease, in the time in which the server was able to act, with and without the time of the brake.
     due: i64,
     due_unbraked: i64,
-    newest: u64,
+    newest_session: u64,
     /// When the newest session's connection closed.
     lost_at: Option<i64>,
     /// The engine proposed its end.
-    concluded: bool,
+    expiry_proposed: bool,
     is_watched: bool,
 }
 
@@ -51,57 +51,60 @@ impl Invariant for LateExpiry {
         "late_expiry"
     }
 
-    fn note(&mut self, moment: &Moment<'_>, fact: &Fact) -> CheckResult {
+    fn observe(&mut self, context: &Context<'_>, fact: &Fact) -> CheckResult {
         match *fact {
             Fact::Booted | Fact::Died => *self = Self::default(),
             Fact::Loaded { node, liveness, ttl_ms } => {
                 self.longest_ttl_ms = self.longest_ttl_ms.max(ttl_ms);
                 self.members += 1;
                 if matches!(liveness, Liveness::Ready | Liveness::Suspect) {
-                    let lease = self.nodes.of(node);
+                    let lease = self.nodes.entry(node);
                     (lease.held, lease.awaited) = (true, true);
                     self.loaded += 1;
                 }
             }
             Fact::Enrolled { node } => {
                 self.members += 1;
-                let lease = self.nodes.of(node);
+                let lease = self.nodes.entry(node);
                 (lease.held, lease.awaited) = (true, true);
-                lease.lost_at = Some(moment.server_time.able());
-                let config = &moment.rules.config;
+                lease.lost_at = Some(context.server_time.working());
+                let config = &context.rules.config;
                 let window_ms = config.ttl_ms(self.members) + config.grace_ms();
-                self.extend(moment, node, window_ms.max(moment.rules.limits.reconnect_window_ms));
+                self.extend(context, node, window_ms.max(context.rules.limits.reconnect_window_ms));
             }
             Fact::Opened { node, session, ack } => {
-                let lease = self.nodes.of(node);
+                let lease = self.nodes.entry(node);
                 let awaited = std::mem::take(&mut lease.awaited);
                 let continues = lease.held && !awaited;
                 lease.held = true;
                 if !continues {
                     (lease.due, lease.due_unbraked) = (i64::MIN, i64::MIN);
                 }
-                (lease.newest, lease.lost_at, lease.concluded) = (session, None, false);
-                self.extend(moment, node, ack.ttl_ms + ack.grace_ms);
+                (lease.newest_session, lease.lost_at, lease.expiry_proposed) =
+                    (session, None, false);
+                self.extend(context, node, ack.ttl_ms + ack.grace_ms);
             }
-            Fact::Beat { node, ack, .. } => self.extend(moment, node, ack.ttl_ms + ack.grace_ms),
-            Fact::Resumed { node, session } => self.nodes.of(node).newest = session,
+            Fact::Beat { node, ack, .. } => self.extend(context, node, ack.ttl_ms + ack.grace_ms),
+            Fact::Resumed { node, session } => self.nodes.entry(node).newest_session = session,
             Fact::Closed { node, session } => {
-                let lease = self.nodes.of(node);
-                if lease.newest == session {
-                    lease.lost_at = Some(moment.server_time.able());
+                let lease = self.nodes.entry(node);
+                if lease.newest_session == session {
+                    lease.lost_at = Some(context.server_time.working());
                 }
             }
-            Fact::Leaving { node, .. } | Fact::Removed { node } => self.nodes.of(node).held = false,
+            Fact::Leaving { node, .. } | Fact::Removed { node } => {
+                self.nodes.entry(node).held = false
+            }
             Fact::Proposed { node, to: Liveness::Unreachable, .. } => {
-                self.nodes.of(node).concluded = true;
+                self.nodes.entry(node).expiry_proposed = true;
             }
             Fact::Recorded { node, liveness: Liveness::Unreachable } => {
-                let lease = self.nodes.of(node);
-                lease.held &= !lease.concluded;
+                let lease = self.nodes.entry(node);
+                lease.held &= !lease.expiry_proposed;
             }
-            Fact::Ticked { .. } if !self.began => self.begin(moment),
-            Fact::Slept { ms } => self.give_time(moment, ms),
-            Fact::Ticked { .. } | Fact::Audit => return self.look(moment),
+            Fact::Ticked { .. } if !self.has_ticked => self.start_loaded_leases(context),
+            Fact::Slept { ms } => self.extend_after_sleep(context, ms),
+            Fact::Ticked { .. } | Fact::Audit => return self.check_due_leases(context),
             _ => {}
         }
         Ok(())
@@ -110,74 +113,80 @@ impl Invariant for LateExpiry {
 
 impl LateExpiry {
     /// Begin the leases of loaded nodes at the server's first tick.
-    fn begin(&mut self, moment: &Moment<'_>) {
-        self.began = true;
-        let rules = moment.rules;
+    fn start_loaded_leases(&mut self, context: &Context<'_>) {
+        self.has_ticked = true;
+        let rules = context.rules;
         let ttl_ms = rules.config.ttl_ms(self.loaded);
         let window_ms = rules.config.failover_window_ms(self.longest_ttl_ms)
             + rules.limits.reconnect_spread_ms(self.loaded, ttl_ms);
         // Not the leases of nodes that have enrolled or reconnected since, which are watched already.
         let is_loaded = |lease: &Lease| lease.held && !lease.is_watched;
-        let loaded: Vec<_> =
-            self.nodes.each().filter(|(_, lease)| is_loaded(lease)).map(|(node, _)| node).collect();
+        let loaded: Vec<_> = self
+            .nodes
+            .iter_mut()
+            .filter(|(_, lease)| is_loaded(lease))
+            .map(|(node, _)| node)
+            .collect();
         for node in loaded {
-            self.extend(moment, node, window_ms);
+            self.extend(context, node, window_ms);
         }
     }
 
     /// Extend all leases after a sleep longer than the grace: to workers that lost their connection it was a failover.
-    fn give_time(&mut self, moment: &Moment<'_>, ms: u64) {
-        if ms + 2 * SLEEP_MIN_MS <= moment.rules.config.grace_ms() {
+    fn extend_after_sleep(&mut self, context: &Context<'_>, ms: u64) {
+        if ms + 2 * SLEEP_MIN_MS <= context.rules.config.grace_ms() {
             return;
         }
         let held: Vec<_> =
-            self.nodes.each().filter(|(_, lease)| lease.held).map(|(node, _)| node).collect();
+            self.nodes.iter_mut().filter(|(_, lease)| lease.held).map(|(node, _)| node).collect();
         for node in held {
-            self.extend(moment, node, moment.rules.limits.reconnect_window_ms);
+            self.extend(context, node, context.rules.limits.reconnect_window_ms);
         }
     }
 
-    fn extend(&mut self, moment: &Moment<'_>, node: NodeId, window_ms: u64) {
-        let lease = self.nodes.of(node);
-        let due = moment.server_time.able_when_noticed() + window_ms as i64;
+    fn extend(&mut self, context: &Context<'_>, node: NodeId, window_ms: u64) {
+        let lease = self.nodes.entry(node);
+        let due = context.server_time.working_at_renewal() + window_ms as i64;
         lease.due = lease.due.max(due);
-        lease.due_unbraked = lease.due_unbraked.max(due - moment.server_time.braked());
+        lease.due_unbraked = lease.due_unbraked.max(due - context.server_time.braked());
         if !std::mem::replace(&mut lease.is_watched, true) {
-            self.looks.push(Reverse((moment.now + window_ms, node)));
+            self.checks.push(Reverse((context.now + window_ms, node)));
         }
     }
 
-    fn look(&mut self, moment: &Moment<'_>) -> CheckResult {
-        while let Some(&Reverse((at, node))) = self.looks.peek() {
-            if at > moment.now {
+    fn check_due_leases(&mut self, context: &Context<'_>) -> CheckResult {
+        while let Some(&Reverse((at, node))) = self.checks.peek() {
+            if at > context.now {
                 break;
             }
-            self.looks.pop();
-            let lease = self.nodes.of(node);
+            self.checks.pop();
+            let lease = self.nodes.entry(node);
             if !lease.held {
                 lease.is_watched = false;
                 continue;
             }
-            let overdue = lease.overdue(moment);
+            let overdue = lease.overdue(context);
             if overdue > SLACK_MS {
-                return broken(
+                return violation(
                     node,
                     format!("silent, and not Unreachable {overdue} ms after its time"),
                 );
             }
-            let again = (SLACK_MS - overdue + 1) as u64;
-            self.looks.push(Reverse((moment.now + again, node)));
+            let recheck_in_ms = (SLACK_MS - overdue + 1) as u64;
+            self.checks.push(Reverse((context.now + recheck_in_ms, node)));
         }
         Ok(())
     }
 }
 
 impl Lease {
-    fn overdue(&self, moment: &Moment<'_>) -> i64 {
+    fn overdue(&self, context: &Context<'_>) -> i64 {
         match self.lost_at {
             // The brake holds only leases whose connection is open.
-            Some(lost_at) => moment.server_time.able() - self.due.max(lost_at),
-            None => moment.server_time.able() - moment.server_time.braked() - self.due_unbraked,
+            Some(lost_at) => context.server_time.working() - self.due.max(lost_at),
+            None => {
+                context.server_time.working() - context.server_time.braked() - self.due_unbraked
+            }
         }
     }
 }

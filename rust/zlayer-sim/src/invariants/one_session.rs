@@ -1,7 +1,7 @@
 //! A node has one current session, the one that was opened or resumed last. No older one opens while it is open, and only
 //! the current one renews the lease.
 
-use super::invariant::{CheckResult, Invariant, Moment, broken};
+use super::invariant::{CheckResult, Context, Invariant, violation};
 use super::per_node::PerNode;
 use crate::fact::Fact;
 
@@ -21,27 +21,31 @@ impl Invariant for OneSession {
         "one_session"
     }
 
-    fn note(&mut self, _: &Moment<'_>, fact: &Fact) -> CheckResult {
+    fn observe(&mut self, _: &Context<'_>, fact: &Fact) -> CheckResult {
         match *fact {
-            Fact::Booted => self.nodes.each().for_each(|(_, at)| *at = Session::default()),
-            Fact::Resumed { node, session } => self.nodes.of(node).number = session,
+            Fact::Booted => {
+                self.nodes.iter_mut().for_each(|(_, current)| *current = Session::default())
+            }
+            Fact::Resumed { node, session } => self.nodes.entry(node).number = session,
             Fact::Closed { node, session } => {
-                let at = self.nodes.of(node);
-                at.open &= at.number != session;
+                let current = self.nodes.entry(node);
+                current.open &= current.number != session;
             }
             Fact::Opened { node, session, .. } => {
-                let at = self.nodes.of(node);
-                if session < at.number && at.open {
-                    let what = format!("session {session} opens, and {} is newer", at.number);
-                    return broken(node, what);
+                let current = self.nodes.entry(node);
+                if session < current.number && current.open {
+                    let message =
+                        format!("session {session} opens, and {} is newer", current.number);
+                    return violation(node, message);
                 }
-                *at = Session { number: session, open: true };
+                *current = Session { number: session, open: true };
             }
             Fact::Beat { node, session, .. } => {
-                let at = self.nodes.of(node);
-                if session != at.number || !at.open {
-                    let what = format!("session {session} renews the lease of {}", at.number);
-                    return broken(node, what);
+                let current = self.nodes.entry(node);
+                if session != current.number || !current.open {
+                    let message =
+                        format!("session {session} renews the lease of {}", current.number);
+                    return violation(node, message);
                 }
             }
             _ => {}

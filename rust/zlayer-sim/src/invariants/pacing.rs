@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 
 use zlayer_core::record::{Liveness, NodeId};
 
-use super::invariant::{CheckResult, Invariant, Moment, Peaks, Rules, broken};
+use super::invariant::{CheckResult, Context, Invariant, Peaks, Rules, violation};
 use super::per_node::PerNode;
 use crate::Ms;
 use crate::fact::Fact;
@@ -27,7 +27,7 @@ const WAIT_MIN_MS: u64 = 20;
 pub(super) struct Pacing {
     /// Slot that each node holds.
     slots: PerNode<Option<Ms>>,
-    newest: PerNode<u64>,
+    newest_session: PerNode<u64>,
     /// Beats planned for each millisecond, by its number modulo the length of the ring.
     plan: Vec<u16>,
     planned_until: Ms,
@@ -62,34 +62,34 @@ impl Invariant for Pacing {
         Some(self.peaks)
     }
 
-    fn note(&mut self, moment: &Moment<'_>, fact: &Fact) -> CheckResult {
+    fn observe(&mut self, context: &Context<'_>, fact: &Fact) -> CheckResult {
         match *fact {
             Fact::Opened { node, session, ack } => {
-                *self.newest.of(node) = session;
-                self.take(moment.now, node, Some(moment.now + ack.next_beat_in_ms));
-                return self.hello(moment);
+                *self.newest_session.entry(node) = session;
+                self.set_slot(context.now, node, Some(context.now + ack.next_beat_in_ms));
+                return self.check_hello(context);
             }
             Fact::Beat { node, session, slot, ack } => {
-                if *self.newest.of(node) == session {
-                    self.take(moment.now, node, Some(moment.now + ack.next_beat_in_ms));
+                if *self.newest_session.entry(node) == session {
+                    self.set_slot(context.now, node, Some(context.now + ack.next_beat_in_ms));
                 }
-                return self.beat(moment, node, slot);
+                return self.check_beat(context, node, slot);
             }
-            Fact::Resumed { node, session } => *self.newest.of(node) = session,
-            Fact::Closed { node, session } if *self.newest.of(node) == session => {
-                self.take(moment.now, node, None);
+            Fact::Resumed { node, session } => *self.newest_session.entry(node) = session,
+            Fact::Closed { node, session } if *self.newest_session.entry(node) == session => {
+                self.set_slot(context.now, node, None);
             }
             Fact::Leaving { node, .. }
             | Fact::Removed { node }
             | Fact::Proposed { node, to: Liveness::Unreachable, .. } => {
-                self.take(moment.now, node, None);
+                self.set_slot(context.now, node, None);
             }
             Fact::Died => {
                 self.plan.fill(0);
                 self.planned = 0;
-                self.slots.each().for_each(|(_, slot)| *slot = None);
+                self.slots.iter_mut().for_each(|(_, slot)| *slot = None);
             }
-            Fact::Ticked { .. } | Fact::Audit => return self.advance(moment),
+            Fact::Ticked { .. } | Fact::Audit => return self.advance(context),
             _ => {}
         }
         Ok(())
@@ -103,7 +103,7 @@ impl Pacing {
         let length = longest_ms + 200 * SECOND;
         Self {
             slots: PerNode::default(),
-            newest: PerNode::default(),
+            newest_session: PerNode::default(),
             plan: vec![0; length as usize],
             planned_until: 0,
             planned: 0,
@@ -115,8 +115,8 @@ impl Pacing {
     }
 
     /// Give a node another slot, or none. A slot whose time has come stays in the plan.
-    fn take(&mut self, now: Ms, node: NodeId, slot: Option<Ms>) {
-        let held = std::mem::replace(self.slots.of(node), slot);
+    fn set_slot(&mut self, now: Ms, node: NodeId, slot: Option<Ms>) {
+        let held = std::mem::replace(self.slots.entry(node), slot);
         if let Some(held) = held.filter(|&held| held > now) {
             *self.planned_at(held) -= 1;
         }
@@ -131,10 +131,10 @@ impl Pacing {
     }
 
     /// Check each second of the plan that has ended.
-    fn advance(&mut self, moment: &Moment<'_>) -> CheckResult {
-        let cap = u64::from(moment.rules.config.max_heartbeats_per_second);
-        let most = cap + u64::from(!SECOND.is_multiple_of(cap.max(1)));
-        while self.planned_until < moment.now {
+    fn advance(&mut self, context: &Context<'_>) -> CheckResult {
+        let cap = u64::from(context.rules.config.max_heartbeats_per_second);
+        let limit = cap + u64::from(!SECOND.is_multiple_of(cap.max(1)));
+        while self.planned_until < context.now {
             self.planned_until += 1;
             let at = self.planned_until;
             self.planned += u64::from(*self.planned_at(at));
@@ -142,41 +142,47 @@ impl Pacing {
                 self.planned -= u64::from(std::mem::take(self.planned_at(left)));
             }
             self.peaks.planned = self.peaks.planned.max(self.planned);
-            if cap > 0 && self.planned > most {
+            if cap > 0 && self.planned > limit {
                 let planned = self.planned;
-                return broken(None, format!("{planned} beats planned for one second, cap {cap}"));
+                return violation(
+                    None,
+                    format!("{planned} beats planned for one second, cap {cap}"),
+                );
             }
         }
         Ok(())
     }
 
-    fn beat(&mut self, moment: &Moment<'_>, node: NodeId, slot: Option<Ms>) -> CheckResult {
-        self.peaks.beats = self.peaks.beats.max(self.beats.add(moment.now));
+    fn check_beat(&mut self, context: &Context<'_>, node: NodeId, slot: Option<Ms>) -> CheckResult {
+        self.peaks.beats = self.peaks.beats.max(self.beats.add(context.now));
         // A beat before its slot is an extra one, such as a leaving report.
-        let late = slot.and_then(|slot| moment.now.checked_sub(slot)).unwrap_or(u64::MAX);
-        if moment.rules.scenario == Scenario::Steady {
+        let late = slot.and_then(|slot| context.now.checked_sub(slot)).unwrap_or(u64::MAX);
+        if context.rules.scenario == Scenario::Steady {
             if late > ON_TIME_MS + WAIT_MIN_MS {
-                return broken(node, format!("its beat is {late} ms late in a steady world"));
+                return violation(node, format!("its beat is {late} ms late in a steady world"));
             }
         } else if late > ON_TIME_MS {
             return Ok(());
         }
-        let paced = self.paced.add(moment.now);
+        let paced = self.paced.add(context.now);
         self.peaks.paced = self.peaks.paced.max(paced);
-        let cap = u64::from(moment.rules.config.max_heartbeats_per_second);
-        let most = (cap * 105 / 100).max(cap + 1 + cap * ON_TIME_MS / SECOND);
-        if cap > 0 && paced > most {
-            return broken(node, format!("{paced} paced beats within a second, cap {cap}"));
+        let cap = u64::from(context.rules.config.max_heartbeats_per_second);
+        let limit = (cap * 105 / 100).max(cap + 1 + cap * ON_TIME_MS / SECOND);
+        if cap > 0 && paced > limit {
+            return violation(node, format!("{paced} paced beats within a second, cap {cap}"));
         }
         Ok(())
     }
 
-    fn hello(&mut self, moment: &Moment<'_>) -> CheckResult {
-        let hellos = self.hellos.add(moment.now);
+    fn check_hello(&mut self, context: &Context<'_>) -> CheckResult {
+        let hellos = self.hellos.add(context.now);
         self.peaks.hellos = self.peaks.hellos.max(hellos);
-        let most = u64::from(moment.rules.limits.reconnects_per_second) * 3 / 2;
-        if moment.rules.scenario == Scenario::Storms && hellos > most {
-            return broken(None, format!("{hellos} sessions opened within a second, not {most}"));
+        let limit = u64::from(context.rules.limits.reconnects_per_second) * 3 / 2;
+        if context.rules.scenario == Scenario::Storms && hellos > limit {
+            return violation(
+                None,
+                format!("{hellos} sessions opened within a second, not {limit}"),
+            );
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use zlayer_core::record::{Liveness, NodeId};
 
 use super::change_rate::ChangeRate;
-use super::invariant::{CheckResult, Invariant, Moment, broken};
+use super::invariant::{CheckResult, Context, Invariant, violation};
 use super::per_node::PerNode;
 use crate::fact::Fact;
 
@@ -24,10 +24,10 @@ pub(super) struct Record {
 
 #[derive(Default)]
 struct Node {
-    newest: u64,
+    newest_session: u64,
     recorded: Option<Liveness>,
     /// What should be recorded; `None`: anything.
-    truth: Option<Liveness>,
+    expected: Option<Liveness>,
     /// When that changed, or when damping allows the change, if that is later.
     since: i64,
     rate: ChangeRate,
@@ -38,46 +38,46 @@ impl Invariant for Record {
         "record"
     }
 
-    fn note(&mut self, moment: &Moment<'_>, fact: &Fact) -> CheckResult {
+    fn observe(&mut self, context: &Context<'_>, fact: &Fact) -> CheckResult {
         match *fact {
             Fact::Booted | Fact::Died => {
-                self.nodes.each().for_each(|(_, node)| {
+                self.nodes.iter_mut().for_each(|(_, node)| {
                     *node = Node { recorded: node.recorded, ..Node::default() };
                 });
             }
             Fact::Opened { node, session, .. } => {
-                self.nodes.of(node).newest = session;
-                self.becomes(moment, node, Some(Liveness::Ready));
+                self.nodes.entry(node).newest_session = session;
+                self.set_expected(context, node, Some(Liveness::Ready));
             }
-            Fact::Resumed { node, session } => self.nodes.of(node).newest = session,
+            Fact::Resumed { node, session } => self.nodes.entry(node).newest_session = session,
             Fact::Closed { node, session } => {
-                let at = self.nodes.of(node);
-                if at.newest == session && at.truth == Some(Liveness::Ready) {
-                    self.becomes(moment, node, Some(Liveness::Suspect));
+                let state = self.nodes.entry(node);
+                if state.newest_session == session && state.expected == Some(Liveness::Ready) {
+                    self.set_expected(context, node, Some(Liveness::Suspect));
                 }
             }
-            Fact::Leaving { node, session } if self.nodes.of(node).newest == session => {
-                self.becomes(moment, node, Some(Liveness::Left));
+            Fact::Leaving { node, session } if self.nodes.entry(node).newest_session == session => {
+                self.set_expected(context, node, Some(Liveness::Left));
             }
             // Other invariants judge whether the proposal is right.
             Fact::Proposed { node, to, .. } => {
                 let decided = matches!(to, Liveness::Unreachable | Liveness::Suspect);
-                if decided && self.nodes.of(node).truth != Some(to) {
-                    self.becomes(moment, node, Some(to));
+                if decided && self.nodes.entry(node).expected != Some(to) {
+                    self.set_expected(context, node, Some(to));
                 }
-                self.nodes.of(node).rate.propose(moment.now, &moment.rules.limits);
+                self.nodes.entry(node).rate.propose(context.now, &context.rules.limits);
             }
-            Fact::Answered { node, committed } => self.nodes.of(node).rate.answer(committed),
-            Fact::Removed { node } => self.becomes(moment, node, None),
+            Fact::Answered { node, committed } => self.nodes.entry(node).rate.answer(committed),
+            Fact::Removed { node } => self.set_expected(context, node, None),
             Fact::Recorded { node, liveness } => {
-                let at = self.nodes.of(node);
-                at.recorded = Some(liveness);
+                let state = self.nodes.entry(node);
+                state.recorded = Some(liveness);
                 // A late commit may make the record wrong; the lag counts from now.
-                if at.truth.is_some_and(|truth| truth != liveness) {
-                    self.open.insert((moment.server_time.able(), node));
+                if state.expected.is_some_and(|expected| expected != liveness) {
+                    self.open.insert((context.server_time.working(), node));
                 }
             }
-            Fact::Audit | Fact::Ticked { .. } => return self.compare(moment),
+            Fact::Audit | Fact::Ticked { .. } => return self.compare(context),
             _ => {}
         }
         Ok(())
@@ -85,37 +85,39 @@ impl Invariant for Record {
 }
 
 impl Record {
-    fn becomes(&mut self, moment: &Moment<'_>, node: NodeId, truth: Option<Liveness>) {
-        let at = self.nodes.of(node);
-        at.truth = truth;
-        at.since = moment.server_time.able();
-        if truth != Some(Liveness::Unreachable) {
-            let due = at.rate.due(&moment.rules.limits);
-            at.since += due.saturating_sub(moment.now) as i64;
+    fn set_expected(&mut self, context: &Context<'_>, node: NodeId, expected: Option<Liveness>) {
+        let state = self.nodes.entry(node);
+        state.expected = expected;
+        state.since = context.server_time.working();
+        if expected != Some(Liveness::Unreachable) {
+            let due = state.rate.due(&context.rules.limits);
+            state.since += due.saturating_sub(context.now) as i64;
         }
-        if truth.is_some() && truth != at.recorded {
-            self.open.insert((at.since, node));
+        if expected.is_some() && expected != state.recorded {
+            self.open.insert((state.since, node));
         }
     }
 
-    fn compare(&mut self, moment: &Moment<'_>) -> CheckResult {
-        let able = moment.server_time.able();
+    fn compare(&mut self, context: &Context<'_>) -> CheckResult {
+        let working_time = context.server_time.working();
         while let Some(&(since, node)) = self.open.first() {
             // The clock steps back a little when excused time is added; then this waits.
-            if able - since <= LAG_MS {
+            if working_time - since <= LAG_MS {
                 break;
             }
             self.open.pop_first();
-            let at = self.nodes.of(node);
-            let Some(truth) = at.truth.filter(|&truth| at.recorded != Some(truth)) else {
+            let state = self.nodes.entry(node);
+            let Some(expected) =
+                state.expected.filter(|&expected| state.recorded != Some(expected))
+            else {
                 continue;
             };
-            if able - at.since > LAG_MS {
-                let (recorded, lag) = (at.recorded, able - at.since);
-                let what = format!("{truth:?} for {lag} ms, and recorded as {recorded:?}");
-                return broken(node, what);
+            if working_time - state.since > LAG_MS {
+                let (recorded, lag) = (state.recorded, working_time - state.since);
+                let message = format!("{expected:?} for {lag} ms, and recorded as {recorded:?}");
+                return violation(node, message);
             }
-            self.open.insert((at.since, node));
+            self.open.insert((state.since, node));
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use zlayer_core::liveness::LivenessLimits;
 use zlayer_core::record::{Liveness, Reason};
 
 use super::change_rate::ChangeRate;
-use super::invariant::{CheckResult, Invariant, Moment, broken};
+use super::invariant::{CheckResult, Context, Invariant, violation};
 use super::per_node::PerNode;
 use crate::Ms;
 use crate::fact::Fact;
@@ -27,7 +27,7 @@ struct Session {
     /// Sessions that were open when another one replaced them, and have not closed.
     replaced: Vec<u64>,
     /// The session has a lease and has not left.
-    counts: bool,
+    has_lease: bool,
     /// A proposal is in flight.
     in_flight: bool,
     recorded: Option<Liveness>,
@@ -40,61 +40,67 @@ impl Invariant for Suspicion {
         "suspicion"
     }
 
-    fn note(&mut self, moment: &Moment<'_>, fact: &Fact) -> CheckResult {
-        let limits = &moment.rules.limits;
+    fn observe(&mut self, context: &Context<'_>, fact: &Fact) -> CheckResult {
+        let limits = &context.rules.limits;
         match *fact {
             Fact::Booted | Fact::Died => {
                 self.owed.clear();
-                self.nodes.each().for_each(|(_, at)| {
-                    *at = Session { recorded: at.recorded, ..Session::default() };
+                self.nodes.iter_mut().for_each(|(_, state)| {
+                    *state = Session { recorded: state.recorded, ..Session::default() };
                 });
             }
             Fact::Opened { node, session, .. } => {
-                let at = self.nodes.of(node);
-                at.replaced.extend((at.open && at.newest != session).then_some(at.newest));
-                (at.newest, at.open, at.counts, at.owed) = (session, true, true, false);
+                let state = self.nodes.entry(node);
+                state
+                    .replaced
+                    .extend((state.open && state.newest != session).then_some(state.newest));
+                (state.newest, state.open, state.has_lease, state.owed) =
+                    (session, true, true, false);
             }
             Fact::Leaving { node, session } => {
-                let at = self.nodes.of(node);
-                at.counts &= at.newest != session;
+                let state = self.nodes.entry(node);
+                state.has_lease &= state.newest != session;
             }
-            Fact::Removed { node } => *self.nodes.of(node) = Session::default(),
+            Fact::Removed { node } => *self.nodes.entry(node) = Session::default(),
             Fact::Resumed { node, session } => {
-                let at = self.nodes.of(node);
-                if !at.replaced.contains(&session) {
-                    return broken(node, format!("session {session} is resumed, and has closed"));
+                let state = self.nodes.entry(node);
+                if !state.replaced.contains(&session) {
+                    return violation(
+                        node,
+                        format!("session {session} is resumed, and has closed"),
+                    );
                 }
-                at.newest = session;
+                state.newest = session;
             }
             Fact::Closed { node, session } => {
-                let at = self.nodes.of(node);
-                at.replaced.retain(|one| *one != session);
-                if session == at.newest && at.open {
-                    at.open = false;
-                    at.owed = at.counts;
-                    self.owed.extend(at.owed.then_some(node));
+                let state = self.nodes.entry(node);
+                state.replaced.retain(|replaced| *one != session);
+                if session == state.newest && state.open {
+                    state.open = false;
+                    state.owed = state.has_lease;
+                    self.owed.extend(state.owed.then_some(node));
                 }
             }
-            Fact::Recorded { node, liveness } => self.nodes.of(node).recorded = Some(liveness),
+            Fact::Recorded { node, liveness } => self.nodes.entry(node).recorded = Some(liveness),
             Fact::Answered { node, committed } => {
-                let at = self.nodes.of(node);
-                at.in_flight = false;
-                at.rate.answer(committed);
+                let state = self.nodes.entry(node);
+                state.in_flight = false;
+                state.rate.answer(committed);
             }
             Fact::Proposed { node, to, reason } => {
-                let at = self.nodes.of(node);
-                at.in_flight = true;
-                at.rate.propose(moment.now, limits);
-                if to == Liveness::Suspect && reason == Reason::ConnectionLost && at.open {
-                    let what = format!("Suspect, and its session {} is open", at.newest);
-                    return broken(node, what);
+                let state = self.nodes.entry(node);
+                state.in_flight = true;
+                state.rate.propose(context.now, limits);
+                if to == Liveness::Suspect && reason == Reason::ConnectionLost && state.open {
+                    let message = format!("Suspect, and its session {} is open", state.newest);
+                    return violation(node, message);
                 }
                 if to != Liveness::Ready {
-                    at.owed = false;
+                    state.owed = false;
                 }
-                at.counts &= to != Liveness::Unreachable;
+                state.has_lease &= to != Liveness::Unreachable;
             }
-            Fact::Ticked { .. } => return self.collect(moment.now, limits),
+            Fact::Ticked { .. } => return self.check_owed_proposals(context.now, limits),
             _ => {}
         }
         Ok(())
@@ -104,20 +110,20 @@ impl Invariant for Suspicion {
 impl Suspicion {
     /// Check after a tick that a proposal is owed only for nodes with one in flight, that are recorded already, or whose
     /// changes come too fast.
-    fn collect(&mut self, now: Ms, limits: &LivenessLimits) -> CheckResult {
+    fn check_owed_proposals(&mut self, now: Ms, limits: &LivenessLimits) -> CheckResult {
         let mut owed = std::mem::take(&mut self.owed);
-        owed.retain(|&node| self.nodes.of(node).owed);
-        let unpaid = owed.iter().find(|&&node| {
-            let at = self.nodes.of(node);
-            let may_propose = !at.in_flight && at.rate.due(limits) <= now;
-            may_propose && at.recorded != Some(Liveness::Suspect)
+        owed.retain(|&node| self.nodes.entry(node).owed);
+        let overdue = owed.iter().find(|&&node| {
+            let state = self.nodes.entry(node);
+            let may_propose = !state.in_flight && state.rate.due(limits) <= now;
+            may_propose && state.recorded != Some(Liveness::Suspect)
         });
-        if let Some(&node) = unpaid {
-            return broken(node, "its connection closed, and nobody called it Suspect".into());
+        if let Some(&node) = overdue {
+            return violation(node, "its connection closed, and nobody called it Suspect".into());
         }
         owed.retain(|&node| {
-            let at = self.nodes.of(node);
-            at.in_flight || at.rate.due(limits) > now
+            let state = self.nodes.entry(node);
+            state.in_flight || state.rate.due(limits) > now
         });
         self.owed = owed;
         Ok(())

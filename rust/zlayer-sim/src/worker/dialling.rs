@@ -11,7 +11,7 @@ use crate::rng::SimRng;
 
 impl Worker {
     /// Dial now, unless a dial is in progress.
-    pub(super) fn dial_soon(&mut self, now: Ms) {
+    pub(super) fn dial_now(&mut self, now: Ms) {
         if self.candidate.is_none_or(|candidate| candidate.link().is_none()) {
             self.candidate = Some(Candidate::Waiting { until: now });
         }
@@ -60,7 +60,7 @@ impl Worker {
         self.lease_until.map(|until| until.saturating_sub(now)).filter(|left| *left > 0)
     }
 
-    pub(super) fn greet(&mut self, now: Ms, opened: LinkId, out: &mut Vec<Action>) {
+    pub(super) fn send_hello(&mut self, now: Ms, opened: LinkId, out: &mut Vec<Action>) {
         let Some(Candidate::Dialling { link, identity, until }) = self.candidate else { return };
         if link != opened {
             return;
@@ -92,14 +92,14 @@ impl Worker {
             self.stop(now, out);
             return true;
         }
-        self.note_answer(answer, sent);
+        self.record_answer(answer, sent);
         self.failures = 0;
         self.announced = true;
         if self.status == Status::Refused {
             self.status = Status::Running;
         }
         if identity != self.identity {
-            self.dial_soon(now);
+            self.dial_now(now);
         }
         true
     }
@@ -108,12 +108,12 @@ impl Worker {
     pub(super) fn candidate_failed(
         &mut self,
         now: Ms,
-        why: Ending,
+        reason: Ending,
         rng: &mut SimRng,
         out: &mut Vec<Action>,
     ) {
         self.give_up(now);
-        let refused = why == Ending::Refused && !self.is_own_doing(now);
+        let refused = reason == Ending::Refused && !self.may_be_self_inflicted(now);
         if refused && !self.announced {
             return self.refused(now, rng, out);
         }
@@ -137,8 +137,8 @@ impl Worker {
     fn backoff_ms(&mut self, cap_ms: Ms, rng: &mut SimRng) -> Ms {
         let doubled = BACKOFF_BASE_MS << self.failures.min(32);
         self.failures += 1;
-        let most = doubled.min(BACKOFF_MAX_MS).min(cap_ms.max(BACKOFF_BASE_MS));
-        rng.between(0, most)
+        let max_ms = doubled.min(BACKOFF_MAX_MS).min(cap_ms.max(BACKOFF_BASE_MS));
+        rng.between(0, max_ms)
     }
 }
 

@@ -13,33 +13,33 @@ impl Worker {
         &mut self,
         now: Ms,
         link: LinkId,
-        why: Ending,
+        reason: Ending,
         rng: &mut SimRng,
         out: &mut Vec<Action>,
     ) {
         if self.candidate.is_some_and(|candidate| candidate.link() == Some(link)) {
-            return self.candidate_failed(now, why, rng, out);
+            return self.candidate_failed(now, reason, rng, out);
         }
         let Some(primary) = self.primary.take_if(|primary| primary.link == link) else { return };
-        match why {
+        match reason {
             // The candidate's hello has superseded this session.
             Ending::Refused if matches!(self.candidate, Some(Candidate::Greeting { .. })) => {}
-            Ending::Refused if !self.is_own_doing(now) => self.refused(now, rng, out),
-            Ending::Aged => self.dial_soon(now),
+            Ending::Refused if !self.may_be_self_inflicted(now) => self.refused(now, rng, out),
+            Ending::Aged => self.dial_now(now),
             Ending::Refused | Ending::Lost => {
-                self.plan_return(now, primary.beat, rng);
+                self.schedule_redial(now, primary.beat, rng);
                 self.announced = false;
             }
         }
     }
 
     /// Return whether a refusal may be due to the worker's own abandoned hello.
-    pub(super) fn is_own_doing(&self, now: Ms) -> bool {
+    pub(super) fn may_be_self_inflicted(&self, now: Ms) -> bool {
         now < self.gave_up_until && !self.bugs.believes_refusals
     }
 
     /// Plan the first dial after a lost connection.
-    fn plan_return(&mut self, now: Ms, beat: Beat, rng: &mut SimRng) {
+    fn schedule_redial(&mut self, now: Ms, beat: Beat, rng: &mut SimRng) {
         let planned = match self.candidate {
             Some(candidate) if candidate.link().is_some() => return,
             Some(candidate) => candidate.until(),
@@ -74,7 +74,7 @@ impl Worker {
         }
         self.status = Status::Leaving;
         if self.primary.is_none() {
-            self.dial_soon(now);
+            self.dial_now(now);
         }
     }
 

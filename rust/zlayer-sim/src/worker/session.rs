@@ -60,8 +60,8 @@ impl Worker {
         }
         match input {
             Input::Tick => {}
-            Input::Opened(link) => self.greet(now, link, out),
-            Input::Ended(link, why) => self.ended(now, link, why, rng, out),
+            Input::Opened(link) => self.send_hello(now, link, out),
+            Input::Ended(link, reason) => self.ended(now, link, reason, rng, out),
             Input::Acked(link, answer) => self.acked(now, link, &answer, out),
             Input::NewIdentity => self.new_identity(now, out),
             Input::Leave => self.leave(now, out),
@@ -89,7 +89,7 @@ impl Worker {
                 primary.beat = Beat::Sent { at, overdue: true };
                 // The answer may still come; meanwhile another link is dialled.
                 self.announced = false;
-                self.dial_soon(now);
+                self.dial_now(now);
                 return;
             }
             Beat::Planned { .. } | Beat::Sent { .. } => return,
@@ -114,7 +114,7 @@ impl Worker {
         if primary.leaving {
             return self.stop(now, out);
         }
-        self.note_answer(answer, at);
+        self.record_answer(answer, at);
         if overdue {
             self.announced = true;
             // The link recovered before another one was up. A candidate that greets goes on: the server may have
@@ -127,7 +127,7 @@ impl Worker {
     }
 
     /// Count the lease from the sending of the report, so that it ends before the server's.
-    pub(super) fn note_answer(&mut self, answer: &Answer, sent: Ms) {
+    pub(super) fn record_answer(&mut self, answer: &Answer, sent: Ms) {
         self.lease_until = Some(sent + answer.ttl_ms + answer.grace_ms);
         self.spread_ms = answer.reconnect_spread_ms;
     }
@@ -146,6 +146,6 @@ impl Worker {
             self.status = Status::Running;
         }
         self.drop_candidate(now, out);
-        self.dial_soon(now);
+        self.dial_now(now);
     }
 }

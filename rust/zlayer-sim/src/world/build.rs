@@ -44,19 +44,19 @@ impl World {
                 workers: rng(Stream::Workers),
             },
             hosts: Vec::new(),
-            hosts_of: Vec::new(),
+            hosts_by_node: Vec::new(),
             server: Server::new(),
             journal: Journal::new(),
             invariants: Invariants::new(rules),
             trace: Trace::new(),
             broken: None,
-            sum: Summary::default(),
+            summary: Summary::default(),
             audits: 0,
             fault_kinds: 0,
             report_facts: REPORT_FACTS,
             settings,
         };
-        world.journal.forgetful = world.settings.bug == Some(PlantedBug::CommitLost);
+        world.journal.loses_entries = world.settings.bug == Some(PlantedBug::CommitLost);
         world.boot();
         world.enrol_fleet();
         world.plan_faults();
@@ -74,14 +74,14 @@ impl World {
         self.journal.apply(0, command);
         for key in 0..u64::from(workers) {
             if let Some(node) = self.journal.enrol(0, &jti, key) {
-                self.enrolled(node);
+                self.on_enrolled(node);
             }
         }
     }
 
     /// Add the host of a node that has enrolled, and plan the start of its worker.
-    pub(super) fn enrolled(&mut self, node: NodeId) {
-        self.note(Fact::Enrolled { node });
+    pub(super) fn on_enrolled(&mut self, node: NodeId) {
+        self.record(Fact::Enrolled { node });
         if let Some(record) = self.journal.state().node(node) {
             let event = Event::Enrolled { node, liveness: record.liveness, epoch: record.epoch };
             self.feed_engine([event]);
@@ -107,10 +107,10 @@ impl World {
             is_over: false,
         });
         let index = (node - FIRST_WORKER_ID) as usize;
-        if index >= self.hosts_of.len() {
-            self.hosts_of.resize_with(index + 1, Vec::new);
+        if index >= self.hosts_by_node.len() {
+            self.hosts_by_node.resize_with(index + 1, Vec::new);
         }
-        self.hosts_of[index].push(worker);
+        self.hosts_by_node[index].push(worker);
         worker
     }
 

@@ -40,7 +40,7 @@ impl World {
         }
         let at = self.journal.propose(self.now + ms, command, waiter);
         if at > self.now + 2 * COMMIT_MS.1 {
-            self.note(Fact::Busy { until: at });
+            self.record(Fact::Busy { until: at });
         }
         let boot = self.server.boots;
         self.queue.push(at, SimEvent::Durable { boot });
@@ -53,7 +53,7 @@ impl World {
             (waiter, &outcome)
         {
             self.server.in_flight = false;
-            self.recorded(&items, epochs);
+            self.record_transitions(&items, epochs);
             if answered {
                 self.answer(&items, epochs);
             } else {
@@ -65,9 +65,9 @@ impl World {
     }
 
     /// Note what the control state records now.
-    pub(super) fn recorded(&mut self, items: &[Transition], epochs: &[Option<u64>]) {
+    pub(super) fn record_transitions(&mut self, items: &[Transition], epochs: &[Option<u64>]) {
         for (item, _) in items.iter().zip(epochs).filter(|(_, epoch)| epoch.is_some()) {
-            self.note(Fact::Recorded { node: item.node_id, liveness: item.to });
+            self.record(Fact::Recorded { node: item.node_id, liveness: item.to });
         }
     }
 
@@ -76,9 +76,9 @@ impl World {
         for (item, &epoch) in items.iter().zip(epochs) {
             let node = item.node_id;
             if item.to == Liveness::Left && epoch.is_some() {
-                self.goodbye_is_durable(node);
+                self.acknowledge_leave(node);
             }
-            self.note(Fact::Answered { node, committed: epoch.is_some() });
+            self.record(Fact::Answered { node, committed: epoch.is_some() });
             self.feed_engine([Event::Committed { node, epoch }]);
         }
     }
@@ -86,9 +86,9 @@ impl World {
     /// Act on the events of the control state, as the server does.
     fn follow(&mut self, command: &Command, outcome: &Outcome) {
         match (command, outcome) {
-            (_, &Outcome::Redeemed { node_id: node, .. }) => self.enrolled(node),
+            (_, &Outcome::Redeemed { node_id: node, .. }) => self.on_enrolled(node),
             (&Command::RemoveNode { node_id: node, .. }, Outcome::Done) => {
-                self.note(Fact::Removed { node });
+                self.record(Fact::Removed { node });
                 self.feed_engine([Event::Removed { node }]);
             }
             _ => {}

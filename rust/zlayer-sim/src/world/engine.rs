@@ -34,16 +34,18 @@ impl World {
         let rules = self.rules();
         let clock = self.rng.server.below(1 << 40);
         self.server.boot(self.now, clock, rules.config, rules.limits, self.settings.bug);
-        self.sum.boots += 1;
-        self.note(Fact::Booted);
+        self.summary.boots += 1;
+        self.record(Fact::Booted);
         let records: Vec<_> = self
             .journal
             .state()
             .nodes()
-            .map(|n| (n.id, n.liveness, n.epoch, n.incarnation, n.ttl_ms))
+            .map(|record| {
+                (record.id, record.liveness, record.epoch, record.incarnation, record.ttl_ms)
+            })
             .collect();
         for (node, liveness, epoch, incarnation, ttl_ms) in records {
-            self.note(Fact::Loaded { node, liveness, ttl_ms });
+            self.record(Fact::Loaded { node, liveness, ttl_ms });
             self.feed_engine([Event::Loaded { node, liveness, epoch, incarnation, ttl_ms }]);
         }
         self.plan_tick();
@@ -59,7 +61,7 @@ impl World {
             after_ms = SLOW_TICK_MS;
         }
         if late_ms > 0 {
-            self.note(Fact::TickLate { ms: late_ms });
+            self.record(Fact::TickLate { ms: late_ms });
         }
         let boot = self.server.boots;
         self.queue.push(self.now + after_ms, SimEvent::Tick { boot });
@@ -81,9 +83,9 @@ impl World {
             }
             decisions += self.feed_engine([Event::Tick]);
         }
-        self.note(Fact::Ticked { decisions });
+        self.record(Fact::Ticked { decisions });
         let sleeps = self.server.engine().map_or(0, |engine| engine.stats().shifts);
-        self.sum.sleeps = self.sum.sleeps.max(sleeps);
+        self.summary.sleeps = self.summary.sleeps.max(sleeps);
         self.plan_tick();
     }
 
@@ -107,8 +109,8 @@ impl World {
             match effect {
                 Effect::Propose(transition) => {
                     let (node, to, reason) = (transition.node_id, transition.to, transition.reason);
-                    self.count(node, to);
-                    self.note(Fact::Proposed { node, to, reason });
+                    self.count_transition(node, to);
+                    self.record(Fact::Proposed { node, to, reason });
                     let forgets = self.settings.bug == Some(PlantedBug::ProposalForgotten);
                     if !(forgets && self.rng.server.once_in(20)) {
                         self.server.waiting.push_back(transition);
@@ -126,7 +128,7 @@ impl World {
                 Effect::CloseSession { node, session, .. } => self.end_session(node, session),
                 // A server logs it; nothing else is done.
                 Effect::DuplicateSession { .. } => {}
-                Effect::Alarm(held) => self.raise(held),
+                Effect::Alarm(held) => self.on_expiry_held(held),
             }
         }
     }
@@ -143,16 +145,16 @@ impl World {
         }
     }
 
-    fn raise(&mut self, held: ExpiryHeld) {
-        self.sum.alarms += 1;
+    fn on_expiry_held(&mut self, held: ExpiryHeld) {
+        self.summary.alarms += 1;
         let ExpiryHeld { due, leases, until } = held;
         let until = self.server.world_time(until);
-        self.note(Fact::Alarm { due, until });
+        self.record(Fact::Alarm { due, until });
         self.propose(Command::HoldExpiry { due, leases }, Waiter::Nobody);
     }
 
     fn end_session(&mut self, node: NodeId, session: SessionId) {
-        for worker in self.hosts_of(node).to_vec() {
+        for worker in self.hosts_by_node(node).to_vec() {
             let carries = |connection: &&Connection| {
                 connection.served.as_ref().is_some_and(|served| served.session == Some(session))
             };
@@ -164,14 +166,15 @@ impl World {
         }
     }
 
-    fn count(&mut self, node: NodeId, to: State) {
+    fn count_transition(&mut self, node: NodeId, to: State) {
         match to {
-            State::Suspect => self.sum.suspects += 1,
+            State::Suspect => self.summary.suspects += 1,
             State::Unreachable => {
-                self.sum.unreachable += 1;
-                let hosts = self.hosts_of(node).iter().map(|&worker| &self.hosts[worker as usize]);
+                self.summary.unreachable += 1;
+                let hosts =
+                    self.hosts_by_node(node).iter().map(|&worker| &self.hosts[worker as usize]);
                 let runs = hosts.clone().any(|host| host.process == Process::Running);
-                self.sum.cut_off += u64::from(runs);
+                self.summary.cut_off += u64::from(runs);
             }
             State::Ready | State::Left => {}
         }

@@ -20,9 +20,9 @@ impl World {
             let after_ms = self.rng.faults.gap(mean);
             self.queue.push(self.now + after_ms, SimEvent::InjectFault(fault));
         }
-        self.sum.faults += 1;
+        self.summary.faults += 1;
         self.fault_kinds |= 1 << fault as u32;
-        self.note(Fact::Fault(fault));
+        self.record(Fact::Fault(fault));
         match fault {
             Fault::Reset
             | Fault::Cut
@@ -43,9 +43,9 @@ impl World {
     }
 
     /// Draw the length of a fault: mostly short, and not beyond the end of fault injection.
-    pub(super) fn lasting(&mut self, least: Ms, most: Ms) -> Ms {
+    pub(super) fn draw_duration(&mut self, min: Ms, max: Ms) -> Ms {
         let left = self.calm_at.saturating_sub(self.now);
-        self.rng.faults.skewed(least, most).min(left)
+        self.rng.faults.skewed(min, max).min(left)
     }
 
     fn inject_worker_fault(&mut self, worker: u32, fault: Fault) {
@@ -53,11 +53,11 @@ impl World {
         match fault {
             Fault::Reset => self.reset_all(worker),
             Fault::Cut => {
-                let ms = self.lasting(1_000, 600_000);
+                let ms = self.draw_duration(1_000, 600_000);
                 self.cut(worker, ms);
             }
             Fault::WorkerPause => {
-                let ms = self.lasting(500, 600_000);
+                let ms = self.draw_duration(500, 600_000);
                 if self.rng.faults.once_in(4) {
                     self.host(worker).stops_after_report = Some(ms);
                 } else {
@@ -66,22 +66,22 @@ impl World {
             }
             Fault::Crash if self.host(worker).process != Process::Off => {
                 self.stop_process(worker);
-                self.come_back(worker, 1_000);
+                self.schedule_restart(worker, 1_000);
             }
             Fault::Vanish => self.vanish(worker),
             Fault::Relapse => {
                 self.reset_all(worker);
-                let ms = self.lasting(500, 15_000);
+                let ms = self.draw_duration(500, 15_000);
                 self.queue.push(self.now + ms, SimEvent::Vanish { worker });
             }
             Fault::Leave => {
-                self.note(Fact::Affected { node, impact: Impact::Heavy });
+                self.record(Fact::Affected { node, impact: Impact::Heavy });
                 self.input(worker, Input::Leave);
-                self.come_back(worker, 10_000);
+                self.schedule_restart(worker, 10_000);
             }
             Fault::Renew => self.input(worker, Input::NewIdentity),
             Fault::DuplicateIdentity => self.add_duplicate(node),
-            Fault::Remove => self.remove_one_of(node),
+            Fault::Remove => self.remove_if_member(node),
             Fault::Flap => self.flap(worker),
             _ => {}
         }
@@ -97,7 +97,7 @@ impl World {
 
     /// Reset the worker's connections many times, so that it reconnects in between.
     fn flap(&mut self, worker: u32) {
-        let until = self.now + self.lasting(2_000, 30_000);
+        let until = self.now + self.draw_duration(2_000, 30_000);
         let mut at = self.now;
         while at < until {
             self.queue.push(at, SimEvent::Reset { worker });
@@ -107,15 +107,15 @@ impl World {
 
     /// Cut the host's network for `ms`.
     pub(super) fn cut(&mut self, worker: u32, ms: Ms) {
-        let whole_at = self.now + ms;
+        let restored_at = self.now + ms;
         let host = self.host(worker);
-        host.cut_until = host.cut_until.max(whole_at);
+        host.cut_until = host.cut_until.max(restored_at);
         let (node, cut_until) = (host.node, host.cut_until);
         // What was sent during the cut may need as long again.
         let until = cut_until + ms.min(BRIDGED_MS);
-        self.note(Fact::Cut { node, until });
+        self.record(Fact::Cut { node, until });
         if ms > BRIDGED_MS {
-            self.let_all_die(worker);
+            self.time_out_connections(worker);
         }
     }
 
@@ -132,31 +132,31 @@ impl World {
             return;
         }
         self.process_is_gone(worker);
-        self.let_all_die(worker);
+        self.time_out_connections(worker);
         for connection in &mut self.host(worker).connections {
             connection.worker_open = false;
         }
-        self.come_back(worker, 20_000);
+        self.schedule_restart(worker, 20_000);
     }
 
     /// Plan the restart of a process, five times out of six.
-    fn come_back(&mut self, worker: u32, earliest_ms: Ms) {
+    fn schedule_restart(&mut self, worker: u32, earliest_ms: Ms) {
         if self.host(worker).is_duplicate || self.rng.faults.once_in(6) {
             return;
         }
-        let after_ms = self.lasting(earliest_ms, 600_000);
+        let after_ms = self.draw_duration(earliest_ms, 600_000);
         self.queue.push(self.now + after_ms, SimEvent::Start { worker });
     }
 
     /// Start a second process with the same identity on another host, for a while.
     fn add_duplicate(&mut self, node: NodeId) {
-        let is_first = self.hosts_of(node).len() == 1;
+        let is_first = self.hosts_by_node(node).len() == 1;
         if !is_first || self.journal.state().node(node).is_none() {
             return;
         }
         let worker = self.add_host(node, true);
         self.start(worker);
-        let ms = self.lasting(1_000, 300_000);
+        let ms = self.draw_duration(1_000, 300_000);
         self.queue.push(self.now + ms, SimEvent::End { worker });
     }
 
@@ -166,7 +166,7 @@ impl World {
         self.stop_process(worker);
     }
 
-    fn remove_one_of(&mut self, node: NodeId) {
+    fn remove_if_member(&mut self, node: NodeId) {
         if self.server.is_up() && self.journal.state().node(node).is_some() {
             self.remove_one(node);
         }

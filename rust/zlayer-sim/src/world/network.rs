@@ -25,7 +25,7 @@ impl World {
     pub(super) fn send_up(&mut self, id: ConnectionId, up: ToServer) {
         match self.arrival(id, Direction::ToServer) {
             Some(at) => self.queue.push(at, SimEvent::AtServer { id, up }),
-            None => self.let_die(id),
+            None => self.time_out(id),
         }
     }
 
@@ -33,7 +33,7 @@ impl World {
     pub(super) fn send_down(&mut self, id: ConnectionId, down: ToWorker) {
         match self.arrival(id, Direction::ToWorker) {
             Some(at) => self.queue.push(at, SimEvent::AtWorker { id, down }),
-            None => self.let_die(id),
+            None => self.time_out(id),
         }
     }
 
@@ -70,21 +70,21 @@ impl World {
         let dead = channel.dead;
         if is_lost || is_late {
             let node = self.host(id.worker).node;
-            self.note(Fact::Affected { node, impact: Impact::Light });
+            self.record(Fact::Affected { node, impact: Impact::Light });
         }
         (!dead).then_some(at)
     }
 
     /// Plan that both kernels notice after a while that nothing passes on this connection any more.
-    pub(super) fn let_die(&mut self, id: ConnectionId) {
+    pub(super) fn time_out(&mut self, id: ConnectionId) {
         let Some(connection) = self.connection(id) else { return };
         if std::mem::replace(&mut connection.dying, true) {
             return;
         }
-        let (here, there) = (self.give_up_ms(), self.give_up_ms());
-        self.queue.push(self.now + here, SimEvent::GivenUp { id });
+        let (server_delay_ms, worker_delay_ms) = (self.give_up_ms(), self.give_up_ms());
+        self.queue.push(self.now + server_delay_ms, SimEvent::GivenUp { id });
         let down = ToWorker::End(Ending::Lost);
-        self.queue.push(self.now + there, SimEvent::AtWorker { id, down });
+        self.queue.push(self.now + worker_delay_ms, SimEvent::AtWorker { id, down });
     }
 
     fn give_up_ms(&mut self) -> Ms {
@@ -92,7 +92,7 @@ impl World {
     }
 
     /// Stop all traffic of this host, as when its network is cut or it is gone.
-    pub(super) fn let_all_die(&mut self, worker: u32) {
+    pub(super) fn time_out_connections(&mut self, worker: u32) {
         let links: Vec<_> =
             self.host(worker).connections.iter().map(|connection| connection.link).collect();
         for link in links {
@@ -100,18 +100,18 @@ impl World {
             if let Some(connection) = self.connection(id) {
                 (connection.up.dead, connection.down.dead) = (true, true);
             }
-            self.let_die(id);
+            self.time_out(id);
         }
     }
 
     /// Reset the connection: both ends learn it.
     pub(super) fn reset(&mut self, id: ConnectionId) {
         let node = self.host(id.worker).node;
-        self.note(Fact::Affected { node, impact: Impact::Light });
-        let (there, here) = (self.latency_ms(), self.latency_ms());
-        self.queue.push(self.now + there, SimEvent::GivenUp { id });
+        self.record(Fact::Affected { node, impact: Impact::Light });
+        let (server_delay_ms, worker_delay_ms) = (self.latency_ms(), self.latency_ms());
+        self.queue.push(self.now + server_delay_ms, SimEvent::GivenUp { id });
         let down = ToWorker::End(Ending::Lost);
-        self.queue.push(self.now + here, SimEvent::AtWorker { id, down });
+        self.queue.push(self.now + worker_delay_ms, SimEvent::AtWorker { id, down });
         if let Some(connection) = self.connection(id) {
             (connection.up.dead, connection.down.dead, connection.dying) = (true, true, true);
         }

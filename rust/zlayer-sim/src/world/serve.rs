@@ -2,10 +2,10 @@
 
 use zlayer_core::liveness::{Ack, ConnectionEnd, Event, LivenessError, SessionId};
 
-use super::server::Life;
+use super::server::ProcessState;
 use super::{ConnectionId, SimEvent, ToServer, ToWorker, World};
 use crate::Ms;
-use crate::connection::{Phase, Served};
+use crate::connection::{Phase, ServerEnd};
 use crate::fact::{Fact, Impact};
 use crate::planted_bug::PlantedBug;
 use crate::worker::{Answer, Ending, Report};
@@ -26,22 +26,24 @@ const HANDOVER_MS: Ms = 3_000;
 
 impl World {
     /// Handle an event at the server.
-    pub(super) fn at_server(&mut self, what: SimEvent) {
-        match (self.server.life, what) {
-            (Life::Paused { .. }, _) => self.server.inbox.push(what),
-            (Life::Down { host }, SimEvent::AtServer { id, up: ToServer::Dial }) => {
+    pub(super) fn at_server(&mut self, event: SimEvent) {
+        match (self.server.state, event) {
+            (ProcessState::Paused { .. }, _) => self.server.inbox.push(event),
+            (ProcessState::Down { host }, SimEvent::AtServer { id, up: ToServer::Dial }) => {
                 if host {
                     self.refuse_dial(id);
                 } else {
-                    self.let_die(id);
+                    self.time_out(id);
                 }
             }
-            (Life::Up, SimEvent::Tick { boot }) if boot == self.server.boots => self.tick(),
-            (Life::Up, SimEvent::Durable { boot }) if boot == self.server.boots => self.durable(),
-            (Life::Up, SimEvent::AtServer { id, up }) => self.receive(id, up),
-            (Life::Up, SimEvent::Accepted { id }) => self.accepted(id),
-            (Life::Up, SimEvent::GivenUp { id }) => self.end_at_server(id, false),
-            (Life::Up, SimEvent::Old { id, session }) => self.grow_old(id, session),
+            (ProcessState::Up, SimEvent::Tick { boot }) if boot == self.server.boots => self.tick(),
+            (ProcessState::Up, SimEvent::Durable { boot }) if boot == self.server.boots => {
+                self.durable()
+            }
+            (ProcessState::Up, SimEvent::AtServer { id, up }) => self.receive(id, up),
+            (ProcessState::Up, SimEvent::Accepted { id }) => self.accepted(id),
+            (ProcessState::Up, SimEvent::GivenUp { id }) => self.end_at_server(id, false),
+            (ProcessState::Up, SimEvent::Old { id, session }) => self.end_aged_session(id, session),
             // The event belongs to a process that is gone.
             _ => {}
         }
@@ -71,7 +73,7 @@ impl World {
     fn shake_hands(&mut self, id: ConnectionId) {
         if self.server.handshakes >= HANDSHAKES_MAX {
             let node = self.host(id.worker).node;
-            self.note(Fact::Affected { node, impact: Impact::Light });
+            self.record(Fact::Affected { node, impact: Impact::Light });
             return self.refuse_dial(id);
         }
         let Some(connection) = self.connection(id) else { return };
@@ -101,17 +103,17 @@ impl World {
         // Usually a stream is opened together with its first report.
         let early = self.rng.server.once_in(8).then(|| self.server.next_session());
         if let Some(connection) = self.connection(id) {
-            connection.served = Some(Served { session: early, phase: Phase::Fresh, slot: None });
+            connection.served = Some(ServerEnd { session: early, phase: Phase::Fresh, slot: None });
         }
-        self.end_surplus(id);
+        self.end_excess_connection(id);
         self.send_down(id, ToWorker::Opened);
     }
 
     /// End the oldest connection of a node that has too many.
-    fn end_surplus(&mut self, newest: ConnectionId) {
+    fn end_excess_connection(&mut self, newest: ConnectionId) {
         let node = self.host(newest.worker).node;
         let mut served = Vec::new();
-        for &worker in self.hosts_of(node) {
+        for &worker in self.hosts_by_node(node) {
             let connections = self.hosts[worker as usize].connections.iter();
             served.extend(
                 connections
@@ -142,7 +144,7 @@ impl World {
         };
         let ack = match answer {
             Ok(ack) => ack,
-            Err(why) => return self.end_by_server(id, why),
+            Err(reason) => return self.end_by_server(id, reason),
         };
         let awake = self.invariants.server_time().awake();
         let answer = Answer {
@@ -181,7 +183,7 @@ impl World {
         if let Some(served) = self.connection(id).and_then(|connection| connection.served.as_mut())
         {
             let is_new = matches!(served.phase, Phase::Fresh);
-            *served = Served {
+            *served = ServerEnd {
                 session: Some(session),
                 phase: Phase::Open { lease, incarnation },
                 slot: Some(now + ack.next_beat_in_ms),
@@ -191,8 +193,8 @@ impl World {
                 self.queue.push(now + age_ms, SimEvent::Old { id, session });
             }
         }
-        self.sum.sessions += 1;
-        self.note(Fact::Opened { node, session: session.0, ack });
+        self.summary.sessions += 1;
+        self.record(Fact::Opened { node, session: session.0, ack });
         self.perform(out);
         Ok(ack)
     }
@@ -213,8 +215,8 @@ impl World {
             return self.open(id, session, incarnation);
         };
         let slot = served.slot.replace(now + ack.next_beat_in_ms);
-        self.sum.beats += 1;
-        self.note(Fact::Beat { node, session: session.0, slot, ack });
+        self.summary.beats += 1;
+        self.record(Fact::Beat { node, session: session.0, slot, ack });
         Ok(ack)
     }
 
@@ -226,19 +228,19 @@ impl World {
         };
         let Some(session) = served.session else { return };
         served.phase = Phase::Leaving { answer };
-        self.note(Fact::Leaving { node, session: session.0 });
+        self.record(Fact::Leaving { node, session: session.0 });
         self.feed_engine([Event::Leaving { node, session }]);
     }
 
     /// Answer a leaving report that is durable now, and end the connection.
-    pub(super) fn goodbye_is_durable(&mut self, node: u64) {
-        for worker in self.hosts_of(node).to_vec() {
+    pub(super) fn acknowledge_leave(&mut self, node: u64) {
+        for worker in self.hosts_by_node(node).to_vec() {
             let links: Vec<_> =
                 self.host(worker).connections.iter().map(|connection| connection.link).collect();
             for link in links {
                 let id = ConnectionId { worker, link };
                 let served = self.connection(id).and_then(|connection| connection.served.as_ref());
-                if let Some(Served { phase: Phase::Leaving { answer }, .. }) = served {
+                if let Some(ServerEnd { phase: Phase::Leaving { answer }, .. }) = served {
                     let answer = *answer;
                     self.send_down(id, ToWorker::Answer(answer));
                     self.end_at_server(id, false);
@@ -248,12 +250,12 @@ impl World {
     }
 
     /// End a session and send the reason.
-    pub(super) fn end_by_server(&mut self, id: ConnectionId, why: Ending) {
-        self.send_down(id, ToWorker::End(why));
-        self.end_at_server(id, why == Ending::Aged);
+    pub(super) fn end_by_server(&mut self, id: ConnectionId, reason: Ending) {
+        self.send_down(id, ToWorker::End(reason));
+        self.end_at_server(id, reason == Ending::Aged);
     }
 
-    fn grow_old(&mut self, id: ConnectionId, session: SessionId) {
+    fn end_aged_session(&mut self, id: ConnectionId, session: SessionId) {
         let served = self.connection(id).and_then(|connection| connection.served.as_ref());
         if served.is_some_and(|served| {
             served.session == Some(session) && matches!(served.phase, Phase::Open { .. })
@@ -294,10 +296,10 @@ impl World {
             engine.handle(clock, ended, &mut out);
             let current = engine.view(node).and_then(|view| view.session);
             if let Some(resumed) = current.filter(|_| current != before) {
-                self.note(Fact::Resumed { node, session: resumed.0 });
+                self.record(Fact::Resumed { node, session: resumed.0 });
             }
         }
-        self.note(Fact::Closed { node, session: session.0 });
+        self.record(Fact::Closed { node, session: session.0 });
         self.perform(out);
     }
 }

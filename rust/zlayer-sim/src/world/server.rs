@@ -15,7 +15,7 @@ use crate::planted_bug::PlantedBug;
 
 /// State of the server's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Life {
+pub(crate) enum ProcessState {
     Up,
     /// Stopped; its kernel still runs.
     Paused {
@@ -29,7 +29,7 @@ pub(crate) enum Life {
 
 /// The server and its engine.
 pub(crate) struct Server {
-    pub(crate) life: Life,
+    pub(crate) state: ProcessState,
     /// Number of processes so far.
     pub(crate) boots: u64,
     /// World time at which its monotonic clock reads 0; usually before the world began.
@@ -62,7 +62,7 @@ pub(crate) struct Server {
 impl Server {
     pub(crate) fn new() -> Self {
         Self {
-            life: Life::Down { host: false },
+            state: ProcessState::Down { host: false },
             boots: 0,
             origin: 0,
             engine: None,
@@ -98,7 +98,7 @@ impl Server {
         #[cfg(not(feature = "planted-bugs"))]
         let engine = LivenessEngine::new(config, limits);
         *self = Self {
-            life: Life::Up,
+            state: ProcessState::Up,
             boots: self.boots + 1,
             origin: now as i64 - clock as i64,
             engine: Some(engine),
@@ -111,11 +111,15 @@ impl Server {
 
     /// End the process, and its host too if `with_host`.
     pub(crate) fn die(&mut self, with_host: bool) {
-        *self = Self { life: Life::Down { host: !with_host }, boots: self.boots, ..Self::new() };
+        *self = Self {
+            state: ProcessState::Down { host: !with_host },
+            boots: self.boots,
+            ..Self::new()
+        };
     }
 
     pub(crate) fn is_up(&self) -> bool {
-        self.life == Life::Up
+        self.state == ProcessState::Up
     }
 
     /// Return the reading of its monotonic clock.

@@ -1,6 +1,6 @@
 //! Fault injection: faults of the server, its host, its disk, and of many workers at once.
 
-use super::server::Life;
+use super::server::ProcessState;
 use super::{ConnectionId, Process, SimEvent, ToWorker, World};
 use crate::Ms;
 use crate::fact::{Fact, Impact};
@@ -23,7 +23,7 @@ impl World {
             }
             _ if !self.server.is_up() => {}
             Fault::ServerPause => {
-                let ms = self.lasting(1_000, 60_000);
+                let ms = self.draw_duration(1_000, 60_000);
                 self.pause_server(ms);
             }
             Fault::Stutter => {
@@ -32,11 +32,11 @@ impl World {
             }
             Fault::Suspend => self.suspend(),
             Fault::Kill => {
-                let ms = self.lasting(200, 120_000);
+                let ms = self.draw_duration(200, 120_000);
                 self.kill_server(ms, false);
             }
             Fault::PowerLoss => {
-                let ms = self.lasting(20_000, 180_000);
+                let ms = self.draw_duration(20_000, 180_000);
                 self.kill_server(ms, true);
             }
             Fault::SlowDisk => {
@@ -45,9 +45,9 @@ impl World {
                 self.server.commit_ms_max = self.rng.faults.skewed(200, 3_000);
             }
             Fault::Overload => {
-                let ms = self.lasting(100, 3_000);
+                let ms = self.draw_duration(100, 3_000);
                 self.server.overloaded_until = self.now + ms;
-                self.note(Fact::Busy { until: self.now + ms });
+                self.record(Fact::Busy { until: self.now + ms });
             }
             Fault::LostAnswer => {
                 self.server.loses_answer = true;
@@ -58,8 +58,8 @@ impl World {
     }
 
     fn pause_server(&mut self, ms: Ms) {
-        self.server.life = Life::Paused { since: self.now };
-        self.note(Fact::Stopped);
+        self.server.state = ProcessState::Paused { since: self.now };
+        self.record(Fact::Stopped);
         self.queue.push(self.now + ms, SimEvent::Resume);
     }
 
@@ -70,29 +70,29 @@ impl World {
         self.server.suspended_until = self.now + ms;
         for worker in 0..self.hosts.len() as u32 {
             let node = self.host(worker).node;
-            self.note(Fact::Affected { node, impact: Impact::Light });
-            self.let_all_die(worker);
+            self.record(Fact::Affected { node, impact: Impact::Light });
+            self.time_out_connections(worker);
         }
     }
 
     /// Continue after SIGCONT: everything that waits is read in a random order, in order within each connection.
     pub(super) fn resume(&mut self) {
-        let Life::Paused { since } = self.server.life else { return };
-        self.server.life = Life::Up;
+        let ProcessState::Paused { since } = self.server.state else { return };
+        self.server.state = ProcessState::Up;
         let waiting = std::mem::take(&mut self.server.inbox);
-        self.note(Fact::Slept { ms: self.now - since });
-        for what in waiting {
+        self.record(Fact::Slept { ms: self.now - since });
+        for event in waiting {
             let (now, rng) = (self.now, &mut self.rng.server);
             let (first, drained) = (now + rng.below(FIRST_MS), now + rng.below(DRAIN_MS));
-            if let SimEvent::AtServer { id, .. } = what {
+            if let SimEvent::AtServer { id, .. } = event {
                 let Some(connection) = self.connection(id) else { continue };
                 if connection.read_at <= now {
                     connection.read_at = drained;
                 }
                 let at = connection.read_at;
-                self.queue.push(at, what);
+                self.queue.push(at, event);
             } else {
-                self.queue.push(first, what);
+                self.queue.push(first, event);
             }
         }
     }
@@ -103,8 +103,8 @@ impl World {
         let before = self.journal.state().revision();
         self.journal.crash(self.now, survives);
         self.server.die(with_host);
-        self.note(Fact::Died);
-        self.note_recovered(before);
+        self.record(Fact::Died);
+        self.record_recovered(before);
         for worker in 0..self.hosts.len() as u32 {
             self.lose_server(worker, with_host);
         }
@@ -112,18 +112,18 @@ impl World {
     }
 
     /// Note the entries that became durable without an answer.
-    fn note_recovered(&mut self, revision: u64) {
+    fn record_recovered(&mut self, revision: u64) {
         let page = self.journal.state().events_after(revision, usize::MAX);
         for event in page.events {
             use zlayer_core::events::record::EventKind as Kind;
             let node = event.node_id;
             match event.kind {
-                Kind::Enrolled => self.enrolled(node),
-                Kind::Removed => self.note(Fact::Removed { node }),
+                Kind::Enrolled => self.on_enrolled(node),
+                Kind::Removed => self.record(Fact::Removed { node }),
                 _ => {
                     let record = self.journal.state().node(node);
                     if let Some(liveness) = record.map(|record| record.liveness) {
-                        self.note(Fact::Recorded { node, liveness });
+                        self.record(Fact::Recorded { node, liveness });
                     }
                 }
             }
@@ -132,7 +132,7 @@ impl World {
 
     fn lose_server(&mut self, worker: u32, with_host: bool) {
         if with_host {
-            self.let_all_die(worker);
+            self.time_out_connections(worker);
         }
         let links: Vec<_> =
             self.host(worker).connections.iter().map(|connection| connection.link).collect();
@@ -160,7 +160,7 @@ impl World {
     fn mass_silence(&mut self) {
         let share = [5, 20, 50, 95][self.rng.faults.below(4) as usize];
         let stopped = self.rng.faults.once_in(2);
-        let ms = self.lasting(20_000, 240_000);
+        let ms = self.draw_duration(20_000, 240_000);
         for worker in 0..self.hosts.len() as u32 {
             let runs = self.host(worker).process == Process::Running;
             if !runs || self.rng.faults.below(100) >= share {

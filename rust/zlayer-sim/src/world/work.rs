@@ -48,17 +48,17 @@ impl World {
         let input = match down {
             ToWorker::Opened => Input::Opened(link),
             ToWorker::Answer(answer) => {
-                self.note(Fact::Acknowledged { node, lease_end: answer.lease_end });
+                self.record(Fact::Acknowledged { node, lease_end: answer.lease_end });
                 Input::Acked(link, answer)
             }
-            ToWorker::End(why) => {
+            ToWorker::End(reason) => {
                 // A member whose identity no other process has must not be refused.
-                let alone = self.hosts_of(node).len() == 1;
+                let alone = self.hosts_by_node(node).len() == 1;
                 let member = self.journal.state().node(node).is_some();
-                if why == Ending::Refused && !(alone && member) {
-                    self.note(Fact::Affected { node, impact: Impact::Refused });
+                if reason == Ending::Refused && !(alone && member) {
+                    self.record(Fact::Affected { node, impact: Impact::Refused });
                 }
-                Input::Ended(link, why)
+                Input::Ended(link, reason)
             }
         };
         self.input(id.worker, input);
@@ -74,7 +74,7 @@ impl World {
         }
         host.session.handle(now, input, &mut self.rng.workers, &mut actions);
         for action in actions {
-            self.carry_out(worker, action);
+            self.perform_action(worker, action);
         }
         let host = self.host(worker);
         if host.session.is_over() && host.process == Process::Running {
@@ -83,7 +83,7 @@ impl World {
         self.plan_wake(worker);
     }
 
-    fn carry_out(&mut self, worker: u32, action: Action) {
+    fn perform_action(&mut self, worker: u32, action: Action) {
         match action {
             Action::Dial(link) => {
                 self.host(worker).connections.push(Connection::new(link));
@@ -146,7 +146,7 @@ impl World {
         host.process = Process::Running;
         host.wake_at = None;
         let node = host.node;
-        self.note(Fact::Process { node, running: true });
+        self.record(Fact::Process { node, running: true });
         self.input(worker, Input::Tick);
     }
 
@@ -163,11 +163,11 @@ impl World {
     /// End a process without closing its connections.
     pub(super) fn process_is_gone(&mut self, worker: u32) {
         let host = self.host(worker);
-        let was = std::mem::replace(&mut host.process, Process::Off);
+        let previous_state = std::mem::replace(&mut host.process, Process::Off);
         host.inbox.clear();
         let node = host.node;
-        if was == Process::Running {
-            self.note(Fact::Process { node, running: false });
+        if previous_state == Process::Running {
+            self.record(Fact::Process { node, running: false });
         }
     }
 
@@ -179,7 +179,7 @@ impl World {
         }
         host.process = Process::Paused;
         let node = host.node;
-        self.note(Fact::Process { node, running: false });
+        self.record(Fact::Process { node, running: false });
     }
 
     /// Continue a process (SIGCONT): timers and sockets are ready at once, in either order.
@@ -192,7 +192,7 @@ impl World {
         host.wake_at = None;
         let node = host.node;
         let waiting = std::mem::take(&mut host.inbox);
-        self.note(Fact::Process { node, running: true });
+        self.record(Fact::Process { node, running: true });
         if self.rng.workers.once_in(2) {
             self.input(worker, Input::Tick);
         }

@@ -3,7 +3,7 @@
 
 use std::process::{Command, Output};
 
-fn call(args: &str) -> Output {
+fn run_sim(args: &str) -> Output {
     Command::new(env!("CARGO_BIN_EXE_zlayer-sim")).args(args.split_whitespace()).output().unwrap()
 }
 
@@ -12,8 +12,8 @@ fn text(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn a_line_for_each_world_and_exit_code_0() {
-    let output = call("--seeds 1..3 --workers 50 --minutes 30");
+fn prints_one_line_per_world_and_exits_with_0() {
+    let output = run_sim("--seeds 1..3 --workers 50 --minutes 30");
     let lines = text(&output.stdout);
     assert_eq!(output.status.code(), Some(0), "{lines}");
     assert_eq!(lines.lines().count(), 3);
@@ -24,30 +24,30 @@ fn a_line_for_each_world_and_exit_code_0() {
 }
 
 #[test]
-fn a_broken_promise_is_reported_with_the_command_that_shows_it_again() {
-    let output = call("--seed 4 --workers 100 --minutes 60 --scenario churn --bug NoGrace");
+fn a_violation_is_reported_with_a_command_that_reproduces_it() {
+    let output = run_sim("--seed 4 --workers 100 --minutes 60 --scenario churn --bug NoGrace");
     let report = text(&output.stdout);
     assert_eq!(output.status.code(), Some(1), "{report}");
-    let first = report.lines().next().unwrap();
-    assert!(first.starts_with(
+    let first_line = report.lines().next().unwrap();
+    assert!(first_line.starts_with(
         "seed 4, 100 workers, 60 min, churn, bug NoGrace: early_expiry is broken at 0:"
     ));
     assert!(report.contains("\n  node 1"), "{report}");
     assert!(report.contains("its lease ends"), "{report}");
     assert!(report.contains("the last that happened at all:\n"), "{report}");
     assert!(report.contains("Proposed { node: 1"), "{report}");
-    let again = report.lines().last().unwrap().split_once(" -- ").unwrap().1;
-    assert_eq!(text(&call(again).stdout), report);
+    let rerun_args = report.lines().last().unwrap().split_once(" -- ").unwrap().1;
+    assert_eq!(text(&run_sim(rerun_args).stdout), report);
 }
 
 #[test]
-fn arguments_that_make_no_sense_are_exit_code_2_and_say_what_would() {
-    let output = call("--bug Nothing");
+fn invalid_arguments_exit_with_2_and_list_the_valid_values() {
+    let output = run_sim("--bug Nothing");
     assert_eq!(output.status.code(), Some(2));
     let error = text(&output.stderr);
     assert!(error.starts_with("--bug is one of NoGrace"), "{error}");
     assert!(error.contains("usage: zlayer-sim"), "{error}");
-    assert_eq!(call("--help").status.code(), Some(0));
+    assert_eq!(run_sim("--help").status.code(), Some(0));
 }
 
 /// Return the features of the core that a crate is built with, by dependency edges of these kinds.
@@ -71,7 +71,7 @@ fn features_of_core(package: &str, edges: &str) -> String {
 }
 
 #[test]
-fn the_planted_bugs_are_in_these_tests_and_in_nothing_that_is_released() {
+fn planted_bugs_are_compiled_into_these_tests_but_not_into_releases() {
     assert!(features_of_core("zlayer-sim", "all,features").contains("planted-bugs"));
     for package in ["zlayer-py", "zlayer-node", "zlayer-load", "zlayer-sim"] {
         let features = features_of_core(package, "normal,build,features");

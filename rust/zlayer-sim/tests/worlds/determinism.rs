@@ -22,18 +22,18 @@ fn a_seed_gives_the_same_trace_again() {
 }
 
 #[test]
-fn it_does_so_on_another_thread_while_another_world_runs() {
+fn a_concurrent_world_does_not_change_the_trace() {
     let alone = run(mixed(12));
-    let (here, there) = std::thread::scope(|scope| {
-        let there = scope.spawn(|| run(mixed(12)));
-        (run(mixed(13)), there.join())
+    let (other_seed, same_seed) = std::thread::scope(|scope| {
+        let same_seed = scope.spawn(|| run(mixed(12)));
+        (run(mixed(13)), same_seed.join())
     });
-    assert_eq!(there.ok(), Some(alone.clone()));
-    assert_ne!(here.hash, alone.hash);
+    assert_eq!(same_seed.ok(), Some(alone.clone()));
+    assert_ne!(other_seed.hash, alone.hash);
 }
 
 #[test]
-fn whatever_is_another_setting_gives_another_trace() {
+fn different_settings_give_different_traces() {
     let settings = [
         mixed(1),
         mixed(2),

@@ -7,7 +7,7 @@ fn run(settings: FleetSettings) -> FleetSummary {
 }
 
 #[test]
-fn services_live_through_the_failovers_of_seven_servers() {
+fn services_survive_the_failovers_of_seven_servers() {
     // Five servers hold the fleet, and no fewer.
     let summary = run(FleetSettings { connections_max: 200, ..FleetSettings::new(1, 1_000, 7) });
     assert_eq!((summary.leaders, summary.servers_killed), (5, 8));
@@ -17,13 +17,13 @@ fn services_live_through_the_failovers_of_seven_servers() {
 
 #[test]
 fn a_seed_gives_the_same_fleet_again() {
-    let of_seed = |seed| run(FleetSettings::new(seed, 200, 3));
-    assert_eq!(of_seed(1), of_seed(1));
-    assert_ne!(of_seed(1), of_seed(2));
+    let run_seed = |seed| run(FleetSettings::new(seed, 200, 3));
+    assert_eq!(run_seed(1), run_seed(1));
+    assert_ne!(run_seed(1), run_seed(2));
 }
 
 #[test]
-fn workers_that_the_remaining_servers_have_no_room_for_expire() {
+fn workers_expire_if_the_remaining_servers_lack_capacity() {
     let settings = FleetSettings { connections_max: 70, ..FleetSettings::new(1, 200, 3) };
     let failure = FleetWorld::new(settings).run().err();
     assert_eq!(failure.map(|failure| failure.invariant), Some("false_expiry"));

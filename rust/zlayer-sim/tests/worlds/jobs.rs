@@ -11,13 +11,13 @@ const HARD_SEEDS: [u64; 7] = [30, 80, 523, 616, 624, 791, 818];
 
 #[test]
 fn every_invariant_holds_in_every_world() {
-    let all: Vec<_> = (1..=24).chain(HARD_SEEDS).map(run).collect();
-    let count = all.len() as u64;
-    assert!(all.iter().map(|world| world.faults).sum::<u64>() > 50 * count);
-    assert!(all.iter().map(|world| world.leaders).sum::<u64>() > 5 * count);
-    assert!(all.iter().map(|world| world.restores).sum::<u64>() >= count);
-    let jobs = || all.iter().flat_map(|world| &world.jobs);
-    let mean = |of: fn(&JobSummary) -> u64| jobs().map(of).sum::<u64>() / count;
+    let summaries: Vec<_> = (1..=24).chain(HARD_SEEDS).map(run).collect();
+    let count = summaries.len() as u64;
+    assert!(summaries.iter().map(|world| world.faults).sum::<u64>() > 50 * count);
+    assert!(summaries.iter().map(|world| world.leaders).sum::<u64>() > 5 * count);
+    assert!(summaries.iter().map(|world| world.restores).sum::<u64>() >= count);
+    let jobs = || summaries.iter().flat_map(|world| &world.jobs);
+    let mean = |metric: fn(&JobSummary) -> u64| jobs().map(metric).sum::<u64>() / count;
     assert!(mean(|jobs| jobs.tasks) > 2_000);
     assert!(mean(|jobs| jobs.failed) > 50);
     assert!(mean(|jobs| jobs.returned) > 50);

@@ -52,7 +52,7 @@ const PLANTED: [Planted; 22] = [
     planted("CommitLost", Scenario::Failovers, 4, "replay"),
 ];
 
-fn find(planted: &Planted) {
+fn assert_detected(planted: &Planted) {
     let Planted { name, scenario, workers, seeds, invariant } = *planted;
     let bug = PlantedBug::named(name).unwrap_or_else(|| panic!("there is no bug {name}"));
     for seed in 1..=seeds {
@@ -66,20 +66,20 @@ fn find(planted: &Planted) {
 }
 
 #[test]
-fn every_bug_is_looked_for() {
-    let mut all: Vec<_> = PlantedBug::all().into_iter().map(PlantedBug::name).collect();
-    let mut looked_for: Vec<_> = PLANTED.iter().map(|planted| planted.name.to_owned()).collect();
-    all.sort_unstable();
-    looked_for.sort_unstable();
-    assert_eq!(all, looked_for);
+fn every_planted_bug_has_a_test_case() {
+    let mut known_bugs: Vec<_> = PlantedBug::all().into_iter().map(PlantedBug::name).collect();
+    let mut tested_bugs: Vec<_> = PLANTED.iter().map(|planted| planted.name.to_owned()).collect();
+    known_bugs.sort_unstable();
+    tested_bugs.sort_unstable();
+    assert_eq!(known_bugs, tested_bugs);
 }
 
 #[test]
 fn every_bug_in_the_core_is_detected() {
-    PLANTED[..8].iter().for_each(find);
+    PLANTED[..8].iter().for_each(assert_detected);
 }
 
 #[test]
-fn every_bug_around_the_core_is_detected() {
-    PLANTED[8..].iter().for_each(find);
+fn every_bug_outside_the_core_is_detected() {
+    PLANTED[8..].iter().for_each(assert_detected);
 }

@@ -15,15 +15,17 @@ fn run(settings: Settings) -> Summary {
 
 /// Run mixed worlds of two hours and check that faults, failovers and expiries happened in them.
 fn run_mixed(seeds: RangeInclusive<u64>) {
-    let all: Vec<_> = seeds.map(|seed| run(Settings::new(seed, 200, 2 * HOUR))).collect();
-    let mean = |of: fn(&Summary) -> u64| all.iter().map(of).sum::<u64>() / all.len() as u64;
+    let summaries: Vec<_> = seeds.map(|seed| run(Settings::new(seed, 200, 2 * HOUR))).collect();
+    let mean = |metric: fn(&Summary) -> u64| {
+        summaries.iter().map(metric).sum::<u64>() / summaries.len() as u64
+    };
     assert!(mean(|world| world.faults) > 200);
     assert!(mean(|world| world.suspects) > 200);
     assert!(mean(|world| world.unreachable) > 40);
     assert!(mean(|world| world.sleeps) > 1);
     assert!(mean(|world| world.boots) > 1);
-    assert!(all.iter().any(|world| world.alarms > 0));
-    assert!(all.iter().all(|world| world.kinds > 10));
+    assert!(summaries.iter().any(|world| world.alarms > 0));
+    assert!(summaries.iter().all(|world| world.kinds > 10));
 }
 
 #[test]

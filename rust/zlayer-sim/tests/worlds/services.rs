@@ -9,14 +9,16 @@ fn run(seed: u64) -> ServiceSummary {
 
 #[test]
 fn every_invariant_holds_in_every_world() {
-    let all: Vec<_> = (1..=120).chain([824, 2_204, 3_663]).map(run).collect();
-    let mean = |of: fn(&ServiceSummary) -> u64| all.iter().map(of).sum::<u64>() / all.len() as u64;
+    let summaries: Vec<_> = (1..=120).chain([824, 2_204, 3_663]).map(run).collect();
+    let mean = |metric: fn(&ServiceSummary) -> u64| {
+        summaries.iter().map(metric).sum::<u64>() / summaries.len() as u64
+    };
     assert!(mean(|world| world.decisions) > 100);
     assert!(mean(|world| world.started) > 100);
     assert!(mean(|world| world.faults) > 50);
     assert!(mean(|world| world.leaders) > 5);
     assert!(mean(|world| world.restores) >= 1);
-    assert!(all.iter().any(|world| world.rolled_back > 0));
+    assert!(summaries.iter().any(|world| world.rolled_back > 0));
 }
 
 #[test]
@@ -50,8 +52,8 @@ fn every_planted_bug_is_detected() {
     assert!(ServiceBug::ALL.iter().eq(PLANTED.iter().map(|(bug, _)| bug)));
     for (bug, invariants) in PLANTED {
         let mut worlds = (1..=40).map(|seed| ServiceWorld::new(seed).with_bug(bug).run());
-        let found = worlds.find_map(Result::err);
-        let failure = found.unwrap_or_else(|| panic!("{bug:?} was not seen"));
+        let first_failure = worlds.find_map(Result::err);
+        let failure = first_failure.unwrap_or_else(|| panic!("{bug:?} was not seen"));
         assert!(invariants.contains(&failure.invariant), "{bug:?}: {failure}");
     }
 }
@@ -62,8 +64,8 @@ const HARD_SEEDS: [u64; 8] = [407, 503, 640, 683, 738, 912, 972, 1_254];
 #[test]
 fn every_invariant_holds_on_tight_fleets() {
     let run = |seed| TightWorld::new(seed).run().unwrap_or_else(|failure| panic!("{failure}"));
-    let all: Vec<_> = (1..=300).chain(HARD_SEEDS).map(run).collect();
-    let sum = |of: fn(&TightSummary) -> u64| all.iter().map(of).sum::<u64>();
+    let summaries: Vec<_> = (1..=300).chain(HARD_SEEDS).map(run).collect();
+    let sum = |metric: fn(&TightSummary) -> u64| summaries.iter().map(metric).sum::<u64>();
     assert!(sum(|world| world.updates) > 1_000);
     assert!(sum(|world| world.drains) > 300);
     assert!(sum(|world| world.compared) > 1_000);

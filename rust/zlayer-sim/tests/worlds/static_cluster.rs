@@ -8,20 +8,22 @@ fn run(seed: u64) -> StaticSummary {
 
 #[test]
 fn every_invariant_holds_in_every_world() {
-    let all: Vec<_> = (1..=40).map(run).collect();
-    let mean = |of: fn(&StaticSummary) -> u64| all.iter().map(of).sum::<u64>() / all.len() as u64;
+    let summaries: Vec<_> = (1..=40).map(run).collect();
+    let mean = |metric: fn(&StaticSummary) -> u64| {
+        summaries.iter().map(metric).sum::<u64>() / summaries.len() as u64
+    };
     assert!(mean(|world| world.changes) > 100);
     assert!(mean(|world| world.conflicts) > 5);
     assert!(mean(|world| world.leaders) > 10);
     assert!(mean(|world| world.faults) > 30);
     assert!(mean(|world| world.started) > 50);
-    assert!(all.iter().any(|world| world.agreed_ms > 1_000));
+    assert!(summaries.iter().any(|world| world.agreed_ms > 1_000));
 }
 
 /// In the first three worlds, the first answer of a node that returns is slower than its second. In the last, the leader keeps
 /// deciding.
 #[test]
-fn nodes_agree_in_time_in_hard_worlds() {
+fn nodes_agree_in_time_with_the_regression_seeds() {
     for seed in [312, 436, 800, 519] {
         run(seed);
     }
@@ -48,8 +50,8 @@ fn every_planted_bug_is_detected() {
     assert!(StaticBug::ALL.iter().eq(PLANTED.iter().map(|(bug, _)| bug)));
     for (bug, invariants) in PLANTED {
         let mut worlds = (1..=40).map(|seed| StaticWorld::new(seed).with_bug(bug).run());
-        let found = worlds.find_map(Result::err);
-        let failure = found.unwrap_or_else(|| panic!("{bug:?} was not seen"));
+        let first_failure = worlds.find_map(Result::err);
+        let failure = first_failure.unwrap_or_else(|| panic!("{bug:?} was not seen"));
         assert!(invariants.contains(&failure.invariant), "{bug:?}: {failure}");
     }
 }

@@ -7,10 +7,10 @@ use zlayer_sim::UnevenWorld;
 fn every_invariant_holds_on_uneven_fleets() {
     let run = |seed| UnevenWorld::new(seed).run().unwrap_or_else(|failure| panic!("{failure}"));
     // In the last world, a new leader reserves another node for a large run.
-    let all: Vec<_> = (1..=600).chain([2164]).map(run).collect();
-    assert!(all.iter().filter(|world| world.rollback_ms > 0).count() > 100);
-    assert!(all.iter().map(|world| world.reasons).sum::<u64>() > 5_000);
-    assert!(all.iter().map(|world| world.failed_releases).sum::<u64>() > 100);
+    let summaries: Vec<_> = (1..=600).chain([2164]).map(run).collect();
+    assert!(summaries.iter().filter(|world| world.rollback_ms > 0).count() > 100);
+    assert!(summaries.iter().map(|world| world.reasons).sum::<u64>() > 5_000);
+    assert!(summaries.iter().map(|world| world.failed_releases).sum::<u64>() > 100);
 }
 
 #[test]

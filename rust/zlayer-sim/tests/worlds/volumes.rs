@@ -5,16 +5,16 @@ use zlayer_sim::{VolumeBug, VolumeSummary, VolumeWorld};
 #[test]
 fn no_slot_runs_on_other_data_and_no_last_copy_is_deleted() {
     let run = |seed| VolumeWorld::new(seed).run().unwrap_or_else(|failure| panic!("{failure}"));
-    let all: Vec<_> = (1..=400).map(run).collect();
-    let figures: [fn(&VolumeSummary) -> u64; 5] = [
-        |one| one.switched,
-        |one| one.cut,
-        |one| one.adopted,
-        |one| one.restores,
-        |one| one.refused,
+    let summaries: Vec<_> = (1..=400).map(run).collect();
+    let metrics: [fn(&VolumeSummary) -> u64; 5] = [
+        |summary| summary.switched,
+        |summary| summary.cut,
+        |summary| summary.adopted,
+        |summary| summary.restores,
+        |summary| summary.refused,
     ];
-    for figure in figures {
-        assert!(all.iter().map(figure).sum::<u64>() > 100);
+    for metric in metrics {
+        assert!(summaries.iter().map(metric).sum::<u64>() > 100);
     }
 }
 
