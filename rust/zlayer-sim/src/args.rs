@@ -176,7 +176,8 @@ fn parse_number(name: &str, value: &str, max: u64) -> Result<u64, BadArgs> {
 }
 
 fn parse_servers(value: &str) -> Result<u32, BadArgs> {
-    let (min, max) = (SERVERS.start(), SERVERS.end());
+    let min = SERVERS.start();
+    let max = SERVERS.end();
     let servers = value.parse().ok().filter(|servers| SERVERS.contains(servers));
     servers.ok_or_else(|| BadArgs(format!("--servers is {min} to {max}, not {value:?}")))
 }
@@ -184,7 +185,8 @@ fn parse_servers(value: &str) -> Result<u32, BadArgs> {
 pub(crate) fn parse_seeds(value: &str) -> Result<RangeInclusive<u64>, BadArgs> {
     let parse = || {
         let (first, last) = value.split_once("..")?;
-        let (first, last) = (first.parse().ok()?, last.trim_start_matches('=').parse().ok()?);
+        let first = first.parse().ok()?;
+        let last = last.trim_start_matches('=').parse().ok()?;
         (first <= last).then_some(first..=last)
     };
     parse().ok_or_else(|| BadArgs(format!("--seeds is A..B with A <= B, not {value:?}")))

@@ -149,7 +149,8 @@ impl Journal {
             replayed.apply(*index, entry);
         }
         if replayed.hash() != self.state.hash() || replayed.revision() != self.state.revision() {
-            let (old, new) = (self.state.revision(), replayed.revision());
+            let old = self.state.revision();
+            let new = replayed.revision();
             return Err(format!(
                 "reading the log again gives another state (events: {new}, were {old})"
             ));

@@ -83,8 +83,10 @@ pub(crate) struct Clock(pub(crate) Ms);
 
 impl fmt::Display for Clock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (seconds, ms) = (self.0 / 1_000, self.0 % 1_000);
-        let (minutes, seconds) = (seconds / 60, seconds % 60);
+        let seconds = self.0 / 1_000;
+        let ms = self.0 % 1_000;
+        let minutes = seconds / 60;
+        let seconds = seconds % 60;
         write!(f, "{}:{:02}:{seconds:02}.{ms:03}", minutes / 60, minutes % 60)
     }
 }

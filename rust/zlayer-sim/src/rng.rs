@@ -78,11 +78,14 @@ mod tests {
     #[test]
     fn draws_cover_their_ranges_and_stay_within_them() {
         let mut rng = SimRng::new(7, Stream::Faults);
-        let (mut low, mut high, mut sum) = (u64::MAX, 0, 0);
+        let mut low = u64::MAX;
+        let mut high = 0;
+        let mut sum = 0;
         for _ in 0..10_000 {
             let ms = rng.skewed(1_000, 60_000);
             assert!((1_000..=60_000).contains(&ms), "{ms}");
-            (low, high) = (low.min(ms), high.max(ms));
+            low = low.min(ms);
+            high = high.max(ms);
             sum += rng.gap(500);
         }
         assert!(low < 1_100 && high > 55_000, "{low} to {high}");

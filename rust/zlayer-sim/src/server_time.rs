@@ -44,7 +44,8 @@ impl Interval {
     fn extend(&mut self, now: Ms, until: Ms) {
         if now >= self.until {
             self.past += self.until - self.from;
-            (self.from, self.until) = (now, now);
+            self.from = now;
+            self.until = now;
         }
         self.until = self.until.max(until);
     }

@@ -85,7 +85,8 @@ impl StallWorld {
     /// The name of the invariant that broke.
     pub fn run(mut self) -> Result<(), &'static str> {
         for _ in 0..STALLS {
-            let (calm, stall) = (self.rng.between(150, 1_000), self.rng.between(500, 5_000));
+            let calm = self.rng.between(150, 1_000);
+            let stall = self.rng.between(500, 5_000);
             self.run_for(calm)?;
             for server in &mut self.servers {
                 server.stalled_until = self.now + stall + self.rng.below(30);
@@ -164,7 +165,8 @@ impl StallWorld {
     }
 
     fn step(&mut self, id: usize) {
-        let (now, real) = (self.now, Duration::from_millis(self.now));
+        let now = self.now;
+        let real = Duration::from_millis(self.now);
         let server = &mut self.servers[id];
         if server.check_in_at <= now {
             server.clock.check_in(real, Duration::from_millis(CHECK_IN_MS));

@@ -82,7 +82,8 @@ mod tests {
             }
             trace.hash()
         };
-        let (a, b) = ((1, Fact::Enrolled { node: 1_000 }), (1, Fact::Removed { node: 1_000 }));
+        let a = (1, Fact::Enrolled { node: 1_000 });
+        let b = (1, Fact::Removed { node: 1_000 });
         assert_eq!(hash(&[a, b]), hash(&[a, b]));
         assert_ne!(hash(&[a, b]), hash(&[b, a]));
         assert_ne!(hash(&[a]), hash(&[(2, a.1)]));

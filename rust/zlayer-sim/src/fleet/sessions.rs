@@ -69,7 +69,8 @@ impl FleetWorld {
         server.sessions.insert(node);
         server.unsent.insert(node);
         worker.watch(&server.state, node);
-        (worker.server, worker.failed_dials) = (Some(position), 0);
+        worker.server = Some(position);
+        worker.failed_dials = 0;
         if let Some(leader) = &mut self.leader {
             worker.session = leader.next_session();
         }
@@ -88,7 +89,8 @@ impl FleetWorld {
             self.wake_at(node, self.now + STEP_MS);
             return Ok(());
         };
-        let (worker, now) = (&mut self.workers[index(node)], MonoMs(self.now));
+        let worker = &mut self.workers[index(node)];
+        let now = MonoMs(self.now);
         let renewed = worker.lease.as_ref().and_then(|lease| leader.beats.beat(lease, now).ok());
         let ack = if let Some(ack) = renewed {
             ack
@@ -100,7 +102,8 @@ impl FleetWorld {
             worker.lease = Some(lease);
             ack
         };
-        (worker.lease_ms, worker.heard_at) = (ack.ttl_ms + ack.grace_ms, self.now);
+        worker.lease_ms = ack.ttl_ms + ack.grace_ms;
+        worker.heard_at = self.now;
         worker.lease_end = self.now + worker.lease_ms;
         worker.spread_ms = ack.reconnect_spread_ms;
         self.summary.beats += 1;
@@ -115,8 +118,10 @@ impl FleetWorld {
             server.unsent.clone_from(&server.sessions);
             for &node in &server.sessions {
                 let worker = &mut self.workers[index(node)];
-                (worker.session, worker.lease) = (leader.next_session(), None);
-                let (now, next_beat) = (MonoMs(self.now), Some(MonoMs(worker.wake_at)));
+                worker.session = leader.next_session();
+                worker.lease = None;
+                let now = MonoMs(self.now);
+                let next_beat = Some(MonoMs(worker.wake_at));
                 let granted = Granted { next_beat, lease_ms: Some(worker.lease_ms) };
                 worker.heard_at = self.now;
                 let effects = &mut leader.effects;
@@ -171,7 +176,8 @@ impl FleetWorld {
     /// End a worker's session; the leader's engine is told after a delay.
     fn end_session(&mut self, node: NodeId, end: ConnectionEnd, delay: Ms) {
         let worker = &mut self.workers[index(node)];
-        (worker.server, worker.lease) = (None, None);
+        worker.server = None;
+        worker.lease = None;
         if let Some(leader) = &mut self.leader {
             let ended = Event::Disconnected { node, session: worker.session, end };
             if end == ConnectionEnd::ServerLost {

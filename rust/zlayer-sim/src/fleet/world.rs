@@ -88,7 +88,8 @@ impl FleetWorld {
     /// # Errors
     /// The first invariant that is broken.
     pub fn run(mut self) -> Result<FleetSummary, FleetFailure> {
-        let (settings, result) = (self.settings, self.run_actions());
+        let settings = self.settings;
+        let result = self.run_actions();
         let at = self.now;
         let replicas = result.map_err(|(invariant, message)| FleetFailure {
             settings,
@@ -240,7 +241,8 @@ impl FleetWorld {
             let nodes = std::iter::from_fn(|| server.unsent.pop_first()).take(REPORTS_MAX);
             reports.extend(nodes.map(|node| (node, self.workers[index(node)].report())));
         }
-        let (state, now) = (&self.servers[leader.server].state, MonoMs(self.now));
+        let state = &self.servers[leader.server].state;
+        let now = MonoMs(self.now);
         leader.planner.take_reports(state, now, &reports);
         if let Some(request) = self.requests.front() {
             match leader.planner.draft(state, request, now) {

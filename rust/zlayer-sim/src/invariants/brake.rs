@@ -151,7 +151,8 @@ impl Brake {
 
     /// Return the most leases that could come due within the window.
     fn due_in_window(&self, context: &Context<'_>) -> u64 {
-        let (config, limits) = (&context.rules.config, &context.rules.limits);
+        let config = &context.rules.config;
+        let limits = &context.rules.limits;
         let leases = self.lease_counts.iter().map(|&(_, leases)| leases).max().unwrap_or(0);
         let leases = leases.max(self.leases + self.ended.len() as u64);
         let ttl_ms = config.ttl_ms(self.leases).max(1);

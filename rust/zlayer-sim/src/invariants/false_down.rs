@@ -72,7 +72,8 @@ impl Invariant for FalseDown {
                 let worker = self.nodes.entry(node);
                 worker.acked_at = Some(context.now);
                 // An answer that was in flight when the network was cut proves nothing.
-                (worker.light_impacts, worker.heavy) = (0, worker.heavy_at > context.now);
+                worker.light_impacts = 0;
+                worker.heavy = worker.heavy_at > context.now;
             }
             Fact::Proposed { node, to: Liveness::Unreachable, .. } => {
                 return self.check(context, node);
@@ -113,7 +114,8 @@ impl FalseDown {
             && worker.light_impacts <= 1
             && context.now - acked_at > REACTION_MS
         {
-            let (ago, light_impacts) = (context.now - acked_at, worker.light_impacts);
+            let ago = context.now - acked_at;
+            let light_impacts = worker.light_impacts;
             let message = format!(
                 "given up {ago} ms after an answer, {light_impacts} messages lost or late since"
             );

@@ -59,14 +59,16 @@ impl Invariant for LateExpiry {
                 self.members += 1;
                 if matches!(liveness, Liveness::Ready | Liveness::Suspect) {
                     let lease = self.nodes.entry(node);
-                    (lease.held, lease.awaited) = (true, true);
+                    lease.held = true;
+                    lease.awaited = true;
                     self.loaded += 1;
                 }
             }
             Fact::Enrolled { node } => {
                 self.members += 1;
                 let lease = self.nodes.entry(node);
-                (lease.held, lease.awaited) = (true, true);
+                lease.held = true;
+                lease.awaited = true;
                 lease.lost_at = Some(context.server_time.working());
                 let config = &context.rules.config;
                 let window_ms = config.ttl_ms(self.members) + config.grace_ms();
@@ -78,10 +80,12 @@ impl Invariant for LateExpiry {
                 let continues = lease.held && !awaited;
                 lease.held = true;
                 if !continues {
-                    (lease.due, lease.due_unbraked) = (i64::MIN, i64::MIN);
+                    lease.due = i64::MIN;
+                    lease.due_unbraked = i64::MIN;
                 }
-                (lease.newest_session, lease.lost_at, lease.expiry_proposed) =
-                    (session, None, false);
+                lease.newest_session = session;
+                lease.lost_at = None;
+                lease.expiry_proposed = false;
                 self.extend(context, node, ack.ttl_ms + ack.grace_ms);
             }
             Fact::Beat { node, ack, .. } => self.extend(context, node, ack.ttl_ms + ack.grace_ms),

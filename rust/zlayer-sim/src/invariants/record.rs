@@ -113,7 +113,8 @@ impl Record {
                 continue;
             };
             if working_time - state.since > LAG_MS {
-                let (recorded, lag) = (state.recorded, working_time - state.since);
+                let recorded = state.recorded;
+                let lag = working_time - state.since;
                 let message = format!("{expected:?} for {lag} ms, and recorded as {recorded:?}");
                 return violation(node, message);
             }

@@ -54,8 +54,10 @@ impl Invariant for Suspicion {
                 state
                     .replaced
                     .extend((state.open && state.newest != session).then_some(state.newest));
-                (state.newest, state.open, state.has_lease, state.owed) =
-                    (session, true, true, false);
+                state.newest = session;
+                state.open = true;
+                state.has_lease = true;
+                state.owed = false;
             }
             Fact::Leaving { node, session } => {
                 let state = self.nodes.entry(node);

@@ -51,7 +51,8 @@ impl Fixture {
 }
 
 fn answer(seq: u32, next_beat_in_ms: u64) -> Answer {
-    let (ttl_ms, grace_ms) = (10_000, 10_000);
+    let ttl_ms = 10_000;
+    let grace_ms = 10_000;
     Answer { seq, ttl_ms, grace_ms, next_beat_in_ms, reconnect_spread_ms: 400, lease_end: 0 }
 }
 

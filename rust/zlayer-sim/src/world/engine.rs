@@ -108,7 +108,9 @@ impl World {
         while let Some(effect) = effects.pop_front() {
             match effect {
                 Effect::Propose(transition) => {
-                    let (node, to, reason) = (transition.node_id, transition.to, transition.reason);
+                    let node = transition.node_id;
+                    let to = transition.to;
+                    let reason = transition.reason;
                     self.count_transition(node, to);
                     self.record(Fact::Proposed { node, to, reason });
                     let forgets = self.settings.bug == Some(PlantedBug::ProposalForgotten);

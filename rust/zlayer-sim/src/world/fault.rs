@@ -110,7 +110,8 @@ impl World {
         let restored_at = self.now + ms;
         let host = self.host(worker);
         host.cut_until = host.cut_until.max(restored_at);
-        let (node, cut_until) = (host.node, host.cut_until);
+        let node = host.node;
+        let cut_until = host.cut_until;
         // What was sent during the cut may need as long again.
         let until = cut_until + ms.min(BRIDGED_MS);
         self.record(Fact::Cut { node, until });

@@ -45,7 +45,8 @@ impl World {
             (false, plan) => (plan.lost_ppm, plan.late_ppm),
         };
         let rng = &mut self.rng.network;
-        let (is_lost, is_late) = (rng.per_million(lost), rng.per_million(late));
+        let is_lost = rng.per_million(lost);
+        let is_late = rng.per_million(late);
         let mut at = now + rng.between(LATENCY_MS.0, LATENCY_MS.1);
         if is_late {
             at += rng.skewed(LATE_MS.0, LATE_MS.1);
@@ -81,7 +82,8 @@ impl World {
         if std::mem::replace(&mut connection.dying, true) {
             return;
         }
-        let (server_delay_ms, worker_delay_ms) = (self.give_up_ms(), self.give_up_ms());
+        let server_delay_ms = self.give_up_ms();
+        let worker_delay_ms = self.give_up_ms();
         self.queue.push(self.now + server_delay_ms, SimEvent::GivenUp { id });
         let down = ToWorker::End(Ending::Lost);
         self.queue.push(self.now + worker_delay_ms, SimEvent::AtWorker { id, down });
@@ -98,7 +100,8 @@ impl World {
         for link in links {
             let id = ConnectionId { worker, link };
             if let Some(connection) = self.connection(id) {
-                (connection.up.dead, connection.down.dead) = (true, true);
+                connection.up.dead = true;
+                connection.down.dead = true;
             }
             self.time_out(id);
         }
@@ -108,12 +111,15 @@ impl World {
     pub(super) fn reset(&mut self, id: ConnectionId) {
         let node = self.host(id.worker).node;
         self.record(Fact::Affected { node, impact: Impact::Light });
-        let (server_delay_ms, worker_delay_ms) = (self.latency_ms(), self.latency_ms());
+        let server_delay_ms = self.latency_ms();
+        let worker_delay_ms = self.latency_ms();
         self.queue.push(self.now + server_delay_ms, SimEvent::GivenUp { id });
         let down = ToWorker::End(Ending::Lost);
         self.queue.push(self.now + worker_delay_ms, SimEvent::AtWorker { id, down });
         if let Some(connection) = self.connection(id) {
-            (connection.up.dead, connection.down.dead, connection.dying) = (true, true, true);
+            connection.up.dead = true;
+            connection.down.dead = true;
+            connection.dying = true;
         }
     }
 

@@ -209,7 +209,8 @@ impl World {
             return Err(Ending::Lost);
         };
         let Phase::Open { lease, incarnation } = &served.phase else { return Err(Ending::Lost) };
-        let (session, incarnation) = (lease.session(), *incarnation);
+        let session = lease.session();
+        let incarnation = *incarnation;
         let Ok(ack) = beats.beat(lease, clock) else {
             // The lease has ended: handle it as a first report.
             return self.open(id, session, incarnation);
@@ -289,7 +290,8 @@ impl World {
     pub(super) fn closed(&mut self, node: u64, session: SessionId) {
         let unreported =
             self.settings.bug == Some(PlantedBug::CloseNotReported) && self.rng.server.once_in(5);
-        let (clock, mut out) = (self.server.clock(self.now), Vec::new());
+        let clock = self.server.clock(self.now);
+        let mut out = Vec::new();
         if let Some(engine) = self.server.engine_mut().filter(|_| !unreported) {
             let before = engine.view(node).and_then(|view| view.session);
             let ended = Event::Disconnected { node, session, end: ConnectionEnd::Closed };

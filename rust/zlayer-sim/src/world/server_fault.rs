@@ -82,8 +82,10 @@ impl World {
         let waiting = std::mem::take(&mut self.server.inbox);
         self.record(Fact::Slept { ms: self.now - since });
         for event in waiting {
-            let (now, rng) = (self.now, &mut self.rng.server);
-            let (first, drained) = (now + rng.below(FIRST_MS), now + rng.below(DRAIN_MS));
+            let now = self.now;
+            let rng = &mut self.rng.server;
+            let first = now + rng.below(FIRST_MS);
+            let drained = now + rng.below(DRAIN_MS);
             if let SimEvent::AtServer { id, .. } = event {
                 let Some(connection) = self.connection(id) else { continue };
                 if connection.read_at <= now {
@@ -139,7 +141,8 @@ impl World {
         for link in links {
             let id = ConnectionId { worker, link };
             let Some(connection) = self.connection(id) else { continue };
-            (connection.served, connection.handshaking) = (None, false);
+            connection.served = None;
+            connection.handshaking = false;
             if connection.worker_open && !with_host {
                 self.send_down(id, ToWorker::End(Ending::Lost));
             }
