@@ -1,6 +1,8 @@
-//! Times the leader's decisions with 100 projects and over 10,000 waiting runs: `cargo run --release -p zlayer-sim --example long_queue`.
+//! Benchmark of the leader's decisions with 100 projects and over 10,000 waiting runs:
+//! `cargo run --release -p zlayer-sim --example long_queue`.
 //!
-//! A sample is a whole step in which something was decided: commits, reports, the order of the queue, and the model of the workers.
+//! Each sample times one simulation step that made a decision. It includes the commits, the
+//! reports, ordering the queue, and the model of the workers.
 #![allow(clippy::print_stdout, reason = "a command line program prints")]
 
 use std::time::Instant;

@@ -45,11 +45,13 @@ broken, and the report says which, when, and how to reproduce it; 2: the argumen
   --depth N        actions and faults in a history: 1 to 4 (default 2)
   --replay STEPS   prints the trace of one history, such as off:a,wait,scale:1";
 
-/// Most workers at the start. Half of the control state's limit, so that more can enrol.
+/// Maximum number of workers at the start. This is half of the control state's limit, so that more
+/// can enrol.
 const WORKERS_MAX: u32 = 50_000;
-/// Fewest servers that survive the loss of one, and most servers of a cluster.
+/// Allowed numbers of servers: from the smallest cluster that survives a failure to the largest
+/// supported cluster.
 const SERVERS: RangeInclusive<u32> = 3..=7;
-/// Longest simulated time.
+/// Maximum simulated time.
 const MINUTES_MAX: u64 = 72 * 60;
 
 /// Parsed arguments.
@@ -65,20 +67,20 @@ pub(crate) struct Args {
     pub(crate) kind: Kind,
 }
 
-/// Kind of the worlds.
+/// Which simulation to run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Workers that come and go.
+    /// Leases and liveness of workers that come and go.
     Workers,
     /// Services on workers.
     Services,
     /// Jobs beside services on workers.
     Jobs,
-    /// Services on nodes without a vote.
+    /// Services in mode `static`.
     Static,
-    /// Updates and drains on a fleet with no room to spare.
+    /// Updates and drains on a fleet without spare capacity.
     Tight,
-    /// Crash loops and reasons on machines that differ.
+    /// Crash loops and pending reasons on heterogeneous machines.
     Uneven,
     /// Named volumes on disks that are lost, moved and restored.
     Volumes,
@@ -88,7 +90,7 @@ pub(crate) enum Kind {
     Fleet,
 }
 
-/// Why the arguments are refused, in one line.
+/// One-line description of invalid arguments.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct BadArgs(String);
 
@@ -99,10 +101,10 @@ impl fmt::Display for BadArgs {
 }
 
 impl Args {
-    /// Read the arguments after the program's name. Returns `None` if help was asked for.
+    /// Parse the arguments that follow the program's name. Returns `None` for `--help`.
     ///
     /// # Errors
-    /// Names the argument and what it may be.
+    /// Returns an error that names the invalid argument and its allowed values.
     pub(crate) fn read(args: impl Iterator<Item = String>) -> Result<Option<Self>, BadArgs> {
         let mut parsed = Self {
             seeds: 1..=1,

@@ -1,15 +1,15 @@
-//! One connection: two ends, each of which may be open or closed without the other's knowledge, and a channel in each
-//! direction.
+//! Model of a TCP connection: a channel in each direction, and two ends that can close without the
+//! other end knowing.
 
 use zlayer_core::liveness::{SessionId, SessionLease};
 
 use crate::Ms;
 use crate::worker::{Answer, LinkId};
 
-/// A dial and the connection that comes of it.
+/// A connection, from the moment the worker dials.
 pub(crate) struct Connection {
     pub(crate) link: LinkId,
-    /// The worker's end is open, or dials.
+    /// The worker's end is open, or is dialling.
     pub(crate) worker_open: bool,
     /// The server's handshake is in progress.
     pub(crate) handshaking: bool,
@@ -17,9 +17,9 @@ pub(crate) struct Connection {
     pub(crate) served: Option<ServerEnd>,
     pub(crate) up: Channel,
     pub(crate) down: Channel,
-    /// When the server reads its socket, after a sleep.
+    /// Time at which the server reads this socket after a sleep.
     pub(crate) read_at: Ms,
-    /// The times are planned at which the kernels notice that it is dead.
+    /// The timeouts after which the kernels drop this connection are already scheduled.
     pub(crate) dying: bool,
 }
 
@@ -28,28 +28,28 @@ pub(crate) struct Connection {
 pub(crate) struct Channel {
     /// Earliest arrival of the next message.
     pub(crate) free_at: Ms,
-    /// A message was lost: nothing arrives any more.
+    /// A message was lost, so no later message arrives either.
     pub(crate) dead: bool,
 }
 
 /// The server's end of a connection.
 pub(crate) struct ServerEnd {
-    /// Id of its session, once the stream is open.
+    /// Id of the session, once the stream is open.
     pub(crate) session: Option<SessionId>,
     pub(crate) phase: Phase,
-    /// When its next beat is due.
+    /// Time at which the next heartbeat is due.
     pub(crate) slot: Option<Ms>,
 }
 
 /// Phase of a session on the server.
 pub(crate) enum Phase {
-    /// No report was received yet.
+    /// No report has been received yet.
     Fresh,
     Open {
         lease: SessionLease,
         incarnation: u64,
     },
-    /// It reported `leaving`; `answer` is sent once that is durable.
+    /// The worker has reported `leaving`; `answer` is sent once that is durable.
     Leaving {
         answer: Answer,
     },
@@ -69,7 +69,7 @@ impl Connection {
         }
     }
 
-    /// Return whether both ends have forgotten it.
+    /// Return whether both ends have dropped the connection.
     pub(crate) fn is_gone(&self) -> bool {
         !self.worker_open && self.served.is_none() && !self.handshaking
     }

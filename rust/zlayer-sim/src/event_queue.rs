@@ -1,4 +1,4 @@
-//! Future events in order of time; events of one time in the order in which they were pushed.
+//! Queue of future events, ordered by time and then by insertion.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
@@ -8,7 +8,7 @@ use crate::Ms;
 /// Priority queue of events, first in first out among equal times.
 pub(crate) struct EventQueue<T> {
     heap: BinaryHeap<Item<T>>,
-    /// Events pushed so far; gives each its sequence number.
+    /// Number of events pushed so far, used for sequence numbers.
     pushed: u64,
 }
 

@@ -1,5 +1,5 @@
-//! Facts: what happened in a world. The trace keeps them and the invariants judge them. Invariants see nothing else,
-//! so that none of them relies on the engine.
+//! Facts: the observable events of a simulation. The trace records them and the invariants check
+//! them. Invariants see nothing else, so none of them depends on the engine's internal state.
 
 use zlayer_core::liveness::Ack;
 use zlayer_core::record::{Liveness, NodeId, Reason};
@@ -10,16 +10,17 @@ use crate::scenario::Fault;
 /// Severity of a fault for one worker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Impact {
-    /// One message was lost or late, one connection reset, or one dial turned away by a server with too many: it must
-    /// never cost a lease.
+    /// A single message was lost or delayed, a connection was reset, or an overloaded server
+    /// rejected a dial. This must never make a lease expire.
     Light,
-    /// The worker could not send, or does not want to: stopped, leaving, just started.
+    /// The worker could not or would not send: it was stopped, is leaving, or has just started.
     Heavy,
-    /// The worker was refused, because of another process or an operator. It waits long before it tries again.
+    /// The worker was refused, because of a duplicate process or a removal. It backs off for a long
+    /// time.
     Refused,
 }
 
-/// One thing that happened. Times are the world's.
+/// An observable event. Times are in world time.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Fact {
     /// A fault was injected.
@@ -28,7 +29,7 @@ pub(crate) enum Fact {
     Booted,
     /// The server loaded this record at its start.
     Loaded { node: NodeId, liveness: Liveness, ttl_ms: u64 },
-    /// The server process is gone, with all that it held in memory.
+    /// The server process has died and lost its in-memory state.
     Died,
     /// The server process is stopped (SIGSTOP, suspend).
     Stopped,
@@ -38,7 +39,7 @@ pub(crate) enum Fact {
     TickLate { ms: u64 },
     /// The server ticked and made `decisions` decisions.
     Ticked { decisions: u64 },
-    /// Commits are slow or rejected until then.
+    /// Commits are slow or rejected until the given time.
     Busy { until: Ms },
     /// A node became a member.
     Enrolled { node: NodeId },
@@ -46,41 +47,42 @@ pub(crate) enum Fact {
     Removed { node: NodeId },
     /// A session was opened, or reopened after its lease had ended. `ack` was sent.
     Opened { node: NodeId, session: u64, ack: Ack },
-    /// A beat renewed a lease. `slot`: when it was planned. `ack` was sent.
+    /// A heartbeat renewed a lease, and `ack` was sent. `slot` is the time for which the heartbeat
+    /// was scheduled.
     Beat { node: NodeId, session: u64, slot: Option<Ms>, ack: Ack },
-    /// An older session is the node's current one again, because the newer one ends.
+    /// An older session becomes the node's current session again, because the newer one has ended.
     Resumed { node: NodeId, session: u64 },
     /// The server saw the end of a session's connection.
     Closed { node: NodeId, session: u64 },
-    /// The server received this session's report that the worker stops.
+    /// The server received this session's report that the worker is shutting down.
     Leaving { node: NodeId, session: u64 },
-    /// A worker received an answer. `lease_end`: end of the lease that it grants, in the time that the server was
-    /// awake.
+    /// A worker received an ack. `lease_end` is the end of the granted lease, in the server's awake
+    /// time.
     Acknowledged { node: NodeId, lease_end: u64 },
-    /// The engine proposes this change of a record.
+    /// The engine proposes to change a node's liveness.
     Proposed { node: NodeId, to: Liveness, reason: Reason },
     /// The engine received the outcome of its proposal.
     Answered { node: NodeId, committed: bool },
-    /// The control state records this now.
+    /// The control state now records this liveness.
     Recorded { node: NodeId, liveness: Liveness },
-    /// The engine holds expiry.
+    /// The mass-expiry brake has engaged.
     Alarm { due: u64, until: Ms },
     /// A process of this node started or stopped running.
     Process { node: NodeId, running: bool },
     /// A fault affected this node's worker.
     Affected { node: NodeId, impact: Impact },
-    /// No packet to or from the node's host arrives until then.
+    /// No packet to or from the node's host arrives until the given time.
     Cut { node: NodeId, until: Ms },
     /// A second has passed.
     Audit,
     /// Fault injection has ended.
     Calm,
-    /// The world ends.
+    /// The simulation ends.
     Ended,
 }
 
 impl Fact {
-    /// Return the node that the fact is about, if it is about one.
+    /// Return the node that the fact is about, if any.
     pub(crate) fn node(&self) -> Option<NodeId> {
         match *self {
             Self::Loaded { node, .. }
@@ -113,7 +115,7 @@ impl Fact {
         }
     }
 
-    /// Return the words that the trace hashes: kind and numbers.
+    /// Encode the fact for the trace's hash: a tag for its kind, followed by its fields.
     pub(crate) fn hash_words(&self) -> [u64; 4] {
         match *self {
             Self::Fault(fault) => [1, fault as u64, 0, 0],

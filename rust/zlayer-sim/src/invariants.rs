@@ -1,19 +1,20 @@
-//! Invariants of every world, one in each file. Each receives all facts and keeps its own record of them.
+//! Invariants of the liveness simulation, one per file. Each receives every fact and keeps its own
+//! state.
 //!
 //! | file | invariant |
 //! |---|---|
-//! | `early_expiry` | no lease ends before TTL + grace from the receipt of the last beat that was answered |
-//! | `late_expiry` | a silent node is recorded Unreachable one second after that, and what [`crate`] allows |
+//! | `early_expiry` | no lease expires before TTL + grace from the last acknowledged heartbeat |
+//! | `late_expiry` | a silent node is Unreachable a second later, plus the delays in [`crate`] |
 //! | `doubt` | a due lease is checked twice; after a sleep the sockets are read first |
-//! | `false_down` | no live worker expires while it can send; one lost message costs no lease |
-//! | `failover` | what a new server process waits for, before it calls anybody Suspect or Unreachable |
-//! | `suspicion` | a closed connection is Suspect at once, or when damping allows it, and nothing else is |
-//! | `damping` | a node has one change a second, a few at once after a rest; only expiries wait for nothing |
+//! | `false_down` | no worker expires while it can send; one lost message never expires a lease |
+//! | `failover` | a new server process waits before it marks a node Suspect or Unreachable |
+//! | `suspicion` | a closed connection, and nothing else, is Suspect as soon as damping allows |
+//! | `damping` | a node changes once per second, with a small burst; expiries are never delayed |
 //! | `one_session` | only the newest session of a node renews its lease |
-//! | `record` | a second after a change, or after damping allows it, the control state records it |
-//! | `pacing` | planned and arriving beats stay within the cap; first reports keep to their spread |
-//! | `brake` | too many expiries at once are held back, a few never are |
-//! | `convergence` | once the faults are over, the record agrees with the processes |
+//! | `record` | the control state records a change within a second of when damping allows it |
+//! | `pacing` | heartbeats stay within the cap, and reconnects within their spread |
+//! | `brake` | a mass expiry is held back, and a few expiries never are |
+//! | `convergence` | once the faults end, the recorded liveness matches the processes |
 
 mod brake;
 mod change_rate;
@@ -41,7 +42,7 @@ use crate::fact::Fact;
 use crate::report::Violation;
 use crate::server_time::ServerTime;
 
-/// All invariants and the times that they use.
+/// All invariants, and the clocks that they share.
 pub(crate) struct Invariants {
     rules: Rules,
     server_time: ServerTime,

@@ -1,5 +1,6 @@
-//! The control log of one voter: entries become durable in order, each after its latency, and are then applied to the
-//! real [`State`]. A new process replays them, and must reach the same state.
+//! Model of a single voter's control log. Entries become durable in order, each after its latency,
+//! and are then applied to the real [`State`]. A new process replays them, and must reach the same
+//! state.
 
 use std::collections::VecDeque;
 
@@ -12,19 +13,19 @@ use crate::Ms;
 
 /// Start of the wall clock, Unix milliseconds: 2025-01-01.
 pub(crate) const EPOCH_MS: u64 = 1_735_689_600_000;
-/// Entries after which the saved state is replaced.
+/// Number of entries after which a new snapshot is taken.
 const TAIL_MAX: usize = 2_000;
 
 /// Receiver of a proposal's outcome.
 #[derive(Debug, Clone)]
 pub(crate) enum Waiter {
-    /// The engine waits for these transitions. `answered`: false if the answer gets lost.
+    /// The engine waits for these transitions. `answered` is false if the response is lost.
     Engine { items: Vec<Transition>, answered: bool },
     /// Nobody waits.
     Nobody,
 }
 
-/// A proposal on its way to the disk.
+/// A proposal that is not durable yet.
 pub(crate) struct Proposal {
     pub(crate) durable_at: Ms,
     pub(crate) command: Command,
@@ -35,16 +36,16 @@ pub(crate) struct Proposal {
 pub(crate) struct Journal {
     state: State,
     index: u64,
-    /// State that a new process starts from.
+    /// Snapshot that a new process starts from.
     saved: State,
     /// Entries after `saved`.
     tail: Vec<(u64, Entry)>,
     pending: VecDeque<Proposal>,
-    /// Number of tokens made; gives each its id.
+    /// Number of tokens created so far, used for their ids.
     tokens: u64,
     /// Offset of the server's wall clock. No lease depends on it.
     pub(crate) clock_off_ms: i64,
-    /// Planted bug: acknowledged entries are lost, one time out of fifty.
+    /// Planted bug: one acknowledged entry in fifty is lost.
     pub(crate) loses_entries: bool,
     has_lost_entries: bool,
 }
@@ -74,7 +75,8 @@ impl Journal {
         self.index
     }
 
-    /// Queue a command. Returns when it is durable: at `durable_at`, or with the proposal before it if that is later.
+    /// Queue a command. Returns the time at which it becomes durable: `durable_at`, but never
+    /// before the previous proposal.
     pub(crate) fn propose(&mut self, durable_at: Ms, command: Command, waiter: Waiter) -> Ms {
         let previous_at = self.pending.back().map_or(0, |proposal| proposal.durable_at);
         let durable_at = durable_at.max(previous_at);
@@ -89,7 +91,7 @@ impl Journal {
         Some((command, waiter, outcome))
     }
 
-    /// Apply a command at once.
+    /// Apply a command immediately.
     pub(crate) fn apply(&mut self, now: Ms, command: Command) -> Outcome {
         let stamp_ms = UnixMs((EPOCH_MS + now).saturating_add_signed(self.clock_off_ms));
         let entry = Entry { stamp_ms, command };
@@ -116,7 +118,8 @@ impl Journal {
         self.tail.clear();
     }
 
-    /// End the process. Of the pending proposals the first `survives` become durable, the others are lost.
+    /// Kill the process. The first `survives` pending proposals become durable, and the rest are
+    /// lost.
     pub(crate) fn crash(&mut self, now: Ms, survives: usize) {
         for _ in 0..survives.min(self.pending.len()) {
             self.commit(now);
@@ -142,7 +145,7 @@ impl Journal {
     /// Replay the log, as a new process does.
     ///
     /// # Errors
-    /// If the replay leads to another state than the old process had.
+    /// Returns an error if the replayed state differs from that of the old process.
     pub(crate) fn recover(&mut self) -> Result<(), String> {
         let mut replayed = self.saved.clone();
         for (index, entry) in &self.tail {
@@ -161,7 +164,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Begin a new log with this state, as a restore does.
+    /// Start a new log from this state, as a restore does.
     pub(crate) fn begin_with(&mut self, state: State) {
         state.check_invariants();
         self.index = state.applied_index();
@@ -169,7 +172,7 @@ impl Journal {
         self.save();
     }
 
-    /// Make the command for a token that admits `uses` workers. Returns it with the token's id.
+    /// Return the id of a new token that admits `uses` workers, and the command that creates it.
     pub(crate) fn token(&mut self, uses: u32) -> (String, Command) {
         self.tokens += 1;
         let jti = format!("{:032x}", self.tokens);
@@ -200,7 +203,7 @@ impl Journal {
         }
     }
 
-    /// Enrol one worker at once. Returns its id.
+    /// Enrol one worker immediately. Returns its id.
     pub(crate) fn enrol(&mut self, now: Ms, jti: &str, key: u64) -> Option<NodeId> {
         match self.apply(now, Self::redeem(jti, key)) {
             Outcome::Redeemed { node_id, .. } => Some(node_id),

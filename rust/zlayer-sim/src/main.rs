@@ -74,7 +74,8 @@ fn search(args: &SearchArgs) -> ExitCode {
     ExitCode::from(u8::from(!findings.is_clean()))
 }
 
-/// Run a world of workers that come and go; return a line about it, or the report of a failure.
+/// Run the liveness simulation. Like the other `run_*` functions, this returns a summary line or a
+/// failure report.
 fn run_liveness(args: &Args, seed: u64) -> Result<String, String> {
     let settings = args.settings(seed);
     let world = World::new(settings.clone()).with_report_facts(args.facts);
@@ -82,50 +83,42 @@ fn run_liveness(args: &Args, seed: u64) -> Result<String, String> {
     Ok(format!("{settings}: {summary}"))
 }
 
-/// Run a world of services; return a line about it, or the report of a failure.
 fn run_services(seed: u64) -> Result<String, String> {
     let summary = ServiceWorld::new(seed).run().map_err(|failure| failure.to_string())?;
     Ok(format!("seed {seed}, services: {summary}"))
 }
 
-/// Run a world of jobs beside services; return a line about it, or the report of a failure.
 fn run_jobs(args: &Args, seed: u64) -> Result<String, String> {
     let world = ServiceWorld::with_jobs(seed, None).with_report_facts(args.facts);
     let summary = world.run().map_err(|failure| failure.to_string())?;
     Ok(format!("seed {seed}, jobs: {summary}"))
 }
 
-/// Run a world of nodes without a vote; return a line about it, or the report of a failure.
 fn run_static(seed: u64) -> Result<String, String> {
     let summary = StaticWorld::new(seed).run().map_err(|failure| failure.to_string())?;
     Ok(format!("seed {seed}, static: {summary}"))
 }
 
-/// Run a world of a tight fleet; return a line about it, or the report of a failure.
 fn run_tight(seed: u64) -> Result<String, String> {
     let summary = TightWorld::new(seed).run().map_err(|failure| failure.to_string())?;
     Ok(format!("seed {seed}, tight: {summary}"))
 }
 
-/// Run a world of machines that differ; return a line about it, or the report of a failure.
 fn run_uneven(seed: u64) -> Result<String, String> {
     let summary = UnevenWorld::new(seed).run().map_err(|failure| failure.to_string())?;
     Ok(format!("seed {seed}, uneven: {summary}"))
 }
 
-/// Run a world of named volumes; return a line about it, or the report of a failure.
 fn run_volumes(seed: u64) -> Result<String, String> {
     let summary = VolumeWorld::new(seed).run().map_err(|failure| failure.to_string())?;
     Ok(format!("seed {seed}, volumes: {summary}"))
 }
 
-/// Run a world that projects share; return a line about it, or the report of a failure.
 fn run_shared(seed: u64) -> Result<String, String> {
     let summary = SharedWorld::new(seed).run().map_err(|failure| failure.to_string())?;
     Ok(format!("seed {seed}, shared: {summary}"))
 }
 
-/// Run a large fleet on several servers; return a line about it, or the report of a failure.
 fn run_fleet(args: &Args, seed: u64) -> Result<String, String> {
     let settings = args.fleet(seed);
     let summary = FleetWorld::new(settings).run().map_err(|failure| failure.to_string())?;
@@ -136,6 +129,6 @@ fn run_fleet(args: &Args, seed: u64) -> Result<String, String> {
 }
 
 fn print_line(line: impl Display) {
-    // The reader of the pipe may be gone; the exit code still tells the result.
+    // The pipe may be closed; the exit code still reports the result.
     let _ = writeln!(std::io::stdout(), "{line}");
 }

@@ -1,7 +1,7 @@
 //! Bugs that can be planted in a world, to show that the invariants detect them.
 //!
-//! Some are in the core ([`zlayer_core::liveness::LivenessBug`], compiled in with the feature `planted-bugs`), some in
-//! the core's limits, some in the models of the server and the worker.
+//! Some are in the core ([`zlayer_core::liveness::LivenessBug`], compiled in with the feature
+//! `planted-bugs`), some in the core's limits, some in the models of the server and the worker.
 
 #[cfg(feature = "planted-bugs")]
 use zlayer_core::liveness::LivenessBug;
@@ -13,31 +13,32 @@ pub enum PlantedBug {
     /// A bug in the core.
     #[cfg(feature = "planted-bugs")]
     Core(LivenessBug),
-    /// A due lease expires at the first look instead of the second.
+    /// A due lease expires at the first check instead of the second.
     NoSecondLook,
-    /// No gap between ticks is taken for a sleep of the server.
+    /// The engine never treats a gap between ticks as a sleep of the server.
     SleepUnnoticed,
-    /// The brake never holds.
+    /// The mass-expiry brake never engages.
     NoBrake,
     /// The brake holds for an hour.
     StuckBrake,
-    /// A node that has not reconnected at once after a failover is Suspect.
+    /// After a failover, a node becomes Suspect unless it reconnects immediately.
     NoReconnectWindow,
     /// Workers that lost their connection all dial at once.
     NoReconnectSpread,
-    /// The changes of a node that comes and goes are not damped.
+    /// The changes of a flapping node are not damped.
     NoDamping,
-    /// The server ticks too rarely, so that it takes every gap for a sleep.
+    /// The server ticks so rarely that the engine treats every gap as a sleep.
     SlowTicks,
     /// The server does not report the end of a connection to the engine, one time out of five.
     CloseNotReported,
     /// The server drops a proposal of the engine, one time out of twenty.
     ProposalForgotten,
-    /// A worker waits for the answer to a beat without a timeout.
+    /// A worker waits for an ack without a timeout.
     AnswerAwaited,
-    /// A worker counts the time to its next beat from the arrival of an answer, however late that is.
+    /// A worker counts the time to its next heartbeat from the arrival of the ack, however late
+    /// that is.
     LateAnswerTrusted,
-    /// A worker takes a refusal for final that its own abandoned hello has caused.
+    /// A worker treats a refusal as final although its own abandoned hello caused it.
     RefusalBelieved,
     /// An acknowledged entry is not on disk, one time out of fifty.
     CommitLost,
@@ -98,7 +99,7 @@ impl PlantedBug {
         Self::all().into_iter().find(|bug| bug.name() == name)
     }
 
-    /// Return the core's bug if this is one.
+    /// Return the core's bug, or `None` for a bug outside the core.
     #[cfg(feature = "planted-bugs")]
     pub(crate) fn in_core(self) -> Option<LivenessBug> {
         match self {
@@ -107,7 +108,7 @@ impl PlantedBug {
         }
     }
 
-    /// Change the engine's limits where the bug is one of limits.
+    /// Change the engine's limits, if this bug consists of a wrong limit.
     pub(crate) fn apply_to(self, limits: &mut LivenessLimits) {
         match self {
             Self::NoSecondLook => limits.confirm_ms = 0,

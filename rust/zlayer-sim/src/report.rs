@@ -1,4 +1,5 @@
-//! The result of a world: a summary in one line, or a failure with what it takes to reproduce it.
+//! The result of a simulation: a one-line summary, or a failure with the command that reproduces
+//! it.
 
 use std::fmt;
 use std::time::Duration;
@@ -12,13 +13,14 @@ use crate::settings::Settings;
 /// A broken invariant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// Name of the invariant: a file in `invariants`, `core` for the core's own checks, or `replay`.
+    /// Name of the invariant: a file in `invariants`, `core` for the core's own checks, or
+    /// `replay`.
     pub invariant: &'static str,
     /// Simulated time of the violation.
     pub at: Ms,
-    /// The node that it is about, if it is about one.
+    /// The node concerned, if any.
     pub node: Option<NodeId>,
-    /// Description of what was seen, in one line.
+    /// One-line description of the violation.
     pub message: String,
 }
 
@@ -31,11 +33,11 @@ pub struct Failure {
     pub violation: Violation,
     /// The last facts about the node, oldest first.
     pub(crate) node_facts: Vec<(Ms, Fact)>,
-    /// The last facts of all, oldest first.
+    /// The last facts about any node, oldest first.
     pub(crate) all_facts: Vec<(Ms, Fact)>,
 }
 
-/// Figures of a world in which every invariant held.
+/// Statistics of a world in which every invariant held.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Summary {
     /// Hash of the trace: equal for equal settings.
@@ -44,19 +46,19 @@ pub struct Summary {
     pub facts: u64,
     /// Simulated time, milliseconds.
     pub simulated_ms: Ms,
-    /// Real time that it took.
+    /// Real time that the simulation took.
     pub took: Duration,
-    /// Beats that renewed a lease, first reports not counted.
+    /// Heartbeats that renewed a lease, excluding hellos.
     pub beats: u64,
     /// Sessions opened.
     pub sessions: u64,
-    /// Most beats in any second that came within 20 ms of their slot.
+    /// Peak rate of heartbeats that arrived within 20 ms of their slot, per second.
     pub paced_peak: u64,
-    /// Most beats in any second, however late.
+    /// Peak rate of all heartbeats, per second.
     pub beats_peak: u64,
-    /// Most beats planned for any second.
+    /// Peak rate of planned heartbeats, per second.
     pub plan_peak: u64,
-    /// Most first reports in any second.
+    /// Peak rate of hellos, per second.
     pub hellos_peak: u64,
     /// Entries in the log.
     pub entries: u64,
@@ -66,7 +68,7 @@ pub struct Summary {
     pub unreachable: u64,
     /// Proposals of Unreachable for a node whose process ran, but was cut off.
     pub cut_off: u64,
-    /// Times that the brake held.
+    /// Times that the mass-expiry brake engaged.
     pub alarms: u64,
     /// Times that the engine noticed a sleep of the server.
     pub sleeps: u64,

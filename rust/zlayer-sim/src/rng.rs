@@ -5,8 +5,8 @@ use rand_core::{Rng, SeedableRng};
 
 use crate::Ms;
 
-/// Consumer of random numbers. Streams are separate, so that one more draw of a consumer does not change the
-/// draws of the others.
+/// Consumer of random numbers. Each has its own stream, so that an extra draw by one consumer does
+/// not change the draws of the others.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Stream {
     Scenario,
@@ -16,7 +16,8 @@ pub(crate) enum Stream {
     Workers,
 }
 
-/// Random number generator of one stream. Integers only, so that it gives the same numbers on every machine.
+/// Random number generator of one stream. Integers only, so that it gives the same numbers on every
+/// machine.
 #[derive(Debug, Clone)]
 pub(crate) struct SimRng(ChaCha8Rng);
 
@@ -47,12 +48,12 @@ impl SimRng {
         n > 0 && self.below(1_000_000) < u64::from(n)
     }
 
-    /// Draw the time until the next of events whose mean distance is `mean`.
+    /// Draw the time until the next event, for events that are `mean` apart on average.
     pub(crate) fn gap(&mut self, mean: Ms) -> Ms {
         1 + self.below(mean * 2)
     }
 
-    /// Draw from `low..=high`, short times far more often: each doubling is as likely as the next.
+    /// Draw from `low..=high`, roughly log-uniformly, so that short times are far more likely.
     pub(crate) fn skewed(&mut self, low: Ms, high: Ms) -> Ms {
         let doublings = (high / low.max(1)).max(1).ilog2();
         let start = low << self.below(u64::from(doublings) + 1);

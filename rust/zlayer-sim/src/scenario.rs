@@ -7,20 +7,22 @@ const SECOND: Ms = 1_000;
 const MINUTE: Ms = 60 * SECOND;
 const HOUR: Ms = 60 * MINUTE;
 
-/// A kind of fault. Faults of a worker affect a random one.
+/// A kind of fault. A worker fault affects a random worker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
     /// A worker's connection is reset.
     Reset,
     /// A worker's network is cut, for 1 s to 10 min.
     Cut,
-    /// A worker's process is stopped (SIGSTOP), for 0.5 s to 10 min; one time out of four right after a report.
+    /// A worker's process is stopped (SIGSTOP), for 0.5 s to 10 min; one time out of four right
+    /// after a report.
     WorkerPause,
-    /// A worker's process is killed; its kernel closes the connections. It starts again 1 s to 10 min later, or never.
+    /// A worker's process is killed; its kernel closes the connections. It starts again 1 s to 10
+    /// min later, or never.
     Crash,
-    /// A worker's host is gone without closing its connections. It comes back, or never.
+    /// A worker's host disappears without closing its connections. It may or may not return.
     Vanish,
-    /// A worker's connection is reset, and its host is gone about when it has reconnected.
+    /// A worker's connection is reset, and its host disappears at about the time it reconnects.
     Relapse,
     /// A worker leaves and comes back later.
     Leave,
@@ -46,7 +48,7 @@ pub enum Fault {
     SlowDisk,
     /// The log rejects proposals, for 0.1 s to 3 s.
     Overload,
-    /// The answer to a commit is lost; the entry is committed.
+    /// An entry is committed, but the response is lost.
     LostAnswer,
     /// A new worker enrols.
     Enrol,
@@ -86,7 +88,8 @@ pub(crate) const FAULTS: [Fault; 23] = [
 ];
 
 impl Fault {
-    /// Return the mean time between two faults of this kind in a mixed world, and whether it is for each worker.
+    /// Return the mean time between two faults of this kind in a mixed world, and whether that time
+    /// is per worker.
     const fn mean_interval(self) -> (Ms, bool) {
         match self {
             Self::Reset => (2 * HOUR, true),
@@ -113,13 +116,13 @@ impl Fault {
 /// A named mix of faults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scenario {
-    /// No fault at all: nothing may happen but beats, and they keep to the cap.
+    /// No faults: only heartbeats may occur, and they stay within the cap.
     Steady,
-    /// Messages are lost and late, connections break.
+    /// Messages are lost or delayed, and connections break.
     Lossy,
-    /// The server is stopped, suspended, stutters; its disk is slow.
+    /// The server is stopped, suspended or stutters, and its disk is slow.
     Pauses,
-    /// All connections are reset at once, again and again, while the server is well.
+    /// All connections are repeatedly reset together, while the server stays healthy.
     Storms,
     /// The server is killed or loses power.
     Failovers,
@@ -205,7 +208,7 @@ impl Scenario {
 /// Rates of all faults in one world.
 #[derive(Debug, Clone)]
 pub(crate) struct FaultPlan {
-    /// Messages per million that are lost, with all that follow on their connection.
+    /// Messages per million that are lost, together with all later messages on their connection.
     pub(crate) lost_ppm: u32,
     /// Messages per million that are late, by up to 8 s.
     pub(crate) late_ppm: u32,
@@ -218,7 +221,8 @@ impl FaultPlan {
         let mut rng = SimRng::new(seed, Stream::Scenario);
         let mixed = scenario == Scenario::Mix;
         let gaps = scenario.faults().iter().filter_map(|&fault| {
-            // In quarters of the usual frequency. A large world has all kinds.
+            // The frequency is in quarters of the usual rate. A large world has every kind of
+            // fault.
             let min_frequency = if workers > 1_000 { 2 } else { 0 };
             let frequency =
                 if mixed { [min_frequency, 2, 4, 4, 8][rng.below(5) as usize] } else { 8 };

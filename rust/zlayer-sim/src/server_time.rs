@@ -1,27 +1,29 @@
-//! The server's time as the invariants count it.
+//! The two clocks by which the invariants measure the server.
 //!
-//! The length of a lease counts the time in which the server was awake. The server's promptness counts the time in
-//! which it could work: time that the design excuses (a pause, a slow disk, a held brake) is left out.
+//! A lease is measured in *awake time*, which leaves out the server's sleeps. The server's
+//! promptness is measured in *working time*, which leaves out the delays that the design excuses,
+//! such as pauses and slow commits. The brake's holds are summed separately.
 
 use crate::Ms;
 use crate::fact::Fact;
 
-/// Shortest stop that the server must notice as a sleep: the tick interval and the limit for a late tick.
+/// Shortest stop that the server must detect as a sleep: the tick interval plus the limit for a
+/// late tick.
 pub(crate) const SLEEP_MIN_MS: u64 = 600;
 /// Excused time after a sleep: the gap before it, draining the sockets, the second check.
 const AFTER_SLEEP_MS: u64 = 1_000;
 /// Excused time after slow commits: two commits and a tick.
 const AFTER_BUSY_MS: u64 = 400;
 
-/// Sums of the time that does not count, built from the facts.
+/// Totals of the time that each clock leaves out, computed from the facts.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct ServerTime {
     now: Ms,
-    /// When the server was stopped, while it is.
+    /// Time at which the server was stopped; `None` while it runs.
     stopped_at: Option<Ms>,
     slept: u64,
     excused: u64,
-    /// Slept time that the engine may not know of yet, since no tick came after it.
+    /// Time asleep that the engine may not have detected yet, because it has not ticked since.
     unticked: u64,
     busy: Interval,
     brake: Interval,
@@ -56,7 +58,7 @@ impl Interval {
 }
 
 impl ServerTime {
-    /// Take in a fact. Called before any invariant sees it.
+    /// Update the clocks from a fact, before any invariant sees it.
     pub(crate) fn observe(&mut self, now: Ms, fact: &Fact) {
         self.now = now;
         match *fact {
@@ -70,7 +72,7 @@ impl ServerTime {
                     self.slept_at = now;
                 }
             }
-            // A late tick together with a stutter may be taken for a sleep.
+            // A late tick together with a stutter may be mistaken for a sleep.
             Fact::TickLate { ms } => self.unticked += ms + 200,
             Fact::Ticked { .. } => self.excused += std::mem::take(&mut self.unticked),
             Fact::Busy { until } => self.busy.extend(now, until + AFTER_BUSY_MS),
@@ -81,28 +83,29 @@ impl ServerTime {
         }
     }
 
-    /// Return the time in which the server was awake. Passes while it is down, as a worker's lease does.
+    /// Return the awake time. It keeps passing while the server is down, as a worker's lease does.
     pub(crate) fn awake(&self) -> u64 {
         self.stopped_at.unwrap_or(self.now) - self.slept
     }
 
-    /// Return the time in which the server could decide and record.
+    /// Return the working time, in which the server could make and commit decisions.
     pub(crate) fn working(&self) -> i64 {
         self.working_at_renewal() - self.unticked as i64
     }
 
-    /// Return [`Self::working`] for a lease that is renewed now: a sleep that the engine has not noticed extends it.
+    /// Return [`Self::working`] for a lease that is renewed now, which a sleep extends if the
+    /// engine has not detected it yet.
     pub(crate) fn working_at_renewal(&self) -> i64 {
         let lost = self.excused + self.busy.sum(self.now);
         self.stopped_at.unwrap_or(self.now) as i64 - lost as i64
     }
 
-    /// Return the time in which the brake held.
+    /// Return the total time for which the brake has held.
     pub(crate) fn braked(&self) -> i64 {
         self.brake.sum(self.now) as i64
     }
 
-    /// Return how long the server has been up and awake without a break.
+    /// Return how long the server has been up and awake without interruption.
     pub(crate) fn uninterrupted_ms(&self) -> u64 {
         self.now - self.resumed_at.max(self.booted_at)
     }

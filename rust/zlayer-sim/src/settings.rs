@@ -9,7 +9,7 @@ use crate::planted_bug::PlantedBug;
 use crate::rng::{SimRng, Stream};
 use crate::scenario::Scenario;
 
-/// Everything that a world depends on: equal settings make equal worlds.
+/// Settings of a world. Equal settings produce identical runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
     /// Seed of all random choices.
@@ -42,8 +42,9 @@ impl Settings {
         Self { bug: Some(bug), ..self }
     }
 
-    /// Return the TTL configuration: the defaults for large fleets and for half of the small ones. The others have a
-    /// lower cap and other bounds, so that few workers get long TTLs as well.
+    /// Return the TTL configuration. Large fleets and half of the small fleets use the defaults.
+    /// The others get a lower cap and different bounds, so that long TTLs also occur with few
+    /// workers.
     pub(crate) fn ttl_config(&self) -> AdaptiveTtlConfig {
         let default = AdaptiveTtlConfig::default();
         let mut rng = SimRng::new(self.seed ^ 0x5EED, Stream::Scenario);
@@ -51,7 +52,8 @@ impl Settings {
             return default;
         }
         let cap = [1, 2, 5, 20][rng.below(4) as usize];
-        // The cap can be met: workers <= cap * max_ttl_secs, with some more to enrol.
+        // Keep the cap attainable: workers <= cap * max_ttl_secs, with a margin for later
+        // enrolments.
         let longest = (self.workers + self.workers / 4) / cap + 10;
         AdaptiveTtlConfig {
             min_ttl_secs: rng.between(5, 10) as u32,

@@ -1,11 +1,15 @@
-//! Three servers whose host stalls again and again, and whose leader is lost in the end.
+//! Simulation of three servers on a host that stalls repeatedly. At the end, the leader is lost.
 //!
-//! The clocks and the leader's lease are the core's own. Heartbeats and election timeouts are a small model of openraft's; there
-//! is no log. Each server has an election timeout of its own, as during a change of that setting.
+//! The clocks and the leader's lease are the core's own. Heartbeats and election timeouts are a
+//! small model of openraft's; there is no log. Each server has its own election timeout, as happens
+//! while that setting is changed.
 //!
-//! * **`steady`**: while all servers stall together, nobody stands for election, and the leader does not give up.
-//! * **`one_leader`**: once another server is elected, the former leader never takes itself for confirmed.
-//! * **`replaced`**: a leader that stalls alone or is cut off is replaced within the followers' timeouts.
+//! * **`steady`**: while all servers stall together, no election starts, and the leader does not
+//!   step down.
+//! * **`one_leader`**: once another server is elected, the former leader never regards its
+//!   leadership as confirmed.
+//! * **`replaced`**: a leader that stalls alone or is cut off is replaced within the followers'
+//!   timeouts.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -24,11 +28,11 @@ const FOLLOWERS: [usize; 2] = [1, 2];
 /// A bug that can be planted in a [`StallWorld`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StallBug {
-    /// Timeouts count real time.
+    /// Election timeouts count real time instead of running time.
     RealTimeouts,
-    /// The leader's lease counts running time.
+    /// The leader's lease counts running time instead of real time.
     LeaseInRunningTime,
-    /// The leader takes its own timeout for that of the followers.
+    /// The leader assumes that the followers have the same timeout as itself.
     OwnPromise,
 }
 
@@ -41,30 +45,31 @@ struct Sent {
 
 struct Server {
     clock: RunningClock,
-    /// How long it refuses other candidates after a heartbeat. It stands itself after twice as long.
+    /// How long the server refuses to vote after a heartbeat. It starts an election after twice
+    /// that time.
     promise: Duration,
     stalled_until: Ms,
     check_in_at: Ms,
-    /// Heartbeats, or the answers to them, with the time of their arrival.
+    /// Heartbeats or their acks, with their arrival times.
     inbox: VecDeque<(Ms, Sent)>,
-    /// Running time of the last heartbeat that it sent or got.
+    /// Running time of the last heartbeat that the server sent or received.
     heartbeat_at: Duration,
 }
 
-/// A seeded run; see the module for its invariants.
+/// One seeded run of the stall simulation.
 pub struct StallWorld {
     rng: SimRng,
     bug: Option<StallBug>,
     now: Ms,
     servers: [Server; 3],
-    /// The newest heartbeat that a follower has answered.
+    /// The newest heartbeat that a follower has acknowledged.
     acked: Sent,
     is_leader_cut_off: bool,
     is_replaced: bool,
 }
 
 impl StallWorld {
-    /// Make the world of a seed.
+    /// Create the world for a seed.
     pub fn new(seed: u64, bug: Option<StallBug>) -> Self {
         let mut rng = SimRng::new(seed, Stream::Faults);
         let servers = [(); 3].map(|()| Server {
@@ -79,10 +84,10 @@ impl StallWorld {
         Self { rng, bug, now: 0, servers, acked, is_leader_cut_off: false, is_replaced: false }
     }
 
-    /// Run it.
+    /// Run the world to its end.
     ///
     /// # Errors
-    /// The name of the invariant that broke.
+    /// Returns the name of the violated invariant.
     pub fn run(mut self) -> Result<(), &'static str> {
         for _ in 0..STALLS {
             let calm = self.rng.between(150, 1_000);
@@ -139,7 +144,7 @@ impl StallWorld {
     fn run_for(&mut self, time: Ms) -> Result<(), &'static str> {
         for _ in 0..time {
             self.now += 1;
-            // Timers come before the sockets are read, which is the worse order.
+            // Timers fire before the sockets are read, which is the worst case.
             self.is_replaced |= self.followers_elect();
             for id in 0..self.servers.len() {
                 if self.servers[id].stalled_until <= self.now {
@@ -153,7 +158,7 @@ impl StallWorld {
         Ok(())
     }
 
-    /// Whether one follower stands for election, and the other one votes for it.
+    /// Whether one follower starts an election, and the other votes for it.
     fn followers_elect(&self) -> bool {
         let is_silent = |id: usize, promises: u32| {
             let server = &self.servers[id];

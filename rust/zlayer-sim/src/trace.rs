@@ -1,4 +1,4 @@
-//! The trace of a world: a hash of every fact, and the last facts themselves.
+//! The trace of a world: a hash of all facts, and a buffer of the most recent facts.
 
 use std::collections::VecDeque;
 
@@ -7,7 +7,7 @@ use zlayer_core::record::NodeId;
 use crate::Ms;
 use crate::fact::Fact;
 
-/// Number of facts kept for a report. Chosen: a quarter of an hour of 10,000 workers.
+/// Number of facts kept for a report: about a quarter of an hour with 10,000 workers.
 const FACTS_KEPT: usize = 1 << 17;
 
 /// Rolling hash and recent facts.
@@ -48,7 +48,8 @@ impl Trace {
         self.facts
     }
 
-    /// Return the last `most` facts of a node, or of all; oldest first.
+    /// Return the last `limit` facts about a node, or about any node if `node` is `None`; oldest
+    /// first.
     pub(crate) fn last(&self, node: Option<NodeId>, limit: usize) -> Vec<(Ms, Fact)> {
         let is_relevant = |fact: &Fact| match (node, fact.node()) {
             (Some(node), Some(other)) => node == other,

@@ -1,11 +1,12 @@
-//! A small model of a worker's session in `zlayer-node/src/session/protocol`: with one server in its list, no watch and
-//! no resources.
+//! A small model of the worker's session in `zlayer-node/src/session/protocol`. It has a single
+//! server in its list, no watch and no resources.
 //!
 //! At most two links exist: the *primary* carries the session, the *candidate* is to replace it.
 //!
-//! Two rules of it were found by simulation, and each has a [`crate::PlantedBug`] that breaks it: a late answer counts
-//! from the sending of its report (`LateAnswerTrusted`), and a refusal that its own abandoned hello may have caused is
-//! treated as a lost connection and not as final (`RefusalBelieved`).
+//! Two rules each have a [`crate::PlantedBug`] that breaks them. After a late ack, the next
+//! heartbeat is timed from when the report was sent (`LateAnswerTrusted`). A refusal that the
+//! worker's own abandoned hello may have caused is treated as a lost connection and not as final
+//! (`RefusalBelieved`).
 
 mod candidate;
 mod dialling;

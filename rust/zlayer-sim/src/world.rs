@@ -1,4 +1,4 @@
-//! One world: its event queue, and the dispatch of due events.
+//! The liveness simulation: its state, its event queue, and the dispatch of due events.
 
 mod build;
 mod commit;
@@ -33,10 +33,11 @@ use server::Server;
 
 /// Default number of facts in the report of a failure.
 const REPORT_FACTS: usize = 25;
-/// Audits between two self-checks of the core, whose cost grows with the number of nodes.
+/// Number of audits between two runs of the core's own consistency checks, whose cost grows with
+/// the number of nodes.
 const SELF_CHECK_S: u64 = 60;
 
-/// A simulated world.
+/// A simulated cluster of one server and its workers.
 pub struct World {
     settings: Settings,
     plan: FaultPlan,
@@ -72,10 +73,11 @@ impl World {
     /// Run the world to its end.
     ///
     /// # Errors
-    /// The first violation of an invariant or of the core's own checks.
+    /// Returns the first violation of an invariant or of the core's own checks.
     pub fn run(mut self) -> Result<Summary, Box<Failure>> {
         let started_at = Instant::now();
-        // The core's own checks panic; the world is only read afterwards.
+        // The core's own checks panic. Catching that is safe, because the world is only read
+        // afterwards.
         let result = catch_unwind(AssertUnwindSafe(|| self.run_events()));
         if let Err(panic) = result {
             let text = panic.downcast_ref::<String>().cloned();

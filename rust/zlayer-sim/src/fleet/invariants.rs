@@ -1,14 +1,17 @@
-//! What has to hold in a large fleet.
+//! Invariants of the large fleet.
 //!
 //! * `false_expiry`: no running worker is recorded Unreachable.
-//! * `false_suspect`: no running worker is recorded Suspect, unless the servers have no room for it.
-//! * `late_expiry`: a machine that is off is recorded Unreachable in time, counted from then or from the last election.
-//!   If the leader has heard of its session, that is its ordinary lease, and not the failover window.
+//! * `false_suspect`: no running worker is recorded Suspect, unless the servers lack capacity for
+//!   it.
+//! * `late_expiry`: a powered-off machine is recorded Unreachable in time, counted from the power
+//!   loss or from the last election. If the leader knows its session, the deadline is the ordinary
+//!   lease and not the failover window.
 //! * `early_expiry`: no lease ends at the leader before it has ended for the worker.
-//! * `undisturbed`: on a running worker, only an update ends a replica.
+//! * `undisturbed`: on a running worker, only an update stops a replica.
 //! * `session`: the engine refuses no session.
-//! * `convergence`: in the end every running worker is Ready, and these run all replicas, in the version declared last.
-//! * `agreement`: in the end all servers have the same control state.
+//! * `convergence`: at the end, every running worker is Ready, and all replicas run in the latest
+//!   declared version.
+//! * `agreement`: at the end, all servers have the same control state.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +26,7 @@ use super::world::FleetWorld;
 use crate::Ms;
 
 impl FleetWorld {
-    /// Check a transition that the control state has taken from a leader that was elected at `elected`.
+    /// Check a committed transition. `elected_at` is the time at which its leader was elected.
     pub(super) fn check_recorded(
         &mut self,
         transition: &Transition,
@@ -62,7 +65,7 @@ impl FleetWorld {
         Ok(())
     }
 
-    /// Check what a decision stops or gives up.
+    /// Check the replicas that a decision stops or gives up.
     pub(super) fn check_decided(&self, decision: &Decision) -> Result<(), InvariantError> {
         let Decision { service, change, .. } = decision;
         let ended = change.stop.iter().chain(&change.give_up);
@@ -78,7 +81,7 @@ impl FleetWorld {
         Ok(())
     }
 
-    /// Check the end of the world; return the number of replicas that run.
+    /// Check the final state; return the number of running replicas.
     pub(super) fn check_end(&self) -> Result<u64, InvariantError> {
         let state = &self.servers[0].state;
         state.check_invariants();

@@ -1,4 +1,4 @@
-//! One leadership: the core's liveness engine and planner, and what they have yet to bring into the log.
+//! The leader of one term: the core's liveness engine and planner, and their uncommitted output.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,7 +14,8 @@ use zlayer_scheduler::scheduling::{Decision, Planner};
 use crate::Ms;
 use crate::event_queue::EventQueue;
 
-/// Most ticks in a row while the engine has a backlog (`zlayer-node`, ticker).
+/// Maximum number of consecutive ticks while the engine has a backlog, as in the ticker of
+/// `zlayer-node`.
 const CATCH_UP_MAX: u32 = 20;
 
 /// The server that leads.
@@ -24,9 +25,9 @@ pub(super) struct Leader {
     pub(super) engine: LivenessEngine,
     pub(super) beats: Arc<BeatPath>,
     pub(super) planner: Planner,
-    /// What the engine has asked for since the last step.
+    /// Effects that the engine has emitted since the last step.
     pub(super) effects: Vec<Effect>,
-    /// Ends of sessions that the engine is told of later.
+    /// Ends of sessions, to be delivered to the engine after a delay.
     pub(super) ends: EventQueue<Event>,
     /// Decisions of the last step, which are not committed yet.
     pub(super) decisions: Vec<Decision>,
@@ -35,7 +36,7 @@ pub(super) struct Leader {
 }
 
 impl Leader {
-    /// Begin a leadership: every node of the control state is loaded.
+    /// Start a term by loading every node of the control state into the engine.
     pub(super) fn new(server: usize, state: &State, now: Ms) -> Self {
         let (engine, beats) =
             LivenessEngine::new(AdaptiveTtlConfig::default(), LivenessLimits::default());
@@ -74,7 +75,7 @@ impl Leader {
         SessionId(self.sessions)
     }
 
-    /// Let time pass for the engine, and collect the transitions that it proposes.
+    /// Advance the engine's clock, and collect the transitions that it proposes.
     pub(super) fn tick(&mut self, now: Ms, state: &State) {
         while let Some((_, end)) = self.ends.pop_until(now) {
             self.handle(now, end);
@@ -89,7 +90,8 @@ impl Leader {
             match effect {
                 Effect::Propose(transition) => self.transitions.push_back(transition),
                 Effect::Refresh { node } => self.handle(now, refresh_event(state, node)),
-                // No identity is copied or removed here, and a hold of the brake shows as a late expiry.
+                // This world never duplicates or removes an identity, and an engaged brake shows up
+                // as a late expiry.
                 Effect::CloseSession { .. }
                 | Effect::DuplicateSession { .. }
                 | Effect::Alarm(_) => {}

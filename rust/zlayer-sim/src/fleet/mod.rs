@@ -1,4 +1,5 @@
-//! A large fleet on several servers: the core's liveness engine, planner and control state together, through failovers.
+//! Simulation of a large fleet on several servers. It runs the core's liveness engine, planner and
+//! control state together, through failovers.
 //!
 //! ```text
 //!   workers <── sessions ──> servers, each with its State <── log ── leader: LivenessEngine, Planner
@@ -6,13 +7,16 @@
 //!      └────── assignments ─────┘
 //! ```
 //!
-//! The world goes on in steps of 100 ms, with the default TTLs and limits. The workers connect, and get one replica each on
-//! average. Then follow six rounds. Each begins an update of some services, powers off some machines, and kills a follower, the
-//! leader, or both, which return a minute later. In the end the cluster has to be as it was declared.
+//! The world advances in steps of 100 ms, with the default TTLs and limits. The workers connect,
+//! and get one replica each on average. Six rounds of faults follow. Each round starts an update of
+//! some services, powers off some machines, and kills a follower, the leader, or both; killed
+//! servers return a minute later. At the end, the cluster must match its declared state.
 //!
-//! It shows whether the rules hold at this size, and how many sessions, events and entries they cause. It does not show what these
-//! cost: work takes no simulated time, but for a server's rate of handshakes. Raft is one shared log with a pause for each election,
-//! no message is lost, and replicas start and stop at once. The other worlds have such faults, on fewer workers.
+//! The simulation shows whether the rules hold at this size, and how many sessions, events and
+//! entries they cause. It does not measure their cost: work takes no simulated time, except that a
+//! server's handshake rate is limited. Raft is modelled as one shared log with a pause for each
+//! election, no message is lost, and replicas start and stop instantly. The other simulations cover
+//! such faults with fewer workers.
 
 mod invariants;
 mod leader;

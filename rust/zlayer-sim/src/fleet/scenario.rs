@@ -1,4 +1,4 @@
-//! The size of a fleet, and what happens to it when.
+//! The settings of a fleet, and the schedule of its updates and faults.
 
 use std::collections::VecDeque;
 
@@ -17,16 +17,18 @@ pub(super) const STEP_MS: Ms = 100;
 pub(super) const REPLICAS: u32 = 100;
 /// Rounds of faults.
 const ROUNDS: u32 = 6;
-/// One service in this many is updated in each round, and never a second time.
+/// One service in this many is updated in each round. No service is updated twice.
 const UPDATED_ONE_IN: u32 = 10;
-/// Failures that an update tolerates: the loss of a second machine counts as one, and some updates meet that by chance.
+/// Failures that an update tolerates. Losing a second machine counts as a failure, and happens to
+/// some updates by chance.
 const FAILURES_MAX: u32 = 10;
-/// Time from the begin of a round's updates until its servers are killed: the updates are under way then.
+/// Time from the start of a round's updates until its servers are killed, so that the updates are
+/// still in progress.
 const KILL_AFTER_MS: Ms = 3_000;
 /// Time for which a killed server stays down.
 const DOWN_MS: Ms = 60_000;
 
-/// Everything that a fleet depends on: equal settings make equal worlds.
+/// Settings of a fleet. Equal settings produce identical runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FleetSettings {
     /// Seed of all random choices.
@@ -35,29 +37,30 @@ pub struct FleetSettings {
     pub workers: u32,
     /// Number of servers, at least three.
     pub servers: u32,
-    /// Most workers of one server.
+    /// Maximum number of workers connected to one server.
     pub connections_max: usize,
 }
 
-/// What the scenario does.
+/// An event in the scenario.
 #[derive(Debug)]
 pub(super) enum Action {
     /// An operator declares a version of a service.
     Declare(Box<ServiceRequest>),
-    /// One machine in a thousand loses power, for good.
+    /// One machine in a thousand loses power permanently.
     PowerOff,
-    /// A server that does not lead is killed.
+    /// A follower is killed.
     KillFollower,
     /// The leader is killed.
     KillLeader,
     /// All killed servers start again.
     Restart,
-    /// Nothing more happens.
+    /// The scenario ends.
     End,
 }
 
 impl FleetSettings {
-    /// Make the settings of a fleet whose servers have the default `connections_max` of `zlayer-node`.
+    /// Make the settings of a fleet whose servers have the default `connections_max` of
+    /// `zlayer-node`.
     pub fn new(seed: u64, workers: u32, servers: u32) -> Self {
         Self { seed, workers, servers, connections_max: 20_000 }
     }
@@ -80,14 +83,14 @@ impl FleetSettings {
         config.ttl_ms(self.workers.into()) + config.grace_ms()
     }
 
-    /// Return the longest time for which a leader may take a silent machine for alive: the window after a failover, its spread,
-    /// and a second for the record.
+    /// Return the longest time for which a leader may regard a silent machine as alive: the
+    /// failover window, the reconnect spread, and a second for the commit.
     pub(super) fn detection_ms(&self) -> Ms {
         let config = AdaptiveTtlConfig::default();
         config.failover_window_ms(config.ttl_ms(self.workers.into())) + self.spread_ms() + 1_000
     }
 
-    /// Return all acts with their times, in order.
+    /// Return all actions with their times, in order.
     pub(super) fn actions(&self) -> VecDeque<(Ms, Action)> {
         let mut at = self.spread_ms() + 10_000;
         let mut actions: VecDeque<_> =
@@ -98,7 +101,7 @@ impl FleetSettings {
             actions.extend(updated.map(|service| (at, declare(service, 2))));
             at += KILL_AFTER_MS;
             actions.push_back((at, Action::PowerOff));
-            // Two at once only where a majority is left.
+            // Kill two servers at once only if a majority remains.
             if round % 3 == 1 || round % 3 == 2 && self.servers >= 5 {
                 actions.push_back((at, Action::KillFollower));
             }
@@ -109,7 +112,8 @@ impl FleetSettings {
             actions.push_back((at, Action::Restart));
             at += self.spread_ms() + 30_000;
         }
-        // The last machines are found to be gone, their replicas are given up, and updates that waited for them end.
+        // Leave time to detect the last lost machines, give up their replicas, and finish the
+        // updates that waited for them.
         at += self.detection_ms() + Disconnect::default().lost_after_ms + 120_000;
         actions.push_back((at, Action::End));
         actions

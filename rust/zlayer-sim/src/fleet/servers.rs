@@ -1,4 +1,5 @@
-//! The servers: each applies the shared log to a control state of its own, and has the sessions of some workers.
+//! Model of the servers. Each applies the shared log to its own control state, and holds the
+//! sessions of some workers.
 
 use std::collections::BTreeSet;
 
@@ -13,25 +14,25 @@ use crate::Ms;
 pub(super) struct Server {
     pub(super) state: State,
     pub(super) is_up: bool,
-    /// Workers with a session here.
+    /// Workers with a session on this server.
     pub(super) sessions: BTreeSet<NodeId>,
-    /// Those of them whose newest report the leader does not have.
+    /// Connected workers whose newest report has not been forwarded to the leader.
     pub(super) unsent: BTreeSet<NodeId>,
-    /// Handshakes in this step.
+    /// Number of handshakes in the current step.
     pub(super) handshakes: u32,
-    /// Number of the log's entries that it has applied.
+    /// Number of log entries that this server has applied.
     applied: usize,
 }
 
 /// The entries that were committed since the workers enrolled.
 pub(super) struct Log {
-    /// Index and stamp of the last entry before them.
+    /// Index and timestamp of the last entry before `entries`.
     base: (u64, UnixMs),
     entries: Vec<Entry>,
 }
 
 impl Log {
-    /// Make the log that follows a state.
+    /// Create an empty log that continues from a state.
     pub(super) fn after(state: &State) -> Self {
         Self { base: (state.entry_index(), state.stamp()), entries: Vec::new() }
     }
@@ -40,7 +41,7 @@ impl Log {
         self.entries.len()
     }
 
-    /// Commit a command of the leader, and apply it there. The others apply it in the next step.
+    /// Commit a command and apply it on the leader. The followers apply it in the next step.
     pub(super) fn commit(&mut self, now: Ms, leader: &mut Server, command: Command) -> Outcome {
         let entry = Entry { stamp_ms: UnixMs(self.base.1.0 + now), command };
         let outcome = leader.apply(self.base.0, &entry);
@@ -61,7 +62,7 @@ impl Server {
         }
     }
 
-    /// Apply the entries that it lacks.
+    /// Apply the entries that this server is missing.
     pub(super) fn catch_up(&mut self, log: &Log) {
         for entry in &log.entries[self.applied..] {
             self.apply(log.base.0, entry);
@@ -73,7 +74,7 @@ impl Server {
         self.state.apply(base + self.applied as u64, entry)
     }
 
-    /// Return its workers whose assignments have changed after this index.
+    /// Return the connected workers whose assignments have changed after this index.
     pub(super) fn assigned_after(&self, index: u64) -> Vec<NodeId> {
         match self.state.assigned_after(index) {
             Some(nodes) => nodes.into_iter().filter(|node| self.sessions.contains(node)).collect(),

@@ -1,4 +1,4 @@
-//! The sessions of workers: dials, beats, and what the loss of a server or a machine does to them.
+//! Worker sessions: dials, heartbeats, and the effects of losing a server or a machine.
 
 use zlayer_core::liveness::{ConnectionEnd, Event, Granted, Handover};
 use zlayer_core::record::NodeId;
@@ -11,18 +11,18 @@ use super::worker::index;
 use super::world::FleetWorld;
 use crate::Ms;
 
-/// Handshakes of one server in a step: one a millisecond.
+/// Maximum number of handshakes per server and step: one per millisecond.
 const HANDSHAKES_MAX: u32 = 100;
-// The next two as in `zlayer-node`.
-/// First and longest wait after a failed dial.
+// The next two constants match `zlayer-node`.
+/// Initial and maximum backoff after a failed dial.
 const BACKOFF_MS: (Ms, Ms) = (250, 15_000);
-/// Time until the probes of a large fleet find that a host is gone.
+/// Time until the probes of a large fleet detect that a host is gone.
 const PROBES_MS: Ms = 9_000;
-/// No worker's process starts a second time.
+/// The incarnation of every worker, since no worker process restarts.
 const INCARNATION: u64 = 1;
 
 impl FleetWorld {
-    /// Let every worker whose time has come dial or beat.
+    /// Let every worker whose timer is due dial or send a heartbeat.
     pub(super) fn wake_workers(&mut self) -> Result<(), InvariantError> {
         if let Some(leader) = &self.leader {
             leader
@@ -46,7 +46,7 @@ impl FleetWorld {
         self.timers.push(at, node);
     }
 
-    /// Try the servers from a random one on; return whether one took the connection.
+    /// Try each server, starting from a random one; return whether any accepted the connection.
     fn dial(&mut self, node: NodeId) -> bool {
         let count = self.servers.len();
         let first = self.rng.below(count as u64) as usize;
@@ -83,7 +83,8 @@ impl FleetWorld {
         true
     }
 
-    /// Bring a worker's report to the leader, and its ack back. Without a leader the server holds it.
+    /// Deliver a worker's report to the leader, and return the ack to the worker. While there is no
+    /// leader, the server holds the report.
     fn beat(&mut self, node: NodeId) -> Result<(), InvariantError> {
         let Some(leader) = &mut self.leader else {
             self.wake_at(node, self.now + STEP_MS);
@@ -111,7 +112,7 @@ impl FleetWorld {
         Ok(())
     }
 
-    /// Make a server the leader. The others announce their sessions to it, and send all reports again.
+    /// Make a server the leader. All servers announce their sessions to it, and resend all reports.
     pub(super) fn elect(&mut self, position: usize) -> Result<(), InvariantError> {
         let mut leader = Leader::new(position, &self.servers[position].state, self.now);
         for server in &mut self.servers {
@@ -141,7 +142,8 @@ impl FleetWorld {
         Ok(())
     }
 
-    /// Kill a server. Its workers dial after a random wait that does not pass their next beat.
+    /// Kill a server. Its workers redial after a random delay, at the latest when their next
+    /// heartbeat is due.
     pub(super) fn kill(&mut self, position: usize) {
         self.summary.servers_killed += 1;
         self.servers[position].is_up = false;
@@ -173,7 +175,7 @@ impl FleetWorld {
         }
     }
 
-    /// End a worker's session; the leader's engine is told after a delay.
+    /// End a worker's session, and notify the leader's engine after a delay.
     fn end_session(&mut self, node: NodeId, end: ConnectionEnd, delay: Ms) {
         let worker = &mut self.workers[index(node)];
         worker.server = None;

@@ -1,4 +1,4 @@
-//! The result of a large fleet: figures, or a broken invariant.
+//! The result of a fleet simulation: statistics, or a violated invariant.
 
 use std::fmt;
 
@@ -6,35 +6,35 @@ use super::scenario::FleetSettings;
 use crate::Ms;
 use crate::report::Clock;
 
-/// The name of a broken invariant, and what was seen.
+/// The name of a violated invariant, and a description of the violation.
 pub(super) type InvariantError = (&'static str, String);
 
-/// Figures of a fleet in which every invariant held.
+/// Statistics of a fleet in which every invariant held.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FleetSummary {
     /// Simulated time, milliseconds.
     pub simulated_ms: Ms,
-    /// Replicas that run in the end.
+    /// Replicas that run at the end.
     pub replicas: u64,
-    /// Beats that were answered.
+    /// Heartbeats that were acknowledged.
     pub beats: u64,
-    /// Entries in the log, without those of enrolment.
+    /// Entries in the log, excluding enrolment.
     pub entries: u64,
-    /// Leaders so far.
+    /// Leaders that were elected.
     pub leaders: u64,
     /// Servers that were killed.
     pub servers_killed: u64,
-    /// Most sessions of one server.
+    /// Highest number of sessions on one server.
     pub sessions_max: u64,
-    /// Sessions that replaced one with a killed server.
+    /// Sessions that were reopened after their server was killed.
     pub reconnects: u64,
-    /// Longest time of a worker without a server, milliseconds.
+    /// Longest time that a worker had no server, milliseconds.
     pub reconnect_ms_max: Ms,
     /// Times that a node was recorded Suspect.
     pub suspects: u64,
     /// Machines that lost power.
     pub powered_off: u64,
-    /// Longest time until one of them was recorded Unreachable, milliseconds.
+    /// Longest time from a power loss until the node was recorded Unreachable, milliseconds.
     pub detection_ms_max: Ms,
 }
 
@@ -47,7 +47,7 @@ pub struct FleetFailure {
     pub invariant: &'static str,
     /// Simulated time.
     pub at: Ms,
-    /// What was seen.
+    /// Description of the violation.
     pub message: String,
 }
 

@@ -1,4 +1,4 @@
-//! Model of a worker: a session, and replicas that start and stop at once.
+//! Model of a worker: a session, and replicas that start and stop instantly.
 
 use zlayer_core::assignment::Desired;
 use zlayer_core::liveness::{SessionId, SessionLease};
@@ -16,42 +16,43 @@ pub(super) fn index(node: NodeId) -> usize {
 /// A worker and its machine.
 #[derive(Debug, Default)]
 pub(super) struct Worker {
-    /// The server that has its session.
+    /// Index of the server that holds the worker's session.
     pub(super) server: Option<usize>,
-    /// Id of that session at the present leader.
+    /// Id of the session at the current leader.
     pub(super) session: SessionId,
-    /// None before the session's first report to the present leader.
+    /// `None` until the session's first report to the current leader.
     pub(super) lease: Option<SessionLease>,
-    /// When it beats or dials next. Timers of other times are void.
+    /// Time of the next heartbeat or dial. Queued timers for other times are stale.
     pub(super) wake_at: Ms,
-    /// Upper end of the wait before its first dial, as the last ack said.
+    /// Maximum delay before the first redial, from the last ack.
     pub(super) spread_ms: Ms,
-    /// TTL + grace of the last ack, and when that lease ends.
+    /// TTL + grace from the last ack; `lease_end` is the end of that lease.
     pub(super) lease_ms: Ms,
     pub(super) lease_end: Ms,
-    /// When the leader last heard of its session: by a report, or from its server after an election.
+    /// Time at which the leader last heard of the session: from a report, or from its server after
+    /// an election.
     pub(super) heard_at: Ms,
-    /// Dials that failed in a row.
+    /// Number of consecutive failed dials.
     pub(super) failed_dials: u32,
-    /// When it lost its server, until it has another.
+    /// Time at which the worker lost its server; `None` once it has reconnected.
     pub(super) lost_at: Option<Ms>,
-    /// When its machine lost power.
+    /// Time at which the machine lost power.
     pub(super) off_at: Option<Ms>,
     pub(super) desired: Desired,
 }
 
 impl Worker {
-    /// Take what a server assigns; return whether that is news.
+    /// Apply the assignments from a server's state; return whether they changed.
     pub(super) fn watch(&mut self, state: &State, node: NodeId) -> bool {
         let known_revision = self.desired.revision();
-        // A server that is behind the worker says nothing until it has caught up.
+        // A server that is behind the worker sends nothing until it has caught up.
         let assigned =
             state.assignments(node).filter(|assigned| assigned.revision() > known_revision);
         let update = assigned.and_then(|assigned| assigned.since(known_revision));
         update.is_some_and(|update| self.desired.apply(update).is_ok())
     }
 
-    /// Return what it runs.
+    /// Return the report of the replicas that the worker runs.
     pub(super) fn report(&self) -> NodeReport {
         let replicas = self.desired.items().map(|item| ReplicaStatus {
             fence: item.fence,

@@ -1,4 +1,4 @@
-//! The large fleet: goes from step to step.
+//! The main loop of the fleet simulation.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,12 +19,12 @@ use crate::event_queue::EventQueue;
 use crate::journal::Journal;
 use crate::rng::{SimRng, Stream};
 
-/// Shortest and longest time without a leader: a killed process, and a host that is gone.
+/// Minimum and maximum duration of an election: after a killed process, and after a lost host.
 const ELECTION_MS: (Ms, Ms) = (100, 1_300);
-// The next two as in `zlayer-node`; here there is one of each in a step.
-/// Most transitions in one command.
+// The next two constants match `zlayer-node`. A step sends one such batch of each kind.
+/// Maximum number of transitions in one command.
 const TRANSITIONS_MAX: usize = 1_000;
-/// Most reports in one request to the leader.
+/// Maximum number of reports in one request to the leader.
 const REPORTS_MAX: usize = 500;
 
 /// A large fleet on several servers.
@@ -35,20 +35,21 @@ pub struct FleetWorld {
     pub(super) servers: Vec<Server>,
     pub(super) leader: Option<Leader>,
     pub(super) workers: Vec<Worker>,
-    /// When workers beat or dial.
+    /// The workers' timers for heartbeats and dials.
     pub(super) timers: EventQueue<NodeId>,
     /// Number of the version that was declared last, by service.
     pub(super) declared: BTreeMap<String, u64>,
     pub(super) summary: FleetSummary,
     log: Log,
-    /// When the next server leads, while none does.
+    /// Time at which the next leader is elected, while there is none.
     election_at: Ms,
-    /// Requests that are not committed yet; the operator repeats one that a lost leader did not answer.
+    /// Requests that are not committed yet. The operator retries a request that a lost leader did
+    /// not answer.
     requests: VecDeque<Box<ServiceRequest>>,
 }
 
 impl FleetWorld {
-    /// Enrol the workers, which begin to dial.
+    /// Enrol the workers and schedule their first dials.
     pub fn new(settings: FleetSettings) -> Self {
         let mut journal = Journal::new();
         journal.apply(0, Command::RaiseFeatureLevel { to: feature_level::MAX });
@@ -86,7 +87,7 @@ impl FleetWorld {
     /// Run the world to its end.
     ///
     /// # Errors
-    /// The first invariant that is broken.
+    /// Returns the first violated invariant.
     pub fn run(mut self) -> Result<FleetSummary, FleetFailure> {
         let settings = self.settings;
         let result = self.run_actions();
@@ -101,7 +102,7 @@ impl FleetWorld {
         Ok(FleetSummary { simulated_ms: at, replicas, entries, ..self.summary })
     }
 
-    /// Carry out the scenario; return the number of replicas that run in the end.
+    /// Run the scenario; return the number of replicas that run at the end.
     fn run_actions(&mut self) -> Result<u64, InvariantError> {
         for (at, action) in self.settings.actions() {
             while self.now < at {
@@ -127,7 +128,7 @@ impl FleetWorld {
                     self.kill(position);
                 }
             }
-            // What it has not committed is lost with it.
+            // The leader's uncommitted decisions are lost.
             Action::KillLeader => {
                 if let Some(leader) = self.leader.take() {
                     self.kill(leader.server);
@@ -179,7 +180,7 @@ impl FleetWorld {
         }
     }
 
-    /// Send a server's workers what has changed after an index.
+    /// Send a server's workers the assignments that have changed after the log index `after`.
     fn send_assignments(&mut self, position: usize, after: u64) {
         let server = &mut self.servers[position];
         if server.state.applied_index() == after {
@@ -234,7 +235,8 @@ impl FleetWorld {
         Ok(())
     }
 
-    /// Bring the workers' reports to the planner, and let it decide on the oldest request and on all that has changed.
+    /// Pass the workers' reports to the planner, and let it decide on the oldest request and on
+    /// every service that has changed.
     fn plan(&mut self, leader: &mut Leader) -> Result<(), InvariantError> {
         let mut reports = Vec::new();
         for server in &mut self.servers {

@@ -1,6 +1,7 @@
-//! The mass-expiry brake. Of the leases whose connection is open, no more than `max(10, 30 % of those that would come
-//! due)` end within 5 s, unless the brake was raised and its hold is over. It holds for a minute at most, and ten or
-//! fewer expiries never raise it.
+//! Invariant of the mass-expiry brake. Among the leases whose connection is open, at most
+//! `max(10, 30 % of those that would come due)` expire within 5 s, unless the brake has engaged and
+//! its hold is over. The hold lasts at most a minute, and ten or fewer expiries never engage the
+//! brake.
 
 use std::collections::VecDeque;
 
@@ -11,21 +12,22 @@ use super::per_node::PerNode;
 use crate::Ms;
 use crate::fact::Fact;
 
-/// Expiries allowed beyond the limit: proposals may come later than their decisions and so closer together. Chosen.
+/// Expiries allowed beyond the limit, because proposals may lag behind their decisions and so bunch
+/// up.
 const SLACK: u64 = 5;
 
 #[derive(Default)]
 pub(super) struct Brake {
     nodes: PerNode<Node>,
-    /// Leases held now.
+    /// Number of active leases.
     leases: u64,
-    /// Ends of the last leases whose connection was open.
+    /// Expiry times of the recent leases whose connection was open.
     ended: VecDeque<Ms>,
     /// Number of leases in each of the last 90 seconds.
     lease_counts: VecDeque<(Ms, u64)>,
-    /// End of the hold; kept until a window passes without an expiry.
+    /// End of the brake's hold. Cleared once a window passes without an expiry.
     hold_until: Option<Ms>,
-    /// Ticks since the hold without an expiry.
+    /// Ticks without an expiry since the hold ended.
     quiet_ticks: u32,
     loaded: u64,
     first_tick_at: Option<Ms>,
@@ -89,7 +91,7 @@ impl Invariant for Brake {
                 }
             }
             Fact::Proposed { node, to: Liveness::Unreachable, .. } => {
-                // A rejected proposal is repeated; its lease ended once.
+                // A rejected proposal is retried, but its lease is counted only once.
                 let was_connected = !self.nodes.entry(node).lost;
                 if self.end(node) && was_connected {
                     return self.count_expiry(context, node);
@@ -102,7 +104,7 @@ impl Invariant for Brake {
 }
 
 impl Brake {
-    /// End a node's lease. Returns whether it was held.
+    /// End a node's lease. Returns whether the node had a lease.
     fn end(&mut self, node: NodeId) -> bool {
         let held = std::mem::take(&mut self.nodes.entry(node).held);
         self.leases -= u64::from(held);
@@ -116,7 +118,7 @@ impl Brake {
         }
     }
 
-    /// End an incident once nothing expires although it may.
+    /// End the incident once the hold is over and no more leases expire.
     fn end_incident_if_quiet(&mut self, context: &Context<'_>) {
         let may_expire = self.hold_until.is_some_and(|until| context.now > until)
             && context.server_time.since_sleep_ms() > 1_500;
@@ -130,7 +132,7 @@ impl Brake {
         }
     }
 
-    /// Count the end of a lease whose connection was open, or whose node had not reconnected.
+    /// Count the expiry of a lease whose connection was open, or whose node had not reconnected.
     fn count_expiry(&mut self, context: &Context<'_>, node: NodeId) -> CheckResult {
         let brake = &context.rules.limits.brake;
         self.drop_old_expiries(context);
@@ -139,7 +141,7 @@ impl Brake {
         let limit =
             brake.leases_min.max(self.due_in_window(context) * brake.share_percent / 100) + SLACK;
         match self.hold_until {
-            // Some may be under way right before the hold.
+            // Some expiries may already be in flight when the hold starts.
             Some(until) if context.now >= until || (self.ended.len() as u64) <= limit => Ok(()),
             None if self.ended.len() as u64 <= limit => Ok(()),
             _ => {
@@ -149,7 +151,7 @@ impl Brake {
         }
     }
 
-    /// Return the most leases that could come due within the window.
+    /// Return the maximum number of leases that could come due within the window.
     fn due_in_window(&self, context: &Context<'_>) -> u64 {
         let config = &context.rules.config;
         let limits = &context.rules.limits;

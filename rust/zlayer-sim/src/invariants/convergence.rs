@@ -1,5 +1,5 @@
-//! Once there have been no faults for long enough, the record is right: a node that runs is Ready, one that doesn't is
-//! Unreachable or Left, and no proposal is in flight.
+//! Invariant: once there have been no faults for long enough, a running node is Ready, a stopped
+//! node is Unreachable or Left, and no proposal is in flight.
 
 use zlayer_core::record::Liveness;
 
@@ -46,7 +46,7 @@ impl Invariant for Convergence {
 impl Convergence {
     fn check(&mut self) -> CheckResult {
         for (id, node) in self.nodes.iter_mut() {
-            // A removed node's process goes on dialling, and is refused.
+            // A removed node's process keeps dialling, and is refused.
             let Some(recorded) = node.recorded else { continue };
             let gone = matches!(recorded, Liveness::Unreachable | Liveness::Left);
             if node.in_flight {

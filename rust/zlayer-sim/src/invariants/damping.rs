@@ -1,5 +1,5 @@
-//! A node that connects and disconnects without end has at most one change a second in the log, and a few at once after a
-//! rest. Only the end of a lease waits for nothing.
+//! Invariant: a flapping node writes at most one change per second to the log, after an initial
+//! burst. Only the expiry of a lease is never delayed.
 
 use zlayer_core::record::Liveness;
 

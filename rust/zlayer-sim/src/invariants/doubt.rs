@@ -1,5 +1,6 @@
-//! A due lease is checked twice, `confirm_ms` apart, and no lease expires for `drain_hold_ms` after a sleep of the
-//! server, so that a beat that waits in a socket saves its lease.
+//! Invariant: a due lease is checked twice, `confirm_ms` apart, and no lease expires for
+//! `drain_hold_ms` after the server has slept. A heartbeat that is waiting in a socket can
+//! therefore still renew its lease.
 
 use zlayer_core::record::Liveness;
 
@@ -17,9 +18,9 @@ pub(super) struct Doubt {
 
 #[derive(Default)]
 struct Lease {
-    /// When the lease is due, in the time that the server was awake.
+    /// Time at which the lease is due, in the server's awake time.
     due: u64,
-    /// Its end was proposed; the proposal may have been rejected.
+    /// The lease's expiry was proposed; the proposal may have been rejected.
     expiry_proposed: bool,
     /// When the node's last proposal was answered.
     answered_at: Ms,

@@ -1,7 +1,8 @@
-//! No lease ends before the time that was granted: TTL + grace, in the time that the server was awake, from the receipt
-//! of any beat that this server process answered, whatever session came later. Until the node is back after a failover,
-//! the beats count whose answers its worker received from an earlier process. The first lease, which begins when the node
-//! enrols, lasts at least the reconnect window.
+//! Invariant: no lease expires early. A lease lasts TTL + grace, in the server's awake time, from
+//! any heartbeat that this server process acknowledged, even if a later session replaced that one.
+//! After a failover, the acks that the worker received from an earlier process count until the node
+//! reconnects. The first lease starts when the node enrols, and lasts at least the reconnect
+//! window.
 
 use zlayer_core::record::Liveness;
 
@@ -14,12 +15,12 @@ pub(super) struct EarlyExpiry {
     nodes: PerNode<LeaseEnds>,
 }
 
-/// Granted ends of a node's leases, in the time that the server was awake.
+/// Granted ends of a node's leases, in the server's awake time.
 #[derive(Default)]
 struct LeaseEnds {
     /// Granted by this server process.
     granted: u64,
-    /// Granted by an earlier process, as far as the worker received the answer, or by the enrolment.
+    /// Granted by the enrolment, or by an earlier process in an ack that reached the worker.
     inherited: u64,
     received: u64,
 }
@@ -35,7 +36,7 @@ impl Invariant for EarlyExpiry {
                 let ends = self.nodes.entry(node);
                 let until = context.server_time.awake() + ack.ttl_ms + ack.grace_ms;
                 ends.granted = ends.granted.max(until);
-                // From now on the node counts as one that has just beaten.
+                // From now on, only the leases granted by this process count.
                 ends.inherited = 0;
             }
             Fact::Acknowledged { node, lease_end } => {
@@ -52,7 +53,7 @@ impl Invariant for EarlyExpiry {
                 ends.granted = 0;
                 ends.inherited = ends.received;
             }),
-            // A goodbye gives the lease back.
+            // A worker that leaves gives up its lease.
             Fact::Leaving { node, .. } => *self.nodes.entry(node) = LeaseEnds::default(),
             Fact::Proposed { node, to: Liveness::Unreachable, .. } => {
                 let awake = context.server_time.awake();

@@ -1,5 +1,6 @@
-//! A new server process gives each node that it loads a lease of `max(failover TTL, longest TTL recorded + grace)`
-//! from its first tick, and a window to come back before it is Suspect.
+//! Invariant: a new server process gives each node that it loads a lease of
+//! `max(failover TTL, longest TTL recorded + grace)` from its first tick, and time to reconnect
+//! before the node becomes Suspect.
 
 use zlayer_core::record::{Liveness, Reason};
 
@@ -13,7 +14,7 @@ pub(super) struct Failover {
     awaited: PerNode<bool>,
     loaded: u64,
     longest_ttl_ms: u64,
-    /// First tick of this server process, in the time that it was awake.
+    /// First tick of this server process, in the server's awake time.
     first_tick_at: Option<u64>,
 }
 
@@ -47,7 +48,7 @@ impl Invariant for Failover {
 impl Failover {
     fn check(&self, context: &Context<'_>, node: u64, to: Liveness, reason: Reason) -> CheckResult {
         let rules = context.rules;
-        // The fact of a tick comes after the facts of its decisions.
+        // `Fact::Ticked` is recorded after the facts of the tick's decisions.
         let since = self
             .first_tick_at
             .map_or(0, |first_tick_at| context.server_time.awake() - first_tick_at);

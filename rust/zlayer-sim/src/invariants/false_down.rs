@@ -1,9 +1,10 @@
-//! No live and connected worker expires, and no single lost message costs a lease. When a lease ends, a running
-//! worker of that node must have had a reason to be silent:
+//! Invariant: no live and connected worker expires, and a single lost message never expires a
+//! lease. When a lease expires, a running worker of that node must have had a reason to be silent:
 //!
-//! * since its last answer it was cut off, stopped, refused or restarted, or its server was, or more than one of its
-//!   messages was lost, late or cut short;
-//! * and not all of that is longer ago than any wait of a worker takes while the server was up and awake.
+//! * since its last ack, the worker or its server was cut off, stopped, refused or restarted, or
+//!   more than one of its messages was lost, delayed or reset;
+//! * and that reason is recent: the server has not since been up and awake for longer than any
+//!   backoff of a worker.
 
 use zlayer_core::record::Liveness;
 
@@ -12,13 +13,14 @@ use super::per_node::PerNode;
 use crate::Ms;
 use crate::fact::{Fact, Impact};
 
-/// Time after which a worker that can send has a session again: its longest wait (15 s) and its longest dial (5 s),
-/// several times; or the wait after a refusal (60 s).
+/// Time within which a worker that can send has a session again. It covers several rounds of the
+/// longest backoff (15 s) and dial (5 s), or the backoff after a refusal (60 s).
 const RECOVERY_MS: u64 = 75_000;
-/// The same for a worker that was refused: it keeps to the long wait also when a later dial fails.
+/// Recovery time of a worker that was refused, which keeps the long backoff even if a later dial
+/// fails.
 const AFTER_REFUSAL_MS: u64 = RECOVERY_MS + 60_000;
 
-/// Time that a worker has to beat when it reads an answer after a long stop.
+/// Time that a worker has to send a heartbeat when it reads an ack after a long stop.
 const REACTION_MS: u64 = 1_000;
 
 #[derive(Default)]
@@ -31,9 +33,9 @@ pub(super) struct FalseDown {
 struct Worker {
     processes: u32,
     acked_at: Option<Ms>,
-    /// Light impacts since the last answer.
+    /// Number of light impacts since the last ack.
     light_impacts: u32,
-    /// Whether a heavy impact came since the last answer.
+    /// Whether there was a heavy impact since the last ack.
     heavy: bool,
     /// Times of the last two light impacts.
     light_at: [Ms; 2],
@@ -71,7 +73,8 @@ impl Invariant for FalseDown {
             Fact::Acknowledged { node, .. } => {
                 let worker = self.nodes.entry(node);
                 worker.acked_at = Some(context.now);
-                // An answer that was in flight when the network was cut proves nothing.
+                // An ack that was in flight when the network was cut does not show that the network
+                // works.
                 worker.light_impacts = 0;
                 worker.heavy = worker.heavy_at > context.now;
             }

@@ -1,4 +1,4 @@
-//! The interface of an invariant, and what it sees of the world.
+//! The `Invariant` trait, and the context that an invariant receives with each fact.
 
 use zlayer_core::liveness::LivenessLimits;
 use zlayer_core::record::NodeId;
@@ -9,7 +9,7 @@ use crate::fact::Fact;
 use crate::scenario::Scenario;
 use crate::server_time::ServerTime;
 
-/// Settings that the world is judged by: those without any planted bug.
+/// The settings that the invariants check against. Planted bugs do not change them.
 #[derive(Debug, Clone)]
 pub(crate) struct Rules {
     pub(crate) config: AdaptiveTtlConfig,
@@ -17,14 +17,14 @@ pub(crate) struct Rules {
     pub(crate) scenario: Scenario,
 }
 
-/// Time and rules that an invariant sees beside the fact.
+/// The time and the rules, passed to an invariant with each fact.
 pub(super) struct Context<'a> {
     pub(super) now: Ms,
     pub(super) server_time: &'a ServerTime,
     pub(super) rules: &'a Rules,
 }
 
-/// A violation before it is dated: the node that it is about, and what was seen.
+/// A violation as an invariant reports it: the node concerned, and a description.
 pub(super) struct Breach {
     pub(super) node: Option<NodeId>,
     pub(super) message: String,
@@ -40,7 +40,7 @@ pub(super) fn violation(node: impl Into<Option<NodeId>>, message: String) -> Che
 pub(super) trait Invariant {
     fn name(&self) -> &'static str;
     fn observe(&mut self, context: &Context<'_>, fact: &Fact) -> CheckResult;
-    /// Return the peaks that it measured, if it measures any.
+    /// Return the peak rates that this invariant has measured, if any.
     fn peaks(&self) -> Option<Peaks> {
         None
     }

@@ -1,7 +1,8 @@
-//! A silent node is recorded Unreachable at most one second after the longest lease that this server process granted it,
-//! or, after a failover, after the failover window and its spread. To that is added the time that the server slept, that
-//! commits took and, for an open connection, that the brake held. After a sleep longer than the grace every lease lasts
-//! at least as long as the reconnect window, and so does the first lease, which begins when the node enrols.
+//! Invariant: a silent node is recorded Unreachable at most one second after the longest lease that
+//! this server process granted it, or, after a failover, after the failover window and its spread.
+//! The deadline is extended by the server's sleeps, by slow commits and, for an open connection, by
+//! the brake's hold. Two kinds of lease last at least the reconnect window: every lease after a
+//! sleep longer than the grace, and a node's first lease.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -14,16 +15,16 @@ use crate::Ms;
 use crate::fact::Fact;
 use crate::server_time::SLEEP_MIN_MS;
 
-/// Allowed time from the end of the lease to the record.
+/// Allowed time from the end of a lease until its expiry is recorded.
 const SLACK_MS: i64 = 1_000;
 
 #[derive(Default)]
 pub(super) struct LateExpiry {
     nodes: PerNode<Lease>,
-    /// When to check each node next, one entry a node.
+    /// Time of each node's next check, one entry per node.
     checks: BinaryHeap<Reverse<(Ms, NodeId)>>,
     loaded: u64,
-    /// Nodes that were loaded or have enrolled: no more than these hold a lease.
+    /// Number of nodes that were loaded or have enrolled: an upper bound on the number of leases.
     members: u64,
     longest_ttl_ms: u64,
     has_ticked: bool,
@@ -35,13 +36,14 @@ struct Lease {
     held: bool,
     /// Granted at a failover or at the enrolment; the node has had no session since.
     awaited: bool,
-    /// End of the lease, in the time in which the server was able to act, with and without the time of the brake.
+    /// End of the lease, in the server's working time. `due_unbraked` also leaves out the brake's
+    /// holds.
     due: i64,
     due_unbraked: i64,
     newest_session: u64,
     /// When the newest session's connection closed.
     lost_at: Option<i64>,
-    /// The engine proposed its end.
+    /// The engine has proposed the lease's expiry.
     expiry_proposed: bool,
     is_watched: bool,
 }
@@ -116,14 +118,14 @@ impl Invariant for LateExpiry {
 }
 
 impl LateExpiry {
-    /// Begin the leases of loaded nodes at the server's first tick.
+    /// Start the leases of loaded nodes at the server's first tick.
     fn start_loaded_leases(&mut self, context: &Context<'_>) {
         self.has_ticked = true;
         let rules = context.rules;
         let ttl_ms = rules.config.ttl_ms(self.loaded);
         let window_ms = rules.config.failover_window_ms(self.longest_ttl_ms)
             + rules.limits.reconnect_spread_ms(self.loaded, ttl_ms);
-        // Not the leases of nodes that have enrolled or reconnected since, which are watched already.
+        // Skip the nodes that have enrolled or reconnected since, whose leases are already watched.
         let is_loaded = |lease: &Lease| lease.held && !lease.is_watched;
         let loaded: Vec<_> = self
             .nodes
@@ -136,7 +138,8 @@ impl LateExpiry {
         }
     }
 
-    /// Extend all leases after a sleep longer than the grace: to workers that lost their connection it was a failover.
+    /// Extend all leases after a sleep longer than the grace, which is like a failover to workers
+    /// that lost their connection.
     fn extend_after_sleep(&mut self, context: &Context<'_>, ms: u64) {
         if ms + 2 * SLEEP_MIN_MS <= context.rules.config.grace_ms() {
             return;

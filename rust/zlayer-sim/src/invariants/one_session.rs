@@ -1,5 +1,5 @@
-//! A node has one current session, the one that was opened or resumed last. No older one opens while it is open, and only
-//! the current one renews the lease.
+//! Invariant: a node has one current session, which is the last to be opened or resumed. No older
+//! session opens while the current one is open, and only the current session renews the lease.
 
 use super::invariant::{CheckResult, Context, Invariant, violation};
 use super::per_node::PerNode;

@@ -1,12 +1,13 @@
-//! Beats are spread evenly. In any second
+//! Invariant: heartbeats are spread evenly. In any second:
 //!
-//! * no more beats are *planned* than the cap (one more where the distance of beats is no whole number of
-//!   milliseconds): always, whatever happens to server, network and workers;
-//! * no more beats *arrive* within 20 ms of their slot than the cap and 5 %, or, at a low cap, one beat and those
-//!   that 20 ms may add: always;
-//! * in a world without faults that holds for all beats;
-//! * no more first reports arrive than 1.5 times `reconnects_per_second`, where connections are reset and the server
-//!   is up. It is more than that rate, since a worker does not wait beyond its next beat.
+//! * The *planned* heartbeats never exceed the cap, whatever the faults. One more is allowed if the
+//!   interval between heartbeats is not a whole number of milliseconds.
+//! * The heartbeats that *arrive* within 20 ms of their slot never exceed the cap plus 5 %. At a
+//!   low cap, the allowance is one heartbeat plus those that 20 ms can add.
+//! * In a world without faults, the previous rule covers all heartbeats.
+//! * When connections are reset while the server is up, the hellos do not exceed 1.5 times
+//!   `reconnects_per_second`. The factor is needed because a worker never waits beyond its next
+//!   heartbeat.
 
 use std::collections::VecDeque;
 
@@ -19,16 +20,17 @@ use crate::fact::Fact;
 use crate::scenario::Scenario;
 
 const SECOND: Ms = 1_000;
-/// Most lateness of a beat that counts as paced: latency of the answer and of the beat, and timer errors.
+/// Maximum delay of a heartbeat that counts as paced. It covers the latency of the ack and of the
+/// heartbeat, and timer errors.
 const ON_TIME_MS: u64 = 20;
-/// Least wait of a worker after an answer, also where a fresh session's slot is nearer.
+/// Minimum wait of a worker after an ack, even if a new session's slot is sooner.
 const WAIT_MIN_MS: u64 = 20;
 
 pub(super) struct Pacing {
     /// Slot that each node holds.
     slots: PerNode<Option<Ms>>,
     newest_session: PerNode<u64>,
-    /// Beats planned for each millisecond, by its number modulo the length of the ring.
+    /// Number of heartbeats planned for each millisecond, as a ring buffer.
     plan: Vec<u16>,
     planned_until: Ms,
     planned: u64,
@@ -38,12 +40,12 @@ pub(super) struct Pacing {
     peaks: Peaks,
 }
 
-/// Times within the last second.
+/// Timestamps of the events within the last second.
 #[derive(Default)]
 struct Window(VecDeque<Ms>);
 
 impl Window {
-    /// Add `now` and return how many times the window holds.
+    /// Add an event at `now`, and return the number of events in the window.
     fn add(&mut self, now: Ms) -> u64 {
         while self.0.front().is_some_and(|&at| at + SECOND <= now) {
             self.0.pop_front();
@@ -99,7 +101,8 @@ impl Invariant for Pacing {
 impl Pacing {
     pub(super) fn new(rules: &Rules) -> Self {
         let longest_ms = u64::from(rules.config.max_ttl_secs) * SECOND;
-        // The longest TTL ahead, a second behind, and a long sleep between two ticks.
+        // The ring covers the longest TTL ahead, a second behind, and a long sleep between two
+        // ticks.
         let length = longest_ms + 200 * SECOND;
         Self {
             slots: PerNode::default(),
@@ -114,7 +117,7 @@ impl Pacing {
         }
     }
 
-    /// Give a node another slot, or none. A slot whose time has come stays in the plan.
+    /// Replace or remove a node's slot. A slot that is already due stays in the plan.
     fn set_slot(&mut self, now: Ms, node: NodeId, slot: Option<Ms>) {
         let held = std::mem::replace(self.slots.entry(node), slot);
         if let Some(held) = held.filter(|&held| held > now) {
@@ -155,7 +158,7 @@ impl Pacing {
 
     fn check_beat(&mut self, context: &Context<'_>, node: NodeId, slot: Option<Ms>) -> CheckResult {
         self.peaks.beats = self.peaks.beats.max(self.beats.add(context.now));
-        // A beat before its slot is an extra one, such as a leaving report.
+        // A heartbeat before its slot is an extra one, such as a leaving report.
         let late = slot.and_then(|slot| context.now.checked_sub(slot)).unwrap_or(u64::MAX);
         if context.rules.scenario == Scenario::Steady {
             if late > ON_TIME_MS + WAIT_MIN_MS {

@@ -1,8 +1,8 @@
-//! A value for each node.
+//! A table with one value per node.
 
 use zlayer_core::record::{FIRST_WORKER_ID, NodeId};
 
-/// Values by node id. Ids are dense, so it is a vector.
+/// Values by node id. Ids are dense, so a vector suffices.
 #[derive(Debug, Default)]
 pub(super) struct PerNode<T>(Vec<T>);
 

@@ -1,7 +1,7 @@
-//! One second after a node changed, the control state records it: Ready with a session, Suspect without its
-//! connection, Unreachable without a lease, Left after a leaving report. Pauses, slow commits and rejected proposals
-//! extend that second by their length. Where the node's changes come too fast, it begins when damping allows the
-//! next one.
+//! Invariant: the control state records a node's change within one second: Ready with a session,
+//! Suspect without a connection, Unreachable without a lease, and Left after a leaving report.
+//! Pauses, slow commits and rejected proposals extend that second by their length. For a flapping
+//! node, the second starts when damping allows the next change.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use super::invariant::{CheckResult, Context, Invariant, violation};
 use super::per_node::PerNode;
 use crate::fact::Fact;
 
-/// Most time that the record may lag.
+/// Maximum time by which the control state may lag.
 const LAG_MS: i64 = 1_000;
 
 #[derive(Default)]
@@ -26,9 +26,9 @@ pub(super) struct Record {
 struct Node {
     newest_session: u64,
     recorded: Option<Liveness>,
-    /// What should be recorded; `None`: anything.
+    /// The liveness that should be recorded; `None` allows any.
     expected: Option<Liveness>,
-    /// When that changed, or when damping allows the change, if that is later.
+    /// Time at which `expected` changed, or at which damping allows the change, whichever is later.
     since: i64,
     rate: ChangeRate,
 }
@@ -59,7 +59,7 @@ impl Invariant for Record {
             Fact::Leaving { node, session } if self.nodes.entry(node).newest_session == session => {
                 self.set_expected(context, node, Some(Liveness::Left));
             }
-            // Other invariants judge whether the proposal is right.
+            // Other invariants check whether the proposal is correct.
             Fact::Proposed { node, to, .. } => {
                 let decided = matches!(to, Liveness::Unreachable | Liveness::Suspect);
                 if decided && self.nodes.entry(node).expected != Some(to) {
@@ -101,7 +101,8 @@ impl Record {
     fn compare(&mut self, context: &Context<'_>) -> CheckResult {
         let working_time = context.server_time.working();
         while let Some(&(since, node)) = self.open.first() {
-            // The clock steps back a little when excused time is added; then this waits.
+            // The working time steps back a little when excused time is added, which only delays
+            // this check.
             if working_time - since <= LAG_MS {
                 break;
             }

@@ -1,7 +1,8 @@
-//! When the connection of a node's newest session closes, Suspect is proposed at once: in the same call, or, while
-//! another proposal for the node is in flight, at most a tick after its answer. A node whose changes come too fast is Suspect at
-//! the first tick at which damping allows it. A node whose newest session is open is never Suspect for a lost connection.
-//! An older session takes the place of the newest only if it is open still.
+//! Invariant: when the connection of a node's newest session closes, Suspect is proposed in the
+//! same call. If another proposal for the node is in flight, Suspect follows within a tick of its
+//! outcome. A flapping node becomes Suspect at the first tick that damping allows. A node whose
+//! newest session is open is never Suspect for a lost connection. An older session replaces the
+//! newest only if it is still open.
 
 use zlayer_core::liveness::LivenessLimits;
 use zlayer_core::record::{Liveness, Reason};
@@ -110,8 +111,8 @@ impl Invariant for Suspicion {
 }
 
 impl Suspicion {
-    /// Check after a tick that a proposal is owed only for nodes with one in flight, that are recorded already, or whose
-    /// changes come too fast.
+    /// Check after a tick that Suspect has been proposed for every closed session. Exempt are nodes
+    /// that have a proposal in flight, are already recorded Suspect, or are being damped.
     fn check_owed_proposals(&mut self, now: Ms, limits: &LivenessLimits) -> CheckResult {
         let mut owed = std::mem::take(&mut self.owed);
         owed.retain(|&node| self.nodes.entry(node).owed);

@@ -1,4 +1,4 @@
-//! Tests of each invariant with facts that break it and with similar facts that don't.
+//! Tests of each invariant, with facts that violate it and with similar facts that do not.
 
 use zlayer_core::liveness::{Ack, LivenessLimits};
 use zlayer_core::record::{Liveness, Reason};
@@ -10,7 +10,8 @@ use crate::scenario::Scenario;
 
 const NODE: u64 = 1_000;
 
-/// All invariants with a manual clock. TTL and grace are 10 s each, and a node may have two changes at once.
+/// All invariants with a manual clock. TTL and grace are 10 s each, and a node may have two changes
+/// at once.
 struct Fixture {
     invariants: Invariants,
     now: Ms,
@@ -28,7 +29,7 @@ impl Fixture {
         fixture
     }
 
-    /// A node with a session that was opened at 1 s and recorded.
+    /// Create a node whose session was opened and recorded at 1 s.
     fn connected() -> Self {
         let mut fixture = Self::new();
         fixture.accept(&[
@@ -41,7 +42,7 @@ impl Fixture {
         fixture
     }
 
-    /// Note a fact at `now`. Returns the name of the invariant that it breaks.
+    /// Observe a fact at `now`. Returns the name of the invariant that it violates, if any.
     fn violation_at(&mut self, now: Ms, fact: Fact) -> Option<&'static str> {
         self.now = now;
         self.invariants.observe(now, &fact).map(|violation| violation.invariant)
@@ -100,7 +101,7 @@ fn a_lease_lasts_as_granted_and_is_checked_twice() {
         fixture.accept(&[gone]);
         assert_eq!(fixture.violation_at(now, proposed(UNREACHABLE)), verdict, "at {now}");
     }
-    // The server's sleep is added.
+    // The server's sleep extends the lease.
     let mut fixture = Fixture::connected();
     fixture.accept_at(5_000, &[gone, Fact::Stopped]);
     fixture.accept_at(15_000, &[Fact::Slept { ms: 10_000 }]);
@@ -122,13 +123,14 @@ fn a_silent_node_must_be_unreachable_a_second_after_its_lease_ends() {
     let mut fixture = Fixture::connected();
     fixture.accept_at(22_000, &[Fact::Audit]);
     assert_eq!(fixture.violation_at(22_002, Fact::Audit), Some("late_expiry"));
-    // A sleep adds itself and a second, a long one the reconnect window.
+    // A sleep extends the deadline by its length plus a second; a long sleep, to the reconnect
+    // window.
     let mut fixture = Fixture::connected();
     fixture.accept_at(5_000, &[Fact::Stopped]);
     fixture.accept_at(10_000, &[Fact::Slept { ms: 5_000 }, Fact::Ticked { decisions: 0 }]);
     fixture.accept_at(28_000, &[Fact::Audit]);
     assert_eq!(fixture.violation_at(28_002, Fact::Audit), Some("late_expiry"));
-    // A held brake adds its hold, but not to a lost connection.
+    // The brake extends the deadline by its hold, unless the connection is lost.
     for (lost, late_at) in [(false, 82_002), (true, 22_002)] {
         let mut fixture = Fixture::connected();
         if lost {
@@ -158,7 +160,7 @@ fn one_lost_message_must_not_expire_a_lease() {
         fixture.accept(impacts);
         assert_eq!(fixture.violation_at(21_300, proposed(UNREACHABLE)), verdict, "{impacts:?}");
     }
-    // Long after a cut it must have found its way back.
+    // Long after a cut, the worker must have reconnected.
     for (now, verdict) in [(99_000, None), (101_000, Some("false_down"))] {
         let mut fixture = Fixture::connected();
         fixture.accept_at(1_001, &[acknowledged, Fact::Cut { node: NODE, until: 25_000 }]);
@@ -234,7 +236,7 @@ fn the_changes_of_a_flapping_node_are_damped() {
     let mut refused = lost_twice();
     refused.accept_at(3_000, &[proposed(Liveness::Suspect), answered(false)]);
     refused.accept_at(3_100, &[proposed(Liveness::Suspect)]);
-    // An expiry waits for nothing, and counts.
+    // An expiry is never delayed, but counts towards the rate.
     let rules = lost_twice().invariants.rules().clone();
     let invariant = damping::Damping::default();
     let mut isolated = Isolated { invariant, rules, server_time: ServerTime::default() };
@@ -269,7 +271,7 @@ fn only_the_newest_session_renews_the_lease() {
     let mut fixture = Fixture::connected();
     fixture.accept_at(2_000, &[opened(2)]);
     assert_eq!(fixture.violation_at(2_001, opened(1)), Some("one_session"));
-    // Once the newest is gone, the older one may go on.
+    // Once the newest session has closed, the older one may continue.
     let mut fixture = Fixture::connected();
     fixture.accept_at(2_000, &[opened(2), closed(2), opened(1), beat(1)]);
 }
@@ -280,19 +282,19 @@ fn the_recorded_liveness_may_lag_by_one_second() {
     fixture.accept_at(2_000, &[closed(1), proposed(Liveness::Suspect)]);
     fixture.accept_at(3_000, &[Fact::Audit]);
     assert_eq!(fixture.violation_at(3_001, Fact::Audit), Some("record"));
-    // A busy log has its time, and a second more.
+    // A slow commit extends the deadline by its duration, and the usual second follows.
     let mut fixture = Fixture::connected();
     fixture
         .accept_at(2_000, &[closed(1), proposed(Liveness::Suspect), Fact::Busy { until: 4_000 }]);
     fixture.accept_at(5_400, &[Fact::Audit]);
     assert_eq!(fixture.violation_at(5_401, Fact::Audit), Some("record"));
-    // The record becomes wrong after it was right.
+    // The recorded liveness was correct, and becomes wrong.
     let mut fixture = Fixture::connected();
     fixture.accept_at(5_000, &[recorded(Liveness::Suspect)]);
     assert_eq!(fixture.violation_at(6_001, Fact::Audit), Some("record"));
 }
 
-/// One invariant by itself.
+/// A single invariant, tested in isolation.
 struct Isolated<I> {
     invariant: I,
     rules: Rules,
@@ -300,7 +302,7 @@ struct Isolated<I> {
 }
 
 impl<I: Invariant> Isolated<I> {
-    /// Return whether this fact breaks it.
+    /// Return whether this fact violates the invariant.
     fn breaks(&mut self, now: Ms, fact: Fact) -> bool {
         self.server_time.observe(now, &fact);
         let context = Context { now, server_time: &self.server_time, rules: &self.rules };
@@ -326,7 +328,7 @@ fn planned_heartbeats_must_not_exceed_the_cap() {
         }
         assert_eq!(isolated.breaks(8_000, Fact::Audit), breaks, "{count} planned");
     }
-    // A slot that was given back before its time is not in the plan.
+    // A slot that was released before it was due is not in the plan.
     let mut isolated = pacing(Scenario::Mix);
     for node in NODE..NODE + 60 {
         assert!(!isolated.breaks(1_000, opened(node, 5_000)));
@@ -363,7 +365,7 @@ fn the_brake_holds_a_mass_expiry_but_not_a_few_expiries() {
     let mut fixture = Fixture::new();
     assert_eq!(fixture.violation_at(1_000, Fact::Alarm { due: 10, until: 61_000 }), Some("brake"));
     assert_eq!(fixture.violation_at(1_000, Fact::Alarm { due: 11, until: 61_001 }), Some("brake"));
-    // Of 40 leases with a TTL of 10 s, 20 have their turn in 5 s: ten are believed.
+    // Of 40 leases with a TTL of 10 s, 20 come due within 5 s, and ten of those may expire.
     let fleet = || {
         let mut fixture = Fixture::new();
         for node in 1_000..1_040 {

@@ -3,7 +3,7 @@
 use super::messages::LinkId;
 use crate::Ms;
 
-/// Stage of the candidate. `until` ends the stage.
+/// Stage of the candidate link. `until` is the stage's deadline.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Candidate {
     Waiting { until: Ms },

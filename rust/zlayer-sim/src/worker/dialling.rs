@@ -21,7 +21,7 @@ impl Worker {
         out.extend(self.give_up(now).map(Action::Close));
     }
 
-    /// Abandon the candidate and note that its hello may be in flight. Returns its link.
+    /// Abandon the candidate, and record that its hello may still be in flight. Returns its link.
     fn give_up(&mut self, now: Ms) -> Option<LinkId> {
         let candidate = self.candidate.take()?;
         if matches!(candidate, Candidate::Greeting { .. }) {
@@ -46,7 +46,7 @@ impl Worker {
     fn start_dial(&mut self, now: Ms, out: &mut Vec<Action>) {
         self.links += 1;
         let link = self.links;
-        // A third of the rest of the lease, within bounds.
+        // The timeout is a third of the remaining lease, within bounds.
         let timeout_ms = self
             .lease_left_ms(now)
             .map_or(DIAL_TIMEOUT_MS, |left| (left / 3).clamp(DIAL_MIN_MS, DIAL_TIMEOUT_MS));
@@ -55,7 +55,7 @@ impl Worker {
         out.push(Action::Dial(link));
     }
 
-    /// Return the rest of the lease, if it still runs.
+    /// Return the remaining time of the lease, unless it has expired.
     fn lease_left_ms(&self, now: Ms) -> Option<u64> {
         self.lease_until.map(|until| until.saturating_sub(now)).filter(|left| *left > 0)
     }
@@ -70,7 +70,8 @@ impl Worker {
         out.push(Action::Send(link, Report { seq: 1, hello: true, leaving }));
     }
 
-    /// Handle the answer to a hello. Returns false if it is not one.
+    /// Handle an answer on the candidate link. Returns false if it does not answer the candidate's
+    /// hello.
     pub(super) fn acked_candidate(
         &mut self,
         now: Ms,
@@ -126,14 +127,15 @@ impl Worker {
         let wait_ms = if refused || self.status == Status::Refused {
             slow_retry_ms(rng)
         } else {
-            // The waits must not use up the lease.
+            // The backoff must not use up the lease.
             let cap_ms = self.lease_left_ms(now).map_or(Ms::MAX, |left| left / 4);
             self.backoff_ms(cap_ms, rng)
         };
         self.candidate = Some(Candidate::Waiting { until: now + wait_ms });
     }
 
-    /// Draw a wait from 0..=base · 2ⁿ. The upper end is at most the maximum and `cap_ms`, but at least the base.
+    /// Draw a wait from 0..=base · 2ⁿ. The upper end is at most the maximum and `cap_ms`, but at
+    /// least the base.
     fn backoff_ms(&mut self, cap_ms: Ms, rng: &mut SimRng) -> Ms {
         let doubled = BACKOFF_BASE_MS << self.failures.min(32);
         self.failures += 1;

@@ -38,14 +38,14 @@ impl Worker {
         now < self.gave_up_until && !self.bugs.believes_refusals
     }
 
-    /// Plan the first dial after a lost connection.
+    /// Schedule the first dial after a lost connection.
     fn schedule_redial(&mut self, now: Ms, beat: Beat, rng: &mut SimRng) {
         let planned = match self.candidate {
             Some(candidate) if candidate.link().is_some() => return,
             Some(candidate) => candidate.until(),
             None => Ms::MAX,
         };
-        // A wait beyond the next beat would use up the grace.
+        // Waiting beyond the next heartbeat would use up the grace.
         let spread_ms = match beat {
             Beat::Planned { at } => self.spread_ms.min(at.saturating_sub(now)),
             Beat::Sent { .. } => 0,
@@ -55,7 +55,8 @@ impl Worker {
         self.candidate = Some(Candidate::Waiting { until: planned.min(now + wait_ms) });
     }
 
-    /// Handle a final refusal: close everything and dial rarely, in case the cluster admits the worker again.
+    /// Handle a final refusal: close everything and dial rarely, in case the cluster admits the
+    /// worker again.
     pub(super) fn refused(&mut self, now: Ms, rng: &mut SimRng, out: &mut Vec<Action>) {
         self.close_all(now, out);
         self.announced = false;

@@ -1,4 +1,4 @@
-//! What a session sends, receives and asks for.
+//! The messages, inputs and actions of a session.
 
 /// Number of a dial and of the connection that results from it; unique for one worker.
 pub(crate) type LinkId = u32;
@@ -19,18 +19,18 @@ pub(crate) struct Answer {
     pub(crate) grace_ms: u64,
     pub(crate) next_beat_in_ms: u64,
     pub(crate) reconnect_spread_ms: u64,
-    /// End of the lease in the time that the server was awake. For the invariants; the worker does not use it.
+    /// End of the lease, in the server's awake time. Only the invariants use it.
     pub(crate) lease_end: u64,
 }
 
 /// Why a dial or a link ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ending {
-    /// Lost: dial again, with the waits of a lost connection or a failed dial.
+    /// The connection was lost or the dial failed: dial again after a backoff.
     Lost,
-    /// The server asked for a new connection: dial at once.
+    /// The server asked for a new connection: dial immediately.
     Aged,
-    /// Refused, as superseded or removed: retried slowly.
+    /// The worker was superseded or removed: retry slowly.
     Refused,
 }
 

@@ -1,4 +1,4 @@
-//! How a session takes its inputs: beats, answers, new certificates.
+//! A session's handling of its inputs: heartbeats, answers and new certificates.
 
 use super::candidate::Candidate;
 use super::messages::{Action, Answer, Input, LinkId, Report};
@@ -8,7 +8,8 @@ use crate::Ms;
 use crate::rng::SimRng;
 
 impl Worker {
-    /// Make a session that dials at once. `links`: the last link number of earlier processes.
+    /// Create a session that dials immediately. `links` is the last link number used by earlier
+    /// processes.
     pub(crate) fn new(now: Ms, incarnation: u64, links: LinkId, bugs: WorkerBugs) -> Self {
         Self {
             incarnation,
@@ -31,12 +32,12 @@ impl Worker {
         self.links
     }
 
-    /// Return whether the session has ended for good.
+    /// Return whether the session has ended permanently.
     pub(crate) fn is_over(&self) -> bool {
         self.status == Status::Stopped
     }
 
-    /// Return the latest time of the next call with [`Input::Tick`].
+    /// Return the deadline for the next call with [`Input::Tick`].
     pub(crate) fn next_wakeup(&self) -> Option<Ms> {
         let beat = self.primary.as_ref().and_then(|primary| match primary.beat {
             Beat::Planned { at } => Some(at),
@@ -117,8 +118,8 @@ impl Worker {
         self.record_answer(answer, at);
         if overdue {
             self.announced = true;
-            // The link recovered before another one was up. A candidate that greets goes on: the server may have
-            // received its hello already.
+            // The link recovered before another one was up. Keep a candidate that has sent its
+            // hello, because the server may already have received it.
             let greets = matches!(self.candidate, Some(Candidate::Greeting { .. }));
             if !self.wants_candidate() && !greets {
                 self.drop_candidate(now, out);
@@ -126,13 +127,14 @@ impl Worker {
         }
     }
 
-    /// Count the lease from the sending of the report, so that it ends before the server's.
+    /// Count the lease from when the report was sent, so that it ends before the server's lease
+    /// does.
     pub(super) fn record_answer(&mut self, answer: &Answer, sent: Ms) {
         self.lease_until = Some(sent + answer.ttl_ms + answer.grace_ms);
         self.spread_ms = answer.reconnect_spread_ms;
     }
 
-    /// Return whether another link than the primary is needed.
+    /// Return whether the primary link needs to be replaced.
     pub(super) fn wants_candidate(&self) -> bool {
         self.primary.as_ref().is_none_or(|primary| {
             primary.identity != self.identity

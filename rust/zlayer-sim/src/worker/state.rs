@@ -12,8 +12,9 @@ pub(super) enum Beat {
 }
 
 impl Beat {
-    /// Plan the next beat as the server asked, but never in a tight loop and never after the TTL. The server counts
-    /// from its receipt of the report, so a late answer counts from the report's sending.
+    /// Schedule the next heartbeat as the server asked, but never in a tight loop and never after
+    /// the TTL. The server counts from when it received the report, so a late answer is counted
+    /// from when the report was sent.
     pub(super) fn planned(now: Ms, sent: Ms, answer: &Answer, trusts_late_answers: bool) -> Self {
         let after_ms = answer.next_beat_in_ms.min(answer.ttl_ms).max(BEAT_MIN_MS);
         let from = if now - sent <= ACK_TIMEOUT_MS || trusts_late_answers { now } else { sent };
@@ -52,7 +53,7 @@ pub(crate) struct Worker {
     /// Reconnect spread of the last answer.
     pub(super) spread_ms: u64,
     pub(super) lease_until: Option<Ms>,
-    /// Until then an abandoned hello may supersede the session.
+    /// Until this time, an abandoned hello may still supersede the session.
     pub(super) gave_up_until: Ms,
     pub(super) announced: bool,
     pub(super) status: Status,
@@ -64,8 +65,8 @@ pub(crate) struct Worker {
 pub(crate) struct WorkerBugs {
     /// Wait for the answer to a beat without a timeout.
     pub(crate) no_ack_timeout: bool,
-    /// Count the next beat of a late answer from its arrival.
+    /// After a late answer, time the next heartbeat from its arrival.
     pub(crate) trusts_late_answers: bool,
-    /// Take every refusal for final, also one that it caused itself.
+    /// Treat every refusal as final, even one that the worker caused itself.
     pub(crate) believes_refusals: bool,
 }

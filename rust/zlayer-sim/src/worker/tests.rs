@@ -35,7 +35,7 @@ impl Fixture {
         Vec::new()
     }
 
-    /// Make a session over link 1, whose next beat is due `next_ms` later.
+    /// Open a session over link 1, whose next heartbeat is due `next_ms` later.
     fn connected(next_ms: Ms, bugs: WorkerBugs) -> Self {
         let mut fixture = Self::new(bugs);
         assert_eq!(fixture.handle(Input::Tick), [Action::Dial(1)]);
@@ -103,7 +103,7 @@ fn a_late_answer_counts_from_the_sending_of_its_beat() {
         assert_eq!(fixture.wait(), [Action::Send(1, beat(3))]);
         assert_eq!(fixture.now, beats_at);
     }
-    // Not in a tight loop when that time is long past.
+    // Even if that time is long past, the worker does not send in a tight loop.
     let mut fixture = Fixture::without_bugs(4_000);
     fixture.wait();
     fixture.now = 60_000;

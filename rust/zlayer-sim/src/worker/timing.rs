@@ -2,7 +2,8 @@
 
 use crate::Ms;
 
-/// Time for which an abandoned hello may still be in flight and supersede the session: more than a TTL.
+/// Time for which an abandoned hello may still be in flight and supersede the session: more than a
+/// TTL.
 pub(super) const GAVE_UP_MS: Ms = 660_000;
 
 // The defaults of `zlayer-node/src/session/options.rs`.

@@ -19,11 +19,12 @@ use crate::settings::Settings;
 use crate::trace::Trace;
 use crate::worker::{Worker, WorkerBugs};
 
-/// Rate of the first dials of a starting fleet, per second. Chosen: about that of a mass reconnect.
+/// Dials per second while the fleet starts, about the rate of a mass reconnect.
 const STARTS_PER_SECOND: u64 = 400;
 
 impl World {
-    /// Make a world at time 0: the server runs, and the enrolled workers will start.
+    /// Create a world at time 0, with a running server and enrolled workers that are about to
+    /// start.
     pub fn new(settings: Settings) -> Self {
         let rules = Rules {
             config: settings.ttl_config(),
@@ -79,7 +80,7 @@ impl World {
         }
     }
 
-    /// Add the host of a node that has enrolled, and plan the start of its worker.
+    /// Add the host of a newly enrolled node, and schedule the start of its worker.
     pub(super) fn on_enrolled(&mut self, node: NodeId) {
         self.record(Fact::Enrolled { node });
         if let Some(record) = self.journal.state().node(node) {
@@ -118,7 +119,7 @@ impl World {
     pub(super) fn enrol_one(&mut self) {
         let (jti, command) = self.journal.token(1);
         self.propose(command, Waiter::Nobody);
-        // Keys of the fleet count from 0.
+        // Avoid the keys of the initial fleet, which count from 0.
         let key = (1 << 40) + self.journal.entries() * 64 + self.journal.pending() as u64;
         self.propose(Journal::redeem(&jti, key), Waiter::Nobody);
     }
@@ -140,8 +141,8 @@ impl World {
         }
     }
 
-    /// Return the time after which a world without faults has converged: a failover and its spread, a held brake,
-    /// two leases, and the longest wait of a worker.
+    /// Return the time that a world needs to converge after its last fault: a failover window and
+    /// its spread, the brake's hold, two leases, and a worker's longest backoff.
     fn calm_ms(&self) -> Ms {
         let Rules { config, limits, .. } = self.rules();
         let workers = u64::from(self.settings.workers) * 2;

@@ -1,4 +1,4 @@
-//! Proposals to the log, and what follows from their outcomes.
+//! The server's proposals to the log, and the handling of their outcomes.
 
 use zlayer_core::command::{Command, Outcome, Transition};
 use zlayer_core::liveness::Event;
@@ -9,13 +9,14 @@ use crate::Ms;
 use crate::fact::Fact;
 use crate::journal::Waiter;
 
-/// Usual range of the time of a commit.
+/// Usual range of a commit's latency.
 const COMMIT_MS: (Ms, Ms) = (1, 8);
-/// Most transitions in one command (`zlayer-node`, ticker).
+/// Maximum number of transitions in one command, as in the ticker of `zlayer-node`.
 const BATCH_MAX: usize = 1_000;
 
 impl World {
-    /// Propose the waiting transitions, one batch at a time: while it is written the next one collects.
+    /// Propose the waiting transitions, one batch at a time. The next batch accumulates while the
+    /// current one is written.
     pub(super) fn propose_waiting(&mut self) {
         while !self.server.in_flight && !self.server.waiting.is_empty() && self.server.is_up() {
             let count = self.server.waiting.len().min(BATCH_MAX);
@@ -32,7 +33,7 @@ impl World {
         }
     }
 
-    /// Propose a command and plan the time at which it is durable.
+    /// Propose a command, and schedule the time at which it becomes durable.
     pub(super) fn propose(&mut self, command: Command, waiter: Waiter) {
         let mut ms = self.rng.server.between(COMMIT_MS.0, COMMIT_MS.1);
         if self.now < self.server.disk_slow_until {
@@ -64,7 +65,7 @@ impl World {
         self.propose_waiting();
     }
 
-    /// Note what the control state records now.
+    /// Record a fact for each transition that was committed.
     pub(super) fn record_transitions(&mut self, items: &[Transition], epochs: &[Option<u64>]) {
         for (item, _) in items.iter().zip(epochs).filter(|(_, epoch)| epoch.is_some()) {
             self.record(Fact::Recorded { node: item.node_id, liveness: item.to });

@@ -1,4 +1,5 @@
-//! The engine in its server: gets the events, and its effects are carried out, as the ticker of `zlayer-node` does.
+//! Runs the liveness engine as the ticker of `zlayer-node` does: feeds it events and performs its
+//! effects.
 
 use std::collections::VecDeque;
 
@@ -16,17 +17,19 @@ use crate::worker::Ending;
 
 /// Time between two ticks.
 const TICK_MS: Ms = 100;
-/// Usual lateness of a tick, at most.
+/// Maximum delay of an ordinary tick.
 const TICK_LATE_MS: Ms = 3;
-/// One tick in this many is late by up to this much more, as on a loaded machine. Below what counts as a sleep.
+/// One tick in `.0` is delayed by up to `.1` more, as on a loaded machine. This is too short to
+/// count as a sleep.
 const LATE_TICK: (u64, Ms) = (500, 400);
-/// Most ticks in a row while the engine has a backlog (`zlayer-node`, ticker).
+/// Maximum number of consecutive ticks while the engine has a backlog, as in the ticker of
+/// `zlayer-node`.
 const CATCH_UP_MAX: u32 = 20;
 /// Time between two ticks with the planted bug of slow ticks.
 const SLOW_TICK_MS: Ms = 1_500;
 
 impl World {
-    /// Start a new server process: replay the log, load the records, plan the first tick.
+    /// Start a new server process: replay the log, load the records, and schedule the first tick.
     pub(super) fn boot(&mut self) {
         if let Err(error) = self.journal.recover() {
             return self.report_violation("replay", None, error);
@@ -89,7 +92,7 @@ impl World {
         self.plan_tick();
     }
 
-    /// Pass events to the engine, in order, at one time. Returns the number of effects.
+    /// Pass events to the engine in order, all at the current time. Returns the number of effects.
     pub(super) fn feed_engine(&mut self, events: impl IntoIterator<Item = Event>) -> u64 {
         let clock = self.server.clock(self.now);
         let mut out = Vec::new();
@@ -128,7 +131,7 @@ impl World {
                     effects.extend(out);
                 }
                 Effect::CloseSession { node, session, .. } => self.end_session(node, session),
-                // A server logs it; nothing else is done.
+                // A real server only logs this.
                 Effect::DuplicateSession { .. } => {}
                 Effect::Alarm(held) => self.on_expiry_held(held),
             }

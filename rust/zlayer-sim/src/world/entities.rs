@@ -64,7 +64,7 @@ pub(crate) enum SimEvent {
     Reset { worker: u32 },
     /// A worker's process starts.
     Start { worker: u32 },
-    /// A worker's process stops for good.
+    /// A worker's process stops permanently.
     End { worker: u32 },
     /// The next fault of a kind is due.
     InjectFault(Fault),
@@ -79,19 +79,19 @@ pub(crate) struct Host {
     pub(crate) node: NodeId,
     pub(crate) process: Process,
     pub(crate) session: Worker,
-    /// Connections that its kernel knows.
+    /// Connections that the host's kernel still tracks.
     pub(crate) connections: Vec<Connection>,
-    /// No packet to or from this host passes until then.
+    /// No packet to or from this host passes until this time.
     pub(crate) cut_until: Ms,
-    /// When its timer fires next.
+    /// Time at which the worker's timer fires next.
     pub(crate) wake_at: Option<Ms>,
-    /// Messages that wait while it is stopped.
+    /// Messages that are buffered while the worker is stopped.
     pub(crate) inbox: Vec<(LinkId, ToWorker)>,
-    /// Length of a stop that begins once it has sent its next report.
+    /// Length of a stop that begins once the worker has sent its next report.
     pub(crate) stops_after_report: Option<Ms>,
-    /// It runs a copy of an identity, and ends for good.
+    /// The host runs a duplicate of another worker's identity, and is never restarted.
     pub(crate) is_duplicate: bool,
-    /// It will not be started again.
+    /// The worker will not be started again.
     pub(crate) is_over: bool,
 }
 

@@ -10,7 +10,7 @@ use crate::scenario::Fault;
 use crate::worker::Input;
 
 impl World {
-    /// Inject a fault and plan the next one of its kind.
+    /// Inject a fault, and schedule the next fault of its kind.
     pub(super) fn inject_fault(&mut self, fault: Fault) {
         if self.calm {
             return;
@@ -112,7 +112,7 @@ impl World {
         host.cut_until = host.cut_until.max(restored_at);
         let node = host.node;
         let cut_until = host.cut_until;
-        // What was sent during the cut may need as long again.
+        // Retransmitting the packets sent during the cut can take as long as the cut.
         let until = cut_until + ms.min(BRIDGED_MS);
         self.record(Fact::Cut { node, until });
         if ms > BRIDGED_MS {
@@ -140,7 +140,7 @@ impl World {
         self.schedule_restart(worker, 20_000);
     }
 
-    /// Plan the restart of a process, five times out of six.
+    /// Schedule the restart of a process, five times out of six.
     fn schedule_restart(&mut self, worker: u32, earliest_ms: Ms) {
         if self.host(worker).is_duplicate || self.rng.faults.once_in(6) {
             return;
@@ -161,7 +161,7 @@ impl World {
         self.queue.push(self.now + ms, SimEvent::End { worker });
     }
 
-    /// End a duplicate for good.
+    /// Stop a duplicate permanently.
     pub(super) fn end_duplicate(&mut self, worker: u32) {
         self.host(worker).is_over = true;
         self.stop_process(worker);

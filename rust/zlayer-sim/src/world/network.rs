@@ -5,13 +5,16 @@ use crate::Ms;
 use crate::fact::{Fact, Impact};
 use crate::worker::Ending;
 
-/// Range of the one-way latency. Twice the upper end and a timer's error stay below what pacing counts as on time.
+/// Range of the one-way latency. A round trip plus a timer's error stays below the delay that
+/// pacing counts as on time.
 const LATENCY_MS: (Ms, Ms) = (1, 8);
-/// Range of a late packet's extra delay. Chosen: retransmissions over a bad network; below the grace.
+/// Range of a late packet's extra delay, as from retransmissions over a bad network. It is shorter
+/// than the grace.
 const LATE_MS: (Ms, Ms) = (100, 8_000);
-/// Time after which a kernel gives up a silent connection: `TCP_USER_TIMEOUT` and keepalive (`zlayer-node`, accept).
+/// Time after which a kernel gives up a silent connection: `TCP_USER_TIMEOUT` and keepalive
+/// (`zlayer-node`, accept).
 const GIVE_UP_MS: (Ms, Ms) = (12_000, 15_000);
-/// Longest cut that retransmission bridges.
+/// Longest network cut that a connection survives through retransmission.
 pub(super) const BRIDGED_MS: Ms = 12_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,7 +40,8 @@ impl World {
         }
     }
 
-    /// Return when a message that is sent now arrives; `None` if neither it nor any later one does.
+    /// Return the arrival time of a message sent now, or `None` if it and all later messages are
+    /// lost.
     fn arrival(&mut self, id: ConnectionId, direction: Direction) -> Option<Ms> {
         let now = self.now;
         let (lost, late) = match (self.calm, &self.plan) {
@@ -53,7 +57,7 @@ impl World {
         }
         let cut_until = self.host(id.worker).cut_until.max(self.server.suspended_until);
         if cut_until > now {
-            // Retransmissions are further and further apart.
+            // Retransmissions back off, so a long cut delays the message further.
             at = at.max(cut_until) + self.rng.network.below(cut_until - now);
         }
         let connection = self.connection(id)?;
@@ -76,7 +80,8 @@ impl World {
         (!dead).then_some(at)
     }
 
-    /// Plan that both kernels notice after a while that nothing passes on this connection any more.
+    /// Schedule the timeouts after which both kernels drop a connection that carries no more
+    /// packets.
     pub(super) fn time_out(&mut self, id: ConnectionId) {
         let Some(connection) = self.connection(id) else { return };
         if std::mem::replace(&mut connection.dying, true) {
@@ -107,7 +112,7 @@ impl World {
         }
     }
 
-    /// Reset the connection: both ends learn it.
+    /// Reset the connection, and notify both ends.
     pub(super) fn reset(&mut self, id: ConnectionId) {
         let node = self.host(id.worker).node;
         self.record(Fact::Affected { node, impact: Impact::Light });

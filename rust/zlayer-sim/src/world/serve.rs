@@ -1,4 +1,4 @@
-//! The server's end of the connections: handshakes, reports, ends.
+//! The server's end of the connections: handshakes, reports and closing.
 
 use zlayer_core::liveness::{Ack, ConnectionEnd, Event, LivenessError, SessionId};
 
@@ -14,10 +14,10 @@ use crate::worker::{Answer, Ending, Report};
 const HANDSHAKE_MS: Ms = 1;
 /// Round trips of a handshake.
 const ROUND_TRIPS: u64 = 2;
-// The next three as in `ServerLimits` of `zlayer-node`.
-/// Most handshakes at once.
+// The next three constants match `ServerLimits` of `zlayer-node`.
+/// Maximum number of concurrent handshakes.
 const HANDSHAKES_MAX: u32 = 64;
-/// Most connections of one node.
+/// Maximum number of connections per node.
 const CONNECTIONS_PER_NODE_MAX: usize = 4;
 /// Age at which a connection is replaced.
 const AGE_MS: Ms = 3_600_000;
@@ -54,7 +54,7 @@ impl World {
         let now = self.now;
         let Some(connection) = self.connection(id) else { return };
         if connection.read_at > now {
-            // The server still reads what had arrived while it slept.
+            // The server is still reading the messages that arrived while it slept.
             let at = connection.read_at;
             self.queue.push(at, SimEvent::AtServer { id, up });
             return;
@@ -88,7 +88,7 @@ impl World {
     }
 
     fn accepted(&mut self, id: ConnectionId) {
-        // Otherwise a process that is gone began the handshake.
+        // If no handshake is in progress, it belonged to a server process that has died.
         let Some(connection) = self.connection(id).filter(|connection| connection.handshaking)
         else {
             return;
@@ -265,7 +265,8 @@ impl World {
         }
     }
 
-    /// Close the server's end. Its session ends at once, or, with `hand_over`, after the time to reconnect.
+    /// Close the server's end. The session ends immediately or, with `hand_over`, after the time
+    /// allowed for reconnecting.
     pub(super) fn end_at_server(&mut self, id: ConnectionId, hand_over: bool) {
         let node = self.host(id.worker).node;
         let Some(served) = self.connection(id).and_then(|connection| connection.served.take())

@@ -32,7 +32,7 @@ pub(crate) struct Server {
     pub(crate) state: ProcessState,
     /// Number of processes so far.
     pub(crate) boots: u64,
-    /// World time at which its monotonic clock reads 0; usually before the world began.
+    /// World time at which the server's monotonic clock reads 0; usually before the world began.
     origin: i64,
     engine: Option<(LivenessEngine, Arc<BeatPath>)>,
     last_session: u64,
@@ -40,22 +40,22 @@ pub(crate) struct Server {
     pub(crate) waiting: VecDeque<Transition>,
     /// A batch is being written.
     pub(crate) in_flight: bool,
-    /// Events that wait while it is stopped.
+    /// Events that are buffered while the process is stopped.
     pub(crate) inbox: Vec<SimEvent>,
     /// Sessions whose worker was asked to reconnect, and when they count as lost.
     pub(crate) handovers: VecDeque<(Ms, NodeId, SessionId)>,
     pub(crate) handshakes: u32,
-    /// When its CPU has time for another handshake.
+    /// Time at which the CPU is free for another handshake.
     pub(crate) busy_until: Ms,
     /// End of slow commits.
     pub(crate) disk_slow_until: Ms,
     /// Longest time of a slow commit.
     pub(crate) commit_ms_max: Ms,
-    /// Proposals are rejected until then.
+    /// Proposals are rejected until this time.
     pub(crate) overloaded_until: Ms,
     /// The answer to the next batch gets lost.
     pub(crate) loses_answer: bool,
-    /// Its host is suspended: no packet comes or goes.
+    /// The host is suspended until this time, and no packet passes.
     pub(crate) suspended_until: Ms,
 }
 
@@ -81,7 +81,8 @@ impl Server {
         }
     }
 
-    /// Start a new process whose monotonic clock reads `clock` now. Each process has another origin.
+    /// Start a new process whose monotonic clock reads `clock` now. Each process has a different
+    /// origin.
     pub(crate) fn boot(
         &mut self,
         now: Ms,

@@ -9,7 +9,7 @@ use crate::worker::Ending;
 
 /// Time that reading the sockets takes after a sleep: less than the engine's drain hold.
 const DRAIN_MS: Ms = 250;
-/// Time within which timers and the log's answers are served after a sleep.
+/// Time within which timers and commit responses are handled after a sleep.
 const FIRST_MS: Ms = 30;
 
 impl World {
@@ -63,7 +63,8 @@ impl World {
         self.queue.push(self.now + ms, SimEvent::Resume);
     }
 
-    /// Suspend the host: open connections time out at the workers, and here when it resumes.
+    /// Suspend the server's host. Open connections time out at the workers, and at the server when
+    /// it resumes.
     fn suspend(&mut self) {
         let ms = self.rng.faults.between(13_000, 60_000);
         self.pause_server(ms);
@@ -75,7 +76,8 @@ impl World {
         }
     }
 
-    /// Continue after SIGCONT: everything that waits is read in a random order, in order within each connection.
+    /// Continue after SIGCONT. Buffered events are handled in a random order, which is preserved
+    /// within each connection.
     pub(super) fn resume(&mut self) {
         let ProcessState::Paused { since } = self.server.state else { return };
         self.server.state = ProcessState::Up;
@@ -113,7 +115,7 @@ impl World {
         self.queue.push(self.now + down_ms, SimEvent::Boot);
     }
 
-    /// Note the entries that became durable without an answer.
+    /// Record the facts of entries that became durable without a response.
     fn record_recovered(&mut self, revision: u64) {
         let page = self.journal.state().events_after(revision, usize::MAX);
         for event in page.events {
@@ -159,7 +161,8 @@ impl World {
         }
     }
 
-    /// Silence many workers, as when a rack loses its network or a hypervisor stops; connections seem to stay open.
+    /// Silence many workers, as when a rack loses its network or a hypervisor stops; connections
+    /// seem to stay open.
     fn mass_silence(&mut self) {
         let share = [5, 20, 50, 95][self.rng.faults.below(4) as usize];
         let stopped = self.rng.faults.once_in(2);

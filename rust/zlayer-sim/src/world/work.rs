@@ -7,7 +7,7 @@ use crate::fact::{Fact, Impact};
 use crate::planted_bug::PlantedBug;
 use crate::worker::{Action, Ending, Input, Worker, WorkerBugs};
 
-/// Most lateness of a timer. Chosen: as on a loaded machine.
+/// Maximum delay of a timer, as on a loaded machine.
 const TIMER_LATE_MS: Ms = 3;
 
 impl World {
@@ -124,7 +124,7 @@ impl World {
         self.queue.push(at, SimEvent::Wake { worker });
     }
 
-    /// Remove connections that neither end knows any more.
+    /// Remove the connections that both ends have dropped.
     pub(super) fn sweep(&mut self, worker: u32) {
         self.host(worker).connections.retain(|connection| !connection.is_gone());
     }

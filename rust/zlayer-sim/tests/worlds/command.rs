@@ -1,4 +1,5 @@
-//! Tests of the program: exit codes, one line for each world, and a report that reproduces a failure.
+//! Tests of the command line: exit codes, one output line per world, and reproducible failure
+//! reports.
 #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
 use std::process::{Command, Output};
@@ -50,7 +51,8 @@ fn invalid_arguments_exit_with_2_and_list_the_valid_values() {
     assert_eq!(run_sim("--help").status.code(), Some(0));
 }
 
-/// Return the features of the core that a crate is built with, by dependency edges of these kinds.
+/// Return the output of `cargo tree` that shows which features of the core `package` enables.
+/// `edges` selects the kinds of dependencies.
 fn features_of_core(package: &str, edges: &str) -> String {
     let tree = [
         "tree",

@@ -1,4 +1,5 @@
-//! Equal settings make equal worlds, and other settings other worlds.
+//! Tests that equal settings produce the same trace, and different settings produce different
+//! traces.
 
 use zlayer_sim::{SCENARIOS, Scenario, Settings, Summary, World};
 

@@ -1,4 +1,4 @@
-//! A fleet on several servers, at a hundredth of the size that `make test-slow` runs.
+//! Tests of a fleet on several servers, at a hundredth of the size that `make test-slow` runs.
 
 use zlayer_sim::{FleetSettings, FleetSummary, FleetWorld};
 
@@ -8,7 +8,7 @@ fn run(settings: FleetSettings) -> FleetSummary {
 
 #[test]
 fn services_survive_the_failovers_of_seven_servers() {
-    // Five servers hold the fleet, and no fewer.
+    // The connection limit is such that the fleet needs exactly five servers.
     let summary = run(FleetSettings { connections_max: 200, ..FleetSettings::new(1, 1_000, 7) });
     assert_eq!((summary.leaders, summary.servers_killed), (5, 8));
     assert_eq!((summary.replicas, summary.sessions_max), (1_000, 200));

@@ -1,4 +1,4 @@
-//! Jobs beside services on simulated fleets: every invariant holds, and every planted bug is detected.
+//! Tests of jobs and services together: every invariant holds, and every planted bug is detected.
 
 use zlayer_sim::{JobBug, JobSummary, ServiceSummary, ServiceWorld};
 
@@ -6,7 +6,8 @@ fn run(seed: u64) -> ServiceSummary {
     ServiceWorld::with_jobs(seed, None).run().unwrap_or_else(|failure| panic!("{failure}"))
 }
 
-/// Seeds that have found faults. Any new decision changes their worlds, so they do not replace the core's tests of those faults.
+/// Seeds that have found bugs. Any change to the planner's decisions changes these worlds, so they
+/// do not replace the core's regression tests.
 const HARD_SEEDS: [u64; 7] = [30, 80, 523, 616, 624, 791, 818];
 
 #[test]

@@ -1,4 +1,4 @@
-//! The simulations: every invariant holds, and every planted bug is detected.
+//! Tests that run the simulations: every invariant holds, and every planted bug is detected.
 
 mod command;
 mod determinism;

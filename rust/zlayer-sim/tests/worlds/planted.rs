@@ -1,8 +1,9 @@
-//! Every planted bug is detected within a number of seeds by the invariant that it breaks: the simulator is not blind.
+//! Tests of the simulator itself: within a few seeds, each planted bug is detected by the invariant
+//! that it violates.
 
 use zlayer_sim::{PlantedBug, Scenario, Settings, World};
 
-/// Worlds in which a planted bug is looked for, and the invariant that it breaks.
+/// A planted bug, the worlds that should expose it, and the invariant that it violates.
 struct Planted {
     name: &'static str,
     scenario: Scenario,
@@ -20,7 +21,7 @@ const fn planted(
     Planted { name, scenario, workers: 200, seeds, invariant }
 }
 
-/// Seeds are several times as many as were needed on average.
+/// Each number of seeds is several times the average that detection needs.
 const PLANTED: [Planted; 22] = [
     planted("NoGrace", Scenario::Mix, 3, "early_expiry"),
     planted("NoShift", Scenario::Pauses, 4, "early_expiry"),

@@ -1,4 +1,4 @@
-//! A range of seeds: every invariant holds in every world.
+//! Tests that every invariant of the liveness simulation holds over a range of seeds.
 #![allow(clippy::expect_used)] // A test fails by panicking.
 
 use std::ops::RangeInclusive;
@@ -61,7 +61,7 @@ fn every_invariant_holds_for_ten_thousand_workers_over_two_hours_of_all_faults()
 fn ten_thousand_steady_workers_are_at_the_cap_and_nothing_else_happens() {
     let world = run(Settings::new(7, 10_000, HOUR).with_scenario(Scenario::Steady));
     let seconds = world.simulated_ms / 1_000;
-    // A start-up of 25 s, and one first report in the hour instead of a beat.
+    // Allow for 25 s of start-up, and for one hello per hour that replaces a heartbeat.
     assert!((45 * seconds..=50 * seconds).contains(&world.beats), "{world}");
     assert!(world.beats_peak <= 52 && world.plan_peak == 50, "{world}");
     assert_eq!((world.suspects, world.unreachable, world.faults), (0, 0, 0));
@@ -73,6 +73,6 @@ fn ten_thousand_workers_that_all_lose_their_connections_come_back_within_the_spr
     assert!(world.suspects > 10_000, "{world}");
     assert_eq!(world.unreachable, 0, "{world}");
     assert!(world.beats_peak <= 52 && world.plan_peak == 50, "{world}");
-    // Aimed at 500 a second; the first ones come a little faster.
+    // The target is 500 per second; the first reconnects come a little faster.
     assert!((450..=750).contains(&world.hellos_peak), "{world}");
 }

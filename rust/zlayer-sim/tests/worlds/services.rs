@@ -1,4 +1,4 @@
-//! Services on simulated fleets: every invariant holds, and every planted bug is detected.
+//! Tests of services on simulated fleets: every invariant holds, and every planted bug is detected.
 
 use zlayer_scheduler::reconcile::PlanBug;
 use zlayer_sim::{ServiceBug, ServiceSummary, ServiceWorld, TightSummary, TightWorld};
@@ -58,7 +58,8 @@ fn every_planted_bug_is_detected() {
     }
 }
 
-/// Worlds with a new leader while slots are down, or with several successors that compete for room.
+/// Seeds that elect a new leader while slots are down, or in which several successors compete for
+/// capacity.
 const HARD_SEEDS: [u64; 8] = [407, 503, 640, 683, 738, 912, 972, 1_254];
 
 #[test]

@@ -1,4 +1,4 @@
-//! A cluster that projects share: every invariant holds, and every planted bug is detected.
+//! Tests of a cluster shared by projects: every invariant holds, and every planted bug is detected.
 
 use zlayer_scheduler::reconcile::PlanBug;
 use zlayer_sim::SharedWorld;

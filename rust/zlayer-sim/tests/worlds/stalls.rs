@@ -1,4 +1,5 @@
-//! Servers on a host that stalls: every invariant holds, and every planted bug is detected.
+//! Tests of servers on a host that stalls: every invariant holds, and every planted bug is
+//! detected.
 
 use zlayer_sim::{StallBug, StallWorld};
 

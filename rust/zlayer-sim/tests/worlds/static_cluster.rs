@@ -1,4 +1,4 @@
-//! Services on nodes without a vote: every invariant holds, and every planted bug is detected.
+//! Tests of services in mode `static`: every invariant holds, and every planted bug is detected.
 
 use zlayer_sim::{StaticBug, StaticSummary, StaticWorld};
 
@@ -20,8 +20,8 @@ fn every_invariant_holds_in_every_world() {
     assert!(summaries.iter().any(|world| world.agreed_ms > 1_000));
 }
 
-/// In the first three worlds, the first answer of a node that returns is slower than its second. In the last, the leader keeps
-/// deciding.
+/// With the first three seeds, a returning node's first response is slower than its second. With
+/// the last seed, the leader keeps making decisions.
 #[test]
 fn nodes_agree_in_time_with_the_regression_seeds() {
     for seed in [312, 436, 800, 519] {

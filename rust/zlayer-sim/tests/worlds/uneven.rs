@@ -1,4 +1,5 @@
-//! Crash loops and reasons on machines that differ: every invariant holds, and every planted bug is detected.
+//! Tests of crash loops and pending reasons on heterogeneous machines: every invariant holds, and
+//! every planted bug is detected.
 
 use zlayer_scheduler::reconcile::PlanBug;
 use zlayer_sim::UnevenWorld;

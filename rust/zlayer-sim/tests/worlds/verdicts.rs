@@ -1,4 +1,5 @@
-//! The simulator detects wrong verdicts. That the right ones pass is part of every world of `services.rs` and `jobs.rs`.
+//! Tests that the simulator detects wrong health verdicts. Every world of `services.rs` and
+//! `jobs.rs` checks that correct verdicts pass.
 
 use zlayer_sim::{ServiceWorld, VerdictBug};
 

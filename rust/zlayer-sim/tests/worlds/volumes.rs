@@ -1,4 +1,5 @@
-//! Volumes through lost disks, moves and restores: every invariant holds, and every planted bug is detected.
+//! Tests of volumes through lost disks, moves and restores: every invariant holds, and every
+//! planted bug is detected.
 
 use zlayer_sim::{VolumeBug, VolumeSummary, VolumeWorld};
 
