@@ -24,12 +24,12 @@ pub(super) struct Daemon {
     /// Replicas that a new daemon does not see: a planted bug.
     unseen: BTreeSet<u64>,
     /// What it last saw of a guard that has died: a planted bug.
-    pub(super) ghosts: Vec<ReplicaStatus>,
+    pub(super) stale_replicas: Vec<ReplicaStatus>,
 }
 
 /// What a daemon did that is worth a look.
 #[derive(Debug, Default)]
-pub(super) struct Deeds {
+pub(super) struct Actions {
     /// Fences of the replicas that it told to stop.
     pub(super) stopped: Vec<u64>,
     /// Fences of the replicas that it started.
@@ -52,10 +52,10 @@ impl Daemon {
 
     /// Take what the cluster assigns, over a connection.
     pub(super) fn watch(&mut self, state: &State, node: u64, skips: bool) {
-        let known = self.desired.as_ref().map_or(0, Desired::revision);
+        let known_revision = self.desired.as_ref().map_or(0, Desired::revision);
         let update = match (state.assignments(node), &self.desired) {
             (Some(assigned), None) => Some(assigned.snapshot()),
-            (Some(assigned), Some(_)) => assigned.since(known),
+            (Some(assigned), Some(_)) => assigned.since(known_revision),
             (None, None) => Some(Update::Snapshot { to: 0, set: Vec::new() }),
             (None, Some(_)) => None,
         };
@@ -76,45 +76,49 @@ impl Daemon {
         guard: &mut Guard,
         bug: Option<ServiceBug>,
         rng: &mut SimRng,
-    ) -> (Deeds, bool) {
-        let mut deeds = Deeds::default();
-        let Some(desired) = &self.desired else { return (deeds, false) };
+    ) -> (Actions, bool) {
+        let mut actions = Actions::default();
+        let Some(desired) = &self.desired else { return (actions, false) };
         let is_seen = |fence: &u64| !self.unseen.contains(fence);
-        let here: BTreeSet<u64> = guard.processes.keys().copied().filter(is_seen).collect();
-        let plan = desired.plan(&here);
+        let local_fences: BTreeSet<u64> = guard.processes.keys().copied().filter(is_seen).collect();
+        let plan = desired.plan(&local_fences);
         for fence in &plan.stop {
-            let is_running =
-                guard.processes.get(fence).is_some_and(|p| p.is_alive() && !p.is_stopping());
+            let is_running = guard
+                .processes
+                .get(fence)
+                .is_some_and(|process| process.is_alive() && !process.is_stopping());
             if is_running {
                 guard.stop(now, *fence, rng);
-                deeds.stopped.push(*fence);
+                actions.stopped.push(*fence);
             }
         }
-        let assigned: BTreeSet<u64> = desired.items().map(|item| item.fence).collect();
-        guard.processes.retain(|fence, p| p.is_alive() || assigned.contains(fence));
+        let assigned: BTreeSet<u64> = desired.items().map(|assignment| assignment.fence).collect();
+        guard.processes.retain(|fence, process| process.is_alive() || assigned.contains(fence));
         self.unstarted.clear();
-        for item in &plan.start {
-            let Some(spec) = spec_of(state, item) else { continue };
+        for assignment in &plan.start {
+            let Some(spec) = assigned_spec(state, assignment) else { continue };
             let must_wait = guard.processes.iter().any(|(fence, other)| {
-                let is_stray_of_slot = !assigned.contains(fence) && other.slot == item.slot;
+                let is_stray_of_slot = !assigned.contains(fence) && other.slot == assignment.slot;
                 let is_live = other.is_alive() && !self.unseen.contains(fence);
-                is_live && other.service == item.service && (spec.singleton || is_stray_of_slot)
+                is_live
+                    && other.service == assignment.service
+                    && (spec.singleton || is_stray_of_slot)
             });
             let may_start = !must_wait || bug == Some(ServiceBug::PredecessorIgnored);
-            if may_start && guard.start(now, item, &spec, rng) {
-                self.unseen.remove(&item.fence);
-                deeds.started.push(item.fence);
+            if may_start && guard.start(now, assignment, &spec, rng) {
+                self.unseen.remove(&assignment.fence);
+                actions.started.push(assignment.fence);
             } else {
-                self.unstarted.insert(item.fence);
+                self.unstarted.insert(assignment.fence);
             }
         }
-        guard.hand_tasks(desired);
+        guard.assign_tasks(desired);
         let revision = desired.revision();
         let stop: BTreeSet<u64> = plan.stop.into_iter().collect();
         let report = self.report(now, revision, guard, &stop, bug);
         let is_new = self.reported.as_ref() != Some(&report);
         self.reported = Some(report);
-        (deeds, is_new)
+        (actions, is_new)
     }
 
     fn report(
@@ -125,25 +129,25 @@ impl Daemon {
         stop: &BTreeSet<u64>,
         bug: Option<ServiceBug>,
     ) -> NodeReport {
-        let foretells = bug == Some(ServiceBug::EndForetold);
-        let here = guard.processes.iter().filter(|(fence, _)| !self.unseen.contains(fence));
-        let state_of = |fence: &u64, process: &Process| match process {
+        let reports_end_early = bug == Some(ServiceBug::EndForetold);
+        let visible = guard.processes.iter().filter(|(fence, _)| !self.unseen.contains(fence));
+        let replica_state = |fence: &u64, process: &Process| match process {
             _ if !process.is_alive() => ReplicaState::Ended,
-            _ if stop.contains(fence) && foretells => ReplicaState::Ended,
+            _ if stop.contains(fence) && reports_end_early => ReplicaState::Ended,
             _ if stop.contains(fence) || process.is_stopping() => ReplicaState::Stopping,
             _ if process.is_healthy(now) => ReplicaState::Healthy,
             _ => ReplicaState::Starting,
         };
-        let status_of = |(fence, process): (&u64, &Process)| {
-            let mut status = status(*fence, state_of(fence, process));
+        let replica_status = |(fence, process): (&u64, &Process)| {
+            let mut status = status(*fence, replica_state(fence, process));
             if process.never_ran() && guard.lanes.contains_key(fence) {
                 status.detail.push_str("no such program");
             }
             status
         };
-        let mut replicas: Vec<ReplicaStatus> = here.map(status_of).collect();
+        let mut replicas: Vec<ReplicaStatus> = visible.map(replica_status).collect();
         replicas.extend(self.unstarted.iter().map(|fence| status(*fence, ReplicaState::Starting)));
-        replicas.extend(self.ghosts.iter().cloned());
+        replicas.extend(self.stale_replicas.iter().cloned());
         let outcomes = guard.lanes.values().flat_map(Lane::outcomes).collect();
         NodeReport { revision, replicas, outcomes, ..NodeReport::default() }
     }
@@ -153,7 +157,7 @@ fn status(fence: u64, state: ReplicaState) -> ReplicaStatus {
     ReplicaStatus { fence, state, restarts: 0, detail: String::new(), cause: None, successor: None }
 }
 
-fn spec_of(state: &State, item: &Assignment) -> Option<zlayer_core::service::Spec> {
+fn assigned_spec(state: &State, assignment: &Assignment) -> Option<zlayer_core::service::Spec> {
     // A declaration comes with the assignment: it is there for as long as a replica needs it.
-    state.service_by_id(item.service)?.spec(item.version).ok().cloned()
+    state.service_by_id(assignment.service)?.spec(assignment.version).ok().cloned()
 }

@@ -18,7 +18,7 @@ pub struct ServiceSummary {
     /// Leaders so far.
     pub leaders: u64,
     /// Wishes of the operator that were carried out.
-    pub wishes: u64,
+    pub requests: u64,
     /// Rollouts that went back to the former version.
     pub rolled_back: u64,
     /// Restores of a backup, as the same cluster or as a new one.
@@ -39,7 +39,7 @@ pub struct ServiceFailure {
     /// Simulated time.
     pub at: Ms,
     /// What was seen.
-    pub what: String,
+    pub message: String,
     /// What happened before, oldest first.
     pub(super) before: Vec<(Ms, String)>,
 }
@@ -48,8 +48,8 @@ impl std::error::Error for ServiceFailure {}
 
 impl fmt::Display for ServiceFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { world, seed, invariant, at, what, before } = self;
-        writeln!(f, "seed {seed}: {invariant} is broken at {}\n  {what}", Clock(*at))?;
+        let Self { world, seed, invariant, at, message, before } = self;
+        writeln!(f, "seed {seed}: {invariant} is broken at {}\n  {message}", Clock(*at))?;
         writeln!(f, "what happened before:")?;
         for (at, fact) in before {
             writeln!(f, "  {:>13} {fact}", Clock(*at).to_string())?;
@@ -60,11 +60,11 @@ impl fmt::Display for ServiceFailure {
 
 impl fmt::Display for ServiceSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { decisions, started, faults, leaders, wishes, rolled_back, restores, jobs } =
+        let Self { decisions, started, faults, leaders, requests, rolled_back, restores, jobs } =
             self;
         write!(
             f,
-            "{wishes} wishes, {decisions} decisions, {started} replicas started, {rolled_back} rollouts went back, {faults} \
+            "{requests} requests, {decisions} decisions, {started} replicas started, {rolled_back} rollouts went back, {faults} \
              faults, {leaders} leaders, {restores} restores"
         )?;
         jobs.iter().try_for_each(|jobs| write!(f, "; {jobs}"))

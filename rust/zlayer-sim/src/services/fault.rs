@@ -22,32 +22,32 @@ pub(super) enum Fault {
 }
 
 /// Draw a fault and let it happen.
-pub(super) fn strike(host: &mut Host, now: Ms, bug: Option<ServiceBug>, rng: &mut SimRng) -> Fault {
-    let back = now + rng.skewed(500, 60_000);
+pub(super) fn inject(host: &mut Host, now: Ms, bug: Option<ServiceBug>, rng: &mut SimRng) -> Fault {
+    let ends_at = now + rng.skewed(500, 60_000);
     match rng.below(10) {
         0 | 1 => {
             host.guard.die();
             host.daemon = None;
-            host.starts_at = back;
+            host.starts_at = ends_at;
             Fault::HostLost
         }
         2..=4 => {
             host.daemon = None;
-            host.starts_at = back;
+            host.starts_at = ends_at;
             Fault::DaemonKilled
         }
         5 | 6 => {
             if bug == Some(ServiceBug::GuardDeathUnseen)
                 && let Some(daemon) = &mut host.daemon
             {
-                daemon.ghosts =
+                daemon.stale_replicas =
                     daemon.reported.iter().flat_map(|report| report.replicas.clone()).collect();
             }
             host.guard.die();
             Fault::GuardKilled
         }
         7 | 8 => {
-            host.cut_until = back;
+            host.cut_until = ends_at;
             Fault::CutOff
         }
         _ => {

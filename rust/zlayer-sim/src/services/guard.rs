@@ -73,7 +73,7 @@ impl Guard {
     pub(super) fn start(
         &mut self,
         now: Ms,
-        item: &Assignment,
+        assignment: &Assignment,
         spec: &Spec,
         rng: &mut SimRng,
     ) -> bool {
@@ -82,10 +82,10 @@ impl Guard {
         if fence_after.is_some() && now >= self.lease_until {
             return false;
         }
-        let flaw = Flaw::of(spec);
+        let flaw = Flaw::from_spec(spec);
         let process = Process {
-            service: item.service,
-            slot: item.slot,
+            service: assignment.service,
+            slot: assignment.slot,
             is_singleton: spec.singleton,
             flaw,
             fence_after,
@@ -93,9 +93,9 @@ impl Guard {
             stops_at: None,
             ended_at: (flaw == Flaw::Ends).then_some(now),
         };
-        self.processes.insert(item.fence, process);
-        if let Some(lane) = Lane::of(item, spec, self.job_bug) {
-            self.lanes.entry(item.fence).or_insert(lane);
+        self.processes.insert(assignment.fence, process);
+        if let Some(lane) = Lane::from_assignment(assignment, spec, self.job_bug) {
+            self.lanes.entry(assignment.fence).or_insert(lane);
         }
         true
     }
@@ -107,12 +107,12 @@ impl Guard {
     }
 
     /// Give each lane its tasks, and forget the lanes that are neither assigned nor alive.
-    pub(super) fn hand_tasks(&mut self, desired: &Desired) {
+    pub(super) fn assign_tasks(&mut self, desired: &Desired) {
         let Self { lanes, processes, .. } = self;
-        lanes.retain(|fence, own| {
-            let item = desired.items().find(|item| item.fence == *fence);
-            let lane = item.and_then(|item| item.lane.as_ref());
-            lane.inspect(|lane| own.hand(lane)).is_some() || processes.contains_key(fence)
+        lanes.retain(|fence, local_lane| {
+            let assignment = desired.items().find(|assignment| assignment.fence == *fence);
+            let lane = assignment.and_then(|assignment| assignment.lane.as_ref());
+            lane.inspect(|lane| local_lane.assign(lane)).is_some() || processes.contains_key(fence)
         });
     }
 

@@ -16,7 +16,7 @@ pub(super) struct Proposal {
     pub(super) due: Ms,
     pub(super) decision: Decision,
     /// Nobody learns what becomes of it: it is sent again.
-    pub(super) is_doubtful: bool,
+    pub(super) is_outcome_unknown: bool,
 }
 
 /// A server that leads.
@@ -38,9 +38,9 @@ impl Leader {
     }
 
     /// Queue a decision; the log keeps the order.
-    pub(super) fn propose(&mut self, due: Ms, decision: Decision, is_doubtful: bool) {
+    pub(super) fn propose(&mut self, due: Ms, decision: Decision, is_outcome_unknown: bool) {
         let due = self.proposals.back().map_or(due, |last| last.due.max(due));
-        self.proposals.push_back(Proposal { due, decision, is_doubtful });
+        self.proposals.push_back(Proposal { due, decision, is_outcome_unknown });
     }
 }
 
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_that_comes_before_the_log_has_the_workers_return_counts() {
+    fn a_report_counts_even_if_it_precedes_the_commit_of_the_workers_return() {
         let (mut journal, node) = one_replica();
         let reports = [(node, report(ReplicaState::Healthy))];
         let mut planner = Planner::default();
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_nobody_told_to_stop_is_replaced_if_its_worker_stopped_it() {
+    fn a_replica_that_its_worker_stopped_unasked_is_replaced() {
         let (mut journal, node) = one_replica();
         let inventory = Some(crate::services::host::inventory());
         journal.apply(1, Command::NoteInventory { node_id: node, inventory });
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_takes_a_change_without_a_report_and_stops_only_the_surplus() {
+    fn a_new_leader_accepts_a_change_without_reports_and_stops_only_surplus_replicas() {
         let (mut journal, node) = one_replica();
         let inventory = Some(crate::services::host::inventory());
         journal.apply(1, Command::NoteInventory { node_id: node, inventory });
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stop_that_is_carried_out_before_the_leader_hears_of_its_commit_counts() {
+    fn a_stop_counts_even_if_it_completes_before_the_planner_sees_its_commit() {
         let (mut journal, node) = one_replica();
         journal.set_liveness(1, node, Liveness::Ready);
         let mut planner = Planner::default();

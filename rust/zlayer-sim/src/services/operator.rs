@@ -10,14 +10,14 @@ use crate::rng::SimRng;
 
 /// Somebody's wish.
 #[derive(Debug, Clone)]
-pub(super) enum Wish {
+pub(super) enum OperatorRequest {
     Service(ServiceRequest),
     Node(Command),
 }
 
 /// Ask for a change of a service.
-pub(super) fn request(name: &str, verb: ServiceVerb) -> Wish {
-    Wish::Service(ServiceRequest {
+pub(super) fn request(name: &str, verb: ServiceVerb) -> OperatorRequest {
+    OperatorRequest::Service(ServiceRequest {
         name: name.to_owned(),
         verb,
         actor: String::new(),
@@ -31,13 +31,13 @@ pub(super) fn request(name: &str, verb: ServiceVerb) -> Wish {
 }
 
 /// Declare a version of a service.
-pub(super) fn declare(name: &str, spec: Spec, replicas: Option<u32>) -> Wish {
+pub(super) fn declare(name: &str, spec: Spec, replicas: Option<u32>) -> OperatorRequest {
     let spec = Box::new(spec);
     request(name, ServiceVerb::Apply { replicas, spec })
 }
 
 /// Draw a wish.
-pub(super) fn wish(rng: &mut SimRng, number: u64, nodes: &[NodeId]) -> Wish {
+pub(super) fn random_request(rng: &mut SimRng, number: u64, nodes: &[NodeId]) -> OperatorRequest {
     let name = NAMES[rng.below(NAMES.len() as u64) as usize];
     let node_id = nodes[rng.below(nodes.len() as u64) as usize];
     let spec = |flaw| specs::spec(name, number, flaw, specs::LARGE);
@@ -59,7 +59,7 @@ pub(super) fn wish(rng: &mut SimRng, number: u64, nodes: &[NodeId]) -> Wish {
         16 | 17 => {
             let (draining, force) = (rng.once_in(2), rng.once_in(4));
             let reason = String::new();
-            return Wish::Node(Command::SetDraining {
+            return OperatorRequest::Node(Command::SetDraining {
                 node_id,
                 draining,
                 force,
@@ -67,7 +67,12 @@ pub(super) fn wish(rng: &mut SimRng, number: u64, nodes: &[NodeId]) -> Wish {
                 reason,
             });
         }
-        _ => return Wish::Node(Command::SetCordoned { node_id, cordoned: rng.once_in(2) }),
+        _ => {
+            return OperatorRequest::Node(Command::SetCordoned {
+                node_id,
+                cordoned: rng.once_in(2),
+            });
+        }
     };
     request(name, verb)
 }

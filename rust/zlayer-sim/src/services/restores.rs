@@ -41,7 +41,7 @@ impl Restores {
     }
 
     /// Now and then save a backup, or restore the last one. Returns what was restored: the servers are lost then.
-    pub(super) fn strike(
+    pub(super) fn back_up_or_restore(
         &mut self,
         now: Ms,
         journal: &mut Journal,
@@ -53,7 +53,7 @@ impl Restores {
         }
         let backup = self.backup.take_if(|_| self.rng.once_in(2_000))?;
         let stamp = journal.state().stamp();
-        let firings = backup.services_after("").filter_map(|one| missed_until(one, stamp));
+        let firings = backup.services_after("").filter_map(|service| missed_until(service, stamp));
         self.missed += firings.map(|firing| u64::from(firing.missed)).sum::<u64>();
         if !self.rng.once_in(4) {
             journal.begin_with(backup.resumed(1, stamp).ok()?);

@@ -28,7 +28,7 @@ pub(super) enum Flaw {
 
 impl Flaw {
     /// Read the flaw from a declaration.
-    pub(super) fn of(spec: &Spec) -> Self {
+    pub(super) fn from_spec(spec: &Spec) -> Self {
         match spec.env.get("FLAW").map(String::as_str) {
             Some("never_healthy") => Self::NeverHealthy,
             Some("ends") => Self::Ends,

@@ -13,11 +13,11 @@ use super::failure::{ServiceFailure, ServiceSummary};
 use super::fault;
 use super::host::{GRACE_MS, Host, LEASE_MS};
 use super::invariants::verdicts::{VerdictBug, Verdicts};
-use super::invariants::{self, CheckResult, Invariant, Moment, convergence};
+use super::invariants::{self, CheckResult, Context, Invariant, convergence};
 use super::jobs::specs::FINALE_MS;
 use super::jobs::{JobBug, TaskFact, Workload};
 use super::leader::{COMMIT_MS_MAX, Leader, Proposal};
-use super::operator::{self, Wish};
+use super::operator::{self, OperatorRequest};
 use super::restores::Restores;
 use super::specs::{self, Flaw, NAMES};
 use crate::Ms;
@@ -47,12 +47,12 @@ pub struct ServiceWorld {
     leader: Option<Leader>,
     /// When the next server leads, while none does.
     next_leader_at: Ms,
-    wishes: VecDeque<Wish>,
+    requests: VecDeque<OperatorRequest>,
     restores: Restores,
     quiet_since: Option<Ms>,
     faults: SimRng,
     network: SimRng,
-    people: SimRng,
+    operator_rng: SimRng,
     invariants: Vec<Box<dyn Invariant>>,
     facts: VecDeque<(Ms, String)>,
     facts_kept: usize,
@@ -87,12 +87,12 @@ impl ServiceWorld {
             hosts,
             leader: None,
             next_leader_at: 0,
-            wishes: VecDeque::new(),
+            requests: VecDeque::new(),
             restores,
             quiet_since: None,
             faults: SimRng::new(seed, Stream::Faults),
             network: SimRng::new(seed, Stream::Network),
-            people: SimRng::new(seed, Stream::Scenario),
+            operator_rng: SimRng::new(seed, Stream::Scenario),
             invariants: invariants::all(),
             facts: VecDeque::new(),
             facts_kept: FACTS_KEPT,
@@ -122,7 +122,7 @@ impl ServiceWorld {
     }
 
     /// Time at which the operator asks for the last thing.
-    fn last_wish_at(&self) -> Ms {
+    fn last_request_at(&self) -> Ms {
         STORM_MS + self.jobs.as_ref().map_or(0, |_| FINALE_MS)
     }
 
@@ -131,10 +131,10 @@ impl ServiceWorld {
     /// # Errors
     /// The first invariant that is broken, with what led to it.
     pub fn run(mut self) -> Result<ServiceSummary, Box<ServiceFailure>> {
-        let end = self.last_wish_at() + convergence::SETTLE_MS + STILL_MS;
+        let end = self.last_request_at() + convergence::SETTLE_MS + STILL_MS;
         while self.now < end {
             self.now += TICK_MS;
-            if let Err((invariant, what)) = self.step() {
+            if let Err((invariant, message)) = self.step() {
                 let before = self.facts.into();
                 let (seed, at) = (self.seed, self.now);
                 return Err(Box::new(ServiceFailure {
@@ -142,7 +142,7 @@ impl ServiceWorld {
                     seed,
                     invariant,
                     at,
-                    what,
+                    message,
                     before,
                 }));
             }
@@ -159,17 +159,17 @@ impl ServiceWorld {
         } else if self.quiet_since.is_none() && self.calm() {
             self.quiet_since = Some(self.now);
         }
-        self.wish_jobs()?;
+        self.request_jobs()?;
         self.lead();
         self.update_liveness();
         self.work()?;
         self.check_tasks()?;
         self.commit()?;
         // Before the planner takes over what is wrong, and trips over it.
-        self.check(|invariant, moment| invariant.look(moment))?;
+        self.check(|invariant, context| invariant.check_state(context))?;
         self.restore();
         self.plan();
-        self.ask();
+        self.send_request();
         Ok(())
     }
 
@@ -179,18 +179,20 @@ impl ServiceWorld {
         let is_storm = self.now + TICK_MS < STORM_MS;
         let due = if is_storm { self.now } else { Ms::MAX };
         let enrolled = self.restores.enrol_again((self.now, due), journal, hosts);
-        if is_storm && let Some(what) = self.restores.strike(self.now, journal, hosts) {
+        if is_storm
+            && let Some(description) = self.restores.back_up_or_restore(self.now, journal, hosts)
+        {
             self.leader = None;
             self.next_leader_at = self.now + self.faults.between(500, 4_000);
             self.summary.restores += 1;
-            self.note(what.to_owned());
+            self.log(description.to_owned());
         }
         for (old, new) in enrolled {
-            self.note(format!("node {old} enrols again as {new}"));
+            self.log(format!("node {old} enrols again as {new}"));
         }
     }
 
-    fn note(&mut self, fact: String) {
+    fn log(&mut self, fact: String) {
         self.facts.push_back((self.now, fact));
         if self.facts.len() > self.facts_kept {
             self.facts.pop_front();
@@ -199,9 +201,9 @@ impl ServiceWorld {
 
     fn check(
         &mut self,
-        look: impl Fn(&mut dyn Invariant, &Moment<'_>) -> CheckResult,
+        check: impl Fn(&mut dyn Invariant, &Context<'_>) -> CheckResult,
     ) -> Result<(), (&'static str, String)> {
-        let moment = Moment {
+        let context = Context {
             now: self.now,
             state: self.journal.state(),
             hosts: &self.hosts,
@@ -210,7 +212,7 @@ impl ServiceWorld {
             quiet_since: self.quiet_since,
         };
         for invariant in &mut self.invariants {
-            look(invariant.as_mut(), &moment).map_err(|what| (invariant.name(), what))?;
+            check(invariant.as_mut(), &context).map_err(|message| (invariant.name(), message))?;
         }
         Ok(())
     }
@@ -218,33 +220,35 @@ impl ServiceWorld {
     /// Let things fail, and people wish.
     fn storm(&mut self) -> Result<(), (&'static str, String)> {
         if self.faults.once_in(100) {
-            let at = self.faults.below(self.hosts.len() as u64) as usize;
-            if let Some(host) = self.hosts.values_mut().nth(at) {
+            let index = self.faults.below(self.hosts.len() as u64) as usize;
+            if let Some(host) = self.hosts.values_mut().nth(index) {
                 let id = host.id;
-                let fault = fault::strike(host, self.now, self.bug, &mut self.faults);
+                let fault = fault::inject(host, self.now, self.bug, &mut self.faults);
                 self.summary.faults += 1;
-                self.note(format!("node {id}: {fault:?}"));
+                self.log(format!("node {id}: {fault:?}"));
             }
         }
         if self.leader.is_some() && self.faults.once_in(600) {
             self.lose_leader()?;
         }
-        if self.people.once_in(80) {
+        if self.operator_rng.once_in(80) {
             let nodes: Vec<NodeId> = self.hosts.keys().copied().collect();
-            let wish = operator::wish(&mut self.people, self.now, &nodes);
-            self.wishes.push_back(wish);
+            let operator_request =
+                operator::random_request(&mut self.operator_rng, self.now, &nodes);
+            self.requests.push_back(operator_request);
         }
         Ok(())
     }
 
     /// Let people ask for jobs. A world whose last wishes take too long would end before it had to be at rest.
-    fn wish_jobs(&mut self) -> Result<(), (&'static str, String)> {
-        let is_late = self.quiet_since.is_none() && self.now > self.last_wish_at() + STILL_MS / 2;
+    fn request_jobs(&mut self) -> Result<(), (&'static str, String)> {
+        let is_late =
+            self.quiet_since.is_none() && self.now > self.last_request_at() + STILL_MS / 2;
         let Some(jobs) = &mut self.jobs else { return Ok(()) };
         if is_late {
-            return Err(("progress", format!("not carried out: {:?}", self.wishes.front())));
+            return Err(("progress", format!("not carried out: {:?}", self.requests.front())));
         }
-        self.wishes.extend(jobs.wishes(self.now.checked_sub(STORM_MS), self.journal.state()));
+        self.requests.extend(jobs.requests(self.now.checked_sub(STORM_MS), self.journal.state()));
         Ok(())
     }
 
@@ -254,7 +258,7 @@ impl ServiceWorld {
             for host in self.hosts.values_mut() {
                 (host.starts_at, host.cut_until, host.is_slow) = (self.now, self.now, false);
             }
-            self.wishes.clear();
+            self.requests.clear();
             for node_id in self.hosts.keys().copied() {
                 let draining = Command::SetDraining {
                     node_id,
@@ -264,15 +268,16 @@ impl ServiceWorld {
                     reason: String::new(),
                 };
                 let cordoned = Command::SetCordoned { node_id, cordoned: false };
-                self.wishes.extend([Wish::Node(draining), Wish::Node(cordoned)]);
+                self.requests
+                    .extend([OperatorRequest::Node(draining), OperatorRequest::Node(cordoned)]);
             }
             for name in NAMES {
-                let replicas = specs::replicas(name, &mut self.people);
+                let replicas = specs::replicas(name, &mut self.operator_rng);
                 let spec = specs::spec(name, self.now, Flaw::None, specs::SMALL);
-                self.wishes.push_back(operator::declare(name, spec, replicas));
+                self.requests.push_back(operator::declare(name, spec, replicas));
             }
         }
-        self.wishes.is_empty() && (self.jobs.is_none() || self.now > self.last_wish_at())
+        self.requests.is_empty() && (self.jobs.is_none() || self.now > self.last_request_at())
     }
 
     /// End the leader's process. Some of what it had proposed is committed.
@@ -283,8 +288,8 @@ impl ServiceWorld {
             self.apply(&proposal.decision)?;
         }
         self.next_leader_at = self.now + self.faults.between(500, 4_000);
-        self.note("the leader is lost".to_owned());
-        self.journal.recover().map_err(|what| ("replay", what))
+        self.log("the leader is lost".to_owned());
+        self.journal.recover().map_err(|message| ("replay", message))
     }
 
     fn lead(&mut self) {
@@ -308,7 +313,7 @@ impl ServiceWorld {
         }
         self.leader = Some(leader);
         self.summary.leaders += 1;
-        self.note("another server leads".to_owned());
+        self.log("another server leads".to_owned());
     }
 
     /// Renew leases, and record what became of them.
@@ -338,7 +343,7 @@ impl ServiceWorld {
         }
         for (node_id, to) in changes {
             if self.journal.set_liveness(self.now, node_id, to) {
-                self.note(format!("node {node_id} is {to:?}"));
+                self.log(format!("node {node_id} is {to:?}"));
             }
         }
     }
@@ -369,12 +374,12 @@ impl ServiceWorld {
                 let skips = self.bug == Some(ServiceBug::UpdateSkipped) && self.network.once_in(20);
                 daemon.watch(state, host.id, skips);
             }
-            let (deeds, is_new) =
+            let (actions, is_new) =
                 daemon.step(self.now, state, &mut host.guard, self.bug, &mut self.network);
-            stopped.extend(deeds.stopped.iter().map(|fence| (host.id, *fence)));
-            self.summary.started += deeds.started.len() as u64;
-            if !deeds.started.is_empty() || !deeds.stopped.is_empty() || was_down {
-                facts.push(format!("node {}: {deeds:?}", host.id));
+            stopped.extend(actions.stopped.iter().map(|fence| (host.id, *fence)));
+            self.summary.started += actions.started.len() as u64;
+            if !actions.started.is_empty() || !actions.stopped.is_empty() || was_down {
+                facts.push(format!("node {}: {actions:?}", host.id));
             }
             host.must_report |= is_new;
             if is_connected
@@ -387,10 +392,10 @@ impl ServiceWorld {
             }
         }
         for fact in facts {
-            self.note(fact);
+            self.log(fact);
         }
         stopped.into_iter().try_for_each(|(node, fence)| {
-            self.check(|invariant, moment| invariant.stopped(moment, node, fence))
+            self.check(|invariant, context| invariant.check_stop(context, node, fence))
         })
     }
 
@@ -404,7 +409,7 @@ impl ServiceWorld {
         let starts = facts.iter().filter(|(_, fact)| matches!(fact, TaskFact::Started { .. }));
         jobs.summary.tasks += starts.count() as u64;
         facts.into_iter().try_for_each(|(node, fact)| {
-            self.check(|invariant, moment| invariant.task(moment, node, fact))
+            self.check(|invariant, context| invariant.check_task(context, node, fact))
         })
     }
 
@@ -415,20 +420,22 @@ impl ServiceWorld {
             if leader.proposals.front().is_none_or(|proposal| proposal.due > self.now) {
                 return Ok(());
             }
-            let Some(Proposal { decision, is_doubtful, .. }) = leader.proposals.pop_front() else {
+            let Some(Proposal { decision, is_outcome_unknown, .. }) = leader.proposals.pop_front()
+            else {
                 return Ok(());
             };
-            if is_doubtful && self.network.once_in(2) {
+            if is_outcome_unknown && self.network.once_in(2) {
                 self.apply(&decision)?;
             }
             let is_written = self.apply(&decision)?;
             let Some(leader) = &mut self.leader else { return Ok(()) };
             let (state, now) = (self.journal.state(), MonoMs(self.now));
             match is_written {
-                _ if is_doubtful && self.bug == Some(ServiceBug::UnknownTakenForRefused) => {}
+                _ if is_outcome_unknown && self.bug == Some(ServiceBug::UnknownTakenForRefused) => {
+                }
                 true => leader.planner.committed(&decision, state, now),
                 false if self.bug == Some(ServiceBug::RefusalUnheard) => {}
-                false if is_doubtful => leader.planner.lost(&decision),
+                false if is_outcome_unknown => leader.planner.lost(&decision),
                 false => leader.planner.undone(&decision),
             }
         }
@@ -437,15 +444,16 @@ impl ServiceWorld {
     /// Apply a decision; return whether the control state took it.
     fn apply(&mut self, decision: &Decision) -> Result<bool, (&'static str, String)> {
         let mut command = decision.command.clone();
-        self.spoil(&mut command);
+        self.apply_bug(&mut command);
         if let Some(jobs) = &mut self.jobs {
-            jobs.spoil(&mut command);
+            jobs.apply_bug(&mut command);
         }
         let name = &decision.service.name;
         let fact = match &command {
             Command::ChangeService { verb, step, .. } => {
                 let verb = verb.as_ref().map_or(String::new(), |verb| format!("{verb}, "));
-                let start: Vec<_> = step.start.iter().map(|r| (r.slot, r.grant.node)).collect();
+                let start: Vec<_> =
+                    step.start.iter().map(|replica| (replica.slot, replica.grant.node)).collect();
                 let phase = decision.change.rollout.phase;
                 let rest =
                     step.job.as_ref().map_or_else(|| format!("{phase:?}"), Workload::describe);
@@ -456,17 +464,19 @@ impl ServiceWorld {
             }
             _ => String::new(),
         };
-        self.note(fact);
+        self.log(fact);
         // What was decided on another revision is refused, and means nothing.
-        let known = self.journal.state().service(&decision.service.name);
+        let stored = self.journal.state().service(&decision.service.name);
         if let Command::ChangeService { if_revision, step, .. } = &command
-            && known.map_or(0, |known| known.revision) == *if_revision
+            && stored.map_or(0, |stored| stored.revision) == *if_revision
         {
-            self.check(|invariant, moment| invariant.decided(moment, &decision.service, step))?;
+            self.check(|invariant, context| {
+                invariant.check_decision(context, &decision.service, step)
+            })?;
         }
         let outcome = self.journal.apply(self.now, command);
         if let (Some(jobs), Some(change)) = (&mut self.jobs, &decision.change.job) {
-            jobs.settle(&change.step, &outcome).map_err(|what| ("replay", what))?;
+            jobs.record_outcome(&change.step, &outcome).map_err(|message| ("replay", message))?;
         }
         let is_written = matches!(outcome, Outcome::Written { .. });
         if is_written {
@@ -475,24 +485,24 @@ impl ServiceWorld {
                 && decision.service.rollout.phase != Phase::RolledBack;
             self.summary.rolled_back += u64::from(has_failed);
         } else {
-            self.note(format!("{name}: {outcome:?}"));
+            self.log(format!("{name}: {outcome:?}"));
         }
         Ok(is_written)
     }
 
     /// Change an entry as the planted bug does.
-    fn spoil(&mut self, command: &mut Command) {
+    fn apply_bug(&mut self, command: &mut Command) {
         let Command::ChangeService { name, step, .. } = command else { return };
         match self.bug {
             Some(ServiceBug::StopsForgotten) if self.faults.once_in(10) => step.stop.clear(),
             Some(ServiceBug::StopsOneMore) if self.faults.once_in(10) => {
-                let known = self.journal.state().service(name);
-                let replicas = known.iter().flat_map(|service| service.replicas());
+                let stored = self.journal.state().service(name);
+                let replicas = stored.iter().flat_map(|service| service.replicas());
                 let running = replicas.filter(|(_, replica)| !replica.stopping);
-                let more = running
+                let extra = running
                     .map(|(_, replica)| replica.fence)
                     .find(|fence| !step.stop.contains(fence) && !step.forget.contains(fence));
-                step.stop.extend(more);
+                step.stop.extend(extra);
             }
             Some(ServiceBug::PortGrantedTwice) => {
                 let ports = step.start.iter_mut().flat_map(|replica| &mut replica.grant.ports);
@@ -516,27 +526,27 @@ impl ServiceWorld {
     }
 
     /// Carry out the oldest wish, if nothing is in its way.
-    fn ask(&mut self) {
+    fn send_request(&mut self) {
         let Some(leader) = &mut self.leader else { return };
-        let Some(wish) = self.wishes.pop_front() else { return };
+        let Some(operator_request) = self.requests.pop_front() else { return };
         let (state, now) = (self.journal.state(), MonoMs(self.now));
-        match wish {
-            Wish::Node(command) => {
-                self.note(format!("asked for: {command:?}"));
+        match operator_request {
+            OperatorRequest::Node(command) => {
+                self.log(format!("asked for: {command:?}"));
                 self.journal.apply(self.now, command);
-                self.summary.wishes += 1;
+                self.summary.requests += 1;
             }
-            Wish::Service(request) => match leader.planner.draft(state, &request, now) {
+            OperatorRequest::Service(request) => match leader.planner.draft(state, &request, now) {
                 Ok(draft) => {
                     if let Some(decision) = leader.planner.decide(draft, now) {
                         propose(leader, decision, self.now, None, &mut self.network);
                     }
-                    self.summary.wishes += 1;
+                    self.summary.requests += 1;
                 }
-                Err(Undecided::Busy) => self.wishes.push_front(Wish::Service(request)),
+                Err(Undecided::Busy) => self.requests.push_front(OperatorRequest::Service(request)),
                 // A service that is being removed can be declared again once it is gone.
                 Err(Undecided::Refused(_)) if self.now >= STORM_MS => {
-                    self.wishes.push_back(Wish::Service(request));
+                    self.requests.push_back(OperatorRequest::Service(request));
                 }
                 Err(Undecided::Refused(_)) => {}
             },
@@ -553,9 +563,9 @@ fn propose(
     rng: &mut SimRng,
 ) {
     let due = now + rng.skewed(100, COMMIT_MS_MAX);
-    let is_doubtful = rng.once_in(30);
-    if is_doubtful && bug == Some(ServiceBug::UnknownTakenForRefused) {
+    let is_outcome_unknown = rng.once_in(30);
+    if is_outcome_unknown && bug == Some(ServiceBug::UnknownTakenForRefused) {
         leader.planner.undone(&decision);
     }
-    leader.propose(due, decision, is_doubtful);
+    leader.propose(due, decision, is_outcome_unknown);
 }

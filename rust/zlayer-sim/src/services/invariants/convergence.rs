@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use zlayer_core::rollout::Phase;
 use zlayer_core::service::{Kind, ServiceRecord, ServiceStep};
 
-use super::invariant::{CheckResult, Invariant, Moment};
+use super::invariant::{CheckResult, Context, Invariant};
 use crate::Ms;
 use crate::services::specs::NAMES;
 
@@ -19,18 +19,19 @@ impl Invariant for Convergence {
         "convergence"
     }
 
-    fn look(&mut self, moment: &Moment<'_>) -> CheckResult {
-        if !is_settled(moment) {
+    fn check_state(&mut self, context: &Context<'_>) -> CheckResult {
+        if !is_settled(context) {
             return Ok(());
         }
         let mut assigned = BTreeSet::new();
         for name in NAMES {
-            let service = moment.state.service(name).ok_or_else(|| format!("{name} is gone"))?;
-            let own = check(moment, service).map_err(|what| format!("{name}: {what}"))?;
-            assigned.extend(own);
+            let service = context.state.service(name).ok_or_else(|| format!("{name} is gone"))?;
+            let replicas =
+                check(context, service).map_err(|message| format!("{name}: {message}"))?;
+            assigned.extend(replicas);
         }
-        for (node, host) in moment.hosts {
-            let mut running = host.guard.processes.iter().filter(|(_, p)| p.is_alive());
+        for (node, host) in context.hosts {
+            let mut running = host.guard.processes.iter().filter(|(_, process)| process.is_alive());
             if let Some((fence, _)) =
                 running.find(|(fence, _)| !assigned.contains(&(*node, **fence)))
             {
@@ -40,13 +41,13 @@ impl Invariant for Convergence {
         Ok(())
     }
 
-    fn decided(
+    fn check_decision(
         &mut self,
-        moment: &Moment<'_>,
+        context: &Context<'_>,
         service: &ServiceRecord,
         _step: &ServiceStep,
     ) -> CheckResult {
-        if is_settled(moment) {
+        if is_settled(context) {
             return Err(format!("{} changes without a cause", service.name));
         }
         Ok(())
@@ -54,32 +55,34 @@ impl Invariant for Convergence {
 }
 
 /// Whether the world has had its time to become what was declared.
-pub(super) fn is_settled(moment: &Moment<'_>) -> bool {
-    moment.quiet_since.is_some_and(|since| moment.now > since + SETTLE_MS)
+pub(super) fn is_settled(context: &Context<'_>) -> bool {
+    context.quiet_since.is_some_and(|since| context.now > since + SETTLE_MS)
 }
 
 /// Check one service; return the node and the fence of each replica.
-fn check(moment: &Moment<'_>, service: &ServiceRecord) -> Result<BTreeSet<(u64, u64)>, String> {
+fn check(context: &Context<'_>, service: &ServiceRecord) -> Result<BTreeSet<(u64, u64)>, String> {
     if service.rollout.phase != Phase::Done {
         return Err(format!("its rollout is {:?}", service.rollout.phase));
     }
     let kind = service.spec(service.rollout.target()).map_err(|error| error.to_string())?.kind;
     let wanted = match kind {
         Kind::Service | Kind::Job => service.wanted as usize,
-        Kind::PerNode => moment.hosts.len(),
+        Kind::PerNode => context.hosts.len(),
     };
     let target = service.rollout.target();
-    let assigned = service.replicas().filter(|(_, r)| !r.stopping && r.version == target);
-    let assigned: BTreeSet<(u64, u64)> = assigned.map(|(_, r)| (r.grant.node, r.fence)).collect();
+    let assigned =
+        service.replicas().filter(|(_, replica)| !replica.stopping && replica.version == target);
+    let assigned: BTreeSet<(u64, u64)> =
+        assigned.map(|(_, replica)| (replica.grant.node, replica.fence)).collect();
     if assigned.len() != wanted {
         return Err(format!("{wanted} wanted, {assigned:?} assigned"));
     }
     let is_healthy = |(node, fence): &&(u64, u64)| {
-        let process = moment.hosts.get(node).and_then(|host| host.guard.processes.get(fence));
-        process.is_some_and(|process| process.is_healthy(moment.now))
+        let process = context.hosts.get(node).and_then(|host| host.guard.processes.get(fence));
+        process.is_some_and(|process| process.is_healthy(context.now))
     };
-    match assigned.iter().find(|at| !is_healthy(at)) {
-        Some(at) => Err(format!("the replica (node, fence) {at:?} is not healthy")),
+    match assigned.iter().find(|placement| !is_healthy(placement)) {
+        Some(placement) => Err(format!("the replica (node, fence) {placement:?} is not healthy")),
         None => Ok(assigned),
     }
 }

@@ -10,7 +10,7 @@ use zlayer_core::resources::ServiceId;
 use zlayer_core::rollout::{Order, Phase};
 use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord, ServiceStep};
 
-use super::invariant::{CheckResult, Invariant, Moment};
+use super::invariant::{CheckResult, Context, Invariant};
 use crate::Ms;
 use crate::services::host::CPU_MILLICORES;
 use crate::services::leader::COMMIT_MS_MAX;
@@ -22,7 +22,7 @@ const LAG_MS: Ms = 15_000;
 #[derive(Default)]
 pub(super) struct Floor {
     /// When each node last had so many thousandths of a core given.
-    given_at: BTreeMap<(NodeId, u32), Ms>,
+    allocated_at: BTreeMap<(NodeId, u32), Ms>,
     /// When each node was last being drained by force, which stops its replicas at once.
     forced_at: BTreeMap<NodeId, Ms>,
     /// When each node was last being drained in any way.
@@ -36,44 +36,45 @@ impl Invariant for Floor {
         "floor"
     }
 
-    fn look(&mut self, moment: &Moment<'_>) -> CheckResult {
-        for node in moment.hosts.keys() {
+    fn check_state(&mut self, context: &Context<'_>) -> CheckResult {
+        for node in context.hosts.keys() {
             // Room is taken from the decision on, and is free only once the log has that.
-            let proposals = moment.proposals.into_iter().flatten();
+            let proposals = context.proposals.into_iter().flatten();
             let starts = proposals.flat_map(|proposal| &proposal.decision.change.start);
             let starting = starts.filter(|new| new.grant.node == *node).count() as u32;
-            self.given_at.insert((*node, moment.cpu_given(*node) + starting * LARGE), moment.now);
-            if moment.state.node(*node).is_some_and(is_forced) {
-                self.forced_at.insert(*node, moment.now);
+            self.allocated_at
+                .insert((*node, context.allocated_cpu(*node) + starting * LARGE), context.now);
+            if context.state.node(*node).is_some_and(is_forced) {
+                self.forced_at.insert(*node, context.now);
             }
-            if moment.state.node(*node).is_some_and(|record| record.draining) {
-                self.drained_at.insert(*node, moment.now);
+            if context.state.node(*node).is_some_and(|record| record.draining) {
+                self.drained_at.insert(*node, context.now);
             }
         }
         Ok(())
     }
 
-    fn decided(
+    fn check_decision(
         &mut self,
-        moment: &Moment<'_>,
+        context: &Context<'_>,
         service: &ServiceRecord,
         step: &ServiceStep,
     ) -> CheckResult {
-        self.look(moment)?;
-        if let Some(known) = moment.state.service(&service.name) {
-            let is_settled = matches!(known.rollout.phase, Phase::Done | Phase::RolledBack);
+        self.check_state(context)?;
+        if let Some(stored) = context.state.service(&service.name) {
+            let is_settled = matches!(stored.rollout.phase, Phase::Done | Phase::RolledBack);
             let before = self.replicas_before.get(&service.id).filter(|_| !is_settled);
-            let begins_update = service.rollout.to != known.rollout.to;
-            let left = if begins_update { nodes_left(moment, known) } else { 0 };
-            let fewest = (replica_count(known) - left).min(before.copied().unwrap_or(u32::MAX));
+            let begins_update = service.rollout.to != stored.rollout.to;
+            let left = if begins_update { draining_nodes(context, stored) } else { 0 };
+            let fewest = (replica_count(stored) - left).min(before.copied().unwrap_or(u32::MAX));
             self.replicas_before.insert(service.id, fewest);
         }
-        self.check(moment, service, step)?;
+        self.check(context, service, step)?;
         // Until the log has a step, the leader holds both what it starts and what it forgets.
         for new in &step.start {
             let node = new.grant.node;
-            let held = moment.cpu_given(node) + started_on(step, node) * LARGE;
-            self.given_at.insert((node, held), moment.now);
+            let held = context.allocated_cpu(node) + started_on(step, node) * LARGE;
+            self.allocated_at.insert((node, held), context.now);
         }
         Ok(())
     }
@@ -82,7 +83,7 @@ impl Invariant for Floor {
 impl Floor {
     fn check(
         &self,
-        moment: &Moment<'_>,
+        context: &Context<'_>,
         service: &ServiceRecord,
         step: &ServiceStep,
     ) -> CheckResult {
@@ -98,23 +99,23 @@ impl Floor {
         let had_room = |replica: &ReplicaRecord| {
             let node = replica.grant.node;
             let started = started_on(step, node);
-            let too_much = (CPU_MILLICORES + 1).saturating_sub((started + 1) * LARGE);
-            let mut full = self.given_at.range((node, too_much)..=(node, u32::MAX));
-            full.all(|(_, at)| moment.now > at + LAG_MS)
+            let full_threshold = (CPU_MILLICORES + 1).saturating_sub((started + 1) * LARGE);
+            let mut full = self.allocated_at.range((node, full_threshold)..=(node, u32::MAX));
+            full.all(|(_, at)| context.now > at + LAG_MS)
         };
         // The decision may have been on its way into the log when the drain ended.
         let is_evicted = |replica: &ReplicaRecord| {
             let drains =
                 if spec.kind == Kind::PerNode { &self.drained_at } else { &self.forced_at };
-            drains.get(&replica.grant.node).is_some_and(|at| moment.now <= at + COMMIT_MS_MAX)
+            drains.get(&replica.grant.node).is_some_and(|at| context.now <= at + COMMIT_MS_MAX)
         };
         let running = service.replicas().filter(|(_, replica)| !replica.stopping);
         let (stopped, mut serving): (Vec<_>, Vec<_>) = running.partition(|(_, replica)| {
             step.stop.contains(&replica.fence) || step.forget.contains(&replica.fence)
         });
-        serving.retain(|(_, replica)| has_served_lately(moment, replica));
+        serving.retain(|(_, replica)| has_served_recently(context, replica));
         for (slot, replica) in stopped {
-            if !is_known_to_serve(moment, replica) || is_evicted(replica) {
+            if !is_known_to_serve(context, replica) || is_evicted(replica) {
                 continue;
             }
             let mut slots = serving.iter().map(|(slot, _)| *slot);
@@ -142,9 +143,9 @@ fn replica_count(service: &ServiceRecord) -> u32 {
 }
 
 /// Return the number of nodes that drains have taken from a `per_node` service, and where its replicas have yet to end.
-fn nodes_left(moment: &Moment<'_>, service: &ServiceRecord) -> u32 {
+fn draining_nodes(context: &Context<'_>, service: &ServiceRecord) -> u32 {
     let has_left = |replica: &ReplicaRecord| {
-        replica.stopping && moment.state.node(replica.grant.node).is_some_and(|node| node.draining)
+        replica.stopping && context.state.node(replica.grant.node).is_some_and(|node| node.draining)
     };
     let left = service.slots.values().filter(|slot| slot.replicas.iter().all(has_left));
     if service.wanted == 0 { left.count() as u32 } else { 0 }
@@ -159,21 +160,21 @@ fn started_on(step: &ServiceStep, node: NodeId) -> u32 {
 }
 
 /// Whether a replica serves, and has done so for long enough that the leader must know.
-fn is_known_to_serve(moment: &Moment<'_>, replica: &ReplicaRecord) -> bool {
+fn is_known_to_serve(context: &Context<'_>, replica: &ReplicaRecord) -> bool {
     let node = replica.grant.node;
     let is_ready = |node: &NodeRecord| node.liveness == Liveness::Ready;
-    let is_ready = moment.state.node(node).is_some_and(is_ready);
-    let Some(host) = moment.hosts.get(&node).filter(|_| is_ready) else { return false };
+    let is_ready = context.state.node(node).is_some_and(is_ready);
+    let Some(host) = context.hosts.get(&node).filter(|_| is_ready) else { return false };
     let healthy_since = host.guard.processes.get(&replica.fence).and_then(|process| {
-        let is_healthy = process.is_healthy(moment.now) && !process.is_stopping();
+        let is_healthy = process.is_healthy(context.now) && !process.is_stopping();
         is_healthy.then_some(process.healthy_at)
     });
-    healthy_since.is_some_and(|since| moment.now > since.max(host.connected_since) + LAG_MS)
+    healthy_since.is_some_and(|since| context.now > since.max(host.connected_since) + LAG_MS)
 }
 
 /// Whether a replica served lately: its end may not be known to the leader.
-fn has_served_lately(moment: &Moment<'_>, replica: &ReplicaRecord) -> bool {
-    let host = moment.hosts.get(&replica.grant.node);
+fn has_served_recently(context: &Context<'_>, replica: &ReplicaRecord) -> bool {
+    let host = context.hosts.get(&replica.grant.node);
     let served_at = host.and_then(|host| host.guard.served.get(&replica.fence));
-    served_at.is_some_and(|at| moment.now <= at + LAG_MS)
+    served_at.is_some_and(|at| context.now <= at + LAG_MS)
 }

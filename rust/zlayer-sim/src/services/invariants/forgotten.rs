@@ -3,7 +3,7 @@
 use zlayer_core::record::Liveness;
 use zlayer_core::service::{ServiceRecord, ServiceStep};
 
-use super::invariant::{CheckResult, Invariant, Moment};
+use super::invariant::{CheckResult, Context, Invariant};
 
 pub(super) struct Forgotten;
 
@@ -12,19 +12,19 @@ impl Invariant for Forgotten {
         "forgotten"
     }
 
-    fn decided(
+    fn check_decision(
         &mut self,
-        moment: &Moment<'_>,
+        context: &Context<'_>,
         service: &ServiceRecord,
         step: &ServiceStep,
     ) -> CheckResult {
         for fence in &step.forget {
             let Some((_, replica)) = service.replica(*fence) else { continue };
             let node = replica.grant.node;
-            let process = moment.hosts.get(&node).and_then(|host| host.guard.processes.get(fence));
+            let process = context.hosts.get(&node).and_then(|host| host.guard.processes.get(fence));
             // A worker that is back finds out what is assigned, and stops the rest.
-            let was_lost = moment.state.node(node).is_some_and(|record| {
-                record.liveness == Liveness::Unreachable || moment.is_back_lately(node)
+            let was_lost = context.state.node(node).is_some_and(|record| {
+                record.liveness == Liveness::Unreachable || context.has_just_returned(node)
             });
             if !was_lost && process.is_some_and(super::super::guard::Process::is_alive) {
                 return Err(format!("replica {fence} runs on node {node}"));

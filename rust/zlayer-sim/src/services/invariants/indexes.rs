@@ -5,7 +5,7 @@
 use zlayer_core::time::MonoMs;
 use zlayer_scheduler::verdict::{Tallies, Tally};
 
-use super::invariant::{CheckResult, Invariant, Moment};
+use super::invariant::{CheckResult, Context, Invariant};
 
 #[derive(Default)]
 pub(super) struct Indexes {
@@ -18,17 +18,17 @@ impl Invariant for Indexes {
         "indexes"
     }
 
-    fn look(&mut self, moment: &Moment<'_>) -> CheckResult {
-        let Some(planner) = moment.planner else {
+    fn check_state(&mut self, context: &Context<'_>) -> CheckResult {
+        let Some(planner) = context.planner else {
             self.tallies = Tallies::default();
             return Ok(());
         };
-        let now = MonoMs(moment.now);
-        for service in moment.state.services_after("").filter(|one| one.job.is_none()) {
-            let (kept, is_counted) = self.tallies.get(planner, service, now);
+        let now = MonoMs(context.now);
+        for service in context.state.services_after("").filter(|service| service.job.is_none()) {
+            let (cached, is_counted) = self.tallies.get(planner, service, now);
             if !is_counted && kept != Tally::of(planner, service, now) {
                 let counted = Tally::of(planner, service, now);
-                return Err(format!("{} is kept as {kept:?}, but is {counted:?}", service.name));
+                return Err(format!("{} is kept as {cached:?}, but is {counted:?}", service.name));
             }
         }
         planner.check_indexes()

@@ -21,7 +21,7 @@ const BACK_MS: Ms = 5_000;
 pub(in crate::services) type CheckResult = Result<(), String>;
 
 /// The world as an invariant sees it.
-pub(in crate::services) struct Moment<'a> {
+pub(in crate::services) struct Context<'a> {
     pub(in crate::services) now: Ms,
     pub(in crate::services) state: &'a State,
     pub(in crate::services) hosts: &'a BTreeMap<NodeId, Host>,
@@ -32,7 +32,7 @@ pub(in crate::services) struct Moment<'a> {
     pub(in crate::services) quiet_since: Option<Ms>,
 }
 
-impl<'a> Moment<'a> {
+impl<'a> Context<'a> {
     /// Lowest fence since the last restore; 0 if there was none.
     pub(in crate::services) fn first_fence(&self) -> u64 {
         self.state.last_fence() / RESUME_MARGIN * RESUME_MARGIN
@@ -54,15 +54,17 @@ impl<'a> Moment<'a> {
     }
 
     /// Thousandths of a core that are given to the replicas on a node.
-    pub(in crate::services) fn cpu_given(&self, node: NodeId) -> u32 {
-        let items = self.state.assignments(node).into_iter().flat_map(|assigned| assigned.items());
-        let specs = items
-            .filter_map(|item| self.state.service_by_id(item.service)?.spec(item.version).ok());
+    pub(in crate::services) fn allocated_cpu(&self, node: NodeId) -> u32 {
+        let assignments =
+            self.state.assignments(node).into_iter().flat_map(|assigned| assigned.items());
+        let specs = assignments.filter_map(|assignment| {
+            self.state.service_by_id(assignment.service)?.spec(assignment.version).ok()
+        });
         specs.map(|spec| spec.place.cpu_millicores).sum()
     }
 
     /// Whether a node was lost, and has been back for a moment only.
-    pub(in crate::services) fn is_back_lately(&self, node: NodeId) -> bool {
+    pub(in crate::services) fn has_just_returned(&self, node: NodeId) -> bool {
         self.hosts.get(&node).is_some_and(|host| self.now < host.connected_since + BACK_MS)
     }
 }
@@ -79,14 +81,14 @@ pub(in crate::services) trait Invariant {
     fn name(&self) -> &'static str;
 
     /// Look at the world after a step.
-    fn look(&mut self, _moment: &Moment<'_>) -> CheckResult {
+    fn check_state(&mut self, _moment: &Context<'_>) -> CheckResult {
         Ok(())
     }
 
     /// Look at an entry that the log is about to take: a service as it was decided on, and what follows for its replicas.
-    fn decided(
+    fn check_decision(
         &mut self,
-        _moment: &Moment<'_>,
+        _moment: &Context<'_>,
         _service: &ServiceRecord,
         _step: &ServiceStep,
     ) -> CheckResult {
@@ -94,12 +96,12 @@ pub(in crate::services) trait Invariant {
     }
 
     /// Look at what happened to a task on a node.
-    fn task(&mut self, _moment: &Moment<'_>, _node: NodeId, _fact: TaskFact) -> CheckResult {
+    fn check_task(&mut self, _moment: &Context<'_>, _node: NodeId, _fact: TaskFact) -> CheckResult {
         Ok(())
     }
 
     /// Look at a replica that its daemon has told to stop.
-    fn stopped(&mut self, _moment: &Moment<'_>, _node: NodeId, _fence: u64) -> CheckResult {
+    fn check_stop(&mut self, _moment: &Context<'_>, _node: NodeId, _fence: u64) -> CheckResult {
         Ok(())
     }
 }

@@ -13,7 +13,7 @@ mod room;
 pub(super) mod verdicts;
 mod wanted;
 
-pub(super) use invariant::{CheckResult, Invariant, Moment};
+pub(super) use invariant::{CheckResult, Context, Invariant};
 
 /// Return every invariant.
 pub(super) fn all() -> Vec<Box<dyn Invariant>> {

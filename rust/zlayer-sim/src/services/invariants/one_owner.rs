@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::invariant::{CheckResult, Invariant, Moment};
+use super::invariant::{CheckResult, Context, Invariant};
 
 pub(super) struct OneOwner;
 
@@ -11,9 +11,9 @@ impl Invariant for OneOwner {
         "one_owner"
     }
 
-    fn look(&mut self, moment: &Moment<'_>) -> CheckResult {
+    fn check_state(&mut self, context: &Context<'_>) -> CheckResult {
         let mut owners = BTreeMap::new();
-        for host in moment.hosts.values() {
+        for host in context.hosts.values() {
             for (fence, process) in &host.guard.processes {
                 if !process.is_singleton || !process.is_alive() {
                     continue;

@@ -1,6 +1,6 @@
 //! On one machine a slot's run from before a restore has ended when its next one starts.
 
-use super::invariant::{CheckResult, Invariant, Moment};
+use super::invariant::{CheckResult, Context, Invariant};
 
 pub(super) struct OneRun;
 
@@ -9,13 +9,17 @@ impl Invariant for OneRun {
         "one_run"
     }
 
-    fn look(&mut self, moment: &Moment<'_>) -> CheckResult {
-        let first_new = moment.first_fence();
-        for host in moment.hosts.values() {
+    fn check_state(&mut self, context: &Context<'_>) -> CheckResult {
+        let first_new = context.first_fence();
+        for host in context.hosts.values() {
             let processes = &host.guard.processes;
-            for (old, before) in processes.range(..first_new).filter(|(_, p)| p.is_alive()) {
-                let next = processes.range(first_new..).find(|(_, p)| {
-                    p.is_alive() && (p.service, p.slot) == (before.service, before.slot)
+            for (old, old_process) in
+                processes.range(..first_new).filter(|(_, process)| process.is_alive())
+            {
+                let next = processes.range(first_new..).find(|(_, process)| {
+                    process.is_alive()
+                        && (process.service, process.slot)
+                            == (old_process.service, old_process.slot)
                 });
                 if let Some((new, _)) = next {
                     return Err(format!("node {} runs {new} beside {old} in one slot", host.id));

@@ -1,6 +1,6 @@
 //! Each node has one reason that it takes no further replica: the reasons of a service are as many as the nodes.
 
-use super::invariant::{CheckResult, Invariant, Moment};
+use super::invariant::{CheckResult, Context, Invariant};
 use crate::Ms;
 
 /// Time between two looks.
@@ -13,21 +13,21 @@ impl Invariant for Reasons {
         "reasons"
     }
 
-    fn look(&mut self, moment: &Moment<'_>) -> CheckResult {
-        let Some(planner) = moment.planner.filter(|_| moment.now.is_multiple_of(INTERVAL_MS))
+    fn check_state(&mut self, context: &Context<'_>) -> CheckResult {
+        let Some(planner) = context.planner.filter(|_| context.now.is_multiple_of(INTERVAL_MS))
         else {
             return Ok(());
         };
-        for service in moment.state.services_after("") {
+        for service in context.state.services_after("") {
             let (Ok(spec), Some(memory)) =
                 (service.spec(service.rollout.target()), planner.memory(&service.name))
             else {
                 continue;
             };
-            let avoid = memory.failures.avoided(zlayer_core::time::MonoMs(moment.now));
+            let avoid = memory.failures.avoided(zlayer_core::time::MonoMs(context.now));
             let reasons = planner.fleet().fleet.explain(service.id, &spec.place, None, &avoid);
             let nodes: Vec<u64> = reasons.iter().map(|(node, _)| *node).collect();
-            if !nodes.iter().eq(moment.hosts.keys()) {
+            if !nodes.iter().eq(context.hosts.keys()) {
                 return Err(format!("{} has reasons for the nodes {nodes:?}", service.name));
             }
         }

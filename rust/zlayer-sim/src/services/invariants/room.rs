@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::invariant::{CheckResult, Invariant, Moment};
+use super::invariant::{CheckResult, Context, Invariant};
 use crate::services::host::CPU_MILLICORES;
 
 pub(super) struct Room;
@@ -12,16 +12,17 @@ impl Invariant for Room {
         "room"
     }
 
-    fn look(&mut self, moment: &Moment<'_>) -> CheckResult {
-        for node in moment.hosts.keys() {
-            let Some(assigned) = moment.state.assignments(*node) else { continue };
+    fn check_state(&mut self, context: &Context<'_>) -> CheckResult {
+        for node in context.hosts.keys() {
+            let Some(assigned) = context.state.assignments(*node) else { continue };
             let mut ports = BTreeSet::new();
-            for item in assigned.items() {
-                if let Some(port) = item.grant.ports.iter().find(|port| !ports.insert(**port)) {
+            for assignment in assigned.items() {
+                if let Some(port) = assignment.grant.ports.iter().find(|port| !ports.insert(**port))
+                {
                     return Err(format!("port {port} of node {node} is given twice"));
                 }
             }
-            let cpu = moment.cpu_given(*node);
+            let cpu = context.allocated_cpu(*node);
             if cpu > CPU_MILLICORES {
                 return Err(format!("{cpu} thousandths of a core are given on node {node}"));
             }

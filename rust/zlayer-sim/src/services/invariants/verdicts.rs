@@ -17,7 +17,7 @@ use zlayer_scheduler::verdict::{
 };
 
 use super::convergence::is_settled;
-use super::invariant::{CheckResult, Invariant, Moment};
+use super::invariant::{CheckResult, Context, Invariant};
 use crate::Ms;
 use crate::journal::EPOCH_MS;
 
@@ -84,20 +84,21 @@ impl Verdicts {
     }
 
     /// Note what is true now, by the machines.
-    fn observe(&mut self, moment: &Moment<'_>) {
-        if std::mem::replace(&mut self.first_fence, moment.first_fence()) != self.first_fence {
+    fn observe(&mut self, context: &Context<'_>) {
+        if std::mem::replace(&mut self.first_fence, context.first_fence()) != self.first_fence {
             self.since.clear();
             self.served.clear();
         }
         let mut truths = Vec::new();
         let mut healthy = BTreeSet::new();
-        for (id, host) in moment.hosts {
-            truths.push(Truth::Connected(*id, host.is_connected(moment.now)));
-            let processes = host.guard.processes.values().filter(|one| one.is_healthy(moment.now));
-            healthy.extend(processes.map(|one| (one.service, one.slot)));
+        for (id, host) in context.hosts {
+            truths.push(Truth::Connected(*id, host.is_connected(context.now)));
+            let processes =
+                host.guard.processes.values().filter(|process| process.is_healthy(context.now));
+            healthy.extend(processes.map(|process| (process.service, process.slot)));
         }
-        for service in services(moment).filter(|service| service.intent == Intent::Run) {
-            let (id, slots) = (service.id, wanted_slots(moment, service));
+        for service in services(context).filter(|service| service.intent == Intent::Run) {
+            let (id, slots) = (service.id, wanted_slots(context, service));
             // Surplus replicas serve until a wanted slot does.
             let surplus = service.slots.iter().filter(|(slot, record)| {
                 (1..=**slot).contains(&service.wanted)
@@ -109,34 +110,36 @@ impl Verdicts {
                 .filter(|slot| healthy.contains(&(id, **slot)))
                 .count();
             let is_sound = |node: NodeId, fence: u64| {
-                let host = moment.hosts.get(&node).filter(|host| host.is_connected(moment.now));
+                let host = context.hosts.get(&node).filter(|host| host.is_connected(context.now));
                 let process = host.and_then(|host| host.guard.processes.get(&fence));
-                process.is_some_and(|one| one.is_healthy(moment.now))
+                process.is_some_and(|candidate| candidate.is_healthy(context.now))
             };
-            let is_whole = moment.planner.is_some()
+            let is_whole = context.planner.is_some()
                 && !slots.is_empty()
                 && slots.iter().all(|slot| service.slots.contains_key(slot))
-                && service
-                    .replicas()
-                    .all(|(_, it)| !it.stopping && is_sound(it.grant.node, it.fence));
+                && service.replicas().all(|(_, replica)| {
+                    !replica.stopping && is_sound(replica.grant.node, replica.fence)
+                });
             let has_served = slots.iter().any(|slot| self.served.contains(&(id, *slot)));
             let short = slots.iter().filter(|slot| !healthy.contains(&(id, **slot)));
             truths.extend(short.map(|slot| Truth::Short(id, *slot)));
             truths.extend((serving == 0 && has_served).then_some(Truth::Outage(id)));
             truths.extend(is_whole.then_some(Truth::Whole(id)));
-            let assigned = service.replicas().filter(|(_, it)| is_sound(it.grant.node, it.fence));
+            let assigned = service
+                .replicas()
+                .filter(|(_, replica)| is_sound(replica.grant.node, replica.fence));
             self.served.extend(assigned.map(|(slot, _)| (id, slot)));
         }
-        let since = |truth| (truth, self.since.get(&truth).copied().unwrap_or(moment.now));
+        let since = |truth| (truth, self.since.get(&truth).copied().unwrap_or(context.now));
         self.since = truths.into_iter().map(since).collect();
     }
 
     /// Whether something has been true for longer than a verdict may lag.
-    fn lasts(&self, truth: Truth, now: Ms) -> bool {
+    fn has_persisted(&self, truth: Truth, now: Ms) -> bool {
         self.since.get(&truth).is_some_and(|since| now > since + DELAY_MS)
     }
 
-    fn spoil(&self, service: &ServiceRecord, facts: &mut ServiceFacts) {
+    fn apply_bug(&self, service: &ServiceRecord, facts: &mut ServiceFacts) {
         match self.bug {
             Some(VerdictBug::UpdateHidesOutage) if facts.phase == Phase::Rolling => {
                 facts.fresh = facts.wanted;
@@ -153,22 +156,22 @@ impl Invariant for Verdicts {
         Self::NAME
     }
 
-    fn look(&mut self, moment: &Moment<'_>) -> CheckResult {
-        self.observe(moment);
-        let now = moment.now;
-        let Some(planner) = moment.planner.filter(|_| now.is_multiple_of(INTERVAL_MS)) else {
+    fn check_state(&mut self, context: &Context<'_>) -> CheckResult {
+        self.observe(context);
+        let now = context.now;
+        let Some(planner) = context.planner.filter(|_| now.is_multiple_of(INTERVAL_MS)) else {
             return Ok(());
         };
-        let (mut survey, mut trouble) = (Survey::new(&[]), None);
+        let (mut survey, mut lost_item) = (Survey::new(&[]), None);
         let check = |name: &str, verdict: &Verdict, is_wrong: bool, truth: &str| {
-            let is_stuck = is_settled(moment) && verdict.health != HealthState::Ok;
+            let is_stuck = is_settled(context) && verdict.health != HealthState::Ok;
             match (is_wrong, is_stuck) {
                 (true, _) => Err(format!("{name} {truth}, and the verdict is {verdict:?}")),
                 (_, true) => Err(format!("all is as declared, and {name} is {verdict:?}")),
                 _ => Ok(()),
             }
         };
-        for record in moment.state.nodes() {
+        for record in context.state.nodes() {
             let mut record = record.clone();
             if self.bug == Some(VerdictBug::LostNodeIgnored) {
                 record.liveness = Liveness::Ready;
@@ -176,49 +179,55 @@ impl Invariant for Verdicts {
             // This world has no sessions, so the record alone has to tell.
             let facts = NodeFacts { connected: Some(true), ..NodeFacts::default() };
             let (name, verdict) = (format!("node {}", record.id), facts.verdict(&record));
-            let has_been = |connected| self.lasts(Truth::Connected(record.id, connected), now);
+            let has_been =
+                |connected| self.has_persisted(Truth::Connected(record.id, connected), now);
             check(&name, &verdict, has_been(false) && !verdict.alarm, "is out of contact")?;
             check(&name, &verdict, has_been(true) && verdict.alarm, "is in contact")?;
-            trouble = trouble.or(has_been(false).then_some(name));
+            lost_item = lost_item.or(has_been(false).then_some(name));
             survey.node(&record, &facts);
         }
-        for service in services(moment) {
+        for service in services(context) {
             let mut facts = ServiceFacts::of(planner, service, MonoMs(now));
-            self.spoil(service, &mut facts);
+            self.apply_bug(service, &mut facts);
             let (name, verdict) = (&service.name, facts.verdict());
-            let is = |truth: fn(ServiceId) -> Truth| self.lasts(truth(service.id), now);
+            let holds = |truth: fn(ServiceId) -> Truth| self.has_persisted(truth(service.id), now);
             let is_ok = matches!(verdict.health, HealthState::Ok | HealthState::Stopped);
             let is_gone = matches!(verdict.health, HealthState::Down | HealthState::Unknown);
-            let lacks = |slot| self.lasts(Truth::Short(service.id, slot), now);
-            let is_short = wanted_slots(moment, service).into_iter().any(lacks);
+            let lacks = |slot| self.has_persisted(Truth::Short(service.id, slot), now);
+            let is_short = wanted_slots(context, service).into_iter().any(lacks);
             check(name, &verdict, is_short && is_ok, "lacks a healthy process")?;
-            check(name, &verdict, is(Truth::Outage) && !verdict.alarm, "has no healthy process")?;
-            check(name, &verdict, is(Truth::Whole) && is_gone, "is healthy in all slots")?;
-            trouble = trouble.or_else(|| is(Truth::Outage).then(|| name.clone()));
+            check(
+                name,
+                &verdict,
+                holds(Truth::Outage) && !verdict.alarm,
+                "has no healthy process",
+            )?;
+            check(name, &verdict, holds(Truth::Whole) && is_gone, "is healthy in all slots")?;
+            lost_item = lost_item.or_else(|| holds(Truth::Outage).then(|| name.clone()));
             if self.bug != Some(VerdictBug::ServicesLeftOut) {
                 survey.service(name, &facts);
             }
         }
         let verdict = survey.finish(&ClusterFacts::default()).verdict;
-        let truth = format!("has lost {}", trouble.as_deref().unwrap_or_default());
-        check("the cluster", &verdict, trouble.is_some() && !verdict.alarm, &truth)
+        let truth = format!("has lost {}", lost_item.as_deref().unwrap_or_default());
+        check("the cluster", &verdict, lost_item.is_some() && !verdict.alarm, &truth)
     }
 }
 
-fn services<'a>(moment: &Moment<'a>) -> impl Iterator<Item = &'a ServiceRecord> + use<'a> {
-    moment.state.services_after("").map(AsRef::as_ref).filter(|service| service.job.is_none())
+fn services<'a>(context: &Context<'a>) -> impl Iterator<Item = &'a ServiceRecord> + use<'a> {
+    context.state.services_after("").map(AsRef::as_ref).filter(|service| service.job.is_none())
 }
 
 /// A `per_node` service does without a node that has been lost for `disconnect.lost_after`.
-fn wanted_slots(moment: &Moment<'_>, service: &ServiceRecord) -> Vec<u32> {
+fn wanted_slots(context: &Context<'_>, service: &ServiceRecord) -> Vec<u32> {
     let spec = service.spec(service.rollout.target()).ok();
     let Some(spec) = spec.filter(|spec| spec.kind == Kind::PerNode) else {
         return (0..service.wanted).collect();
     };
     let is_long_lost = |slot: &u32| {
-        moment.state.node((*slot).into()).is_some_and(|node| {
+        context.state.node((*slot).into()).is_some_and(|node| {
             node.liveness == Liveness::Unreachable
-                && EPOCH_MS + moment.now >= node.since_ms.0 + spec.disconnect.lost_after_ms
+                && EPOCH_MS + context.now >= node.since_ms.0 + spec.disconnect.lost_after_ms
         })
     };
     service.slots.keys().copied().filter(|slot| !is_long_lost(slot)).collect()

@@ -2,7 +2,7 @@
 
 use zlayer_core::record::NodeId;
 
-use super::invariant::{CheckResult, Invariant, Moment};
+use super::invariant::{CheckResult, Context, Invariant};
 
 pub(super) struct Wanted;
 
@@ -11,9 +11,10 @@ impl Invariant for Wanted {
         "wanted"
     }
 
-    fn stopped(&mut self, moment: &Moment<'_>, node: NodeId, fence: u64) -> CheckResult {
-        let Some(assigned) = moment.state.assignments(node) else { return Ok(()) };
-        match assigned.items().find(|item| item.fence == fence && !item.stopping) {
+    fn check_stop(&mut self, context: &Context<'_>, node: NodeId, fence: u64) -> CheckResult {
+        let Some(assigned) = context.state.assignments(node) else { return Ok(()) };
+        match assigned.items().find(|assignment| assignment.fence == fence && !assignment.stopping)
+        {
             Some(_) => Err(format!("node {node} stops replica {fence}, which it is to run")),
             None => Ok(()),
         }

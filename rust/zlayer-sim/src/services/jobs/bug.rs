@@ -63,7 +63,7 @@ impl JobBug {
 
     /// Return the bug as the core knows it, if it is one of the leader's decisions.
     #[cfg(feature = "planted-bugs")]
-    pub(in crate::services) fn of_core(self) -> Option<PlanBug> {
+    pub(in crate::services) fn plan_bug(self) -> Option<PlanBug> {
         match self {
             Self::BackOffUnwatched => Some(PlanBug::BackOffUnwatched),
             Self::GangStartedInPart => Some(PlanBug::GangStartedInPart),

@@ -57,19 +57,19 @@ pub(in crate::services) struct Lane {
 
 impl Lane {
     /// Make the lane of an assignment; none for the replica of a service.
-    pub(in crate::services) fn of(
-        item: &Assignment,
+    pub(in crate::services) fn from_assignment(
+        assignment: &Assignment,
         spec: &Spec,
         bug: Option<JobBug>,
     ) -> Option<Self> {
-        let lane = item.lane.as_ref()?;
+        let lane = assignment.lane.as_ref()?;
         Some(Self {
-            fence: item.fence,
-            node: item.grant.node,
-            job: item.service,
+            fence: assignment.fence,
+            node: assignment.grant.node,
+            job: assignment.service,
             run: lane.run,
             is_member: lane.gang.is_some(),
-            program: Program::of(spec),
+            program: Program::from_spec(spec),
             timeout_ms: spec.job.as_ref()?.timeout_ms.unwrap_or(Ms::MAX),
             given_up_after: spec.given_up_after_ms(),
             bug,
@@ -83,7 +83,7 @@ impl Lane {
     }
 
     /// Take what is assigned now. That acknowledges the outcomes of the tasks that it does not list.
-    pub(in crate::services) fn hand(&mut self, lane: &job::Lane) {
+    pub(in crate::services) fn assign(&mut self, lane: &job::Lane) {
         let range = |&job::TaskRange { seq, first, count, attempt, restarts }| TaskRange {
             seq,
             first,
@@ -137,9 +137,9 @@ impl Lane {
     /// End the running task, which got its stop signal before its work was done.
     pub(in crate::services) fn stop(&mut self) {
         if self.running.take().is_some() {
-            let is_fooled = self.bug == Some(JobBug::StopTakenForSuccess);
+            let counts_as_success = self.bug == Some(JobBug::StopTakenForSuccess);
             let stopped = Reason::Stopped { killed: false };
-            self.finish(if is_fooled { Reason::Code { code: 0 } } else { stopped }, 0);
+            self.finish(if counts_as_success { Reason::Code { code: 0 } } else { stopped }, 0);
         }
     }
 
@@ -188,15 +188,15 @@ impl Lane {
 }
 
 fn as_reported(end: shipped::task::TaskEnd) -> TaskEnd {
-    use shipped::task::TaskEnd as Own;
+    use shipped::task::TaskEnd as GuardEnd;
     match end {
-        Own::Succeeded => TaskEnd::Succeeded,
-        Own::Exit(code) => TaskEnd::Exit(code),
-        Own::Signal(signal) => TaskEnd::Signal(signal as u8),
-        Own::TimedOut => TaskEnd::TimedOut,
-        Own::OutOfMemory => TaskEnd::OutOfMemory,
-        Own::NotStarted(why) => TaskEnd::NotStarted(why),
-        Own::Interrupted => TaskEnd::Interrupted,
-        Own::Returned => TaskEnd::Returned,
+        GuardEnd::Succeeded => TaskEnd::Succeeded,
+        GuardEnd::Exit(code) => TaskEnd::Exit(code),
+        GuardEnd::Signal(signal) => TaskEnd::Signal(signal as u8),
+        GuardEnd::TimedOut => TaskEnd::TimedOut,
+        GuardEnd::OutOfMemory => TaskEnd::OutOfMemory,
+        GuardEnd::NotStarted(reason) => TaskEnd::NotStarted(reason),
+        GuardEnd::Interrupted => TaskEnd::Interrupted,
+        GuardEnd::Returned => TaskEnd::Returned,
     }
 }

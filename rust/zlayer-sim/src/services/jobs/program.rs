@@ -28,7 +28,7 @@ pub(in crate::services) struct Program {
 
 impl Program {
     /// Read it from a declaration.
-    pub(in crate::services) fn of(spec: &Spec) -> Self {
+    pub(in crate::services) fn from_spec(spec: &Spec) -> Self {
         let read = |name| spec.env.get(name).and_then(|value| value.parse().ok()).unwrap_or(0);
         let [longest_ms, fails, straggles, breaks] = NAMES.map(read);
         Self { longest_ms, fails, straggles, breaks }

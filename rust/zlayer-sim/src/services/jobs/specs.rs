@@ -8,7 +8,7 @@ use zlayer_core::state::State;
 use super::program::Program;
 use crate::Ms;
 use crate::rng::SimRng;
-use crate::services::operator::{self, Wish};
+use crate::services::operator::{self, OperatorRequest};
 use crate::services::specs::Flaw;
 
 /// Name of a gang that is too large for the fleet. It is first in the queue, and must hold up nobody.
@@ -90,7 +90,7 @@ fn spec(name: &str, rng: &mut SimRng) -> Spec {
 }
 
 /// Draw a wish about a job.
-pub(in crate::services) fn wish(rng: &mut SimRng, state: &State) -> Wish {
+pub(in crate::services) fn random_request(rng: &mut SimRng, state: &State) -> OperatorRequest {
     let name = NAMES[rng.below(NAMES.len() as u64) as usize];
     let Some(job) = state.service(name).and_then(|service| service.job.as_ref()) else {
         return operator::declare(name, spec(name, rng), None);
@@ -111,7 +111,7 @@ pub(in crate::services) fn wish(rng: &mut SimRng, state: &State) -> Wish {
 ///
 /// The schedule gives way to a task that always fails, so that the world can come to rest. An array fills the fleet for minutes,
 /// and then a gang that is ahead of it in the queue needs most of the room.
-pub(in crate::services) fn finale(after_ms: Ms) -> Vec<Wish> {
+pub(in crate::services) fn finale(after_ms: Ms) -> Vec<OperatorRequest> {
     let declare = |name, cpu, job| {
         let fails = u64::from(name == REPORT);
         let program = Program { longest_ms: 8_000, fails, ..Program::default() };

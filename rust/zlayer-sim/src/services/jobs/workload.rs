@@ -12,7 +12,7 @@ use super::summary::JobSummary;
 use crate::Ms;
 use crate::journal::EPOCH_MS;
 use crate::rng::{SimRng, Stream};
-use crate::services::operator::Wish;
+use crate::services::operator::OperatorRequest;
 
 /// The part of a world that concerns its jobs.
 pub(in crate::services) struct Workload {
@@ -30,10 +30,14 @@ impl Workload {
     }
 
     /// Draw what people ask of jobs in one step. `calm_ms`: the time since the end of the storm; none before.
-    pub(in crate::services) fn wishes(&mut self, calm_ms: Option<Ms>, state: &State) -> Vec<Wish> {
+    pub(in crate::services) fn requests(
+        &mut self,
+        calm_ms: Option<Ms>,
+        state: &State,
+    ) -> Vec<OperatorRequest> {
         match calm_ms {
             Some(after_ms) => specs::finale(after_ms),
-            None if self.rng.once_in(70) => vec![specs::wish(&mut self.rng, state)],
+            None if self.rng.once_in(70) => vec![specs::random_request(&mut self.rng, state)],
             None => Vec::new(),
         }
     }
@@ -43,16 +47,17 @@ impl Workload {
         let time = EPOCH_MS + now - CLOCK_OFF_MS + self.rng.below(2 * CLOCK_OFF_MS);
         planner.set_time(MonoMs(now), UnixMs(time));
         #[cfg(feature = "planted-bugs")]
-        planner.plant(self.bug.and_then(JobBug::of_core));
+        planner.plant(self.bug.and_then(JobBug::plan_bug));
     }
 
     /// Change an entry about a job as the planted bug does.
-    pub(in crate::services) fn spoil(&mut self, command: &mut Command) {
+    pub(in crate::services) fn apply_bug(&mut self, command: &mut Command) {
         let Command::ChangeService { step, .. } = command else { return };
         let Some(JobStep { outcomes, firing, .. }) = &mut step.job else { return };
         match (self.bug, firing) {
             (Some(JobBug::ReturnTakenForSuccess), _) => {
-                let returned = outcomes.iter_mut().filter(|(_, one)| one.end == TaskEnd::Returned);
+                let returned =
+                    outcomes.iter_mut().filter(|(_, outcome)| outcome.end == TaskEnd::Returned);
                 returned.for_each(|(_, outcome)| outcome.end = TaskEnd::Succeeded);
             }
             (Some(JobBug::InstantRepeated), Some(firing)) if self.rng.once_in(10) => {
@@ -69,15 +74,17 @@ impl Workload {
     ///
     /// # Errors
     /// If the control state does not understand the step: then the leader's copy of the job has gone another way.
-    pub(in crate::services) fn settle(
+    pub(in crate::services) fn record_outcome(
         &mut self,
         step: &JobStep,
         outcome: &Outcome,
     ) -> Result<(), String> {
         match outcome {
             Outcome::Written { .. } => self.summary.count(step),
-            Outcome::Refused { refusal: why @ Refusal::Invalid { .. } } if self.bug.is_none() => {
-                return Err(format!("{why}: {step:?}"));
+            Outcome::Refused { refusal: reason @ Refusal::Invalid { .. } }
+                if self.bug.is_none() =>
+            {
+                return Err(format!("{reason}: {step:?}"));
             }
             _ => {}
         }
@@ -87,7 +94,9 @@ impl Workload {
     /// Describe what a step does to a job, for the report of a failure.
     pub(in crate::services) fn describe(step: &JobStep) -> String {
         let JobStep { outcomes, hand, assign, excuse, recall, firing, .. } = step;
-        let outcomes = outcomes.iter().map(|(_, one)| (one.fence, one.first, one.count, &one.end));
+        let outcomes = outcomes
+            .iter()
+            .map(|(_, outcome)| (outcome.fence, outcome.first, outcome.count, &outcome.end));
         let outcomes: Vec<_> = outcomes.collect();
         format!(
             "outcomes {outcomes:?}, excuse {excuse:?}, hand {hand:?} {assign:?}, recall {recall:?}, firing {firing:?}"

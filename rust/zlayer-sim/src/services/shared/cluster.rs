@@ -110,7 +110,7 @@ impl Cluster {
             match self.planner.draft(self.journal.state(), &request, MonoMs(self.now)) {
                 Ok(draft) => break draft,
                 Err(Undecided::Busy) => _ = self.step()?,
-                Err(Undecided::Refused(why)) => return Err(("progress", why.to_string())),
+                Err(Undecided::Refused(refusal)) => return Err(("progress", refusal.to_string())),
             }
         };
         self.proposed.extend(self.planner.decide(draft, MonoMs(self.now)));
@@ -137,14 +137,15 @@ impl Cluster {
 
     /// Let another server lead, which has only the log. Some of the last leader's own decisions are lost.
     fn elect(&mut self) -> Checked {
-        self.proposed
-            .retain(|one| matches!(one.command, Command::By { .. }) || self.rng.once_in(2));
+        self.proposed.retain(|decision| {
+            matches!(decision.command, Command::By { .. }) || self.rng.once_in(2)
+        });
         self.commit()?;
         self.planner = Planner::default();
-        self.workers.values_mut().for_each(|worker| worker.heard = None);
+        self.workers.values_mut().for_each(|worker| worker.last_report = None);
         self.facts.push((self.now, "a new leader".to_owned()));
         self.truth.disturb(self.now);
-        self.journal.recover().map_err(|what| ("replay", what))
+        self.journal.recover().map_err(|message| ("replay", message))
     }
 
     /// Take a step; return the number of its decisions.
@@ -164,11 +165,11 @@ impl Cluster {
             let report = worker.step((state, *node, self.now), &mut facts, &mut interrupted);
             reports.extend(report.map(|report| (*node, report)));
             for fence in interrupted {
-                self.truth.note_interruption(state, self.now, &worker.processes[&fence])?;
+                self.truth.check_interruption(state, self.now, &worker.processes[&fence])?;
             }
         }
         let processes = self.workers.values().flat_map(|worker| worker.processes.values());
-        self.truth.look(state, self.now, processes, &facts)?;
+        self.truth.check_state(state, self.now, processes, &facts)?;
         self.planner.set_time(now, UnixMs(EPOCH_MS + self.now));
         self.planner.take_reports(state, now, &reports);
         for draft in self.planner.take_due(state, now) {
@@ -178,7 +179,7 @@ impl Cluster {
     }
 
     /// Go on for up to `ms`, until something holds; return whether it does.
-    pub(super) fn until(&mut self, ms: Ms, holds: impl Fn(&Self) -> bool) -> Checked<bool> {
+    pub(super) fn run_until(&mut self, ms: Ms, holds: impl Fn(&Self) -> bool) -> Checked<bool> {
         let end = self.now + ms;
         while self.now < end && !holds(self) {
             self.step()?;
@@ -186,7 +187,7 @@ impl Cluster {
         Ok(holds(self))
     }
 
-    pub(super) fn pass(&mut self, ms: Ms) -> Checked {
-        self.until(ms, |_| false).map(drop)
+    pub(super) fn run_for(&mut self, ms: Ms) -> Checked {
+        self.run_until(ms, |_| false).map(drop)
     }
 }

@@ -28,30 +28,29 @@ pub(super) fn shares(cluster: &mut Cluster) -> Checked<u64> {
         let longest_ms = cluster.rng.between(2_000, 12_000);
         cluster.submit(owner, name, endless(longest_ms))?;
     }
-    cluster.pass(15 * MINUTE)?;
-    let used = owners.map(|(_, name, _)| cluster.truth.of(name).used);
-    let (all, parts) = (used.iter().sum::<u64>(), 4 + 2 * weight);
-    let errors = owners
-        .iter()
-        .zip(used)
-        .map(|((.., part), used)| (used * parts * 1_000 / (all * part).max(1)).abs_diff(1_000));
+    cluster.run_for(15 * MINUTE)?;
+    let used = owners.map(|(_, name, _)| cluster.truth.tally(name).used);
+    let (total_used, parts) = (used.iter().sum::<u64>(), 4 + 2 * weight);
+    let errors = owners.iter().zip(used).map(|((.., part), used)| {
+        (used * parts * 1_000 / (total_used * part).max(1)).abs_diff(1_000)
+    });
     let error = errors.max().unwrap_or(0);
     // A step is 100 ms, so a busy core counts 10 for each millisecond.
-    let percent_busy = all * 10 / (nodes * cores * 15 * MINUTE);
+    let percent_busy = total_used * 10 / (nodes * cores * 15 * MINUTE);
     if error > 100 || percent_busy < 85 {
         return Err(("shares", format!("{owners:?} have used {used:?}, {percent_busy} % of all")));
     }
-    newcomer(cluster).map(|()| error)
+    check_newcomer_starts(cluster).map(|()| error)
 }
 
-fn newcomer(cluster: &mut Cluster) -> Checked {
+fn check_newcomer_starts(cluster: &mut Cluster) -> Checked {
     cluster.elections = 0;
     cluster.submit("eve", "new", job(1, 1_000, JobSpec::default()))?;
     // Until the lanes have heard of it.
-    cluster.pass(800)?;
+    cluster.run_for(800)?;
     let before = cluster.truth.succeeded;
-    cluster.until(MINUTE, |cluster| cluster.truth.succeeded > before)?;
-    if cluster.until(1_000, |cluster| cluster.truth.of("new").started > 0)? {
+    cluster.run_until(MINUTE, |cluster| cluster.truth.succeeded > before)?;
+    if cluster.run_until(1_000, |cluster| cluster.truth.tally("new").started > 0)? {
         return Ok(());
     }
     Err(("newcomer", "a task has ended, and the newcomer still waits".to_owned()))
@@ -64,9 +63,9 @@ pub(super) fn large_run(cluster: &mut Cluster) -> Checked {
     let tasks = |count: u64, gang| JobSpec { count: count as u32, gang, ..JobSpec::default() };
     cluster.submit("ada", "first", job(1, 2_000, tasks(20 * nodes * cores, false)))?;
     cluster.submit("bob", "other", endless(2_000))?;
-    cluster.pass(1_000)?;
+    cluster.run_for(1_000)?;
     cluster.submit("ada", "gang", job(cores, 2_000, tasks(nodes, true)))?;
-    cluster.pass(1_000)?;
+    cluster.run_for(1_000)?;
     cluster.submit("ada", "own", endless(2_000))?;
     all_succeed(cluster, &["gang", "own", "other"], 3 * MINUTE)
 }
@@ -84,8 +83,8 @@ pub(super) fn slow_lanes(cluster: &mut Cluster) -> Checked {
 
 fn all_succeed(cluster: &mut Cluster, names: &[&str], within: Ms) -> Checked {
     let starved =
-        |cluster: &Cluster| names.iter().find(|name| cluster.truth.of(name).succeeded == 0);
-    cluster.until(within, |cluster| starved(cluster).is_none())?;
+        |cluster: &Cluster| names.iter().find(|name| cluster.truth.tally(name).succeeded == 0);
+    cluster.run_until(within, |cluster| starved(cluster).is_none())?;
     starved(cluster).map_or(Ok(()), |name| Err(("starvation", format!("{name} gets nothing done"))))
 }
 
@@ -93,16 +92,20 @@ fn all_succeed(cluster: &mut Cluster, names: &[&str], within: Ms) -> Checked {
 pub(super) fn crowd(cluster: &mut Cluster, projects: u64, runs: u64) -> Checked {
     cluster.elections = 0;
     cluster.add_nodes(25, 8);
-    for at in 0..projects {
-        cluster.add_project(&format!("p{at}"), 1 + at % 3, (at % 2 == 0).then_some(8));
+    for index in 0..projects {
+        cluster.add_project(&format!("p{index}"), 1 + index % 3, (index % 2 == 0).then_some(8));
     }
-    for at in 0..runs {
+    for index in 0..runs {
         let mut spec = job(cluster.rng.between(1, 4), 2 * MINUTE, JobSpec::default());
         spec.place.memory_bytes = cluster.rng.between(1, 100) << 20;
-        cluster.submit(&format!("o{}", at % 3), &format!("p{}..j{at}", at % projects), spec)?;
-        if at % 500 == 0 {
+        cluster.submit(
+            &format!("o{}", index % 3),
+            &format!("p{}..j{index}", index % projects),
+            spec,
+        )?;
+        if index % 500 == 0 {
             cluster.step()?;
         }
     }
-    cluster.pass(1_000)
+    cluster.run_for(1_000)
 }

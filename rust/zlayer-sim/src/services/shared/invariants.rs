@@ -42,7 +42,7 @@ pub(super) struct Truth {
 }
 
 impl Truth {
-    pub(super) fn of(&self, name: &str) -> Tally {
+    pub(super) fn tally(&self, name: &str) -> Tally {
         self.tallies.get(name).copied().unwrap_or_default()
     }
 
@@ -51,7 +51,7 @@ impl Truth {
         self.disturbed = now;
     }
 
-    pub(super) fn note_interruption(&mut self, state: &State, now: Ms, lane: &Process) -> Checked {
+    pub(super) fn check_interruption(&mut self, state: &State, now: Ms, lane: &Process) -> Checked {
         let (name, ran_ms) = (&lane.name, now - lane.ready_at);
         let spec = state.service(name).and_then(|job| job.job_spec());
         let Some(spec) = spec.filter(|spec| spec.preemptible && ran_ms >= MIN_RUN_MS) else {
@@ -62,7 +62,7 @@ impl Truth {
         Ok(())
     }
 
-    pub(super) fn look<'a>(
+    pub(super) fn check_state<'a>(
         &mut self,
         state: &State,
         now: Ms,
@@ -70,21 +70,22 @@ impl Truth {
         facts: &[TaskFact],
     ) -> Checked {
         let mut held: BTreeMap<&str, u64> = BTreeMap::new();
-        for one in processes.filter(|one| one.ends_at.is_none_or(|at| at > now)) {
-            *held.entry(project_of(&one.name)).or_default() += u64::from(one.cpu_millicores);
-            if let Some(tally) = self.tallies.get_mut(&one.name)
-                && one.lane.as_ref().is_some_and(Lane::is_busy)
+        for process in processes.filter(|process| process.ends_at.is_none_or(|at| at > now)) {
+            *held.entry(project_of(&process.name)).or_default() +=
+                u64::from(process.cpu_millicores);
+            if let Some(tally) = self.tallies.get_mut(&process.name)
+                && process.lane.as_ref().is_some_and(Lane::is_busy)
             {
-                tally.used += u64::from(one.cpu_millicores);
+                tally.used += u64::from(process.cpu_millicores);
             }
         }
         for (project, held) in held {
-            let quota = state.project(project).and_then(|one| one.quota.cpu_millicores);
-            if quota.is_some_and(|most| held > most) {
+            let quota = state.project(project).and_then(|record| record.quota.cpu_millicores);
+            if quota.is_some_and(|limit| held > limit) {
                 return Err(("quota", format!("{project} has {held} of {quota:?}")));
             }
         }
-        facts.iter().try_for_each(|fact| self.note(state, now, *fact))?;
+        facts.iter().try_for_each(|fact| self.check_task_event(state, now, *fact))?;
         for (at, priority, name) in self.open.extract_if(.., |(at, ..)| *at + HAND_OVER_MS <= now) {
             // The decision came up to two steps earlier.
             let mut causes =
@@ -96,7 +97,7 @@ impl Truth {
         Ok(())
     }
 
-    fn note(&mut self, state: &State, now: Ms, fact: TaskFact) -> Checked {
+    fn check_task_event(&mut self, state: &State, now: Ms, fact: TaskFact) -> Checked {
         let (TaskFact::Started { task, .. } | TaskFact::Succeeded(task)) = fact;
         let Some(job) = state.service_by_id(task.job) else { return Ok(()) };
         let tally = self.tallies.entry(job.name.clone()).or_default();
@@ -109,8 +110,9 @@ impl Truth {
         self.starts.extend(job.job_spec().map(|spec| (spec.priority, now)));
         for need in job.current_specs().flat_map(|spec| &spec.needs) {
             let need = sibling(&job.name, need);
-            let count = state.service(&need).and_then(|one| one.job_spec()).map(|one| one.count);
-            if count.is_none_or(|count| self.of(&need).succeeded < count) {
+            let count =
+                state.service(&need).and_then(|needed| needed.job_spec()).map(|spec| spec.count);
+            if count.is_none_or(|count| self.tally(&need).succeeded < count) {
                 return Err(("needs", format!("{} starts before {need} has succeeded", job.name)));
             }
         }

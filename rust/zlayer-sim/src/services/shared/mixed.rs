@@ -19,41 +19,43 @@ pub(super) fn run(cluster: &mut Cluster) -> Checked<u64> {
     let nodes = cluster.rng.between(1, 3);
     cluster.add_nodes(nodes, CORES);
     let quotas = [Some(cluster.rng.between(3, 5)), Some(cluster.rng.between(2, 8)), None];
-    for (at, quota) in quotas.into_iter().enumerate() {
-        cluster.add_project(&format!("p{at}"), 1 + at as u64, quota);
+    for (index, quota) in quotas.into_iter().enumerate() {
+        cluster.add_project(&format!("p{index}"), 1 + index as u64, quota);
     }
     let mut newest: [Option<String>; 3] = Default::default();
-    for at in 0..JOBS {
-        if at % 6 == 0 {
+    for index in 0..JOBS {
+        if index % 6 == 0 {
             // Each time another version, whose update has to get by with the quota.
-            let mut web = Spec { job: None, ..job(1, at, JobSpec::default()) };
+            let mut web = Spec { job: None, ..job(1, index, JobSpec::default()) };
             web.update.healthy_for_ms = 0;
             cluster.submit("ops", "p0..web", web)?;
         }
         let rng = &mut cluster.rng;
         let (project, cores, gang) = (rng.below(3) as usize, rng.between(1, 2), rng.once_in(3));
-        let beside_web = quotas[project].map_or(u64::MAX, |all| all - u64::from(project == 0));
-        let most = if gang { beside_web.min(nodes * CORES - 1) / cores } else { 6 };
-        let (count, priority) = (rng.between(1, most) as u32, rng.below(3) as i32);
+        let beside_web = quotas[project].map_or(u64::MAX, |quota| quota - u64::from(project == 0));
+        let count_max = if gang { beside_web.min(nodes * CORES - 1) / cores } else { 6 };
+        let (count, priority) = (rng.between(1, count_max) as u32, rng.below(3) as i32);
         let tasks =
             JobSpec { count, gang, priority, preemptible: !rng.once_in(3), ..JobSpec::default() };
         let mut spec = job(cores, rng.between(5_000, 60_000), tasks);
-        let before = newest[project].replace(format!("j{at}"));
+        let before = newest[project].replace(format!("j{index}"));
         spec.needs.extend(before.filter(|_| rng.once_in(4)));
         let (owner, pause) = (format!("o{}", rng.below(2)), rng.below(2) * rng.below(40_000));
         if !spec.needs.is_empty() {
             // What it needs has to be in the log.
-            cluster.pass(200)?;
+            cluster.run_for(200)?;
         }
-        cluster.submit(&owner, &format!("p{project}..j{at}"), spec)?;
-        cluster.pass(pause)?;
+        cluster.submit(&owner, &format!("p{project}..j{index}"), spec)?;
+        cluster.run_for(pause)?;
     }
-    cluster.pass(200)?;
+    cluster.run_for(200)?;
     let unfinished = |cluster: &Cluster| {
-        let mut all = cluster.journal.state().services_after("");
-        all.find(|one| !is_done(one)).map(|one| ("starvation", format!("{} is not done", one.name)))
+        let mut services = cluster.journal.state().services_after("");
+        services
+            .find(|service| !is_done(service))
+            .map(|service| ("starvation", format!("{} is not done", service.name)))
     };
-    cluster.until(END_MS, |cluster| unfinished(cluster).is_none())?;
+    cluster.run_until(END_MS, |cluster| unfinished(cluster).is_none())?;
     unfinished(cluster).map_or(Ok(cluster.truth.preempted), Err)
 }
 

@@ -62,10 +62,10 @@ impl SharedWorld {
     /// # Errors
     /// The first invariant that is broken, with what led to it.
     pub fn run(self) -> Result<SharedSummary, Box<ServiceFailure>> {
-        let preempted = self.part(mixed::run)?;
-        self.part(fairness::large_run)?;
-        self.part(fairness::slow_lanes)?;
-        Ok(SharedSummary { share_error: self.part(fairness::shares)?, preempted })
+        let preempted = self.run_scenario(mixed::run)?;
+        self.run_scenario(fairness::large_run)?;
+        self.run_scenario(fairness::slow_lanes)?;
+        Ok(SharedSummary { share_error: self.run_scenario(fairness::shares)?, preempted })
     }
 
     /// Queue runs of many projects on a full fleet. `measure` gets a function that takes the next step, with all its reports and
@@ -78,23 +78,23 @@ impl SharedWorld {
         (projects, runs): (u64, u64),
         measure: impl FnOnce(&mut dyn FnMut() -> usize),
     ) -> Result<(), Box<ServiceFailure>> {
-        self.part(|cluster| {
+        self.run_scenario(|cluster| {
             fairness::crowd(cluster, projects, runs)?;
-            measure(&mut || cluster.step().unwrap_or_else(|(_, what)| panic!("{what}")));
+            measure(&mut || cluster.step().unwrap_or_else(|(_, message)| panic!("{message}")));
             Ok(())
         })
     }
 
-    fn part<T>(
+    fn run_scenario<T>(
         &self,
         run: impl FnOnce(&mut Cluster) -> Checked<T>,
     ) -> Result<T, Box<ServiceFailure>> {
         let mut cluster = Cluster::new(SimRng::new(self.seed, Stream::Scenario));
         #[cfg(feature = "planted-bugs")]
         cluster.bug.clone_from(&self.bug);
-        run(&mut cluster).map_err(|(invariant, what)| {
+        run(&mut cluster).map_err(|(invariant, message)| {
             let (seed, at, before) = (self.seed, cluster.now, cluster.facts);
-            Box::new(ServiceFailure { world: "--shared", seed, invariant, at, what, before })
+            Box::new(ServiceFailure { world: "--shared", seed, invariant, at, message, before })
         })
     }
 }

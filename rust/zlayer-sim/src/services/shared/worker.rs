@@ -31,7 +31,7 @@ pub(super) struct Worker {
     /// By fence.
     pub(super) processes: BTreeMap<u64, Process>,
     /// What the leader has heard of it.
-    pub(super) heard: Option<NodeReport>,
+    pub(super) last_report: Option<NodeReport>,
 }
 
 impl Worker {
@@ -44,34 +44,35 @@ impl Worker {
     ) -> Option<NodeReport> {
         let assigned = state.assignments(node)?;
         let mut report = NodeReport { revision: assigned.revision(), ..NodeReport::default() };
-        self.processes.retain(|fence, _| assigned.items().any(|item| item.fence == *fence));
-        for item in assigned.items() {
-            let (fence, service) = (item.fence, state.service_by_id(item.service)?);
-            let spec = service.spec(item.version).ok()?;
-            let own = self.processes.entry(fence).or_insert_with(|| Process {
+        self.processes
+            .retain(|fence, _| assigned.items().any(|assignment| assignment.fence == *fence));
+        for assignment in assigned.items() {
+            let (fence, service) = (assignment.fence, state.service_by_id(assignment.service)?);
+            let spec = service.spec(assignment.version).ok()?;
+            let process = self.processes.entry(fence).or_insert_with(|| Process {
                 name: service.name.clone(),
                 cpu_millicores: spec.place.cpu_millicores,
                 ready_at: now + spec.env.get(PREPARE).and_then(|ms| ms.parse().ok()).unwrap_or(0),
                 ends_at: None,
-                lane: Lane::of(item, spec, None),
+                lane: Lane::from_assignment(assignment, spec, None),
             });
-            if item.stopping && own.ends_at.is_none() {
-                let is_busy = own.lane.as_ref().is_some_and(Lane::is_busy);
+            if assignment.stopping && process.ends_at.is_none() {
+                let is_busy = process.lane.as_ref().is_some_and(Lane::is_busy);
                 interrupted.extend(is_busy.then_some(fence));
-                own.ends_at = Some(now + if is_busy { fence * 397 % STOP_MS } else { 0 });
+                process.ends_at = Some(now + if is_busy { fence * 397 % STOP_MS } else { 0 });
             }
-            let state = match own.ends_at {
+            let state = match process.ends_at {
                 Some(at) if at <= now => ReplicaState::Ended,
                 Some(_) => ReplicaState::Stopping,
-                None if own.ready_at > now => ReplicaState::Installing,
+                None if process.ready_at > now => ReplicaState::Installing,
                 None => ReplicaState::Healthy,
             };
-            if let (Some(lane), Some(handed)) = (&mut own.lane, &item.lane) {
-                lane.hand(handed);
+            if let (Some(lane), Some(handed)) = (&mut process.lane, &assignment.lane) {
+                lane.assign(handed);
                 match state {
                     ReplicaState::Ended => lane.stop(),
                     ReplicaState::Stopping => {}
-                    _ => lane.step((now, now + 1), own.ready_at <= now, facts),
+                    _ => lane.step((now, now + 1), process.ready_at <= now, facts),
                 }
                 report.outcomes.extend(lane.outcomes());
             }
@@ -85,6 +86,7 @@ impl Worker {
                 successor,
             });
         }
-        (self.heard.as_ref() != Some(&report)).then(|| self.heard.insert(report).clone())
+        (self.last_report.as_ref() != Some(&report))
+            .then(|| self.last_report.insert(report).clone())
     }
 }

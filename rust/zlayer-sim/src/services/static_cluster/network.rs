@@ -30,7 +30,7 @@ pub(super) enum Message {
 
 /// A message on its way.
 #[derive(Debug)]
-pub(super) struct Letter {
+pub(super) struct Envelope {
     pub(super) from: NodeId,
     pub(super) to: NodeId,
     pub(super) message: Message,
@@ -42,7 +42,7 @@ pub(super) struct Network {
     /// Until when the first node can't open connections to the second.
     cut_until: BTreeMap<(NodeId, NodeId), Ms>,
     /// By the time of their arrival, and their number.
-    letters: BTreeMap<(Ms, u64), Letter>,
+    in_flight: BTreeMap<(Ms, u64), Envelope>,
     sent: u64,
 }
 
@@ -53,24 +53,24 @@ impl Network {
     }
 
     /// Mend all links.
-    pub(super) fn mend(&mut self) {
+    pub(super) fn heal(&mut self) {
         self.cut_until.clear();
     }
 
     /// Cut links, of one kind or another; return what it was.
     pub(super) fn cut(&mut self, nodes: &[NodeId], until: Ms, rng: &mut SimRng) -> String {
         let mut draw = || nodes[rng.below(nodes.len() as u64) as usize];
-        let (one, other) = (draw(), draw());
+        let (first, second) = (draw(), draw());
         let kind = rng.below(4);
         let part: Vec<NodeId> = match kind {
             // The nodes fall into two parts, at random.
             0 | 1 => nodes.iter().copied().filter(|_| rng.once_in(2)).collect(),
-            _ => vec![one],
+            _ => vec![first],
         };
         let is_cut = |from: &NodeId, to: &NodeId| match kind {
             0 | 1 => part.contains(from) != part.contains(to),
-            2 => (*from, *to) == (one, other),
-            _ => (*from, *to) == (one, other) || (*from, *to) == (other, one),
+            2 => (*from, *to) == (first, second),
+            _ => (*from, *to) == (first, second) || (*from, *to) == (second, first),
         };
         let pairs = nodes.iter().flat_map(|from| nodes.iter().map(move |to| (from, to)));
         for (from, to) in pairs.filter(|(from, to)| from != to && is_cut(from, to)) {
@@ -78,26 +78,26 @@ impl Network {
         }
         match kind {
             0 | 1 => format!("{part:?} are cut from the rest"),
-            2 => format!("{one} can't ask {other}"),
-            _ => format!("{one} and {other} are cut from each other"),
+            2 => format!("{first} can't ask {second}"),
+            _ => format!("{first} and {second} are cut from each other"),
         }
     }
 
     /// Send a message that arrives at a time.
-    pub(super) fn send(&mut self, at: Ms, letter: Letter) {
+    pub(super) fn send(&mut self, at: Ms, envelope: Envelope) {
         self.sent += 1;
-        self.letters.insert((at, self.sent), letter);
+        self.in_flight.insert((at, self.sent), envelope);
     }
 
     /// Take the next message that has arrived.
-    pub(super) fn arrived(&mut self, now: Ms) -> Option<Letter> {
-        let first = self.letters.first_entry().filter(|first| first.key().0 <= now);
+    pub(super) fn arrived(&mut self, now: Ms) -> Option<Envelope> {
+        let first = self.in_flight.first_entry().filter(|first| first.key().0 <= now);
         first.map(std::collections::btree_map::OccupiedEntry::remove)
     }
 
     /// Return the items of which a copy is on its way.
     pub(super) fn copied(&self) -> impl Iterator<Item = ItemKey> {
-        self.letters.values().filter_map(|letter| match &letter.message {
+        self.in_flight.values().filter_map(|envelope| match &envelope.message {
             Message::Copy(state) => Some(state.item.key()),
             Message::Probed(..) | Message::Report(_) => None,
         })
@@ -105,6 +105,6 @@ impl Network {
 
     /// Forget what a node sends and awaits: its process has ended.
     pub(super) fn forget(&mut self, node: NodeId) {
-        self.letters.retain(|_, letter| letter.from != node && letter.to != node);
+        self.in_flight.retain(|_, envelope| envelope.from != node && envelope.to != node);
     }
 }

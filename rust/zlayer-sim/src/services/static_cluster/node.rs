@@ -85,7 +85,10 @@ impl Node {
     pub(super) fn alive(&self) -> Vec<NodeId> {
         let is_alive = |liveness| matches!(liveness, Liveness::Ready | Liveness::Suspect);
         let nodes = self.journal.state().nodes();
-        nodes.filter(|node| node.id == self.id || is_alive(node.liveness)).map(|n| n.id).collect()
+        nodes
+            .filter(|node| node.id == self.id || is_alive(node.liveness))
+            .map(|node| node.id)
+            .collect()
     }
 
     /// Answer a probe.
@@ -99,7 +102,7 @@ impl Node {
     }
 
     /// Take another node's good answer to the probe sent at `sent`, and the leader that it names.
-    pub(super) fn heard(&mut self, now: Ms, sent: Ms, other: NodeId, leader: NodeId) {
+    pub(super) fn probe_succeeded(&mut self, now: Ms, sent: Ms, other: NodeId, leader: NodeId) {
         let (time, sent) = (self.time(now), self.time(sent));
         let Some(process) = &mut self.process else { return };
         let liveness = self.journal.state().node(other).map(|node| node.liveness);
@@ -111,7 +114,7 @@ impl Node {
     }
 
     /// Note that another node did not answer well.
-    pub(super) fn missed(&mut self, now: Ms, other: NodeId) {
+    pub(super) fn probe_failed(&mut self, now: Ms, other: NodeId) {
         let Some(process) = &mut self.process else { return };
         process.view.bad(other, "no good answer");
         if self.journal.state().node(other).is_some_and(|node| node.liveness == Liveness::Ready) {

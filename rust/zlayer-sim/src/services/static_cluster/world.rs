@@ -11,7 +11,7 @@ use zlayer_scheduler::scheduling::{Decision, NodeReport, Undecided};
 use super::bug::StaticBug;
 use super::invariants::agreement::Agreement;
 use super::invariants::{obedience, same_leader};
-use super::network::{Letter, Message, Network};
+use super::network::{Envelope, Message, Network};
 use super::node::{INTERVAL_MS, Node};
 use super::summary::StaticSummary;
 use crate::Ms;
@@ -19,8 +19,8 @@ use crate::rng::{SimRng, Stream};
 use crate::services::failure::ServiceFailure;
 use crate::services::host::{self, Host, LEASE_MS};
 use crate::services::invariants::convergence::{self, Convergence};
-use crate::services::invariants::{Invariant, Moment};
-use crate::services::operator::{self, Wish};
+use crate::services::invariants::{Context, Invariant};
+use crate::services::operator::{self, OperatorRequest};
 use crate::services::specs::{self, Flaw, NAMES};
 
 /// Length of a step.
@@ -28,7 +28,7 @@ const TICK_MS: Ms = 100;
 /// Time in which links are cut and nodes are killed.
 const STORM_MS: Ms = 10 * 60_000;
 /// Time in which nothing is asked for, right after that.
-const MEND_MS: Ms = 10_000;
+const HEAL_MS: Ms = 10_000;
 /// Time in which nothing may move, at the end.
 const STILL_MS: Ms = 60_000;
 /// Time that a node has to answer a probe.
@@ -48,11 +48,11 @@ pub struct StaticWorld {
     hosts: BTreeMap<NodeId, Host>,
     network: Network,
     /// What is asked for, and at which node.
-    wishes: VecDeque<(NodeId, Wish)>,
+    requests: VecDeque<(NodeId, OperatorRequest)>,
     quiet_since: Option<Ms>,
     faults: SimRng,
     latency: SimRng,
-    people: SimRng,
+    operator_rng: SimRng,
     agreement: Agreement,
     facts: VecDeque<(Ms, String)>,
     summary: StaticSummary,
@@ -61,8 +61,8 @@ pub struct StaticWorld {
 impl StaticWorld {
     /// Make the world of a seed.
     pub fn new(seed: u64) -> Self {
-        let mut people = SimRng::new(seed, Stream::Scenario);
-        let ids: Vec<NodeId> = (1..=people.between(3, 5)).collect();
+        let mut operator_rng = SimRng::new(seed, Stream::Scenario);
+        let ids: Vec<NodeId> = (1..=operator_rng.between(3, 5)).collect();
         let declared = ids.iter().map(|id| DeclaredNode { id: *id, labels: Labels::new() });
         let mut commands = vec![
             Command::RaiseFeatureLevel { to: 2 },
@@ -86,11 +86,11 @@ impl StaticWorld {
             hosts: ids.iter().map(|id| (*id, Host::new(*id))).collect(),
             nodes,
             network: Network::default(),
-            wishes: VecDeque::new(),
+            requests: VecDeque::new(),
             quiet_since: None,
             faults: SimRng::new(seed, Stream::Faults),
             latency: SimRng::new(seed, Stream::Network),
-            people,
+            operator_rng,
             agreement: Agreement::default(),
             facts: VecDeque::new(),
             summary: StaticSummary { nodes: ids.len() as u64, ..StaticSummary::default() },
@@ -109,13 +109,20 @@ impl StaticWorld {
     /// # Errors
     /// The first invariant that is broken, with what led to it.
     pub fn run(mut self) -> Result<StaticSummary, Box<ServiceFailure>> {
-        let end = STORM_MS + MEND_MS + convergence::SETTLE_MS + STILL_MS;
+        let end = STORM_MS + HEAL_MS + convergence::SETTLE_MS + STILL_MS;
         while self.now < end {
             self.now += TICK_MS;
-            if let Err((invariant, what)) = self.step() {
+            if let Err((invariant, message)) = self.step() {
                 let before = self.facts.into();
                 let (seed, at, world) = (self.seed, self.now, "--static");
-                return Err(Box::new(ServiceFailure { world, seed, invariant, at, what, before }));
+                return Err(Box::new(ServiceFailure {
+                    world,
+                    seed,
+                    invariant,
+                    at,
+                    message,
+                    before,
+                }));
             }
         }
         self.summary.agreed_ms = self.agreement.agreed.map_or(0, |(first, _)| first - STORM_MS);
@@ -129,22 +136,22 @@ impl StaticWorld {
             self.calm();
         }
         self.start_nodes();
-        while let Some(letter) = self.network.arrived(self.now) {
-            self.receive(letter)?;
+        while let Some(envelope) = self.network.arrived(self.now) {
+            self.receive(envelope)?;
         }
         for id in self.ids.clone() {
             self.probe(id);
             self.lead(id)?;
             self.work(id);
         }
-        self.ask()?;
-        same_leader::check(self.nodes.values()).map_err(|what| ("same_leader", what))?;
-        let agreement = self.agreement.look(self.now, self.nodes.values(), &self.network);
-        agreement.map_err(|what| ("agreement", what))?;
+        self.send_request()?;
+        same_leader::check(self.nodes.values()).map_err(|message| ("same_leader", message))?;
+        let agreement = self.agreement.check_state(self.now, self.nodes.values(), &self.network);
+        agreement.map_err(|message| ("agreement", message))?;
         self.check_convergence(None)
     }
 
-    fn note(&mut self, fact: String) {
+    fn log(&mut self, fact: String) {
         if self.facts.len() == FACTS_KEPT {
             self.facts.pop_front();
         }
@@ -161,13 +168,14 @@ impl StaticWorld {
                 self.kill(id, until)?;
             } else {
                 let fact = self.network.cut(&self.ids, until, &mut self.faults);
-                self.note(fact);
+                self.log(fact);
             }
         }
-        if self.people.once_in(60) {
-            let wish = operator::wish(&mut self.people, self.now, &self.ids);
-            let at = self.ids[self.people.below(self.ids.len() as u64) as usize];
-            self.wishes.push_back((at, wish));
+        if self.operator_rng.once_in(60) {
+            let operator_request =
+                operator::random_request(&mut self.operator_rng, self.now, &self.ids);
+            let receiver = self.ids[self.operator_rng.below(self.ids.len() as u64) as usize];
+            self.requests.push_back((receiver, operator_request));
         }
         Ok(())
     }
@@ -186,9 +194,9 @@ impl StaticWorld {
                 node.journal.lose(30);
             }
         }
-        node.journal.recover().map_err(|what| ("replay", what))?;
+        node.journal.recover().map_err(|message| ("replay", message))?;
         self.network.forget(id);
-        self.note(format!("{id} is killed"));
+        self.log(format!("{id} is killed"));
         Ok(())
     }
 
@@ -203,29 +211,30 @@ impl StaticWorld {
     /// Mend everything; after a while, declare everything anew.
     fn calm(&mut self) {
         if self.now == STORM_MS {
-            self.network.mend();
+            self.network.heal();
             self.hosts.values_mut().for_each(|host| host.starts_at = self.now);
-            self.wishes.clear();
+            self.requests.clear();
             self.agreement.begin(self.now);
-            self.note("everything is whole".to_owned());
+            self.log("everything is whole".to_owned());
         }
-        if self.now == STORM_MS + MEND_MS {
+        if self.now == STORM_MS + HEAL_MS {
             for node_id in self.ids.clone() {
                 let (draining, force, reason) = (false, false, String::new());
                 let draining =
                     Command::SetDraining { node_id, draining, force, keep_serving: false, reason };
                 let cordoned = Command::SetCordoned { node_id, cordoned: false };
-                self.wishes.push_back((node_id, Wish::Node(draining)));
-                self.wishes.push_back((node_id, Wish::Node(cordoned)));
+                self.requests.push_back((node_id, OperatorRequest::Node(draining)));
+                self.requests.push_back((node_id, OperatorRequest::Node(cordoned)));
             }
             for name in NAMES {
-                let most = self.ids.len() as u32;
-                let replicas = specs::replicas(name, &mut self.people).map(|some| some.min(most));
+                let replicas_max = self.ids.len() as u32;
+                let replicas = specs::replicas(name, &mut self.operator_rng)
+                    .map(|count| count.min(replicas_max));
                 let spec = specs::spec(name, self.now, Flaw::None, specs::SMALL);
-                self.wishes.push_back((1, operator::declare(name, spec, replicas)));
+                self.requests.push_back((1, operator::declare(name, spec, replicas)));
             }
-        } else if self.now > STORM_MS + MEND_MS
-            && self.wishes.is_empty()
+        } else if self.now > STORM_MS + HEAL_MS
+            && self.requests.is_empty()
             && self.quiet_since.is_none()
         {
             self.quiet_since = Some(self.now);
@@ -251,52 +260,54 @@ impl StaticWorld {
                 None if is_open => 10,
                 None => ANSWER_MS,
             };
-            let letter = Letter { from: to, to: from, message: Message::Probed(now, health) };
-            self.network.send(now + wait, letter);
+            let envelope = Envelope { from: to, to: from, message: Message::Probed(now, health) };
+            self.network.send(now + wait, envelope);
         }
     }
 
-    fn receive(&mut self, Letter { from, to, message }: Letter) -> Checked {
+    fn receive(&mut self, Envelope { from, to, message }: Envelope) -> Checked {
         match message {
-            Message::Probed(_, None) => self.node(to, |node, now| node.missed(now, from)),
+            Message::Probed(_, None) => {
+                self.with_node(to, |node, now| node.probe_failed(now, from))
+            }
             Message::Probed(sent, Some(health)) => {
                 let Some(node) = self.nodes.get(&to) else { return Ok(()) };
                 let state = node.journal.state();
-                let is_ready = node.health(self.now).is_some_and(|own| own.is_ready);
+                let is_ready = node.health(self.now).is_some_and(|local| local.is_ready);
                 let leads = health.leader == to;
                 if state.desired_digest() != health.desired && (leads || !is_ready) {
                     if !self.network.is_open(to, from, self.now) {
-                        self.node(to, |node, now| node.missed(now, from));
+                        self.with_node(to, |node, now| node.probe_failed(now, from));
                         return Ok(());
                     }
                     self.reconcile(to, from)?;
                 }
-                self.node(to, |node, now| {
+                self.with_node(to, |node, now| {
                     if let Some(process) = &mut node.process {
                         process.view.caught_up(from, health.is_ready);
                     }
                     if health.is_ready {
-                        node.heard(now, sent, from, health.leader);
+                        node.probe_succeeded(now, sent, from, health.leader);
                     } else {
-                        node.missed(now, from);
+                        node.probe_failed(now, from);
                     }
                 });
             }
-            Message::Copy(item) => drop(self.obey(to, from, *item)?),
+            Message::Copy(item) => drop(self.adopt_from_leader(to, from, *item)?),
             Message::Report(report) => self.take_report(to, from, report),
         }
         Ok(())
     }
 
     /// Use a node that runs.
-    fn node(&mut self, id: NodeId, work: impl FnOnce(&mut Node, Ms)) {
+    fn with_node(&mut self, id: NodeId, work: impl FnOnce(&mut Node, Ms)) {
         if let Some(node) = self.nodes.get_mut(&id).filter(|node| node.process.is_some()) {
             work(node, self.now);
         }
     }
 
     /// Return the desired state that the second node lacks.
-    fn lacking(&self, from: NodeId, to: NodeId) -> Vec<DesiredState> {
+    fn missing_items(&self, from: NodeId, to: NodeId) -> Vec<DesiredState> {
         let (Some(from), Some(to)) = (self.nodes.get(&from), self.nodes.get(&to)) else {
             return Vec::new();
         };
@@ -304,25 +315,25 @@ impl StaticWorld {
     }
 
     /// Take over what another node knows, then give it what it lacks, if this one leads.
-    fn reconcile(&mut self, own: NodeId, other: NodeId) -> Checked {
+    fn reconcile(&mut self, local: NodeId, peer: NodeId) -> Checked {
         if self.bug == Some(StaticBug::NothingRepaired) {
             return Ok(());
         }
-        let missing = self.lacking(other, own);
+        let missing = self.missing_items(peer, local);
         let is_new = !missing.is_empty();
         for item in missing {
-            self.adopt(own, item);
+            self.adopt(local, item);
         }
-        self.node(own, |node, _| {
+        self.with_node(local, |node, _| {
             let planner = node.process.as_mut().and_then(|process| process.planner.as_mut());
             if let Some(planner) = planner.filter(|_| is_new) {
                 planner.reload();
             }
         });
-        let leads = self.nodes.get(&own).is_some_and(|node| node.leader() == own);
+        let leads = self.nodes.get(&local).is_some_and(|node| node.leader() == local);
         if leads && self.bug != Some(StaticBug::OthersForgotten) {
-            for item in self.lacking(own, other) {
-                if !self.obey(other, own, item)? {
+            for item in self.missing_items(local, peer) {
+                if !self.adopt_from_leader(peer, local, item)? {
                     break;
                 }
             }
@@ -331,28 +342,29 @@ impl StaticWorld {
     }
 
     /// Take over what another node has decided, if that one leads; return whether that was done.
-    fn obey(
+    fn adopt_from_leader(
         &mut self,
-        own: NodeId,
+        local: NodeId,
         from: NodeId,
         item: DesiredState,
     ) -> Result<bool, (&'static str, String)> {
-        let Some(node) = self.nodes.get_mut(&own).filter(|node| node.process.is_some()) else {
+        let Some(node) = self.nodes.get_mut(&local).filter(|node| node.process.is_some()) else {
             return Ok(false);
         };
         if node.leader() != from && self.bug != Some(StaticBug::AnybodyObeyed) {
             return Ok(false);
         }
-        obedience::check(node, from).map_err(|what| ("obedience", what))?;
-        self.adopt(own, item);
+        obedience::check(node, from).map_err(|message| ("obedience", message))?;
+        self.adopt(local, item);
         Ok(true)
     }
 
     fn adopt(&mut self, id: NodeId, item: DesiredState) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
-        let known = node.journal.state().lineages().get(&item.item.key());
-        let is_apart = |own: &Lineage| !own.covers(&item.lineage) && !item.lineage.covers(own);
-        self.summary.conflicts += u64::from(known.is_some_and(is_apart));
+        let stored = node.journal.state().lineages().get(&item.item.key());
+        let is_concurrent =
+            |local: &Lineage| !local.covers(&item.lineage) && !item.lineage.covers(local);
+        self.summary.conflicts += u64::from(stored.is_some_and(is_concurrent));
         node.journal.apply(self.now, Command::Adopt { items: vec![item] });
     }
 
@@ -361,7 +373,7 @@ impl StaticWorld {
         let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
         if node.lead(self.now, self.bug) {
             self.summary.leaders += 1;
-            self.note(format!("{id} leads"));
+            self.log(format!("{id} leads"));
         }
         let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
         let time = node.time(self.now);
@@ -409,11 +421,14 @@ impl StaticWorld {
                 if self.network.is_open(leader, to, self.now) {
                     let message = Message::Copy(Box::new(item.clone()));
                     let at = self.now + self.latency.skewed(10, 500);
-                    self.network.send(at, Letter { from: leader, to, message });
+                    self.network.send(at, Envelope { from: leader, to, message });
                 }
             }
         }
-        self.note(format!("{leader} decides on {}", key.as_ref().map_or(String::new(), name_of)));
+        self.log(format!(
+            "{leader} decides on {}",
+            key.as_ref().map_or(String::new(), describe_key)
+        ));
         Some(outcome)
     }
 
@@ -424,15 +439,15 @@ impl StaticWorld {
             return;
         };
         host.guard.step(now, true);
-        if !node.health(now).is_some_and(|own| own.is_ready) {
+        if !node.health(now).is_some_and(|health| health.is_ready) {
             return;
         }
         host.guard.lease_until = now + LEASE_MS;
         let state = node.journal.state();
         let daemon = host.daemon.get_or_insert_default();
         daemon.watch(state, id, false);
-        let (deeds, is_new) = daemon.step(now, state, &mut host.guard, None, &mut self.latency);
-        self.summary.started += deeds.started.len() as u64;
+        let (actions, is_new) = daemon.step(now, state, &mut host.guard, None, &mut self.latency);
+        self.summary.started += actions.started.len() as u64;
         // Somebody else may lead by now.
         if !is_new && !now.is_multiple_of(INTERVAL_MS) {
             return;
@@ -445,30 +460,32 @@ impl StaticWorld {
         let (to, report) = (node.leader(), NodeReport { revision, ..report.clone() });
         if to == id || self.network.is_open(id, to, now) {
             let at = now + self.latency.skewed(10, 500);
-            self.network.send(at, Letter { from: id, to, message: Message::Report(report) });
+            self.network.send(at, Envelope { from: id, to, message: Message::Report(report) });
         }
     }
 
     fn take_report(&mut self, leader: NodeId, from: NodeId, report: NodeReport) {
         let bug = self.bug;
-        self.node(leader, |node, now| {
+        self.with_node(leader, |node, now| {
             let (time, state) = (node.time(now), node.journal.state());
             let revision = match bug {
                 Some(StaticBug::ForeignRevision) => report.revision,
                 _ => state.own_revision(from, report.revision),
             };
             let reports = [(from, NodeReport { revision, ..report })];
-            if let Some(planner) = node.process.as_mut().and_then(|own| own.planner.as_mut()) {
+            if let Some(planner) =
+                node.process.as_mut().and_then(|process| process.planner.as_mut())
+            {
                 planner.take_reports(state, time, &reports);
             }
         });
     }
 
     /// Carry out the oldest wish, on the leader that its node sees.
-    fn ask(&mut self) -> Checked {
-        let Some((at, wish)) = self.wishes.pop_front() else { return Ok(()) };
-        let leader = self.nodes.get(&at).map_or(at, Node::leader);
-        let is_open = at == leader || self.network.is_open(at, leader, self.now);
+    fn send_request(&mut self) -> Checked {
+        let Some((receiver, operator_request)) = self.requests.pop_front() else { return Ok(()) };
+        let leader = self.nodes.get(&receiver).map_or(receiver, Node::leader);
+        let is_open = receiver == leader || self.network.is_open(receiver, leader, self.now);
         let node = self.nodes.get_mut(&leader).filter(|node| is_open && node.leader() == leader);
         let now = self.now;
         let leading = node.and_then(|node| {
@@ -478,22 +495,24 @@ impl StaticWorld {
         });
         let Some((planner, state, time)) = leading else {
             if now >= STORM_MS {
-                self.wishes.push_back((at, wish));
+                self.requests.push_back((receiver, operator_request));
             }
             return Ok(());
         };
-        match wish {
-            Wish::Node(command) => drop(self.decide(leader, command)),
-            Wish::Service(request) => match planner.draft(state, &request, time) {
+        match operator_request {
+            OperatorRequest::Node(command) => drop(self.decide(leader, command)),
+            OperatorRequest::Service(request) => match planner.draft(state, &request, time) {
                 Ok(draft) => {
                     if let Some(decision) = planner.decide(draft, time) {
                         self.commit(leader, &decision)?;
                     }
                 }
-                Err(Undecided::Busy) => self.wishes.push_back((at, Wish::Service(request))),
+                Err(Undecided::Busy) => {
+                    self.requests.push_back((receiver, OperatorRequest::Service(request)))
+                }
                 // A service that is being removed can be declared again once it is gone.
                 Err(Undecided::Refused(_)) if now >= STORM_MS => {
-                    self.wishes.push_back((at, Wish::Service(request)));
+                    self.requests.push_back((receiver, OperatorRequest::Service(request)));
                 }
                 Err(Undecided::Refused(_)) => {}
             },
@@ -507,7 +526,7 @@ impl StaticWorld {
         change: Option<(&Decision, &zlayer_core::service::ServiceStep)>,
     ) -> Checked {
         let Some(lowest) = self.nodes.values().next() else { return Ok(()) };
-        let moment = Moment {
+        let context = Context {
             proposals: None,
             now: self.now,
             state: lowest.journal.state(),
@@ -516,14 +535,14 @@ impl StaticWorld {
             quiet_since: self.quiet_since,
         };
         let checked = match change {
-            Some((decision, step)) => Convergence.decided(&moment, &decision.service, step),
-            None => Convergence.look(&moment),
+            Some((decision, step)) => Convergence.check_decision(&context, &decision.service, step),
+            None => Convergence.check_state(&context),
         };
-        checked.map_err(|what| (Convergence.name(), what))
+        checked.map_err(|message| (Convergence.name(), message))
     }
 }
 
-fn name_of(key: &ItemKey) -> String {
+fn describe_key(key: &ItemKey) -> String {
     match key {
         ItemKey::Service(name) => name.clone(),
         ItemKey::Node(id) => format!("node {id}"),

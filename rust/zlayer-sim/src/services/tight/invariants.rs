@@ -13,7 +13,11 @@ use super::scenario::Scenario;
 use crate::services::invariants::CheckResult;
 
 /// Where a fresh placement would put the replicas, with one node left out.
-pub(super) fn fresh(state: &State, scenario: &Scenario, without: Option<NodeId>) -> Vec<NodeId> {
+pub(super) fn fresh_placement(
+    state: &State,
+    scenario: &Scenario,
+    without: Option<NodeId>,
+) -> Vec<NodeId> {
     let mut fleet = Fleet::default();
     for record in state.nodes() {
         fleet.set_node(&Node::of(record, Some(record.id) == without));
@@ -31,10 +35,10 @@ pub(super) fn spread(
 ) -> CheckResult {
     let nodes: Vec<NodeId> = service.replicas().map(|(_, replica)| replica.grant.node).collect();
     let demand = &scenario.spec.place;
-    let is = counts(state, demand, &nodes);
-    let best = counts(state, demand, &fresh(state, scenario, drained));
-    if is > best {
-        return Err(format!("replicas by zone and by node are {is:?}; fresh ones {best:?}"));
+    let actual = counts(state, demand, &nodes);
+    let best = counts(state, demand, &fresh_placement(state, scenario, drained));
+    if actual > best {
+        return Err(format!("replicas by zone and by node are {actual:?}; fresh ones {best:?}"));
     }
     Ok(())
 }

@@ -26,7 +26,7 @@ pub(super) struct Scenario {
 
 /// What the operator does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verb {
+pub(super) enum Change {
     Update,
     Restart,
     Drain(NodeId),
@@ -34,7 +34,7 @@ pub(super) enum Verb {
 
 /// What goes wrong meanwhile.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Trouble {
+pub(super) enum Fault {
     None,
     /// Other programs hold a third of the ports of the range.
     PortsTaken,
@@ -90,13 +90,13 @@ impl Scenario {
     }
 }
 
-impl Trouble {
-    pub(super) fn draw(verb: Verb, rng: &mut SimRng) -> Self {
+impl Fault {
+    pub(super) fn draw(change: Change, rng: &mut SimRng) -> Self {
         match rng.below(8) {
             0 | 1 => Self::PortsTaken,
             2 => Self::GuardDies,
             3 => Self::DiskFull,
-            4 | 5 if matches!(verb, Verb::Drain(_)) => Self::Unhealthy,
+            4 | 5 if matches!(change, Change::Drain(_)) => Self::Unhealthy,
             _ => Self::None,
         }
     }

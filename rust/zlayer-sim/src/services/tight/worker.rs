@@ -7,7 +7,7 @@ use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
 use zlayer_scheduler::scheduling::{NodeReport, ReplicaCause, ReplicaState, ReplicaStatus};
 
-use super::scenario::Trouble;
+use super::scenario::Fault;
 use crate::Ms;
 use crate::rng::SimRng;
 
@@ -35,26 +35,27 @@ impl Worker {
         now: Ms,
         node: NodeId,
         state: &State,
-        trouble: &mut Trouble,
+        fault: &mut Fault,
         rng: &mut SimRng,
     ) -> NodeReport {
         let Some(assigned) = state.assignments(node) else {
             self.processes.clear();
             return NodeReport::default();
         };
-        self.processes.retain(|fence, _| assigned.items().any(|item| item.fence == *fence));
+        self.processes
+            .retain(|fence, _| assigned.items().any(|assignment| assignment.fence == *fence));
         let mut replicas = Vec::new();
-        for item in assigned.items() {
-            let process = self.processes.entry(item.fence);
-            let process = process.or_insert_with(|| Process::start(now, item, trouble, rng));
-            process.step(now, item.stopping, *trouble, rng);
+        for assignment in assigned.items() {
+            let process = self.processes.entry(assignment.fence);
+            let process = process.or_insert_with(|| Process::start(now, assignment, fault, rng));
+            process.step(now, assignment.stopping, *fault, rng);
             let (state, detail) = (process.state, process.detail.clone());
             // One that went with its guard is not listed.
             if state != ReplicaState::Ended || !detail.is_empty() {
                 // The other details stand for workers that report no cause.
                 let cause = (detail == DISK_FULL).then_some(ReplicaCause::Node);
                 replicas.push(ReplicaStatus {
-                    fence: item.fence,
+                    fence: assignment.fence,
                     state,
                     restarts: 0,
                     detail,
@@ -72,23 +73,23 @@ impl Worker {
 }
 
 impl Process {
-    fn start(now: Ms, item: &Assignment, trouble: &mut Trouble, rng: &mut SimRng) -> Self {
-        let port = item.grant.ports[0];
-        let (state, detail, due) = match *trouble {
-            Trouble::PortsTaken if port.is_multiple_of(3) => {
+    fn start(now: Ms, assignment: &Assignment, fault: &mut Fault, rng: &mut SimRng) -> Self {
+        let port = assignment.grant.ports[0];
+        let (state, detail, due) = match *fault {
+            Fault::PortsTaken if port.is_multiple_of(3) => {
                 (ReplicaState::Ended, format!("port {port} is in use by another process"), now)
             }
-            Trouble::GuardDies => (ReplicaState::Ended, String::new(), now),
-            Trouble::DiskFull => (ReplicaState::Starting, DISK_FULL.to_owned(), Ms::MAX),
+            Fault::GuardDies => (ReplicaState::Ended, String::new(), now),
+            Fault::DiskFull => (ReplicaState::Starting, DISK_FULL.to_owned(), Ms::MAX),
             _ => (ReplicaState::Starting, String::new(), now + rng.between(100, 3_000)),
         };
-        if matches!(trouble, Trouble::GuardDies | Trouble::DiskFull) {
-            *trouble = Trouble::None;
+        if matches!(fault, Fault::GuardDies | Fault::DiskFull) {
+            *fault = Fault::None;
         }
         Self { state, detail, due }
     }
 
-    fn step(&mut self, now: Ms, is_told_to_stop: bool, trouble: Trouble, rng: &mut SimRng) {
+    fn step(&mut self, now: Ms, is_told_to_stop: bool, fault: Fault, rng: &mut SimRng) {
         self.state = match self.state {
             ReplicaState::Stopping if now >= self.due => ReplicaState::Ended,
             state @ (ReplicaState::Stopping | ReplicaState::Ended) => state,
@@ -97,7 +98,7 @@ impl Process {
                 ReplicaState::Stopping
             }
             _ if now < self.due => ReplicaState::Starting,
-            _ if trouble == Trouble::Unhealthy => ReplicaState::Unhealthy,
+            _ if fault == Fault::Unhealthy => ReplicaState::Unhealthy,
             _ => ReplicaState::Healthy,
         };
     }

@@ -13,7 +13,7 @@ use zlayer_scheduler::reconcile::PlanBug;
 use zlayer_scheduler::scheduling::{Draft, NodeReport, Planner, ServiceRequest};
 
 use super::invariants;
-use super::scenario::{Scenario, Trouble, Verb, ZONE};
+use super::scenario::{Change, Fault, Scenario, ZONE};
 use super::worker::Worker;
 use crate::Ms;
 use crate::journal::Journal;
@@ -53,7 +53,7 @@ pub struct TightWorld {
     planner: Planner,
     /// Each with what the leader has heard of it.
     workers: BTreeMap<NodeId, (Worker, Option<NodeReport>)>,
-    trouble: Trouble,
+    fault: Fault,
     rng: SimRng,
     /// Since the change began.
     facts: Vec<(Ms, String)>,
@@ -87,7 +87,7 @@ impl TightWorld {
             journal,
             planner: Planner::default(),
             workers,
-            trouble: Trouble::None,
+            fault: Fault::None,
             rng: SimRng::new(seed, Stream::Faults),
             facts: Vec::new(),
             summary: TightSummary::default(),
@@ -106,9 +106,9 @@ impl TightWorld {
     /// # Errors
     /// The first invariant that is broken, with what led to it.
     pub fn run(mut self) -> Result<TightSummary, Box<ServiceFailure>> {
-        let Err((invariant, what)) = self.make_changes() else { return Ok(self.summary) };
+        let Err((invariant, message)) = self.make_changes() else { return Ok(self.summary) };
         let (seed, at, before) = (self.seed, self.now, self.facts);
-        Err(Box::new(ServiceFailure { world: "--tight", seed, invariant, at, what, before }))
+        Err(Box::new(ServiceFailure { world: "--tight", seed, invariant, at, message, before }))
     }
 
     fn make_changes(&mut self) -> Checked {
@@ -118,17 +118,17 @@ impl TightWorld {
         // A drain moves nothing but what is on its node: it keeps a spread even, and does not make it so.
         let mut is_even = true;
         for _ in 0..CHANGES {
-            let verb = self.draw_verb();
-            self.trouble = Trouble::draw(verb, &mut self.rng);
-            let trouble = self.trouble;
+            let change = self.draw_change();
+            self.fault = Fault::draw(change, &mut self.rng);
+            let fault = self.fault;
             let Scenario { replicas, spec, .. } = &self.scenario;
             let (place, parallel) = (&spec.place, spec.update.parallel);
-            let fact = format!("{verb:?}, {trouble:?}: {replicas} by {parallel} of {place:?}");
+            let fact = format!("{change:?}, {fault:?}: {replicas} by {parallel} of {place:?}");
             self.facts = vec![(self.now, fact)];
             // The leader has heard of the trouble before the change is made.
             self.step()?;
-            let drained = self.begin(verb)?;
-            self.settle(drained, trouble != Trouble::Unhealthy)?;
+            let drained = self.begin(change)?;
+            self.settle(drained, fault != Fault::Unhealthy)?;
             // A node that has failed comes last for a while.
             let has_failed = self
                 .planner
@@ -136,13 +136,13 @@ impl TightWorld {
                 .is_none_or(|memory| !memory.failures.avoided(MonoMs(self.now)).is_empty());
             is_even = (is_even || drained.is_none())
                 && !has_failed
-                && !matches!(trouble, Trouble::GuardDies | Trouble::DiskFull);
+                && !matches!(fault, Fault::GuardDies | Fault::DiskFull);
             if let Some(service) = self.service().filter(|_| is_even) {
                 invariants::spread(self.journal.state(), &self.scenario, service, drained)
-                    .map_err(|what| ("spread", what))?;
+                    .map_err(|message| ("spread", message))?;
                 self.summary.compared += 1;
             }
-            self.trouble = Trouble::None;
+            self.fault = Fault::None;
             if let Some(node) = drained {
                 self.drain(node, false);
                 self.settle(None, false)?;
@@ -153,25 +153,26 @@ impl TightWorld {
     }
 
     /// Draw a change. A node is drained only if the others have room.
-    fn draw_verb(&mut self) -> Verb {
-        let at = self.rng.below(self.scenario.nodes) as usize;
-        let node = self.workers.keys().nth(at).copied().filter(|node| {
-            let places = invariants::fresh(self.journal.state(), &self.scenario, Some(*node));
+    fn draw_change(&mut self) -> Change {
+        let index = self.rng.below(self.scenario.nodes) as usize;
+        let node = self.workers.keys().nth(index).copied().filter(|node| {
+            let places =
+                invariants::fresh_placement(self.journal.state(), &self.scenario, Some(*node));
             places.len() == self.scenario.replicas as usize
         });
         match node {
-            Some(node) if self.rng.once_in(2) => Verb::Drain(node),
-            _ if self.rng.once_in(2) => Verb::Restart,
-            _ => Verb::Update,
+            Some(node) if self.rng.once_in(2) => Change::Drain(node),
+            _ if self.rng.once_in(2) => Change::Restart,
+            _ => Change::Update,
         }
     }
 
     /// Ask for a change; return the node that it drains.
-    fn begin(&mut self, verb: Verb) -> Result<Option<NodeId>, (&'static str, String)> {
-        match verb {
-            Verb::Update => self.declare()?,
-            Verb::Restart => self.ask(ServiceVerb::Restart)?,
-            Verb::Drain(node) => {
+    fn begin(&mut self, change: Change) -> Result<Option<NodeId>, (&'static str, String)> {
+        match change {
+            Change::Update => self.declare()?,
+            Change::Restart => self.send_request(ServiceVerb::Restart)?,
+            Change::Drain(node) => {
                 self.drain(node, true);
                 self.summary.drains += 1;
                 return Ok(Some(node));
@@ -184,7 +185,7 @@ impl TightWorld {
     fn declare(&mut self) -> Checked {
         let mut spec = Box::new(self.scenario.spec.clone());
         spec.env.insert("NUMBER".to_owned(), self.now.to_string());
-        self.ask(ServiceVerb::Apply { replicas: Some(self.scenario.replicas), spec })
+        self.send_request(ServiceVerb::Apply { replicas: Some(self.scenario.replicas), spec })
     }
 
     fn drain(&mut self, node_id: NodeId, draining: bool) {
@@ -198,7 +199,7 @@ impl TightWorld {
         self.journal.apply(self.now, command);
     }
 
-    fn ask(&mut self, verb: ServiceVerb) -> Checked {
+    fn send_request(&mut self, verb: ServiceVerb) -> Checked {
         let (name, actor) = (NAME.to_owned(), String::new());
         let request = ServiceRequest {
             name,
@@ -212,7 +213,7 @@ impl TightWorld {
             submission: None,
         };
         let draft = self.planner.draft(self.journal.state(), &request, MonoMs(self.now));
-        self.decide(draft.map_err(|why| ("progress", format!("not decided: {why:?}")))?)
+        self.decide(draft.map_err(|error| ("progress", format!("not decided: {error:?}")))?)
     }
 
     /// Step until the change is complete: the invariant `progress`.
@@ -221,7 +222,7 @@ impl TightWorld {
         while self.now < deadline {
             self.step()?;
             let Some(service) = self.service() else { continue };
-            invariants::blame(service).map_err(|what| ("blame", what))?;
+            invariants::blame(service).map_err(|message| ("blame", message))?;
             let serves = |replica: &ReplicaRecord| {
                 let worker = self.workers.get(&replica.grant.node);
                 worker.is_some_and(|(worker, _)| worker.serves(replica.fence))
@@ -229,13 +230,14 @@ impl TightWorld {
             let slots = service.slots.values();
             let serving = slots.filter(|slot| slot.replicas.iter().any(serves)).count();
             if must_serve {
-                invariants::serving(&self.scenario, serving).map_err(|what| ("serving", what))?;
+                invariants::serving(&self.scenario, serving)
+                    .map_err(|message| ("serving", message))?;
             }
             let wanted = self.scenario.replicas as usize;
             let stays =
                 |replica: &ReplicaRecord| !replica.stopping && Some(replica.grant.node) != drained;
             if service.rollout.phase == Phase::Done
-                && (serving == wanted || self.trouble == Trouble::Unhealthy)
+                && (serving == wanted || self.fault == Fault::Unhealthy)
                 && service.replicas().count() == wanted
                 && service.replicas().all(|(_, replica)| stays(replica))
             {
@@ -250,17 +252,17 @@ impl TightWorld {
         self.now += TICK_MS;
         if self.rng.once_in(300) {
             self.planner = Planner::default();
-            self.workers.values_mut().for_each(|(_, heard)| *heard = None);
+            self.workers.values_mut().for_each(|(_, last_report)| *last_report = None);
             self.facts.push((self.now, "another server leads".to_owned()));
         }
         #[cfg(feature = "planted-bugs")]
         self.planner.plant(self.bug);
         let (state, now) = (self.journal.state(), MonoMs(self.now));
         let mut reports = Vec::new();
-        for (node, (worker, heard)) in &mut self.workers {
-            let report = worker.step(self.now, *node, state, &mut self.trouble, &mut self.rng);
-            if heard.as_ref() != Some(&report) {
-                reports.push((*node, heard.insert(report).clone()));
+        for (node, (worker, last_report)) in &mut self.workers {
+            let report = worker.step(self.now, *node, state, &mut self.fault, &mut self.rng);
+            if last_report.as_ref() != Some(&report) {
+                reports.push((*node, last_report.insert(report).clone()));
             }
         }
         self.planner.take_reports(state, now, &reports);
@@ -271,7 +273,8 @@ impl TightWorld {
         let now = MonoMs(self.now);
         let Some(decision) = self.planner.decide(draft, now) else { return Ok(()) };
         let (service, change) = (&decision.service, &decision.change);
-        let place = |fence: &u64| service.replica(*fence).map(|(slot, r)| (slot, r.grant.node));
+        let place =
+            |fence: &u64| service.replica(*fence).map(|(slot, replica)| (slot, replica.grant.node));
         let start: Vec<_> = change.start.iter().map(|new| (new.slot, new.grant.node)).collect();
         let stop: Vec<_> = change.stop.iter().filter_map(place).collect();
         let ended: Vec<_> = change.give_up.iter().filter_map(place).collect();

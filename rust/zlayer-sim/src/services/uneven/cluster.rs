@@ -69,7 +69,7 @@ impl Cluster {
     /// Let another server lead.
     pub(super) fn elect(&mut self) {
         self.planner = Planner::default();
-        self.workers.values_mut().for_each(|(_, heard)| *heard = None);
+        self.workers.values_mut().for_each(|(_, last_report)| *last_report = None);
         self.facts.push((self.now, "another server leads".to_owned()));
     }
 
@@ -95,7 +95,7 @@ impl Cluster {
             submission: None,
         };
         let draft = self.planner.draft(self.journal.state(), &request, MonoMs(self.now));
-        let draft = draft.map_err(|why| ("progress", format!("not decided: {why:?}")))?;
+        let draft = draft.map_err(|error| ("progress", format!("not decided: {error:?}")))?;
         self.planner.decide(draft, MonoMs(self.now)).ok_or(("progress", "not decided".to_owned()))
     }
 
@@ -120,10 +120,10 @@ impl Cluster {
         self.planner.plant(self.bug);
         let (state, now) = (self.journal.state(), MonoMs(self.now));
         let mut reports = Vec::new();
-        for (node, (worker, heard)) in &mut self.workers {
+        for (node, (worker, last_report)) in &mut self.workers {
             let report = worker.step(self.now, *node, state, &self.fault, &mut self.rng);
-            if heard.as_ref() != Some(&report) {
-                reports.push((*node, heard.insert(report).clone()));
+            if last_report.as_ref() != Some(&report) {
+                reports.push((*node, last_report.insert(report).clone()));
             }
         }
         self.planner.take_reports(state, now, &reports);

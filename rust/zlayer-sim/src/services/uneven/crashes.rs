@@ -96,7 +96,7 @@ impl Scenario {
             matches!(service.rollout.phase, Phase::Held(_))
         })?;
         cluster.elect();
-        pass(cluster, until - cluster.now)?;
+        run_for(cluster, until - cluster.now)?;
         self.wait_done(cluster, "recovery")
     }
 
@@ -104,10 +104,10 @@ impl Scenario {
         let before = nodes(cluster);
         cluster.fault = fault;
         self.declare(cluster)?;
-        let took = wait(cluster, ACT_MS, "rollback", |cluster, service| {
+        let elapsed_ms = wait(cluster, ACT_MS, "rollback", |cluster, service| {
             service.rollout.phase == Phase::RolledBack && self.serves(cluster, service)
         })?;
-        check_home(cluster, &before).map(|()| took)
+        check_home(cluster, &before).map(|()| elapsed_ms)
     }
 
     fn slow_start(&self, cluster: &mut Cluster, fault: Fault) -> Checked {
@@ -115,7 +115,7 @@ impl Scenario {
         cluster.fault = Fault { runs: Some(cluster.rng.between(0, 2) as u32), ..fault };
         self.declare(cluster)?;
         let quiet_ms = cluster.rng.below(20_000);
-        pass(cluster, quiet_ms)?;
+        run_for(cluster, quiet_ms)?;
         cluster.elect();
         self.wait_done(cluster, "blame")?;
         check_home(cluster, &before)
@@ -151,8 +151,10 @@ impl Scenario {
         cluster.step()?;
         let has_evidence = self.replicas > 1 || fault.run_ms.is_none();
         if has_evidence && !self.is_pinned && self.has_spare_node(cluster) {
-            return wait(cluster, ACT_MS, "leaves", |cluster, one| self.serves(cluster, one))
-                .map(drop);
+            return wait(cluster, ACT_MS, "leaves", |cluster, service| {
+                self.serves(cluster, service)
+            })
+            .map(drop);
         }
         check_starts(cluster, 0)
     }
@@ -174,18 +176,19 @@ fn wait(
     invariant: &'static str,
     is_reached: impl Fn(&Cluster, &ServiceRecord) -> bool,
 ) -> Checked<Ms> {
-    let began = cluster.now;
-    while cluster.now - began < within {
+    let started_at = cluster.now;
+    while cluster.now - started_at < within {
         cluster.step()?;
-        if cluster.journal.state().service(NAME).is_some_and(|one| is_reached(cluster, one)) {
-            return Ok(cluster.now - began);
+        if cluster.journal.state().service(NAME).is_some_and(|service| is_reached(cluster, service))
+        {
+            return Ok(cluster.now - started_at);
         }
     }
     let phase = cluster.journal.state().service(NAME).map(|service| service.rollout.phase);
     Err((invariant, format!("after {within} ms the rollout is {phase:?}, on {:?}", nodes(cluster))))
 }
 
-fn pass(cluster: &mut Cluster, ms: Ms) -> Checked {
+fn run_for(cluster: &mut Cluster, ms: Ms) -> Checked {
     let end = cluster.now + ms;
     while cluster.now < end {
         cluster.step()?;
@@ -195,8 +198,12 @@ fn pass(cluster: &mut Cluster, ms: Ms) -> Checked {
 
 /// The node of each slot's oldest replica.
 fn nodes(cluster: &Cluster) -> Vec<NodeId> {
-    let slots =
-        cluster.journal.state().service(NAME).into_iter().flat_map(|one| one.slots.values());
+    let slots = cluster
+        .journal
+        .state()
+        .service(NAME)
+        .into_iter()
+        .flat_map(|service| service.slots.values());
     slots.filter_map(|slot| Some(slot.replicas.first()?.grant.node)).collect()
 }
 
@@ -208,13 +215,13 @@ fn check_home(cluster: &Cluster, before: &[NodeId]) -> Checked {
 }
 
 /// Let some minutes pass in which at most so many replicas are placed.
-fn check_starts(cluster: &mut Cluster, most: usize) -> Checked {
+fn check_starts(cluster: &mut Cluster, limit: usize) -> Checked {
     let before = cluster.starts;
-    pass(cluster, 4 * SETTLE_MS)?;
+    run_for(cluster, 4 * SETTLE_MS)?;
     match cluster.starts - before {
-        starts if starts <= most => Ok(()),
+        starts if starts <= limit => Ok(()),
         starts => {
-            Err(("flapping", format!("{starts} replicas were placed; at most {most} may be")))
+            Err(("flapping", format!("{starts} replicas were placed; at most {limit} may be")))
         }
     }
 }

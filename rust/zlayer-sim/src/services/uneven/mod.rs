@@ -64,25 +64,28 @@ impl UnevenWorld {
     /// The first invariant that is broken, with what led to it.
     pub fn run(self) -> Result<UnevenSummary, Box<ServiceFailure>> {
         Ok(UnevenSummary {
-            rollback_ms: self.part(crashes::run)?,
-            reasons: self.part(reasons::run)?,
+            rollback_ms: self.run_scenario(crashes::run)?,
+            reasons: self.run_scenario(reasons::run)?,
             failed_releases: if self.seed.is_multiple_of(5) {
-                self.part(releases::run)?
+                self.run_scenario(releases::run)?
             } else {
                 0
             },
         })
     }
 
-    fn part(&self, run: fn(&mut Cluster) -> Checked<u64>) -> Result<u64, Box<ServiceFailure>> {
+    fn run_scenario(
+        &self,
+        run: fn(&mut Cluster) -> Checked<u64>,
+    ) -> Result<u64, Box<ServiceFailure>> {
         let mut cluster = Cluster::new(SimRng::new(self.seed, Stream::Scenario));
         #[cfg(feature = "planted-bugs")]
         {
             cluster.bug = self.bug;
         }
-        run(&mut cluster).map_err(|(invariant, what)| {
+        run(&mut cluster).map_err(|(invariant, message)| {
             let (seed, at, before) = (self.seed, cluster.now, cluster.facts);
-            Box::new(ServiceFailure { world: "--uneven", seed, invariant, at, what, before })
+            Box::new(ServiceFailure { world: "--uneven", seed, invariant, at, message, before })
         })
     }
 }

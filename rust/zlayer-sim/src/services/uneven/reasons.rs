@@ -90,52 +90,69 @@ fn amounts(demand: &Demand) -> Amounts {
 }
 
 fn capacity(state: &State, node: NodeId) -> Amounts {
-    let has = state.node(node).and_then(|record| record.inventory.as_ref());
-    has.map_or([0; 4], |has| {
-        [has.cpu_millicores.into(), has.memory_bytes, 1_000 * has.devices.len() as u64, 1]
+    let inventory = state.node(node).and_then(|record| record.inventory.as_ref());
+    inventory.map_or([0; 4], |inventory| {
+        [
+            inventory.cpu_millicores.into(),
+            inventory.memory_bytes,
+            1_000 * inventory.devices.len() as u64,
+            1,
+        ]
     })
 }
 
 /// How much of one resource each replica on a node holds, with the name of its service.
 fn held(state: &State, node: NodeId, resource: usize) -> Vec<(&str, u64)> {
-    let items = state.assignments(node).into_iter().flat_map(|assigned| assigned.items());
-    let services = items.filter_map(|item| state.service_by_id(item.service));
-    let held =
-        services.filter_map(|one| Some((&*one.name, amounts(&one.spec(1).ok()?.place)[resource])));
+    let assignments = state.assignments(node).into_iter().flat_map(|assigned| assigned.items());
+    let services = assignments.filter_map(|assignment| state.service_by_id(assignment.service));
+    let held = services.filter_map(|service| {
+        Some((&*service.name, amounts(&service.spec(1).ok()?.place)[resource]))
+    });
     held.filter(|(_, amount)| *amount > 0).collect()
 }
 
 fn check(state: &State, service: &ServiceRecord, obstacle: Option<&Obstacle>) -> Checked {
-    let wants = service.spec(1).map(|spec| amounts(&spec.place)).unwrap_or_default();
-    let free = |node, at: usize| {
-        capacity(state, node)[at] - held(state, node, at).iter().map(|(_, n)| n).sum::<u64>()
+    let demand = service.spec(1).map(|spec| amounts(&spec.place)).unwrap_or_default();
+    let free = |node, resource: usize| {
+        capacity(state, node)[resource]
+            - held(state, node, resource).iter().map(|(_, amount)| amount).sum::<u64>()
     };
-    let could_fit = |node| (0..wants.len()).all(|at| wants[at] <= capacity(state, node)[at]);
-    let broken = |invariant| Err((invariant, format!("{} says {obstacle:?}", service.name)));
+    let could_fit = |node| {
+        (0..demand.len()).all(|resource| demand[resource] <= capacity(state, node)[resource])
+    };
+    let violation = |invariant| Err((invariant, format!("{} says {obstacle:?}", service.name)));
     let Some(Obstacle { miss, holders, .. }) = obstacle else {
         // The room is reserved for somebody ahead in the queue.
-        let has_room =
-            state.nodes().any(|node| (0..wants.len()).all(|at| wants[at] <= free(node.id, at)));
-        return if has_room { Ok(()) } else { broken("obstacle") };
+        let has_room = state.nodes().any(|node| {
+            (0..demand.len()).all(|resource| demand[resource] <= free(node.id, resource))
+        });
+        return if has_room { Ok(()) } else { violation("obstacle") };
     };
-    let (at, said) = match miss.reason {
+    let (resource, reported) = match miss.reason {
         PlacementReason::Cpu { free, .. } => (0, free.into()),
         PlacementReason::Memory { free, .. } => (1, free),
         PlacementReason::Device { free, .. } => (2, free.into()),
         PlacementReason::Port { port: 80 } => (3, 0),
-        _ => return broken("obstacle"),
+        _ => return violation("obstacle"),
     };
-    let has = if miss.is_too_small { capacity(state, miss.node)[at] } else { free(miss.node, at) };
-    if has >= wants[at] || said != has || miss.is_too_small == could_fit(miss.node) {
-        return broken("obstacle");
+    let available = if miss.is_too_small {
+        capacity(state, miss.node)[resource]
+    } else {
+        free(miss.node, resource)
+    };
+    if available >= demand[resource]
+        || said != available
+        || miss.is_too_small == could_fit(miss.node)
+    {
+        return violation("obstacle");
     }
     if !could_fit(miss.node) && state.nodes().any(|node| could_fit(node.id)) {
-        return broken("nearest");
+        return violation("nearest");
     }
-    let real = held(state, miss.node, at).into_iter().filter(|_| !miss.is_too_small);
+    let real = held(state, miss.node, resource).into_iter().filter(|_| !miss.is_too_small);
     let real: BTreeSet<&str> = real.map(|(name, _)| name).collect();
     if real != holders.iter().map(String::as_str).collect() {
-        return broken("holders");
+        return violation("holders");
     }
     Ok(())
 }

@@ -34,12 +34,12 @@ pub(super) fn run(cluster: &mut Cluster) -> Checked<u64> {
         let last = good.last().cloned().unwrap_or_default();
         if round > 1 && cluster.rng.once_in(3) {
             let overtaken = edited(cluster, &last, round + 100);
-            ask(cluster, release_of(&overtaken))?;
+            send_request(cluster, release_verb(&overtaken))?;
             // Shorter than any rollout.
             (0..cluster.rng.between(0, 5)).try_for_each(|_| cluster.step())?;
         }
         let files = edited(cluster, &last, round);
-        ask(cluster, release_of(&files))?;
+        send_request(cluster, release_verb(&files))?;
         let changed: Vec<&String> = files.keys().filter(|name| files[*name].0 == round).collect();
         let crashes = round > 1 && cluster.rng.once_in(2);
         if crashes {
@@ -60,7 +60,7 @@ pub(super) fn run(cluster: &mut Cluster) -> Checked<u64> {
     if let [.., former, _] = &good[..] {
         let app = cluster.journal.state().application(APP);
         let to = app.and_then(|app| app.successes().nth(1)).map(|release| release.number);
-        ask(cluster, ApplicationVerb::RollBack { to })?;
+        send_request(cluster, ApplicationVerb::RollBack { to })?;
         settle(cluster, false, Some(former))?;
     }
     Ok(failed)
@@ -69,9 +69,9 @@ pub(super) fn run(cluster: &mut Cluster) -> Checked<u64> {
 /// Change, add and remove services; at least one is changed or new.
 fn edited(cluster: &mut Cluster, files: &Files, number: u64) -> Files {
     let (mut files, rng) = (files.clone(), &mut cluster.rng);
-    let surely = rng.below(NAMES.len() as u64) as usize;
-    for (at, name) in NAMES.into_iter().enumerate() {
-        if at == surely || rng.once_in(2) {
+    let always_changed = rng.below(NAMES.len() as u64) as usize;
+    for (index, name) in NAMES.into_iter().enumerate() {
+        if index == always_changed || rng.once_in(2) {
             files.insert(name.to_owned(), (number, rng.between(1, 2) as u32));
         } else if rng.once_in(4) {
             files.remove(name);
@@ -80,7 +80,7 @@ fn edited(cluster: &mut Cluster, files: &Files, number: u64) -> Files {
     files
 }
 
-fn release_of(files: &Files) -> ApplicationVerb {
+fn release_verb(files: &Files) -> ApplicationVerb {
     let declare = |(name, (number, replicas)): (&String, &(u64, u32))| {
         let mut spec = Spec::new(Run::Exec(vec![number.to_string()]));
         spec.update.healthy_for_ms = 3_000;
@@ -90,7 +90,7 @@ fn release_of(files: &Files) -> ApplicationVerb {
     ApplicationVerb::Release { declarations, note: VersionNote::default(), prune: true }
 }
 
-fn ask(cluster: &mut Cluster, verb: ApplicationVerb) -> Checked {
+fn send_request(cluster: &mut Cluster, verb: ApplicationVerb) -> Checked {
     let (name, actor) = (APP.to_owned(), String::new());
     let request = ApplicationRequest {
         name,
@@ -108,7 +108,9 @@ fn ask(cluster: &mut Cluster, verb: ApplicationVerb) -> Checked {
         match cluster.planner.decide_application(cluster.journal.state(), &request, now) {
             Ok(decision) => break decision,
             Err(Undecided::Busy) => {}
-            Err(Undecided::Refused(why)) => return Err(("progress", format!("refused: {why}"))),
+            Err(Undecided::Refused(refusal)) => {
+                return Err(("progress", format!("refused: {refusal}")));
+            }
         }
     };
     cluster.facts.push((cluster.now, "a release begins".to_owned()));
@@ -123,7 +125,7 @@ fn settle(cluster: &mut Cluster, crashes: bool, expected: Option<&Files>) -> Che
     let (end, election) = (cluster.now + SETTLE_MS, cluster.now + cluster.rng.between(1, 80) * 100);
     let state = loop {
         if cluster.now == election {
-            cluster.journal.recover().map_err(|why| ("unit", why))?;
+            cluster.journal.recover().map_err(|error| ("unit", error))?;
             cluster.elect();
         }
         cluster.step()?;
@@ -135,9 +137,11 @@ fn settle(cluster: &mut Cluster, crashes: bool, expected: Option<&Files>) -> Che
         }
         let state = cluster.journal.state();
         let newest = state.application(APP).and_then(|app| app.newest());
-        let is_quiet = state.services_after("").all(|one| {
-            let has_ended = matches!(one.rollout.phase, Phase::Done | Phase::RolledBack);
-            has_ended && one.intent == Intent::Run && one.replicas().count() == one.wanted as usize
+        let is_quiet = state.services_after("").all(|service| {
+            let has_ended = matches!(service.rollout.phase, Phase::Done | Phase::RolledBack);
+            has_ended
+                && service.intent == Intent::Run
+                && service.replicas().count() == service.wanted as usize
         });
         let ended = newest.filter(|newest| newest.ended_ms.is_some());
         match ended.map(|newest| newest.state.clone()) {
@@ -161,8 +165,8 @@ fn working(cluster: &Cluster) -> Option<Files> {
     for service in cluster.journal.state().services_after("") {
         for (_, replica) in service.replicas() {
             let (worker, _) = cluster.workers.get(&replica.grant.node)?;
-            let Run::Exec(words) = &service.spec(replica.version).ok()?.run else { return None };
-            let number = words.first()?.parse().ok()?;
+            let Run::Exec(argv) = &service.spec(replica.version).ok()?.run else { return None };
+            let number = argv.first()?.parse().ok()?;
             let (first, count) = files.entry(service.name.clone()).or_insert((number, 0));
             if *first != number || !worker.working.contains(&replica.fence) {
                 return None;

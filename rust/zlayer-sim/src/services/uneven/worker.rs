@@ -67,28 +67,29 @@ impl Worker {
         self.working.clear();
         let Some(assigned) = state.assignments(node) else { return NodeReport::default() };
         let mut report = NodeReport { revision: assigned.revision(), ..NodeReport::default() };
-        for item in assigned.items() {
+        for assignment in assigned.items() {
             let new = Process {
                 restarts: 0,
                 started: now,
                 is_down: false,
                 state: ReplicaState::Starting,
             };
-            let process = self.processes.entry(item.fence).or_insert(new);
+            let process = self.processes.entry(assignment.fence).or_insert(new);
             if process.is_down && now >= process.started {
                 (process.restarts, process.is_down) = (process.restarts + 1, false);
             }
-            let fails = fault.strikes(now, node, item, process.restarts);
-            process.step(now, item.stopping, fails.then_some(fault), fault.has_probe, rng);
-            self.working
-                .extend((process.state == ReplicaState::Healthy && !fails).then_some(item.fence));
+            let fails = fault.affects(now, node, assignment, process.restarts);
+            process.step(now, assignment.stopping, fails.then_some(fault), fault.has_probe, rng);
+            self.working.extend(
+                (process.state == ReplicaState::Healthy && !fails).then_some(assignment.fence),
+            );
             let detail = match (process.state, fault.run_ms) {
                 (ReplicaState::Unhealthy, Some(_)) => "exit code 1",
                 (ReplicaState::Unhealthy, None) => "could not start: No such file or directory",
                 _ => "",
             };
             report.replicas.push(ReplicaStatus {
-                fence: item.fence,
+                fence: assignment.fence,
                 state: process.state,
                 restarts: process.restarts,
                 detail: detail.to_owned(),
@@ -101,11 +102,11 @@ impl Worker {
 }
 
 impl Fault {
-    fn strikes(&self, now: Ms, node: NodeId, item: &Assignment, restarts: u32) -> bool {
-        item.version == self.version
-            && self.service.is_none_or(|only| only == item.service)
+    fn affects(&self, now: Ms, node: NodeId, assignment: &Assignment, restarts: u32) -> bool {
+        assignment.version == self.version
+            && self.service.is_none_or(|only| only == assignment.service)
             && self.node.is_none_or(|only| only == node)
-            && self.slot.is_none_or(|only| only == item.slot)
+            && self.slot.is_none_or(|only| only == assignment.slot)
             && self.until.is_none_or(|until| now < until)
             && self.runs.is_none_or(|runs| restarts < runs)
     }

@@ -86,16 +86,16 @@ impl Cluster {
             enrolled: 0,
         };
         cluster.journal.apply(0, Command::RaiseFeatureLevel { to: DISK_RECORDS_LEVEL });
-        (0..MACHINES).for_each(|at| cluster.enrol(at));
+        (0..MACHINES).for_each(|index| cluster.enrol(index));
         cluster
     }
 
-    pub(super) fn note(&mut self, fact: String) {
+    pub(super) fn log(&mut self, fact: String) {
         self.facts.push((self.now, fact));
     }
 
     /// Enrol a machine as a new node. It keeps its disk, and ends its replicas.
-    pub(super) fn enrol(&mut self, at: usize) {
+    pub(super) fn enrol(&mut self, index: usize) {
         let (jti, token) = self.journal.token(1);
         self.journal.apply(self.now, token);
         self.enrolled += 1;
@@ -103,19 +103,19 @@ impl Cluster {
         let feature_level = Some(VOLUME_IDENTITY_LEVEL);
         let inventory = Some(Inventory { feature_level, ..Inventory::default() });
         self.journal.apply(self.now, Command::NoteInventory { node_id, inventory });
-        let machine = &mut self.machines[at];
-        (machine.node, machine.heard) = (node_id, None);
+        let machine = &mut self.machines[index];
+        (machine.node, machine.last_report) = (node_id, None);
         machine.running.clear();
-        self.note(format!("machine {at} enrols as node {node_id}"));
+        self.log(format!("machine {index} enrols as node {node_id}"));
     }
 
     /// Let another server lead.
     pub(super) fn elect(&mut self) {
         self.planner = Planner::default();
         for machine in &mut self.machines {
-            machine.heard = None;
+            machine.last_report = None;
         }
-        self.note("another server leads".to_owned());
+        self.log("another server leads".to_owned());
     }
 
     pub(super) fn record(&self, slot: u32) -> Option<SlotVolumes> {
@@ -123,13 +123,13 @@ impl Cluster {
     }
 
     /// Return the machine that a stream to this node reaches.
-    pub(super) fn reach(&mut self, node: NodeId) -> Option<&mut Machine> {
+    pub(super) fn reachable_machine(&mut self, node: NodeId) -> Option<&mut Machine> {
         self.journal.state().node(node)?;
         self.machines.iter_mut().find(|machine| machine.is_up && machine.node == node)
     }
 
     /// Whether any disk has what a slot wrote last.
-    pub(super) fn has_last(&self, slot: u32) -> bool {
+    pub(super) fn has_latest_data(&self, slot: u32) -> bool {
         let mut copies = self.machines.iter().flat_map(|machine| machine.copies(slot));
         copies.any(|(_, content)| Some(content) == self.truth.last(slot))
     }
@@ -153,13 +153,16 @@ impl Cluster {
         (spec.update.healthy_for_ms, spec.update.parallel) = (0, 3);
         let verb = ServiceVerb::Apply { replicas: Some(replicas), spec: Box::new(spec) };
         if self.key == SHARED {
-            self.ask("web", if replicas == 2 { ServiceVerb::Remove } else { verb.clone() })?;
+            self.send_request(
+                "web",
+                if replicas == 2 { ServiceVerb::Remove } else { verb.clone() },
+            )?;
         }
-        self.note(format!("apply with {replicas} replicas"));
-        self.ask(SERVICE, verb)
+        self.log(format!("apply with {replicas} replicas"));
+        self.send_request(SERVICE, verb)
     }
 
-    fn ask(&mut self, name: &str, verb: ServiceVerb) -> Checked<bool> {
+    fn send_request(&mut self, name: &str, verb: ServiceVerb) -> Checked<bool> {
         let request = ServiceRequest {
             name: name.to_owned(),
             verb,
@@ -182,19 +185,19 @@ impl Cluster {
 
     fn commit(&mut self, decision: &Decision) -> Checked {
         let change = &decision.change;
-        let slot = |own: u32| if self.key == SHARED { 0 } else { own };
+        let slot = |declared_slot: u32| if self.key == SHARED { 0 } else { declared_slot };
         let start: Vec<_> =
             change.start.iter().map(|new| (slot(new.slot), new.grant.node)).collect();
         for (slot, _) in &start {
             // No leader can know of data that the log has forgotten, unless a worker has reported it or has to be waited for.
             let last = self.truth.last(*slot);
-            let tells = |machine: &Machine| {
+            let reveals_data = |machine: &Machine| {
                 let is_awaited = self.unreported.contains(&machine.node)
                     && self.journal.state().node(machine.node).is_some();
-                (is_awaited || machine.heard.is_some())
-                    && machine.copies(*slot).any(|(_, one)| Some(one) == last)
+                (is_awaited || machine.last_report.is_some())
+                    && machine.copies(*slot).any(|(_, content)| Some(content) == last)
             };
-            if self.record(*slot).is_none() && !self.machines.iter().any(tells) {
+            if self.record(*slot).is_none() && !self.machines.iter().any(reveals_data) {
                 self.truth.offer(*slot, EMPTY);
                 // The manual has the operator delete it. Else two copies would both be the last.
                 for machine in &mut self.machines {
@@ -203,7 +206,7 @@ impl Cluster {
             }
         }
         if !start.is_empty() || !change.stop.is_empty() {
-            self.note(format!("start {start:?}, stop {:?}", change.stop));
+            self.log(format!("start {start:?}, stop {:?}", change.stop));
         }
         match self.journal.apply(self.now, decision.command.clone()) {
             Outcome::Written { .. } => {}
@@ -227,21 +230,24 @@ impl Cluster {
         });
         let nodes: Vec<NodeId> = self.journal.state().nodes().map(|node| node.id).collect();
         for node in nodes {
-            let to =
-                if self.reach(node).is_some() { Liveness::Ready } else { Liveness::Unreachable };
+            let to = if self.reachable_machine(node).is_some() {
+                Liveness::Ready
+            } else {
+                Liveness::Unreachable
+            };
             self.journal.set_liveness(self.now, node, to);
         }
         let (state, now) = (self.journal.state(), MonoMs(self.now));
         let mut reports = Vec::new();
         for machine in &mut self.machines {
             if state.node(machine.node).is_none() {
-                machine.heard = None;
+                machine.last_report = None;
                 machine.running.clear();
             } else if machine.is_up {
                 let report = machine.step(state, &mut self.truth, self.bug)?;
-                if machine.heard.as_ref() != Some(&report) {
+                if machine.last_report.as_ref() != Some(&report) {
                     self.unreported.remove(&machine.node);
-                    reports.push((machine.node, machine.heard.insert(report).clone()));
+                    reports.push((machine.node, machine.last_report.insert(report).clone()));
                 }
             }
         }

@@ -29,8 +29,8 @@ impl Data {
         Self { id, superseded_at: None, content }
     }
 
-    pub(super) fn is_stale(&self, own: &SlotVolumes) -> bool {
-        self.superseded_at.is_some_and(|at| at >= own.failed_moves)
+    pub(super) fn is_stale(&self, record: &SlotVolumes) -> bool {
+        self.superseded_at.is_some_and(|at| at >= record.failed_moves)
     }
 }
 
@@ -47,12 +47,12 @@ pub(super) struct Machine {
     /// Slots of the replicas that run, by fence.
     pub(super) running: BTreeMap<u64, u32>,
     /// What the leader has heard of it.
-    pub(super) heard: Option<NodeReport>,
+    pub(super) last_report: Option<NodeReport>,
 }
 
 impl Machine {
     pub(super) fn runs(&self, slot: u32) -> bool {
-        self.running.values().any(|one| *one == slot)
+        self.running.values().any(|running_slot| *running_slot == slot)
     }
 
     /// Return its copies of a slot's volume: id and content.
@@ -76,25 +76,29 @@ impl Machine {
         bug: Option<VolumeBug>,
     ) -> Checked<NodeReport> {
         let assigned = state.assignments(self.node);
-        let items = || assigned.iter().flat_map(|assigned| assigned.items());
-        self.running.retain(|fence, _| items().any(|one| one.fence == *fence && !one.stopping));
+        let assignments = || assigned.iter().flat_map(|assigned| assigned.items());
+        self.running.retain(|fence, _| {
+            assignments().any(|assignment| assignment.fence == *fence && !assignment.stopping)
+        });
         let revision = assigned.map_or(0, |assigned| assigned.revision());
         let mut report = NodeReport { revision, ..NodeReport::default() };
-        for item in items() {
-            let (fence, slot) = (item.fence, if self.key == SHARED { 0 } else { item.slot });
-            let own = state.volumes().of_slot(self.key, slot);
-            if self.key == SHARED && own.is_none_or(|own| own.node != self.node) {
+        for assignment in assignments() {
+            let (fence, slot) =
+                (assignment.fence, if self.key == SHARED { 0 } else { assignment.slot });
+            let record = state.volumes().of_slot(self.key, slot);
+            if self.key == SHARED && record.is_none_or(|record| record.node != self.node) {
                 return Err(("one_node", format!("replica {fence} is on node {}", self.node)));
             }
             let mut cause = None;
-            if let Some(own) = own.filter(|_| !item.stopping && !self.running.contains_key(&fence))
+            if let Some(record) =
+                record.filter(|_| !assignment.stopping && !self.running.contains_key(&fence))
             {
-                match self.claim(slot, own, bug) {
+                match self.claim(slot, record, bug) {
                     Ok(content) => {
                         truth.check_start(slot, content)?;
                         self.running.insert(fence, slot);
                     }
-                    Err(why) => cause = Some(why),
+                    Err(error) => cause = Some(error),
                 }
             }
             let state = match self.disk.get_mut(&slot) {
@@ -102,7 +106,7 @@ impl Machine {
                     data.content = truth.write(slot);
                     ReplicaState::Healthy
                 }
-                _ if item.stopping => ReplicaState::Ended,
+                _ if assignment.stopping => ReplicaState::Ended,
                 _ => ReplicaState::Starting,
             };
             let detail = cause.map_or("", |_| "waiting").to_owned();
@@ -120,7 +124,7 @@ impl Machine {
             DiskVolume { service, slot, name, id, superseded_at, is_staged }
         };
         let folders =
-            self.disk.iter().map(|(slot, one)| copy(*slot, one.id, one.superseded_at, false));
+            self.disk.iter().map(|(slot, data)| copy(*slot, data.id, data.superseded_at, false));
         let staged = self.staged.keys().map(|(slot, id)| copy(*slot, *id, None, true));
         report.volumes = folders.chain(staged).collect();
         Ok(report)
@@ -130,16 +134,16 @@ impl Machine {
     fn claim(
         &mut self,
         slot: u32,
-        own: &SlotVolumes,
+        record: &SlotVolumes,
         bug: Option<VolumeBug>,
     ) -> Result<Content, ReplicaCause> {
-        let identity = own.identities.get(VOLUME).ok_or(ReplicaCause::Node)?;
+        let identity = record.identities.get(VOLUME).ok_or(ReplicaCause::Node)?;
         self.activate(slot, identity.id);
         if !identity.made || bug == Some(VolumeBug::MissingMade) {
             self.disk.entry(slot).or_insert(Data::new(identity.id, EMPTY));
         }
         let data = self.disk.get_mut(&slot);
-        let data = data.filter(|data| data.id == identity.id && !data.is_stale(own));
+        let data = data.filter(|data| data.id == identity.id && !data.is_stale(record));
         let data = data.ok_or(ReplicaCause::Node)?;
         data.superseded_at = None;
         if identity.made { Ok(data.content) } else { Err(ReplicaCause::Version) }

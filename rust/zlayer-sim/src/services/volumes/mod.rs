@@ -55,14 +55,14 @@ impl VolumeWorld {
         );
         match operator::run(&mut cluster) {
             Ok(()) => Ok(cluster.summary),
-            Err((invariant, what)) => {
+            Err((invariant, message)) => {
                 let (seed, at, before) = (self.seed, cluster.now, cluster.facts);
                 Err(Box::new(ServiceFailure {
                     world: "--volumes",
                     seed,
                     invariant,
                     at,
-                    what,
+                    message,
                     before,
                 }))
             }

@@ -27,35 +27,35 @@ pub(super) fn run(cluster: &mut Cluster) -> Checked {
         for _ in 0..cluster.rng.between(1, 8) {
             cluster.step()?;
         }
-        strike(cluster, &mut backup)?;
+        run_random_event(cluster, &mut backup)?;
     }
     recover(cluster)
 }
 
-fn strike(cluster: &mut Cluster, backup: &mut Option<State>) -> Checked {
-    let at = cluster.rng.below(cluster.machines.len() as u64) as usize;
-    let (number, node) = (cluster.rng.below(SLOTS.into()) as u32, cluster.machines[at].node);
+fn run_random_event(cluster: &mut Cluster, backup: &mut Option<State>) -> Checked {
+    let index = cluster.rng.below(cluster.machines.len() as u64) as usize;
+    let (number, node) = (cluster.rng.below(SLOTS.into()) as u32, cluster.machines[index].node);
     let slot = number % slots(cluster);
     match cluster.rng.below(26) {
         0 | 1 => drop(cluster.declare(number + 1)?),
         2 => cluster.elect(),
         3 | 4 => {
             let loses_disk = cluster.rng.once_in(3);
-            let machine = &mut cluster.machines[at];
+            let machine = &mut cluster.machines[index];
             machine.is_up = false;
             machine.running.clear();
             if loses_disk {
                 machine.disk.clear();
                 machine.staged.clear();
             }
-            cluster.note(format!("machine {at} stops; its disk is lost: {loses_disk}"));
+            cluster.log(format!("machine {index} stops; its disk is lost: {loses_disk}"));
         }
         5..=8 => start_machines(cluster),
-        9 => cluster.enrol(at),
+        9 => cluster.enrol(index),
         10 => prune(cluster)?,
         11 => {
             cluster.journal.apply(cluster.now, Command::RemoveNode { node_id: node, force: true });
-            cluster.note(format!("node {node} is removed by force"));
+            cluster.log(format!("node {node} is removed by force"));
         }
         12 | 13 => *backup = Some(cluster.journal.state().clone()),
         14 | 15 => {
@@ -66,35 +66,36 @@ fn strike(cluster: &mut Cluster, backup: &mut Option<State>) -> Checked {
         16..=20 => Operation::new(cluster, slot, true).move_to(node)?,
         21 => {
             // Another node only for data that is lost.
-            let own = cluster.record(slot).filter(|_| cluster.has_last(slot));
-            if own.is_some() || !cluster.has_last(slot) {
-                Operation::new(cluster, slot, true).import(own.map_or(node, |own| own.node))?;
+            let record = cluster.record(slot).filter(|_| cluster.has_latest_data(slot));
+            if record.is_some() || !cluster.has_latest_data(slot) {
+                Operation::new(cluster, slot, true)
+                    .import(record.map_or(node, |record| record.node))?;
             }
         }
-        22 if !cluster.has_last(slot) => Operation::new(cluster, slot, false).give_up()?,
+        22 if !cluster.has_latest_data(slot) => Operation::new(cluster, slot, false).give_up()?,
         _ => adopt_all(cluster)?,
     }
     Ok(())
 }
 
 fn start_machines(cluster: &mut Cluster) {
-    for at in 0..cluster.machines.len() {
-        let machine = &mut cluster.machines[at];
+    for index in 0..cluster.machines.len() {
+        let machine = &mut cluster.machines[index];
         if !std::mem::replace(&mut machine.is_up, true) {
-            machine.heard = None;
+            machine.last_report = None;
         }
         if cluster.journal.state().node(machine.node).is_none() {
-            cluster.enrol(at);
+            cluster.enrol(index);
         }
     }
-    cluster.note("all machines are up".to_owned());
+    cluster.log("all machines are up".to_owned());
 }
 
 fn prune(cluster: &mut Cluster) -> Checked {
     let gone = cluster.journal.state().nodes().filter(|node| node.liveness != Liveness::Ready);
     for node_id in gone.map(|node| node.id).collect::<Vec<_>>() {
         let has_volumes =
-            cluster.journal.state().volumes().slots().any(|(.., own)| own.node == node_id);
+            cluster.journal.state().volumes().slots().any(|(.., record)| record.node == node_id);
         let force = cluster.bug == Some(VolumeBug::PruneForced);
         let outcome = cluster.journal.apply(cluster.now, Command::RemoveNode { node_id, force });
         if has_volumes && outcome == Outcome::Done {
@@ -116,13 +117,14 @@ fn restore(cluster: &mut Cluster, backup: State) {
     cluster.unreported = restored.nodes().map(|node| node.id).collect();
     cluster.journal.begin_with(restored);
     cluster.summary.restores += 1;
-    cluster.note(format!("a backup is restored; as a new cluster: {is_new}"));
+    cluster.log(format!("a backup is restored; as a new cluster: {is_new}"));
     cluster.elect();
     // Decided first: an id that is unknown now may be given to another machine in a moment.
-    let is_stranger =
-        |at: &usize| is_new || cluster.journal.state().node(cluster.machines[*at].node).is_none();
-    for at in (0..cluster.machines.len()).filter(is_stranger).collect::<Vec<_>>() {
-        cluster.enrol(at);
+    let must_enrol = |index: &usize| {
+        is_new || cluster.journal.state().node(cluster.machines[*index].node).is_none()
+    };
+    for index in (0..cluster.machines.len()).filter(must_enrol).collect::<Vec<_>>() {
+        cluster.enrol(index);
     }
 }
 
@@ -131,17 +133,21 @@ fn adopt_all(cluster: &mut Cluster) -> Checked {
     cluster.step()?;
     for slot in 0..slots(cluster) {
         let fleet = cluster.planner.fleet();
-        let mut found = fleet.found_of(cluster.key);
-        found.retain(|(_, one)| one.slot == slot && one.superseded_at.is_none() && !one.is_staged);
-        let [(node, copy)] = found[..] else { continue };
+        let mut candidates = fleet.found_of(cluster.key);
+        candidates.retain(|(_, volume)| {
+            volume.slot == slot && volume.superseded_at.is_none() && !volume.is_staged
+        });
+        let [(node, copy)] = candidates[..] else { continue };
         let (id, has_data) = (copy.id, fleet.has_data(cluster.key, slot, VOLUME));
-        let may_return = cluster.record(slot).is_some_and(|own| {
+        let may_return = cluster.record(slot).is_some_and(|record| {
             has_data.is_none()
-                && cluster.journal.state().node(own.node).is_some()
-                && own.id_of(VOLUME) != id
+                && cluster.journal.state().node(record.node).is_some()
+                && record.id_of(VOLUME) != id
         });
         let is_there = |cluster: &mut Cluster| {
-            cluster.reach(node).is_some_and(|one| one.copies(slot).any(|(own, _)| own == id))
+            cluster
+                .reachable_machine(node)
+                .is_some_and(|machine| machine.copies(slot).any(|(copy_id, _)| copy_id == id))
         };
         if has_data != Some(true) && !may_return && is_there(cluster) {
             Operation::new(cluster, slot, false).adopt(node, id)?;
@@ -160,7 +166,7 @@ fn recover(cluster: &mut Cluster) -> Checked {
     }
     rest(cluster)?;
     if !waiting(cluster).is_empty() {
-        check_told(cluster)?;
+        check_reason_names_fix(cluster)?;
     }
     for slot in waiting(cluster) {
         let last = cluster.truth.last(slot);
@@ -177,7 +183,7 @@ fn recover(cluster: &mut Cluster) -> Checked {
     // What was found on a node that never returns counts until that is removed by force.
     let nodes: Vec<NodeId> = cluster.journal.state().nodes().map(|node| node.id).collect();
     for node_id in nodes {
-        if cluster.reach(node_id).is_none() {
+        if cluster.reachable_machine(node_id).is_none() {
             cluster.journal.apply(cluster.now, Command::RemoveNode { node_id, force: true });
         }
     }
@@ -204,23 +210,25 @@ fn slots(cluster: &Cluster) -> u32 {
 }
 
 fn waiting(cluster: &Cluster) -> Vec<u32> {
-    (0..slots(cluster)).filter(|slot| !cluster.machines.iter().any(|one| one.runs(*slot))).collect()
+    (0..slots(cluster))
+        .filter(|slot| !cluster.machines.iter().any(|machine| machine.runs(*slot)))
+        .collect()
 }
 
-fn check_told(cluster: &Cluster) -> Checked {
+fn check_reason_names_fix(cluster: &Cluster) -> Checked {
     let (planner, now) = (&cluster.planner, MonoMs(cluster.now));
     let missing = || ("progress", "the service is gone".to_owned());
     let service = cluster.journal.state().service(SERVICE).ok_or_else(missing)?;
     let spec = service.spec(service.rollout.target()).map_err(|_| missing())?;
     let slots = planner.memory(SERVICE).map_or(&[][..], |memory| &memory.pending_slots);
     let wanted = Wanted { service, spec, slots, run: None, avoid: &[].into() };
-    let reason = planner.fleet().volume_trouble(service).map(|why| why.to_string());
+    let reason = planner.fleet().volume_trouble(service).map(|trouble| trouble.to_string());
     let reason = reason.or_else(|| Some(planner.fleet().shortage(&wanted)?.to_string()));
     let health = ServiceFacts::of(planner, service, now).verdict().health;
-    let is_told = reason.as_ref().is_some_and(|reason| {
+    let names_fix = reason.as_ref().is_some_and(|reason| {
         reason.contains("`zlayerd volume") || reason.contains("`zlayerd node remove")
     });
-    if cluster.bug.is_none() && (health == HealthState::Ok || !is_told) {
+    if cluster.bug.is_none() && (health == HealthState::Ok || !names_fix) {
         let slots = waiting(cluster);
         return Err(("told", format!("the slots {slots:?} wait; it is {health:?}: {reason:?}")));
     }

@@ -14,7 +14,7 @@ use super::truth::{Checked, Content};
 const STOP_TICKS: u32 = 20;
 
 /// Why an operation does not go on.
-enum End {
+enum Abort {
     /// It has failed, and tidies up.
     Failed,
     /// Its server has died.
@@ -40,25 +40,25 @@ impl<'a> Operation<'a> {
     }
 
     /// Let time pass before the next step. The server may die meanwhile, or stall until its hold has ended.
-    fn pause(&mut self) -> Result<(), End> {
+    fn pause(&mut self) -> Result<(), Abort> {
         let fault = if self.has_faults { self.cluster.rng.below(25) } else { u64::MAX };
         let ticks = match fault {
-            0 => return Err(End::Killed),
-            1 => return Err(End::Failed),
+            0 => return Err(Abort::Killed),
+            1 => return Err(Abort::Failed),
             2 | 3 => HOLD_MS / TICK_MS + 10,
             _ => 1,
         };
         if fault == 4 {
             self.cluster.elect();
         }
-        (0..ticks).try_for_each(|_| self.cluster.step().map_err(End::Broken))
+        (0..ticks).try_for_each(|_| self.cluster.step().map_err(Abort::Broken))
     }
 
-    fn change(&mut self, change: VolumeChange) -> Result<(), End> {
-        self.cluster.change(self.slot, self.token, change).then_some(()).ok_or(End::Failed)
+    fn change(&mut self, change: VolumeChange) -> Result<(), Abort> {
+        self.cluster.change(self.slot, self.token, change).then_some(()).ok_or(Abort::Failed)
     }
 
-    fn hold(&mut self) -> Result<(), End> {
+    fn hold(&mut self) -> Result<(), Abort> {
         if self.token == 0 {
             return Ok(());
         }
@@ -71,39 +71,40 @@ impl<'a> Operation<'a> {
             self.pause()?;
             self.change(VolumeChange::Renew)?;
         }
-        Err(End::Failed)
+        Err(Abort::Failed)
     }
 
-    fn switch(&mut self, node_id: NodeId, id: u64) -> Result<(), End> {
+    fn switch(&mut self, node_id: NodeId, id: u64) -> Result<(), Abort> {
         self.change(VolumeChange::Switch { node_id, ids: [(VOLUME.to_owned(), id)].into() })
     }
 
     /// Stage a copy, unless it would replace data that the command does not name.
-    fn stage(&mut self, target: NodeId, content: Content) -> Result<(), End> {
-        let own = self.cluster.record(self.slot).filter(|own| own.node == target);
-        let machine = self.cluster.reach(target).ok_or(End::Failed)?;
-        if let Some(own) = &own {
-            machine.activate(self.slot, own.id_of(VOLUME));
+    fn stage(&mut self, target: NodeId, content: Content) -> Result<(), Abort> {
+        let record = self.cluster.record(self.slot).filter(|record| record.node == target);
+        let machine = self.cluster.reachable_machine(target).ok_or(Abort::Failed)?;
+        if let Some(record) = &record {
+            machine.activate(self.slot, record.id_of(VOLUME));
         }
-        let there = machine.disk.get(&self.slot).filter(|data| data.superseded_at.is_none());
-        if there.is_some_and(|data| own.is_none_or(|own| own.id_of(VOLUME) != data.id)) {
-            return Err(End::Failed);
+        let existing = machine.disk.get(&self.slot).filter(|data| data.superseded_at.is_none());
+        if existing.is_some_and(|data| record.is_none_or(|record| record.id_of(VOLUME) != data.id))
+        {
+            return Err(Abort::Failed);
         }
         machine.staged.insert((self.slot, self.id), content);
         Ok(())
     }
 
     /// Release the hold, and put the staged copy to use or drop it. Return whether the server has lived, and whether it switched.
-    fn finish(&mut self, end: Result<(), End>, target: NodeId) -> Checked<(bool, bool)> {
+    fn finish(&mut self, end: Result<(), Abort>, target: NodeId) -> Checked<(bool, bool)> {
         let has_switched =
-            self.cluster.record(self.slot).is_some_and(|own| own.id_of(VOLUME) == self.id);
+            self.cluster.record(self.slot).is_some_and(|record| record.id_of(VOLUME) == self.id);
         match end {
-            Err(End::Broken(broken)) => return Err(broken),
-            Err(End::Killed) => return Ok((false, has_switched)),
-            Ok(()) | Err(End::Failed) => {}
+            Err(Abort::Broken(broken)) => return Err(broken),
+            Err(Abort::Killed) => return Ok((false, has_switched)),
+            Ok(()) | Err(Abort::Failed) => {}
         }
         self.cluster.change(self.slot, self.token, VolumeChange::Release);
-        if let Some(machine) = self.cluster.reach(target) {
+        if let Some(machine) = self.cluster.reachable_machine(target) {
             if has_switched {
                 machine.activate(self.slot, self.id);
             }
@@ -118,25 +119,25 @@ impl<'a> Operation<'a> {
     }
 
     pub(super) fn move_to(mut self, target: NodeId) -> Checked {
-        let Some(source) = self.cluster.record(self.slot).map(|own| own.node) else {
+        let Some(source) = self.cluster.record(self.slot).map(|record| record.node) else {
             return Ok(());
         };
-        if source == target || self.cluster.reach(source).is_none() {
+        if source == target || self.cluster.reachable_machine(source).is_none() {
             return Ok(());
         }
-        let had_last = self.cluster.has_last(self.slot);
+        let had_last = self.cluster.has_latest_data(self.slot);
         let end = self.copy_and_switch(source, target);
-        let (has_lived, has_switched) = self.finish(end, target)?;
+        let (has_survived, has_switched) = self.finish(end, target)?;
         self.count(has_switched);
         let is_careless = self.cluster.bug == Some(VolumeBug::RefusalIgnored);
-        if has_lived
+        if has_survived
             && (has_switched || is_careless)
-            && let Some(machine) = self.cluster.reach(source)
+            && let Some(machine) = self.cluster.reachable_machine(source)
             && !machine.runs(self.slot)
         {
             machine.disk.remove(&self.slot);
         }
-        if had_last && !self.cluster.has_last(self.slot) {
+        if had_last && !self.cluster.has_latest_data(self.slot) {
             return Err((
                 "last_copy",
                 format!("a move has deleted the data of slot {}", self.slot),
@@ -145,26 +146,33 @@ impl<'a> Operation<'a> {
         Ok(())
     }
 
-    fn copy_and_switch(&mut self, source: NodeId, target: NodeId) -> Result<(), End> {
+    fn copy_and_switch(&mut self, source: NodeId, target: NodeId) -> Result<(), Abort> {
         let (slot, bug) = (self.slot, self.cluster.bug);
         self.hold()?;
-        let own = self.cluster.record(slot).ok_or(End::Failed)?;
+        let record = self.cluster.record(slot).ok_or(Abort::Failed)?;
         self.pause()?;
-        let machine =
-            self.cluster.reach(source).filter(|one| !one.runs(slot)).ok_or(End::Failed)?;
+        let machine = self
+            .cluster
+            .reachable_machine(source)
+            .filter(|machine| !machine.runs(slot))
+            .ok_or(Abort::Failed)?;
         let data = machine.disk.get(&slot).copied();
-        let data = data.filter(|data| data.id == own.id_of(VOLUME) && !data.is_stale(&own));
-        self.stage(target, data.ok_or(End::Failed)?.content)?;
+        let data = data.filter(|data| data.id == record.id_of(VOLUME) && !data.is_stale(&record));
+        self.stage(target, data.ok_or(Abort::Failed)?.content)?;
         self.pause()?;
         if bug == Some(VolumeBug::HoldTakenAgain) {
             self.hold()?;
         }
         self.change(VolumeChange::HandOver)?;
         self.pause()?;
-        let machine =
-            self.cluster.reach(source).filter(|one| !one.runs(slot)).ok_or(End::Failed)?;
+        let machine = self
+            .cluster
+            .reachable_machine(source)
+            .filter(|machine| !machine.runs(slot))
+            .ok_or(Abort::Failed)?;
         if bug != Some(VolumeBug::SourceUnmarked) {
-            machine.disk.get_mut(&slot).ok_or(End::Failed)?.superseded_at = Some(own.failed_moves);
+            machine.disk.get_mut(&slot).ok_or(Abort::Failed)?.superseded_at =
+                Some(record.failed_moves);
         }
         self.pause()?;
         self.switch(target, self.id)?;
@@ -192,7 +200,7 @@ impl<'a> Operation<'a> {
     pub(super) fn adopt(mut self, node: NodeId, id: u64) -> Checked {
         let end = self.hold().and_then(|()| self.switch(node, id));
         if end.is_ok()
-            && let Some(machine) = self.cluster.reach(node)
+            && let Some(machine) = self.cluster.reachable_machine(node)
         {
             machine.activate(self.slot, id);
             machine.disk.entry(self.slot).and_modify(|data| data.superseded_at = None);
@@ -202,11 +210,13 @@ impl<'a> Operation<'a> {
     }
 
     /// Delete the data that a command has given up, as the manual asks: an older backup would start the slot on it.
-    fn delete_copies(&mut self, but_on: Option<NodeId>) {
+    fn delete_copies(&mut self, except_node: Option<NodeId>) {
         let slot = self.slot;
-        for machine in self.cluster.machines.iter_mut().filter(|one| Some(one.node) != but_on) {
+        for machine in
+            self.cluster.machines.iter_mut().filter(|machine| Some(machine.node) != except_node)
+        {
             machine.disk.remove(&slot);
-            machine.staged.retain(|(of, _), _| *of != slot);
+            machine.staged.retain(|(staged_slot, _), _| *of != slot);
         }
     }
 
@@ -220,7 +230,7 @@ impl<'a> Operation<'a> {
                 .apply(self.cluster.now, Command::RemoveVolume { service, slot, name });
             self.cluster.truth.offer(slot, super::truth::EMPTY);
             self.delete_copies(None);
-            self.cluster.note(format!("volume rm --force of slot {slot}"));
+            self.cluster.log(format!("volume rm --force of slot {slot}"));
         }
         self.finish(end, 0).map(drop)
     }

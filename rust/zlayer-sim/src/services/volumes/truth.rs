@@ -44,7 +44,8 @@ impl Truth {
     }
 
     pub(super) fn check_start(&self, slot: u32, content: Content) -> Checked {
-        let is_offered = self.offered.get(&slot).is_some_and(|all| all.contains(&content));
+        let is_offered =
+            self.offered.get(&slot).is_some_and(|contents| contents.contains(&content));
         match self.last(slot) {
             Some(last) if last != content && !is_offered => {
                 Err(("own_data", format!("slot {slot} starts on content {content}, not on {last}")))

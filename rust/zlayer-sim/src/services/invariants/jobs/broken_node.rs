@@ -11,7 +11,7 @@ use zlayer_core::resources::ServiceId;
 use zlayer_core::service::{ServiceRecord, ServiceStep};
 
 use crate::Ms;
-use crate::services::invariants::invariant::{CheckResult, Invariant, Moment};
+use crate::services::invariants::invariant::{CheckResult, Context, Invariant};
 use crate::services::jobs::Program;
 
 /// Time for which a node must have been open before an entry counts on it: the decision is older than the entry.
@@ -28,7 +28,7 @@ struct Recorded {
 
 #[derive(Default)]
 pub(super) struct BrokenNode {
-    /// By [`Moment::first_fence`], job, number of the run, and the time at which it was opened.
+    /// By [`Context::first_fence`], job, number of the run, and the time at which it was opened.
     runs: BTreeMap<(u64, ServiceId, u64, u64), Recorded>,
     /// Since when each node has taken new lanes without a break.
     open_since: BTreeMap<NodeId, Ms>,
@@ -39,50 +39,55 @@ impl Invariant for BrokenNode {
         "broken_node"
     }
 
-    fn look(&mut self, moment: &Moment<'_>) -> CheckResult {
-        let nodes = moment.state.nodes();
+    fn check_state(&mut self, context: &Context<'_>) -> CheckResult {
+        let nodes = context.state.nodes();
         let open = nodes
             .filter(|node| node.liveness == Liveness::Ready && !node.draining && !node.cordoned);
-        let since = |id| self.open_since.get(&id).copied().unwrap_or(moment.now);
+        let since = |id| self.open_since.get(&id).copied().unwrap_or(context.now);
         self.open_since = open.map(|node| (node.id, since(node.id))).collect();
         Ok(())
     }
 
-    fn decided(
+    fn check_decision(
         &mut self,
-        moment: &Moment<'_>,
+        context: &Context<'_>,
         service: &ServiceRecord,
         step: &ServiceStep,
     ) -> CheckResult {
         // A step that gives up a node is refused if the node is back.
-        let Some(own) = step.job.as_ref().filter(|_| step.lost.is_empty()) else { return Ok(()) };
+        let Some(job_step) = step.job.as_ref().filter(|_| step.lost.is_empty()) else {
+            return Ok(());
+        };
         let mut after = service.clone();
-        if after.take_step(step, &mut moment.state.last_fence()).is_err() {
+        if after.take_step(step, &mut context.state.last_fence()).is_err() {
             return Ok(());
         }
         let before = service.job.iter().flat_map(JobRecord::unfinished);
         for (number, run) in before {
             let Ok(spec) = service.spec(run.version) else { continue };
             let Some(declared) = spec.job.as_ref().filter(|job| !job.gang) else { continue };
-            let key = (moment.first_fence(), service.id, number, run.created_ms.0);
+            let key = (context.first_fence(), service.id, number, run.created_ms.0);
             let recorded = self.runs.entry(key).or_default();
-            recorded.count(service, number, own);
+            recorded.count(service, number, job_step);
             let is_open =
-                |node| self.open_since.get(node).is_some_and(|at| at + OPEN_MS < moment.now);
+                |node| self.open_since.get(node).is_some_and(|at| at + OPEN_MS < context.now);
             let has_other = recorded.succeeded_on.iter().any(is_open);
             let is_blamed = |node: NodeId| {
                 let failed = recorded.failed.get(&node).map_or(0, BTreeSet::len);
-                has_other && failed >= 3 && Program::of(spec).is_broken_on(node)
+                has_other && failed >= 3 && Program::from_spec(spec).is_broken_on(node)
             };
-            let fail = |what: String| Err(format!("run {number} of {}: {what}", service.name));
+            let fail =
+                |message: String| Err(format!("run {number} of {}: {message}", service.name));
             for (slot, replica, _) in after.lanes_of(number) {
                 let node = replica.grant.node;
-                for &(_, first, count) in own.assign.iter().filter(|one| one.0 == slot) {
+                for &(_, first, count) in
+                    job_step.assign.iter().filter(|assignment| assignment.0 == slot)
+                {
                     if is_blamed(node) {
                         return fail(format!("task {first} goes to the broken node {node}"));
                     }
-                    let again = recorded.spent.range(first..first + count).next();
-                    if let Some(task) = again.filter(|_| declared.retries == 0) {
+                    let repeated = recorded.spent.range(first..first + count).next();
+                    if let Some(task) = repeated.filter(|_| declared.retries == 0) {
                         return fail(format!("task {task} is repeated without a retry"));
                     }
                 }
@@ -102,8 +107,11 @@ impl Recorded {
     fn count(&mut self, service: &ServiceRecord, number: u64, step: &JobStep) {
         for (slot, replica, lane) in service.lanes_of(number) {
             let (node, mut lane) = (replica.grant.node, lane.clone());
-            for (_, outcome) in step.outcomes.iter().filter(|(of, _)| *of == slot) {
-                let tasks = lane.take(outcome).into_iter().flat_map(|one| one.first..=one.last());
+            for (_, outcome) in
+                step.outcomes.iter().filter(|(outcome_slot, _)| *outcome_slot == slot)
+            {
+                let tasks =
+                    lane.take(outcome).into_iter().flat_map(|range| range.first..=range.last());
                 let tasks: Vec<u32> = tasks.collect();
                 match &outcome.end {
                     TaskEnd::Succeeded => self.succeeded_on.extend([node]),

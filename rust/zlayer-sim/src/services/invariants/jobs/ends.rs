@@ -12,7 +12,7 @@ use zlayer_scheduler::reconcile::QueuePosition;
 
 use crate::Ms;
 use crate::services::invariants::convergence::is_settled;
-use crate::services::invariants::invariant::{CheckResult, Invariant, Moment, has_turn};
+use crate::services::invariants::invariant::{CheckResult, Context, Invariant, has_turn};
 use crate::services::jobs::Lane;
 use crate::services::jobs::specs::OVERSIZED;
 
@@ -27,7 +27,7 @@ type Progress = (u32, u64, u32);
 
 #[derive(Default)]
 pub(super) struct Ends {
-    /// Runs that had no reason at the last look, by [`Moment::first_fence`], job and number: their progress, and since when.
+    /// Runs that had no reason at the last look, by [`Context::first_fence`], job and number: their progress, and since when.
     stalled: BTreeMap<(u64, ServiceId, u64), (Progress, Ms)>,
 }
 
@@ -36,33 +36,34 @@ impl Invariant for Ends {
         "ends"
     }
 
-    fn look(&mut self, moment: &Moment<'_>) -> CheckResult {
-        if !moment.now.is_multiple_of(INTERVAL_MS) {
+    fn check_state(&mut self, context: &Context<'_>) -> CheckResult {
+        if !context.now.is_multiple_of(INTERVAL_MS) {
             return Ok(());
         }
         let before = std::mem::take(&mut self.stalled);
-        for (service, number, run) in moment.runs() {
-            let fail = |what: &str| {
-                let lanes: Vec<_> = service.lanes_of(number).map(|(_, one, _)| one).collect();
+        for (service, number, run) in context.runs() {
+            let fail = |message: &str| {
+                let lanes: Vec<_> =
+                    service.lanes_of(number).map(|(_, replica, _)| replica).collect();
                 let (name, pending) = (&service.name, &run.pending);
-                Err(format!("run {number} of {name} {what}: {pending:?}, lanes {lanes:?}"))
+                Err(format!("run {number} of {name} {message}: {pending:?}, lanes {lanes:?}"))
             };
             let (has_ended, has_lanes) =
                 (run.ended_ms.is_some(), service.lanes_of(number).next().is_some());
-            if is_settled(moment) && (has_lanes || !has_ended && service.name != OVERSIZED) {
+            if is_settled(context) && (has_lanes || !has_ended && service.name != OVERSIZED) {
                 return fail("is not over");
             }
             if has_ended && run.halt.is_none() && run.succeeded + run.failed() != run.count {
                 return fail("has ended with tasks that have not");
             }
-            if has_ended || has_reason(moment, service, number, run) {
+            if has_ended || has_reason(context, service, number, run) {
                 continue;
             }
-            let key = (moment.first_fence(), service.id, number);
+            let key = (context.first_fence(), service.id, number);
             let progress = (run.succeeded, run.retried, run.failed());
-            let known = before.get(&key).filter(|(old, _)| *old == progress);
-            let since = known.map_or(moment.now, |(_, since)| *since);
-            if moment.now > since + STALL_MS {
+            let unchanged = before.get(&key).filter(|(old, _)| *old == progress);
+            let since = unchanged.map_or(context.now, |(_, since)| *since);
+            if context.now > since + STALL_MS {
                 return fail("stands still without a reason");
             }
             self.stalled.insert(key, (progress, since));
@@ -72,40 +73,50 @@ impl Invariant for Ends {
 }
 
 /// Whether a run waits for an earlier one, a running task, a silent node, the end of a back-off, or room.
-fn has_reason(moment: &Moment<'_>, service: &ServiceRecord, number: u64, run: &RunRecord) -> bool {
+fn has_reason(
+    context: &Context<'_>,
+    service: &ServiceRecord,
+    number: u64,
+    run: &RunRecord,
+) -> bool {
     if !has_turn(service, number) {
         return true;
     }
     let mut lanes = service.lanes_of(number).peekable();
     if lanes.peek().is_some() {
         return lanes.any(|(_, replica, _)| {
-            moment.hosts.get(&replica.grant.node).is_none_or(|host| {
+            context.hosts.get(&replica.grant.node).is_none_or(|host| {
                 let lane = host.guard.lanes.get(&replica.fence);
-                !host.is_connected(moment.now) || lane.is_some_and(Lane::is_busy)
+                !host.is_connected(context.now) || lane.is_some_and(Lane::is_busy)
             })
         });
     }
-    let Some(time) = moment.time().filter(|_| run.halt.is_none()) else { return false };
+    let Some(time) = context.time().filter(|_| run.halt.is_none()) else { return false };
     match run.pending.ready(time) {
         0 => run.pending.next_ready(time).is_some(),
-        _ => lacks_room(moment, service, number, run),
+        _ => lacks_room(context, service, number, run),
     }
 }
 
 /// Whether the leader says that a run lacks room, and has a reason against all nodes but too few.
-fn lacks_room(moment: &Moment<'_>, service: &ServiceRecord, number: u64, run: &RunRecord) -> bool {
-    let (Some(planner), Ok(spec)) = (moment.planner, service.spec(run.version)) else {
+fn lacks_room(
+    context: &Context<'_>,
+    service: &ServiceRecord,
+    number: u64,
+    run: &RunRecord,
+) -> bool {
+    let (Some(planner), Ok(spec)) = (context.planner, service.spec(run.version)) else {
         return false;
     };
     let Some(memory) = planner.memory(&service.name) else { return false };
-    let (fleet, avoid) = (planner.fleet(), memory.avoid(number, MonoMs(moment.now)));
+    let (fleet, avoid) = (planner.fleet(), memory.avoid(number, MonoMs(context.now)));
     let ahead = fleet.view.reservations.ahead_of(QueuePosition::of(service, number));
     let reserved: Vec<_> = ahead.filter(|_| spec.place.takes_room()).map(|(id, _)| id).collect();
     let reasons = fleet.fleet.explain(service.id, &spec.demand(), None, &avoid);
     let free = reasons
         .iter()
-        .filter(|(node, why)| *why == PlacementReason::NotChosen && !reserved.contains(node));
+        .filter(|(node, reason)| *reason == PlacementReason::NotChosen && !reserved.contains(node));
     let needed = if spec.job.as_ref().is_some_and(|job| job.gang) { run.count } else { 1 };
-    memory.runs.iter().any(|(of, missing)| *of == number && *missing > 0)
+    memory.runs.iter().any(|(run_number, missing)| *run_number == number && *missing > 0)
         && free.count() < needed as usize
 }

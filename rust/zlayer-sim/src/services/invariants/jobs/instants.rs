@@ -10,7 +10,7 @@ use zlayer_core::service::Intent;
 
 use crate::Ms;
 use crate::journal::EPOCH_MS;
-use crate::services::invariants::invariant::{CheckResult, Invariant, Moment};
+use crate::services::invariants::invariant::{CheckResult, Context, Invariant};
 use crate::services::jobs::specs::{CLOCK_OFF_MS, PERIOD_MS};
 
 /// Longest time for which a schedule stands still: its period, a few elections and slow commits.
@@ -29,7 +29,7 @@ struct Position {
 
 #[derive(Default)]
 pub(super) struct Instants {
-    /// By [`Moment::first_fence`] and job.
+    /// By [`Context::first_fence`] and job.
     positions: BTreeMap<(u64, ServiceId), Position>,
 }
 
@@ -38,25 +38,25 @@ impl Invariant for Instants {
         "instants"
     }
 
-    fn look(&mut self, moment: &Moment<'_>) -> CheckResult {
-        for service in moment.state.services_after("") {
+    fn check_state(&mut self, context: &Context<'_>) -> CheckResult {
+        for service in context.state.services_after("") {
             let has_schedule = service.job_spec().is_some_and(|spec| spec.schedule.is_some());
             let Some(job) = service.job.as_ref().filter(|_| has_schedule) else { continue };
             let mut position = Position {
                 next: job.next_run_ms.map(|at| at.0),
-                since: moment.now,
+                since: context.now,
                 last_run: job.last_run,
                 left_out: job.totals.missed + job.totals.skipped,
             };
             let before =
-                self.positions.entry((moment.first_fence(), service.id)).or_insert(position);
-            check(job, before, &position, moment.now)
-                .map_err(|what| format!("{}: {what}", service.name))?;
+                self.positions.entry((context.first_fence(), service.id)).or_insert(position);
+            check(job, before, &position, context.now)
+                .map_err(|message| format!("{}: {message}", service.name))?;
             if position.next == before.next {
                 position.since = before.since;
             }
             *before = position;
-            if service.intent == Intent::Run && moment.now > position.since + STILL_MS {
+            if service.intent == Intent::Run && context.now > position.since + STILL_MS {
                 return Err(format!(
                     "the schedule of {} stands at {:?}",
                     service.name, position.next

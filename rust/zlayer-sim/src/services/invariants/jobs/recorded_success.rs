@@ -9,12 +9,12 @@ use zlayer_core::record::NodeId;
 use zlayer_core::resources::ServiceId;
 use zlayer_core::service::ServiceRecord;
 
-use crate::services::invariants::invariant::{CheckResult, Invariant, Moment};
+use crate::services::invariants::invariant::{CheckResult, Context, Invariant};
 use crate::services::jobs::{TaskFact, TaskId};
 
 #[derive(Default)]
 pub(super) struct RecordedSuccess {
-    /// [`Moment::first_fence`] of the history that `recorded` is of.
+    /// [`Context::first_fence`] of the history that `recorded` is of.
     history: u64,
     /// Tasks that the control state has shown as succeeded at any time.
     recorded: BTreeSet<TaskId>,
@@ -25,9 +25,9 @@ pub(super) struct RecordedSuccess {
 }
 
 impl RecordedSuccess {
-    fn follow_restore(&mut self, moment: &Moment<'_>) {
-        if self.history != moment.first_fence() {
-            self.history = moment.first_fence();
+    fn follow_restore(&mut self, context: &Context<'_>) {
+        if self.history != context.first_fence() {
+            self.history = context.first_fence();
             self.recorded.clear();
             self.counted.clear();
         }
@@ -39,9 +39,9 @@ impl Invariant for RecordedSuccess {
         "recorded_success"
     }
 
-    fn look(&mut self, moment: &Moment<'_>) -> CheckResult {
-        self.follow_restore(moment);
-        for (service, number, run) in moment.runs() {
+    fn check_state(&mut self, context: &Context<'_>) -> CheckResult {
+        self.follow_restore(context);
+        for (service, number, run) in context.runs() {
             let (name, job) = (&service.name, service.id);
             let before = self.counted.insert((job, number), run.succeeded).unwrap_or(0);
             if run.succeeded < before {
@@ -60,8 +60,8 @@ impl Invariant for RecordedSuccess {
         Ok(())
     }
 
-    fn task(&mut self, moment: &Moment<'_>, node: NodeId, fact: TaskFact) -> CheckResult {
-        self.follow_restore(moment);
+    fn check_task(&mut self, context: &Context<'_>, node: NodeId, fact: TaskFact) -> CheckResult {
+        self.follow_restore(context);
         match fact {
             TaskFact::Succeeded(task) => self.succeeded.extend([task]),
             TaskFact::Started { task, fence, .. } => {
@@ -81,5 +81,6 @@ fn succeeded(service: &ServiceRecord, number: u64, run: &RunRecord) -> impl Iter
     let failed = run.failures.iter().flat_map(|group| group.tasks.ranges().iter().copied());
     let others: Vec<(u32, u32)> =
         unfinished.map(|tasks| (tasks.first, tasks.last())).chain(failed).collect();
-    (0..run.count).filter(move |at| others.iter().all(|(first, last)| at < first || at > last))
+    (0..run.count)
+        .filter(move |index| others.iter().all(|(first, last)| index < first || index > last))
 }

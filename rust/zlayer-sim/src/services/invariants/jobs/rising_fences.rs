@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use zlayer_core::record::NodeId;
 
-use crate::services::invariants::invariant::{CheckResult, Invariant, Moment};
+use crate::services::invariants::invariant::{CheckResult, Context, Invariant};
 use crate::services::jobs::{TaskFact, TaskId};
 
 #[derive(Default)]
@@ -18,10 +18,10 @@ impl Invariant for RisingFences {
         "rising_fences"
     }
 
-    fn task(&mut self, moment: &Moment<'_>, node: NodeId, fact: TaskFact) -> CheckResult {
+    fn check_task(&mut self, context: &Context<'_>, node: NodeId, fact: TaskFact) -> CheckResult {
         let TaskFact::Started { task, fence, .. } = fact else { return Ok(()) };
         // A machine that has not heard of a restore goes on with lanes that the cluster does not know.
-        if fence < moment.first_fence() {
+        if fence < context.first_fence() {
             return Ok(());
         }
         match self.last.insert(task, fence) {

@@ -11,7 +11,7 @@ use zlayer_core::service::ServiceRecord;
 
 use crate::Ms;
 use crate::services::host::CPU_MILLICORES;
-use crate::services::invariants::invariant::{CheckResult, Invariant, Moment, has_turn};
+use crate::services::invariants::invariant::{CheckResult, Context, Invariant, has_turn};
 
 /// Time between two looks. Shorter than any election.
 const INTERVAL_MS: Ms = 500;
@@ -33,16 +33,16 @@ impl Invariant for Starvation {
         "starvation"
     }
 
-    fn look(&mut self, moment: &Moment<'_>) -> CheckResult {
-        if !moment.now.is_multiple_of(INTERVAL_MS) {
+    fn check_state(&mut self, context: &Context<'_>) -> CheckResult {
+        if !context.now.is_multiple_of(INTERVAL_MS) {
             return Ok(());
         }
         let before = self.waiting.take();
-        let Some(claim) = first_claim(moment) else { return Ok(()) };
-        let since = before.filter(|(old, _)| *old == claim).map_or(moment.now, |(_, since)| since);
-        if moment.now > since + WAIT_MS {
+        let Some(claim) = first_claim(context) else { return Ok(()) };
+        let since = before.filter(|(old, _)| *old == claim).map_or(context.now, |(_, since)| since);
+        if context.now > since + WAIT_MS {
             let (job, number, open) = claim;
-            let name = moment.state.service_by_id(job).map_or("", |service| &service.name);
+            let name = context.state.service_by_id(job).map_or("", |service| &service.name);
             return Err(format!("run {number} of {name} is first, and gets no room on {open:?}"));
         }
         self.waiting = Some((claim, since));
@@ -51,23 +51,25 @@ impl Invariant for Starvation {
 }
 
 /// Return the claim of the first run that fits beside the services; none if it has begun, or backs off.
-fn first_claim(moment: &Moment<'_>) -> Option<Claim> {
-    let time = moment.time()?;
-    let open = moment
+fn first_claim(context: &Context<'_>) -> Option<Claim> {
+    let time = context.time()?;
+    let open = context
         .state
         .nodes()
         .filter(|node| node.liveness == Liveness::Ready && !node.draining && !node.cordoned);
     let open: Vec<NodeId> = open.map(|node| node.id).collect();
-    let room: Vec<u32> = open.iter().map(|node| room_beside_services(moment, *node)).collect();
-    for Queued { service, number, run, spec, cpu } in queue(moment) {
+    let room: Vec<u32> = open.iter().map(|node| room_beside_services(context, *node)).collect();
+    for Queued { service, number, run, spec, cpu } in queue(context) {
         if service.lanes_of(number).next().is_some() {
             return None;
         }
         let needed = if spec.gang { run.count } else { 1 };
         let avoided =
-            moment.planner?.memory(&service.name).and_then(|one| one.avoided.get(&number));
-        let usable =
-            open.iter().zip(&room).filter(|(id, _)| avoided.is_none_or(|all| !all.contains(id)));
+            context.planner?.memory(&service.name).and_then(|memory| memory.avoided.get(&number));
+        let usable = open
+            .iter()
+            .zip(&room)
+            .filter(|(id, _)| avoided.is_none_or(|nodes| !nodes.contains(id)));
         if usable.map(|(_, room)| room / cpu).sum::<u32>() >= needed {
             return (run.pending.ready(time) > 0).then_some((service.id, number, open));
         }
@@ -85,8 +87,8 @@ struct Queued<'a> {
 }
 
 /// Return the queue: by priority, then by age.
-fn queue<'a>(moment: &Moment<'a>) -> Vec<Queued<'a>> {
-    let current = moment
+fn queue<'a>(context: &Context<'a>) -> Vec<Queued<'a>> {
+    let current = context
         .runs()
         .filter(|(service, number, run)| run.ended_ms.is_none() && has_turn(service, *number));
     let queued = current.filter_map(|(service, number, run)| {
@@ -95,14 +97,18 @@ fn queue<'a>(moment: &Moment<'a>) -> Vec<Queued<'a>> {
         (cpu > 0).then_some(Queued { service, number, run, spec, cpu })
     });
     let mut queue: Vec<_> = queued.collect();
-    queue.sort_by_key(|one| (Reverse(one.spec.priority), one.run.created_ms, one.service.id));
+    queue.sort_by_key(|entry| {
+        (Reverse(entry.spec.priority), entry.run.created_ms, entry.service.id)
+    });
     queue
 }
 
-fn room_beside_services(moment: &Moment<'_>, node: NodeId) -> u32 {
-    let items = moment.state.assignments(node).into_iter().flat_map(|assigned| assigned.items());
-    let specs = items
-        .filter(|item| item.lane.is_none())
-        .filter_map(|item| moment.state.service_by_id(item.service)?.spec(item.version).ok());
+fn room_beside_services(context: &Context<'_>, node: NodeId) -> u32 {
+    let assignments =
+        context.state.assignments(node).into_iter().flat_map(|assigned| assigned.items());
+    let specs =
+        assignments.filter(|assignment| assignment.lane.is_none()).filter_map(|assignment| {
+            context.state.service_by_id(assignment.service)?.spec(assignment.version).ok()
+        });
     CPU_MILLICORES.saturating_sub(specs.map(|spec| spec.place.cpu_millicores).sum())
 }

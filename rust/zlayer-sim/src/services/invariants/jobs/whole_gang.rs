@@ -6,7 +6,7 @@ use zlayer_core::job::RunRecord;
 use zlayer_core::record::NodeId;
 use zlayer_core::service::ServiceRecord;
 
-use crate::services::invariants::invariant::{CheckResult, Invariant, Moment};
+use crate::services::invariants::invariant::{CheckResult, Context, Invariant};
 use crate::services::jobs::TaskFact;
 
 #[derive(Default)]
@@ -22,18 +22,18 @@ impl Invariant for WholeGang {
         "whole_gang"
     }
 
-    fn look(&mut self, moment: &Moment<'_>) -> CheckResult {
-        for (service, number, run) in moment.runs().filter(|(_, _, run)| run.gang.is_some()) {
+    fn check_state(&mut self, context: &Context<'_>) -> CheckResult {
+        for (service, number, run) in context.runs().filter(|(_, _, run)| run.gang.is_some()) {
             let checked = self.check(service, number, run);
-            checked.map_err(|what| format!("run {number} of {}: {what}", service.name))?;
+            checked.map_err(|message| format!("run {number} of {}: {message}", service.name))?;
         }
         Ok(())
     }
 
-    fn task(&mut self, moment: &Moment<'_>, node: NodeId, fact: TaskFact) -> CheckResult {
+    fn check_task(&mut self, context: &Context<'_>, node: NodeId, fact: TaskFact) -> CheckResult {
         let TaskFact::Started { task, fence, is_member: true } = fact else { return Ok(()) };
         // What a restore has assigned was not looked at yet.
-        self.look(moment)?;
+        self.check_state(context)?;
         if self.assigned.contains(&fence) && self.started.insert(fence) {
             return Ok(());
         }
@@ -44,7 +44,8 @@ impl Invariant for WholeGang {
 impl WholeGang {
     fn check(&mut self, service: &ServiceRecord, number: u64, run: &RunRecord) -> CheckResult {
         let lanes: Vec<_> = service.lanes_of(number).collect();
-        let live = lanes.iter().filter(|(_, one, lane)| !one.stopping && !lane.tasks.is_empty());
+        let live =
+            lanes.iter().filter(|(_, replica, lane)| !replica.stopping && !lane.tasks.is_empty());
         let (live, count) = (live.count() as u32, run.count);
         let finished = run.gang.as_ref().map_or(0, |gang| gang.finished);
         if live > 0 && live + finished != count {

@@ -20,7 +20,7 @@ const COPY_MS: Ms = INTERVAL_MS + 1_000;
 /// What has been seen since everything is whole again.
 #[derive(Debug, Default)]
 pub(in super::super) struct Agreement {
-    whole_since: Option<Ms>,
+    healed_at: Option<Ms>,
     changed_at: Ms,
     /// When all nodes had the same, for the first time and for the last.
     pub(in super::super) agreed: Option<(Ms, Ms)>,
@@ -29,7 +29,7 @@ pub(in super::super) struct Agreement {
 impl Agreement {
     /// Note that everything is whole.
     pub(in super::super) fn begin(&mut self, now: Ms) {
-        self.whole_since.get_or_insert(now);
+        self.healed_at.get_or_insert(now);
     }
 
     /// Note that a leader has changed something.
@@ -37,20 +37,20 @@ impl Agreement {
         self.changed_at = now;
     }
 
-    pub(in super::super) fn look<'a>(
+    pub(in super::super) fn check_state<'a>(
         &mut self,
         now: Ms,
         nodes: impl Iterator<Item = &'a Node> + Clone,
         network: &Network,
     ) -> CheckResult {
-        let Some(since) = self.whole_since else { return Ok(()) };
+        let Some(since) = self.healed_at else { return Ok(()) };
         let digests = nodes.clone().map(|node| node.journal.state().desired_digest());
         if digests.collect::<BTreeSet<_>>().len() == 1 {
             self.agreed = Some((self.agreed.map_or(now, |(first, _)| first), now));
-            return same_content(nodes);
+            return check_same_content(nodes);
         }
         // A leader that keeps deciding may always have a copy on its way.
-        if self.agreed.is_none() && same_but_for(&network.copied().collect(), nodes) {
+        if self.agreed.is_none() && agree_except_for(&network.copied().collect(), nodes) {
             self.agreed = Some((now, now));
         }
         // Nodes that do not follow the leader yet get a change with its next probe.
@@ -64,7 +64,10 @@ impl Agreement {
 }
 
 /// Whether the nodes have seen the same changes of all other items.
-fn same_but_for<'a>(keys: &BTreeSet<ItemKey>, mut nodes: impl Iterator<Item = &'a Node>) -> bool {
+fn agree_except_for<'a>(
+    keys: &BTreeSet<ItemKey>,
+    mut nodes: impl Iterator<Item = &'a Node>,
+) -> bool {
     let others = |node: &'a Node| {
         node.journal.state().lineages().iter().filter(|(key, _)| !keys.contains(key))
     };
@@ -72,12 +75,14 @@ fn same_but_for<'a>(keys: &BTreeSet<ItemKey>, mut nodes: impl Iterator<Item = &'
 }
 
 /// Compare what the nodes have with the same digest.
-fn same_content<'a>(mut nodes: impl Iterator<Item = &'a Node>) -> CheckResult {
+fn check_same_content<'a>(mut nodes: impl Iterator<Item = &'a Node>) -> CheckResult {
     let Some(first) = nodes.next() else { return Ok(()) };
     for other in nodes {
-        let (one, two) = (first.journal.state(), other.journal.state());
-        for key in one.lineages().keys() {
-            if one.desired_item(key).map(without_own) != two.desired_item(key).map(without_own) {
+        let (first_state, other_state) = (first.journal.state(), other.journal.state());
+        for key in first_state.lineages().keys() {
+            if first_state.desired_item(key).map(without_local_fields)
+                != other_state.desired_item(key).map(without_local_fields)
+            {
                 return Err(format!("{} and {} differ in {key:?}", first.id, other.id));
             }
         }
@@ -86,7 +91,7 @@ fn same_content<'a>(mut nodes: impl Iterator<Item = &'a Node>) -> CheckResult {
 }
 
 /// Remove what each node has of its own.
-fn without_own(mut state: DesiredState) -> DesiredState {
+fn without_local_fields(mut state: DesiredState) -> DesiredState {
     // A note for people, of the last conflict that this node has heard of.
     state.superseded = None;
     if let DesiredItem::Service { record: Some(record), .. } = &mut state.item {
