@@ -110,7 +110,9 @@ mod tests {
 
     /// Let the planner look at the service; return from when its replica's time to start counts.
     fn start_of_deadline(planner: &mut Planner, journal: &Journal, at: Ms) -> Ms {
-        let (name, verb, actor) = ("web".into(), ServiceVerb::Scale { replicas: 1 }, String::new());
+        let name = "web".into();
+        let verb = ServiceVerb::Scale { replicas: 1 };
+        let actor = String::new();
         let request = ServiceRequest {
             name,
             verb,
@@ -184,7 +186,8 @@ mod tests {
         ] {
             let mut planner = Planner::default();
             planner.follow(journal.state(), MonoMs(0));
-            let (name, actor) = ("web".into(), String::new());
+            let name = "web".into();
+            let actor = String::new();
             let request = ServiceRequest {
                 name,
                 verb,

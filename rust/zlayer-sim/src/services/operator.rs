@@ -57,7 +57,8 @@ pub(super) fn random_request(rng: &mut SimRng, number: u64, nodes: &[NodeId]) ->
         14 => ServiceVerb::Start,
         15 => ServiceVerb::Remove,
         16 | 17 => {
-            let (draining, force) = (rng.once_in(2), rng.once_in(4));
+            let draining = rng.once_in(2);
+            let force = rng.once_in(4);
             let reason = String::new();
             return OperatorRequest::Node(Command::SetDraining {
                 node_id,

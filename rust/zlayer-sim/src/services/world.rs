@@ -67,7 +67,8 @@ impl ServiceWorld {
 
     /// Make the world of a seed in which jobs run beside the services, with a planted bug or without.
     pub fn with_jobs(seed: u64, bug: Option<JobBug>) -> Self {
-        let (jobs, invariants) = (Some(Workload::new(seed, bug)), invariants::with_jobs());
+        let jobs = Some(Workload::new(seed, bug));
+        let invariants = invariants::with_jobs();
         Self { jobs, invariants, ..Self::at_level(seed, Some(Workload::LEVEL)) }
     }
 
@@ -136,7 +137,8 @@ impl ServiceWorld {
             self.now += TICK_MS;
             if let Err((invariant, message)) = self.step() {
                 let before = self.facts.into();
-                let (seed, at) = (self.seed, self.now);
+                let seed = self.seed;
+                let at = self.now;
                 return Err(Box::new(ServiceFailure {
                     world: if self.jobs.is_some() { "--jobs" } else { "--services" },
                     seed,
@@ -175,7 +177,8 @@ impl ServiceWorld {
 
     /// Lose all servers now and then, and let machines enrol in a new cluster: all of them before the storm ends.
     fn restore(&mut self) {
-        let (journal, hosts) = (&mut self.journal, &mut self.hosts);
+        let journal = &mut self.journal;
+        let hosts = &mut self.hosts;
         let is_storm = self.now + TICK_MS < STORM_MS;
         let due = if is_storm { self.now } else { Ms::MAX };
         let enrolled = self.restores.enrol_again((self.now, due), journal, hosts);
@@ -256,7 +259,9 @@ impl ServiceWorld {
     fn calm(&mut self) -> bool {
         if self.now == STORM_MS {
             for host in self.hosts.values_mut() {
-                (host.starts_at, host.cut_until, host.is_slow) = (self.now, self.now, false);
+                host.starts_at = self.now;
+                host.cut_until = self.now;
+                host.is_slow = false;
             }
             self.requests.clear();
             for node_id in self.hosts.keys().copied() {
@@ -429,7 +434,8 @@ impl ServiceWorld {
             }
             let is_written = self.apply(&decision)?;
             let Some(leader) = &mut self.leader else { return Ok(()) };
-            let (state, now) = (self.journal.state(), MonoMs(self.now));
+            let state = self.journal.state();
+            let now = MonoMs(self.now);
             match is_written {
                 _ if is_outcome_unknown && self.bug == Some(ServiceBug::UnknownTakenForRefused) => {
                 }
@@ -514,7 +520,8 @@ impl ServiceWorld {
 
     /// Let the leader decide about everything that has changed.
     fn plan(&mut self) {
-        let (state, now) = (self.journal.state(), MonoMs(self.now));
+        let state = self.journal.state();
+        let now = MonoMs(self.now);
         let Some(leader) = &mut self.leader else { return };
         let reports = leader.arrived(self.now);
         leader.planner.take_reports(state, now, &reports);
@@ -529,7 +536,8 @@ impl ServiceWorld {
     fn send_request(&mut self) {
         let Some(leader) = &mut self.leader else { return };
         let Some(operator_request) = self.requests.pop_front() else { return };
-        let (state, now) = (self.journal.state(), MonoMs(self.now));
+        let state = self.journal.state();
+        let now = MonoMs(self.now);
         match operator_request {
             OperatorRequest::Node(command) => {
                 self.log(format!("asked for: {command:?}"));

@@ -127,7 +127,9 @@ impl Floor {
                 (may_all_stop || !serving.is_empty(), "other replica")
             };
             if !is_covered {
-                let (name, fence, slots) = (&service.name, replica.fence, &service.slots);
+                let name = &service.name;
+                let fence = replica.fence;
+                let slots = &service.slots;
                 return Err(format!(
                     "replica {fence} of {name} is stopped, and no {missing} serves: {slots:?}"
                 ));

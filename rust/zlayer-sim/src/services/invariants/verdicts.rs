@@ -98,7 +98,8 @@ impl Verdicts {
             healthy.extend(processes.map(|process| (process.service, process.slot)));
         }
         for service in services(context).filter(|service| service.intent == Intent::Run) {
-            let (id, slots) = (service.id, wanted_slots(context, service));
+            let id = service.id;
+            let slots = wanted_slots(context, service);
             // Surplus replicas serve until a wanted slot does.
             let surplus = service.slots.iter().filter(|(slot, record)| {
                 (1..=**slot).contains(&service.wanted)
@@ -162,7 +163,8 @@ impl Invariant for Verdicts {
         let Some(planner) = context.planner.filter(|_| now.is_multiple_of(INTERVAL_MS)) else {
             return Ok(());
         };
-        let (mut survey, mut lost_item) = (Survey::new(&[]), None);
+        let mut survey = Survey::new(&[]);
+        let mut lost_item = None;
         let check = |name: &str, verdict: &Verdict, is_wrong: bool, truth: &str| {
             let is_stuck = is_settled(context) && verdict.health != HealthState::Ok;
             match (is_wrong, is_stuck) {
@@ -178,7 +180,8 @@ impl Invariant for Verdicts {
             }
             // This world has no sessions, so the record alone has to tell.
             let facts = NodeFacts { connected: Some(true), ..NodeFacts::default() };
-            let (name, verdict) = (format!("node {}", record.id), facts.verdict(&record));
+            let name = format!("node {}", record.id);
+            let verdict = facts.verdict(&record);
             let has_been =
                 |connected| self.has_persisted(Truth::Connected(record.id, connected), now);
             check(&name, &verdict, has_been(false) && !verdict.alarm, "is out of contact")?;
@@ -189,7 +192,8 @@ impl Invariant for Verdicts {
         for service in services(context) {
             let mut facts = ServiceFacts::of(planner, service, MonoMs(now));
             self.apply_bug(service, &mut facts);
-            let (name, verdict) = (&service.name, facts.verdict());
+            let name = &service.name;
+            let verdict = facts.verdict();
             let holds = |truth: fn(ServiceId) -> Truth| self.has_persisted(truth(service.id), now);
             let is_ok = matches!(verdict.health, HealthState::Ok | HealthState::Stopped);
             let is_gone = matches!(verdict.health, HealthState::Down | HealthState::Unknown);

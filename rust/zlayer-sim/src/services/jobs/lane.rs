@@ -124,7 +124,8 @@ impl Lane {
                 return;
             }
             let Some(task) = self.tasks.running() else { return };
-            let (fence, is_member) = (self.fence, self.is_member);
+            let fence = self.fence;
+            let is_member = self.is_member;
             facts.push(TaskFact::Started { task: self.id(task.index), fence, is_member });
             let (ms, reason) = self.program.run(self.node, fence, task.seq);
             let after_ms = self.timeout_ms;

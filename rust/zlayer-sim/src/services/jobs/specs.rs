@@ -39,7 +39,8 @@ fn declaration(name: &str, cpu_millicores: u32, program: Program, job: JobSpec) 
         ..Spec::new(Run::Exec(vec![name.to_owned()]))
     };
     spec.place.cpu_millicores = cpu_millicores;
-    (spec.restart.delay_ms, spec.restart.max_delay_ms) = (1_000, 4_000);
+    spec.restart.delay_ms = 1_000;
+    spec.restart.max_delay_ms = 4_000;
     program.write(&mut spec);
     spec
 }

@@ -70,7 +70,8 @@ impl Cluster {
         self.journal.apply(0, token);
         for key in 0..count {
             let Some(node_id) = self.journal.enrol(0, &jti, key) else { continue };
-            let (cpu_millicores, feature_level) = (cores as u32 * 1_000, Some(MAX));
+            let cpu_millicores = cores as u32 * 1_000;
+            let feature_level = Some(MAX);
             let inventory = Some(Inventory { cpu_millicores, feature_level, ..inventory() });
             self.journal.apply(0, Command::NoteInventory { node_id, inventory });
             self.journal.set_liveness(0, node_id, Liveness::Ready);
@@ -93,7 +94,8 @@ impl Cluster {
             let JobSpec { count, gang, priority, preemptible, .. } = **job;
             format!(", {count} tasks, gang {gang}, priority {priority}, preemptible {preemptible}")
         });
-        let (cpu, tasks) = (spec.place.cpu_millicores, tasks.unwrap_or_default());
+        let cpu = spec.place.cpu_millicores;
+        let tasks = tasks.unwrap_or_default();
         self.facts.push((self.now, format!("{owner} applies {name}: cpu {cpu}{tasks}")));
         let request = ServiceRequest {
             name: name.to_owned(),
@@ -123,7 +125,8 @@ impl Cluster {
             let Decision { service, change, command, .. } = &decision;
             let nodes: Vec<_> = change.start.iter().map(|new| new.grant.node).collect();
             if !nodes.is_empty() || !change.stop.is_empty() {
-                let (name, stop) = (&service.name, &change.stop);
+                let name = &service.name;
+                let stop = &change.stop;
                 self.facts.push((self.now, format!("{name}: start on {nodes:?}, stop {stop:?}")));
             }
             let outcome = self.journal.apply(self.now, command.clone());
@@ -158,8 +161,11 @@ impl Cluster {
         }
         #[cfg(feature = "planted-bugs")]
         self.planner.plant(self.bug);
-        let (state, now, before) = (self.journal.state(), MonoMs(self.now), self.proposed.len());
-        let (mut reports, mut facts) = (Vec::new(), Vec::new());
+        let state = self.journal.state();
+        let now = MonoMs(self.now);
+        let before = self.proposed.len();
+        let mut reports = Vec::new();
+        let mut facts = Vec::new();
         for (node, worker) in &mut self.workers {
             let mut interrupted = Vec::new();
             let report = worker.step((state, *node, self.now), &mut facts, &mut interrupted);

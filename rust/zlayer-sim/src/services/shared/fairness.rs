@@ -16,7 +16,8 @@ fn endless(longest_ms: Ms) -> Spec {
 
 /// Check the shares of three projects, one of them with two owners. Return the largest error, in thousandths.
 pub(super) fn shares(cluster: &mut Cluster) -> Checked<u64> {
-    let (nodes, cores) = (cluster.rng.between(1, 3), cluster.rng.between(1, 4));
+    let nodes = cluster.rng.between(1, 3);
+    let cores = cluster.rng.between(1, 4);
     cluster.add_nodes(nodes, cores);
     let weight = cluster.rng.between(2, 3);
     for (project, weight) in [("a", 1), ("b", 1), ("c", weight)] {
@@ -30,7 +31,8 @@ pub(super) fn shares(cluster: &mut Cluster) -> Checked<u64> {
     }
     cluster.run_for(15 * MINUTE)?;
     let used = owners.map(|(_, name, _)| cluster.truth.tally(name).used);
-    let (total_used, parts) = (used.iter().sum::<u64>(), 4 + 2 * weight);
+    let total_used = used.iter().sum::<u64>();
+    let parts = 4 + 2 * weight;
     let errors = owners.iter().zip(used).map(|((.., part), used)| {
         (used * parts * 1_000 / (total_used * part).max(1)).abs_diff(1_000)
     });
@@ -58,7 +60,8 @@ fn check_newcomer_starts(cluster: &mut Cluster) -> Checked {
 
 /// Check that a gang of the whole fleet starts.
 pub(super) fn large_run(cluster: &mut Cluster) -> Checked {
-    let (nodes, cores) = (cluster.rng.between(1, 3), 2 * cluster.rng.between(1, 2));
+    let nodes = cluster.rng.between(1, 3);
+    let cores = 2 * cluster.rng.between(1, 2);
     cluster.add_nodes(nodes, cores);
     let tasks = |count: u64, gang| JobSpec { count: count as u32, gang, ..JobSpec::default() };
     cluster.submit("ada", "first", job(1, 2_000, tasks(20 * nodes * cores, false)))?;

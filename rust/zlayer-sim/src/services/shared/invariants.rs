@@ -52,7 +52,8 @@ impl Truth {
     }
 
     pub(super) fn check_interruption(&mut self, state: &State, now: Ms, lane: &Process) -> Checked {
-        let (name, ran_ms) = (&lane.name, now - lane.ready_at);
+        let name = &lane.name;
+        let ran_ms = now - lane.ready_at;
         let spec = state.service(name).and_then(|job| job.job_spec());
         let Some(spec) = spec.filter(|spec| spec.preemptible && ran_ms >= MIN_RUN_MS) else {
             return Err(("preemption", format!("a lane of {name} is stopped after {ran_ms} ms")));

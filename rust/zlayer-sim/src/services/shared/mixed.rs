@@ -31,16 +31,20 @@ pub(super) fn run(cluster: &mut Cluster) -> Checked<u64> {
             cluster.submit("ops", "p0..web", web)?;
         }
         let rng = &mut cluster.rng;
-        let (project, cores, gang) = (rng.below(3) as usize, rng.between(1, 2), rng.once_in(3));
+        let project = rng.below(3) as usize;
+        let cores = rng.between(1, 2);
+        let gang = rng.once_in(3);
         let beside_web = quotas[project].map_or(u64::MAX, |quota| quota - u64::from(project == 0));
         let count_max = if gang { beside_web.min(nodes * CORES - 1) / cores } else { 6 };
-        let (count, priority) = (rng.between(1, count_max) as u32, rng.below(3) as i32);
+        let count = rng.between(1, count_max) as u32;
+        let priority = rng.below(3) as i32;
         let tasks =
             JobSpec { count, gang, priority, preemptible: !rng.once_in(3), ..JobSpec::default() };
         let mut spec = job(cores, rng.between(5_000, 60_000), tasks);
         let before = newest[project].replace(format!("j{index}"));
         spec.needs.extend(before.filter(|_| rng.once_in(4)));
-        let (owner, pause) = (format!("o{}", rng.below(2)), rng.below(2) * rng.below(40_000));
+        let owner = format!("o{}", rng.below(2));
+        let pause = rng.below(2) * rng.below(40_000);
         if !spec.needs.is_empty() {
             // What it needs has to be in the log.
             cluster.run_for(200)?;

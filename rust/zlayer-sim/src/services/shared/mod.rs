@@ -93,7 +93,9 @@ impl SharedWorld {
         #[cfg(feature = "planted-bugs")]
         cluster.bug.clone_from(&self.bug);
         run(&mut cluster).map_err(|(invariant, message)| {
-            let (seed, at, before) = (self.seed, cluster.now, cluster.facts);
+            let seed = self.seed;
+            let at = cluster.now;
+            let before = cluster.facts;
             Box::new(ServiceFailure { world: "--shared", seed, invariant, at, message, before })
         })
     }
@@ -101,7 +103,8 @@ impl SharedWorld {
 
 impl fmt::Display for SharedSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (error, preempted) = (self.share_error as f64 / 10.0, self.preempted);
+        let error = self.share_error as f64 / 10.0;
+        let preempted = self.preempted;
         write!(f, "shares within {error} %, {preempted} tasks preempted")
     }
 }

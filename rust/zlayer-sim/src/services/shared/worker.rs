@@ -47,7 +47,8 @@ impl Worker {
         self.processes
             .retain(|fence, _| assigned.items().any(|assignment| assignment.fence == *fence));
         for assignment in assigned.items() {
-            let (fence, service) = (assignment.fence, state.service_by_id(assignment.service)?);
+            let fence = assignment.fence;
+            let service = state.service_by_id(assignment.service)?;
             let spec = service.spec(assignment.version).ok()?;
             let process = self.processes.entry(fence).or_insert_with(|| Process {
                 name: service.name.clone(),
@@ -76,7 +77,9 @@ impl Worker {
                 }
                 report.outcomes.extend(lane.outcomes());
             }
-            let (detail, cause, successor) = (String::new(), None, None);
+            let detail = String::new();
+            let cause = None;
+            let successor = None;
             report.replicas.push(ReplicaStatus {
                 fence,
                 state,

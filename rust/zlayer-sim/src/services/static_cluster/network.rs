@@ -60,7 +60,8 @@ impl Network {
     /// Cut links, of one kind or another; return what it was.
     pub(super) fn cut(&mut self, nodes: &[NodeId], until: Ms, rng: &mut SimRng) -> String {
         let mut draw = || nodes[rng.below(nodes.len() as u64) as usize];
-        let (first, second) = (draw(), draw());
+        let first = draw();
+        let second = draw();
         let kind = rng.below(4);
         let part: Vec<NodeId> = match kind {
             // The nodes fall into two parts, at random.

@@ -103,7 +103,8 @@ impl Node {
 
     /// Take another node's good answer to the probe sent at `sent`, and the leader that it names.
     pub(super) fn probe_succeeded(&mut self, now: Ms, sent: Ms, other: NodeId, leader: NodeId) {
-        let (time, sent) = (self.time(now), self.time(sent));
+        let time = self.time(now);
+        let sent = self.time(sent);
         let Some(process) = &mut self.process else { return };
         let liveness = self.journal.state().node(other).map(|node| node.liveness);
         if liveness != Some(Liveness::Unreachable) || process.view.returned(other, sent) {

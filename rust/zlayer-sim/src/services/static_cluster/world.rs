@@ -114,7 +114,9 @@ impl StaticWorld {
             self.now += TICK_MS;
             if let Err((invariant, message)) = self.step() {
                 let before = self.facts.into();
-                let (seed, at, world) = (self.seed, self.now, "--static");
+                let seed = self.seed;
+                let at = self.now;
+                let world = "--static";
                 return Err(Box::new(ServiceFailure {
                     world,
                     seed,
@@ -187,7 +189,8 @@ impl StaticWorld {
             return Ok(());
         };
         node.process = None;
-        (host.daemon, host.starts_at) = (None, until);
+        host.daemon = None;
+        host.starts_at = until;
         if is_machine {
             host.guard.processes.clear();
             if self.bug == Some(StaticBug::NothingSynced) {
@@ -219,7 +222,9 @@ impl StaticWorld {
         }
         if self.now == STORM_MS + HEAL_MS {
             for node_id in self.ids.clone() {
-                let (draining, force, reason) = (false, false, String::new());
+                let draining = false;
+                let force = false;
+                let reason = String::new();
                 let draining =
                     Command::SetDraining { node_id, draining, force, keep_serving: false, reason };
                 let cordoned = Command::SetCordoned { node_id, cordoned: false };
@@ -394,7 +399,8 @@ impl StaticWorld {
             self.check_convergence(Some((decision, step)))?;
         }
         let outcome = self.decide(id, decision.command.clone());
-        let (is_written, now) = (matches!(outcome, Some(Outcome::Written { .. })), self.now);
+        let is_written = matches!(outcome, Some(Outcome::Written { .. }));
+        let now = self.now;
         let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
         let time = node.time(now);
         if let Some(planner) = node.process.as_mut().and_then(|process| process.planner.as_mut()) {
@@ -410,7 +416,8 @@ impl StaticWorld {
     /// Apply a leader's decision, and copy it to the others.
     fn decide(&mut self, leader: NodeId, command: Command) -> Option<Outcome> {
         let node = self.nodes.get_mut(&leader)?;
-        let (time, key) = (node.time(self.now), desired_key_of(&command));
+        let time = node.time(self.now);
+        let key = desired_key_of(&command);
         let is_backed = node.process.as_ref()?.view.is_backed(time);
         let command = Command::ByLeader { leader, is_backed, command: Box::new(command) };
         let outcome = node.journal.apply(self.now, command);
@@ -434,7 +441,8 @@ impl StaticWorld {
 
     /// Let a node's daemon and guard do their work, and report to the leader.
     fn work(&mut self, id: NodeId) {
-        let (now, bug) = (self.now, self.bug);
+        let now = self.now;
+        let bug = self.bug;
         let (Some(node), Some(host)) = (self.nodes.get_mut(&id), self.hosts.get_mut(&id)) else {
             return;
         };
@@ -457,7 +465,8 @@ impl StaticWorld {
             Some(StaticBug::ForeignRevision) => report.revision,
             _ => state.shared_revision(id, report.revision),
         };
-        let (to, report) = (node.leader(), NodeReport { revision, ..report.clone() });
+        let to = node.leader();
+        let report = NodeReport { revision, ..report.clone() };
         if to == id || self.network.is_open(id, to, now) {
             let at = now + self.latency.skewed(10, 500);
             self.network.send(at, Envelope { from: id, to, message: Message::Report(report) });
@@ -467,7 +476,8 @@ impl StaticWorld {
     fn take_report(&mut self, leader: NodeId, from: NodeId, report: NodeReport) {
         let bug = self.bug;
         self.with_node(leader, |node, now| {
-            let (time, state) = (node.time(now), node.journal.state());
+            let time = node.time(now);
+            let state = node.journal.state();
             let revision = match bug {
                 Some(StaticBug::ForeignRevision) => report.revision,
                 _ => state.own_revision(from, report.revision),

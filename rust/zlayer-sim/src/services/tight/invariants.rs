@@ -45,7 +45,8 @@ pub(super) fn spread(
 
 /// Replicas by zone and by node, the fullest first.
 fn counts(state: &State, demand: &Demand, nodes: &[NodeId]) -> [Vec<u32>; 2] {
-    let (mut in_zone, mut on_node) = (BTreeMap::new(), BTreeMap::new());
+    let mut in_zone = BTreeMap::new();
+    let mut on_node = BTreeMap::new();
     for node in nodes {
         let zone = state.node(*node).and_then(|record| record.labels.get(&demand.over));
         *in_zone.entry(zone).or_insert(0) += 1;

@@ -48,7 +48,8 @@ pub(super) enum Fault {
 
 impl Scenario {
     pub(super) fn draw(rng: &mut SimRng) -> Self {
-        let (nodes, zones) = (rng.between(2, 6), rng.between(1, 3));
+        let nodes = rng.between(2, 6);
+        let zones = rng.between(1, 3);
         let per_node = rng.between(1, 3) as u32;
         let gpu = |number| Device { kind: "gpu".to_owned(), id: format!("{number}") };
         let inventory = Inventory { devices: (0..3).map(gpu).collect(), ..host::inventory() };
@@ -65,8 +66,14 @@ impl Scenario {
             2 => place.max_per_node = per_node,
             3 => place.cpu_millicores = inventory.cpu_millicores / per_node,
             4 => place.memory_bytes = inventory.memory_bytes / u64::from(per_node),
-            5 => (place.devices, room) = (gpus(600), 3 * nodes),
-            6 => (place.devices, room) = (gpus(1_000), 3 * nodes),
+            5 => {
+                place.devices = gpus(600);
+                room = 3 * nodes;
+            }
+            6 => {
+                place.devices = gpus(1_000);
+                room = 3 * nodes;
+            }
             7 => {
                 place.ports.push(port("admin", 80));
                 room = nodes;

@@ -49,7 +49,8 @@ impl Worker {
             let process = self.processes.entry(assignment.fence);
             let process = process.or_insert_with(|| Process::start(now, assignment, fault, rng));
             process.step(now, assignment.stopping, *fault, rng);
-            let (state, detail) = (process.state, process.detail.clone());
+            let state = process.state;
+            let detail = process.detail.clone();
             // One that went with its guard is not listed.
             if state != ReplicaState::Ended || !detail.is_empty() {
                 // The other details stand for workers that report no cause.

@@ -107,7 +107,9 @@ impl TightWorld {
     /// The first invariant that is broken, with what led to it.
     pub fn run(mut self) -> Result<TightSummary, Box<ServiceFailure>> {
         let Err((invariant, message)) = self.make_changes() else { return Ok(self.summary) };
-        let (seed, at, before) = (self.seed, self.now, self.facts);
+        let seed = self.seed;
+        let at = self.now;
+        let before = self.facts;
         Err(Box::new(ServiceFailure { world: "--tight", seed, invariant, at, message, before }))
     }
 
@@ -122,7 +124,8 @@ impl TightWorld {
             self.fault = Fault::draw(change, &mut self.rng);
             let fault = self.fault;
             let Scenario { replicas, spec, .. } = &self.scenario;
-            let (place, parallel) = (&spec.place, spec.update.parallel);
+            let place = &spec.place;
+            let parallel = spec.update.parallel;
             let fact = format!("{change:?}, {fault:?}: {replicas} by {parallel} of {place:?}");
             self.facts = vec![(self.now, fact)];
             // The leader has heard of the trouble before the change is made.
@@ -200,7 +203,8 @@ impl TightWorld {
     }
 
     fn send_request(&mut self, verb: ServiceVerb) -> Checked {
-        let (name, actor) = (NAME.to_owned(), String::new());
+        let name = NAME.to_owned();
+        let actor = String::new();
         let request = ServiceRequest {
             name,
             verb,
@@ -257,7 +261,8 @@ impl TightWorld {
         }
         #[cfg(feature = "planted-bugs")]
         self.planner.plant(self.bug);
-        let (state, now) = (self.journal.state(), MonoMs(self.now));
+        let state = self.journal.state();
+        let now = MonoMs(self.now);
         let mut reports = Vec::new();
         for (node, (worker, last_report)) in &mut self.workers {
             let report = worker.step(self.now, *node, state, &mut self.fault, &mut self.rng);
@@ -272,7 +277,8 @@ impl TightWorld {
     fn decide(&mut self, draft: Draft) -> Checked {
         let now = MonoMs(self.now);
         let Some(decision) = self.planner.decide(draft, now) else { return Ok(()) };
-        let (service, change) = (&decision.service, &decision.change);
+        let service = &decision.service;
+        let change = &decision.change;
         let place =
             |fence: &u64| service.replica(*fence).map(|(slot, replica)| (slot, replica.grant.node));
         let start: Vec<_> = change.start.iter().map(|new| (new.slot, new.grant.node)).collect();

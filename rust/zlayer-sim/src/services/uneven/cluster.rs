@@ -82,7 +82,8 @@ impl Cluster {
     ) -> Checked<Decision> {
         self.step()?;
         self.facts.push((self.now, format!("apply {name}: {replicas:?} of {:?}", spec.place)));
-        let (name, verb) = (name.to_owned(), ServiceVerb::Apply { replicas, spec: Box::new(spec) });
+        let name = name.to_owned();
+        let verb = ServiceVerb::Apply { replicas, spec: Box::new(spec) };
         let request = ServiceRequest {
             name,
             verb,
@@ -103,7 +104,9 @@ impl Cluster {
         let Decision { service, change, .. } = decision;
         let start: Vec<_> =
             change.start.iter().map(|new| (new.slot, new.version, new.grant.node)).collect();
-        let (name, stop, phase) = (&service.name, &change.stop, change.rollout.phase);
+        let name = &service.name;
+        let stop = &change.stop;
+        let phase = change.rollout.phase;
         self.facts.push((self.now, format!("{name}: start {start:?}, stop {stop:?}, {phase}")));
         self.starts += start.len();
         match self.journal.apply(self.now, decision.command.clone()) {
@@ -118,7 +121,8 @@ impl Cluster {
         self.now += TICK_MS;
         #[cfg(feature = "planted-bugs")]
         self.planner.plant(self.bug);
-        let (state, now) = (self.journal.state(), MonoMs(self.now));
+        let state = self.journal.state();
+        let now = MonoMs(self.now);
         let mut reports = Vec::new();
         for (node, (worker, last_report)) in &mut self.workers {
             let report = worker.step(self.now, *node, state, &self.fault, &mut self.rng);

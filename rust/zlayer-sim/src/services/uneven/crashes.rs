@@ -36,8 +36,9 @@ pub(super) fn run(cluster: &mut Cluster) -> Checked<u64> {
     let nodes = cluster.rng.between(1, 4);
     (0..nodes).for_each(|_| cluster.add_node(host::inventory()));
     let rng = &mut cluster.rng;
-    let (replicas, has_fixed_port, is_pinned) =
-        (rng.between(1, nodes) as u32, rng.once_in(2), rng.once_in(5));
+    let replicas = rng.between(1, nodes) as u32;
+    let has_fixed_port = rng.once_in(2);
+    let is_pinned = rng.once_in(5);
     let mut spec = Spec::new(Run::Exec(vec![NAME.to_owned()]));
     spec.place.ports =
         vec![PortDemand { name: "http".to_owned(), port: if has_fixed_port { 80 } else { 0 } }];
@@ -138,7 +139,8 @@ impl Scenario {
         // A second node shows that the version works, unless a healthy replica would have to stop for that.
         let is_proven = slot > 0 || self.replicas > 1 && !self.has_fixed_port;
         wait(cluster, SETTLE_MS, "blame", |cluster, service| {
-            let (phase, is_back) = (service.rollout.phase, service.rollout.goes_back);
+            let phase = service.rollout.phase;
+            let is_back = service.rollout.goes_back;
             let has_ended = matches!(phase, Phase::Held(_) | Phase::RolledBack);
             has_ended && is_back != is_proven && self.serves(cluster, service)
         })?;
@@ -162,7 +164,8 @@ impl Scenario {
     /// The database is down for a while, or one slot fails wherever it runs.
     fn fault_of_all_nodes(&self, cluster: &mut Cluster, fault: Fault) -> Checked {
         let slot = cluster.rng.once_in(2).then_some(0);
-        let (run_ms, until) = (fault.run_ms.or(Some(0)), Some(cluster.now + 3 * SETTLE_MS));
+        let run_ms = fault.run_ms.or(Some(0));
+        let until = Some(cluster.now + 3 * SETTLE_MS);
         cluster.fault = Fault { version: 1, slot, run_ms, until, ..fault };
         check_starts(cluster, if slot.is_some() { 5 } else { 0 })?;
         self.wait_done(cluster, "recovery")

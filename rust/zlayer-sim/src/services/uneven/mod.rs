@@ -84,7 +84,9 @@ impl UnevenWorld {
             cluster.bug = self.bug;
         }
         run(&mut cluster).map_err(|(invariant, message)| {
-            let (seed, at, before) = (self.seed, cluster.now, cluster.facts);
+            let seed = self.seed;
+            let at = cluster.now;
+            let before = cluster.facts;
             Box::new(ServiceFailure { world: "--uneven", seed, invariant, at, message, before })
         })
     }

@@ -37,12 +37,14 @@ pub(super) fn run(cluster: &mut Cluster) -> Checked<u64> {
     }
     let mut checked = 0;
     for number in 0..12 {
-        let (name, spec) = (format!("work-{number}"), draw(&mut cluster.rng));
+        let name = format!("work-{number}");
+        let spec = draw(&mut cluster.rng);
         let replicas = (!spec.is_job()).then(|| cluster.rng.between(1, 3) as u32);
         let decision = cluster.declare(&name, spec, replicas)?;
         let submitted = nearest(cluster, &decision.service);
         cluster.commit(&decision)?;
-        let (starts, is_elected) = (cluster.starts, cluster.rng.once_in(2));
+        let starts = cluster.starts;
+        let is_elected = cluster.rng.once_in(2);
         if is_elected {
             cluster.elect();
         }
@@ -79,7 +81,8 @@ fn draw(rng: &mut SimRng) -> Spec {
 
 /// What the planner says.
 fn nearest(cluster: &Cluster, service: &ServiceRecord) -> Option<Obstacle> {
-    let (spec, run) = (service.spec(1).ok()?, service.job.as_ref().map(|job| job.last_run));
+    let spec = service.spec(1).ok()?;
+    let run = service.job.as_ref().map(|job| job.last_run);
     let wanted = Wanted { service, spec, slots: &[], run, avoid: &BTreeMap::new() };
     cluster.planner.fleet().shortage(&wanted)?.nearest
 }

@@ -29,7 +29,8 @@ type Files = BTreeMap<String, (u64, u32)>;
 pub(super) fn run(cluster: &mut Cluster) -> Checked<u64> {
     cluster.journal.apply(0, Command::RaiseFeatureLevel { to: APPLICATIONS_LEVEL });
     (0..cluster.rng.between(1, 3)).for_each(|_| cluster.add_node(host::inventory()));
-    let (mut good, mut failed) = (Vec::<Files>::new(), 0);
+    let mut good = Vec::<Files>::new();
+    let mut failed = 0;
     for round in 1..=4 {
         let last = good.last().cloned().unwrap_or_default();
         if round > 1 && cluster.rng.once_in(3) {
@@ -68,7 +69,8 @@ pub(super) fn run(cluster: &mut Cluster) -> Checked<u64> {
 
 /// Change, add and remove services; at least one is changed or new.
 fn edited(cluster: &mut Cluster, files: &Files, number: u64) -> Files {
-    let (mut files, rng) = (files.clone(), &mut cluster.rng);
+    let mut files = files.clone();
+    let rng = &mut cluster.rng;
     let always_changed = rng.below(NAMES.len() as u64) as usize;
     for (index, name) in NAMES.into_iter().enumerate() {
         if index == always_changed || rng.once_in(2) {
@@ -91,7 +93,8 @@ fn release_verb(files: &Files) -> ApplicationVerb {
 }
 
 fn send_request(cluster: &mut Cluster, verb: ApplicationVerb) -> Checked {
-    let (name, actor) = (APP.to_owned(), String::new());
+    let name = APP.to_owned();
+    let actor = String::new();
     let request = ApplicationRequest {
         name,
         verb,
@@ -122,7 +125,8 @@ fn send_request(cluster: &mut Cluster, verb: ApplicationVerb) -> Checked {
 
 /// Go on until the newest release has ended and all is quiet, and compare that with the truth.
 fn settle(cluster: &mut Cluster, crashes: bool, expected: Option<&Files>) -> Checked {
-    let (end, election) = (cluster.now + SETTLE_MS, cluster.now + cluster.rng.between(1, 80) * 100);
+    let end = cluster.now + SETTLE_MS;
+    let election = cluster.now + cluster.rng.between(1, 80) * 100;
     let state = loop {
         if cluster.now == election {
             cluster.journal.recover().map_err(|error| ("unit", error))?;

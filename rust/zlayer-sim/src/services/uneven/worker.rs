@@ -76,7 +76,8 @@ impl Worker {
             };
             let process = self.processes.entry(assignment.fence).or_insert(new);
             if process.is_down && now >= process.started {
-                (process.restarts, process.is_down) = (process.restarts + 1, false);
+                process.restarts = process.restarts + 1;
+                process.is_down = false;
             }
             let fails = fault.affects(now, node, assignment, process.restarts);
             process.step(now, assignment.stopping, fails.then_some(fault), fault.has_probe, rng);
@@ -125,7 +126,8 @@ impl Process {
         if exits && !self.is_down {
             let Restart { delay_ms, max_delay_ms, .. } = Restart::default();
             let delay_ms = (delay_ms << self.restarts.min(10)).min(max_delay_ms);
-            (self.started, self.is_down) = (now + delay_ms * rng.between(80, 120) / 100, true);
+            self.started = now + delay_ms * rng.between(80, 120) / 100;
+            self.is_down = true;
         }
         self.state = match () {
             () if stops => ReplicaState::Ended,

@@ -104,7 +104,8 @@ impl Cluster {
         let inventory = Some(Inventory { feature_level, ..Inventory::default() });
         self.journal.apply(self.now, Command::NoteInventory { node_id, inventory });
         let machine = &mut self.machines[index];
-        (machine.node, machine.last_report) = (node_id, None);
+        machine.node = node_id;
+        machine.last_report = None;
         machine.running.clear();
         self.log(format!("machine {index} enrols as node {node_id}"));
     }
@@ -150,7 +151,8 @@ impl Cluster {
         let mut spec = Spec::new(Run::Exec(vec!["database".into()]));
         spec.volumes
             .insert(VOLUME.to_owned(), Volume { shared: self.key == SHARED, ..Volume::default() });
-        (spec.update.healthy_for_ms, spec.update.parallel) = (0, 3);
+        spec.update.healthy_for_ms = 0;
+        spec.update.parallel = 3;
         let verb = ServiceVerb::Apply { replicas: Some(replicas), spec: Box::new(spec) };
         if self.key == SHARED {
             self.send_request(
@@ -237,7 +239,8 @@ impl Cluster {
             };
             self.journal.set_liveness(self.now, node, to);
         }
-        let (state, now) = (self.journal.state(), MonoMs(self.now));
+        let state = self.journal.state();
+        let now = MonoMs(self.now);
         let mut reports = Vec::new();
         for machine in &mut self.machines {
             if state.node(machine.node).is_none() {

@@ -83,8 +83,8 @@ impl Machine {
         let revision = assigned.map_or(0, |assigned| assigned.revision());
         let mut report = NodeReport { revision, ..NodeReport::default() };
         for assignment in assignments() {
-            let (fence, slot) =
-                (assignment.fence, if self.key == SHARED { 0 } else { assignment.slot });
+            let fence = assignment.fence;
+            let slot = if self.key == SHARED { 0 } else { assignment.slot };
             let record = state.volumes().of_slot(self.key, slot);
             if self.key == SHARED && record.is_none_or(|record| record.node != self.node) {
                 return Err(("one_node", format!("replica {fence} is on node {}", self.node)));
@@ -120,7 +120,8 @@ impl Machine {
             });
         }
         let copy = |slot: u32, id, superseded_at, is_staged| {
-            let (service, name) = (self.key.to_owned(), VOLUME.to_owned());
+            let service = self.key.to_owned();
+            let name = VOLUME.to_owned();
             DiskVolume { service, slot, name, id, superseded_at, is_staged }
         };
         let folders =

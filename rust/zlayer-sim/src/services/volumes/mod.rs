@@ -56,7 +56,9 @@ impl VolumeWorld {
         match operator::run(&mut cluster) {
             Ok(()) => Ok(cluster.summary),
             Err((invariant, message)) => {
-                let (seed, at, before) = (self.seed, cluster.now, cluster.facts);
+                let seed = self.seed;
+                let at = cluster.now;
+                let before = cluster.facts;
                 Err(Box::new(ServiceFailure {
                     world: "--volumes",
                     seed,

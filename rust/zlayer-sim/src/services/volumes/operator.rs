@@ -34,7 +34,8 @@ pub(super) fn run(cluster: &mut Cluster) -> Checked {
 
 fn run_random_event(cluster: &mut Cluster, backup: &mut Option<State>) -> Checked {
     let index = cluster.rng.below(cluster.machines.len() as u64) as usize;
-    let (number, node) = (cluster.rng.below(SLOTS.into()) as u32, cluster.machines[index].node);
+    let number = cluster.rng.below(SLOTS.into()) as u32;
+    let node = cluster.machines[index].node;
     let slot = number % slots(cluster);
     match cluster.rng.below(26) {
         0 | 1 => drop(cluster.declare(number + 1)?),
@@ -107,7 +108,8 @@ fn prune(cluster: &mut Cluster) -> Checked {
 }
 
 fn restore(cluster: &mut Cluster, backup: State) {
-    let (stamp, is_new) = (cluster.journal.state().stamp(), cluster.rng.once_in(3));
+    let stamp = cluster.journal.state().stamp();
+    let is_new = cluster.rng.once_in(3);
     let restored = if is_new {
         Ok(backup.restored(format!("zl-sim-{}", cluster.now), stamp))
     } else {
@@ -138,7 +140,8 @@ fn adopt_all(cluster: &mut Cluster) -> Checked {
             volume.slot == slot && volume.superseded_at.is_none() && !volume.is_staged
         });
         let [(node, copy)] = candidates[..] else { continue };
-        let (id, has_data) = (copy.id, fleet.has_data(cluster.key, slot, VOLUME));
+        let id = copy.id;
+        let has_data = fleet.has_data(cluster.key, slot, VOLUME);
         let may_return = cluster.record(slot).is_some_and(|record| {
             has_data.is_none()
                 && cluster.journal.state().node(record.node).is_some()
@@ -216,7 +219,8 @@ fn waiting(cluster: &Cluster) -> Vec<u32> {
 }
 
 fn check_reason_names_fix(cluster: &Cluster) -> Checked {
-    let (planner, now) = (&cluster.planner, MonoMs(cluster.now));
+    let planner = &cluster.planner;
+    let now = MonoMs(cluster.now);
     let missing = || ("progress", "the service is gone".to_owned());
     let service = cluster.journal.state().service(SERVICE).ok_or_else(missing)?;
     let spec = service.spec(service.rollout.target()).map_err(|_| missing())?;

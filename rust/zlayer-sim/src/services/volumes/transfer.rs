@@ -147,7 +147,8 @@ impl<'a> Operation<'a> {
     }
 
     fn copy_and_switch(&mut self, source: NodeId, target: NodeId) -> Result<(), Abort> {
-        let (slot, bug) = (self.slot, self.cluster.bug);
+        let slot = self.slot;
+        let bug = self.cluster.bug;
         self.hold()?;
         let record = self.cluster.record(slot).ok_or(Abort::Failed)?;
         self.pause()?;
@@ -222,9 +223,11 @@ impl<'a> Operation<'a> {
 
     /// Remove the volume by force, and whatever else the disks have of it.
     pub(super) fn give_up(mut self) -> Checked {
-        let (slot, end) = (self.slot, self.hold());
+        let slot = self.slot;
+        let end = self.hold();
         if end.is_ok() {
-            let (service, name) = (self.cluster.key.to_owned(), VOLUME.to_owned());
+            let service = self.cluster.key.to_owned();
+            let name = VOLUME.to_owned();
             self.cluster
                 .journal
                 .apply(self.cluster.now, Command::RemoveVolume { service, slot, name });

@@ -106,7 +106,8 @@ impl Invariant for BrokenNode {
 impl Recorded {
     fn count(&mut self, service: &ServiceRecord, number: u64, step: &JobStep) {
         for (slot, replica, lane) in service.lanes_of(number) {
-            let (node, mut lane) = (replica.grant.node, lane.clone());
+            let node = replica.grant.node;
+            let mut lane = lane.clone();
             for (_, outcome) in
                 step.outcomes.iter().filter(|(outcome_slot, _)| *outcome_slot == slot)
             {

@@ -45,11 +45,12 @@ impl Invariant for Ends {
             let fail = |message: &str| {
                 let lanes: Vec<_> =
                     service.lanes_of(number).map(|(_, replica, _)| replica).collect();
-                let (name, pending) = (&service.name, &run.pending);
+                let name = &service.name;
+                let pending = &run.pending;
                 Err(format!("run {number} of {name} {message}: {pending:?}, lanes {lanes:?}"))
             };
-            let (has_ended, has_lanes) =
-                (run.ended_ms.is_some(), service.lanes_of(number).next().is_some());
+            let has_ended = run.ended_ms.is_some();
+            let has_lanes = service.lanes_of(number).next().is_some();
             if is_settled(context) && (has_lanes || !has_ended && service.name != OVERSIZED) {
                 return fail("is not over");
             }
@@ -109,7 +110,8 @@ fn lacks_room(
         return false;
     };
     let Some(memory) = planner.memory(&service.name) else { return false };
-    let (fleet, avoid) = (planner.fleet(), memory.avoid(number, MonoMs(context.now)));
+    let fleet = planner.fleet();
+    let avoid = memory.avoid(number, MonoMs(context.now));
     let ahead = fleet.view.reservations.ahead_of(QueuePosition::of(service, number));
     let reserved: Vec<_> = ahead.filter(|_| spec.place.takes_room()).map(|(id, _)| id).collect();
     let reasons = fleet.fleet.explain(service.id, &spec.demand(), None, &avoid);

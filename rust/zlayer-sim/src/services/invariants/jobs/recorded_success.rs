@@ -42,7 +42,8 @@ impl Invariant for RecordedSuccess {
     fn check_state(&mut self, context: &Context<'_>) -> CheckResult {
         self.follow_restore(context);
         for (service, number, run) in context.runs() {
-            let (name, job) = (&service.name, service.id);
+            let name = &service.name;
+            let job = service.id;
             let before = self.counted.insert((job, number), run.succeeded).unwrap_or(0);
             if run.succeeded < before {
                 return Err(format!("run {number} of {name} has forgotten successes"));

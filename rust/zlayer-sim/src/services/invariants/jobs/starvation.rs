@@ -93,7 +93,8 @@ fn queue<'a>(context: &Context<'a>) -> Vec<Queued<'a>> {
         .filter(|(service, number, run)| run.ended_ms.is_none() && has_turn(service, *number));
     let queued = current.filter_map(|(service, number, run)| {
         let declared = service.spec(run.version).ok()?;
-        let (spec, cpu) = (declared.job.as_deref()?, declared.place.cpu_millicores);
+        let spec = declared.job.as_deref()?;
+        let cpu = declared.place.cpu_millicores;
         (cpu > 0).then_some(Queued { service, number, run, spec, cpu })
     });
     let mut queue: Vec<_> = queued.collect();

@@ -46,7 +46,8 @@ impl WholeGang {
         let lanes: Vec<_> = service.lanes_of(number).collect();
         let live =
             lanes.iter().filter(|(_, replica, lane)| !replica.stopping && !lane.tasks.is_empty());
-        let (live, count) = (live.count() as u32, run.count);
+        let live = live.count() as u32;
+        let count = run.count;
         let finished = run.gang.as_ref().map_or(0, |gang| gang.finished);
         if live > 0 && live + finished != count {
             return Err(format!("of {count} members {live} go on, and {finished} have finished"));

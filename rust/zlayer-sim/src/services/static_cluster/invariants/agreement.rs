@@ -78,7 +78,8 @@ fn agree_except_for<'a>(
 fn check_same_content<'a>(mut nodes: impl Iterator<Item = &'a Node>) -> CheckResult {
     let Some(first) = nodes.next() else { return Ok(()) };
     for other in nodes {
-        let (first_state, other_state) = (first.journal.state(), other.journal.state());
+        let first_state = first.journal.state();
+        let other_state = other.journal.state();
         for key in first_state.lineages().keys() {
             if first_state.desired_item(key).map(without_local_fields)
                 != other_state.desired_item(key).map(without_local_fields)

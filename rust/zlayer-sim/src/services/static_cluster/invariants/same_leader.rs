@@ -8,7 +8,8 @@ use crate::services::invariants::CheckResult;
 pub(in super::super) fn check<'a>(nodes: impl Iterator<Item = &'a Node>) -> CheckResult {
     let mut leaders = BTreeMap::new();
     for node in nodes.filter(|node| node.process.is_some()) {
-        let (alive, view) = (node.alive(), (node.id, node.leader()));
+        let alive = node.alive();
+        let view = (node.id, node.leader());
         let (id, leader) = *leaders.entry(alive).or_insert(view);
         if leader != view.1 {
             return Err(format!(
