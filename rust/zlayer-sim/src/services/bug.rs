@@ -3,37 +3,37 @@
 /// One deliberate bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ServiceBug {
-    /// The guard does not end what must not outlive the worker's lease.
+    /// The guard does not kill replicas that must not outlive the worker's lease.
     LeaseIgnored,
-    /// A worker takes its lease for twice as long as it is.
+    /// A worker overestimates the length of its lease.
     LeaseOverstated,
-    /// A worker reports the end of a replica that it has only asked to stop.
+    /// A worker reports a replica as ended as soon as it has asked the replica to stop.
     EndForetold,
-    /// A new daemon does not adopt what the guard runs.
+    /// A restarted daemon does not adopt the replicas that the guard runs.
     NothingAdopted,
-    /// A new daemon stops what it finds before it knows what is assigned.
+    /// A restarted daemon stops the running replicas before it has received its assignments.
     StoppedOnAGuess,
-    /// A worker that lost its guard reports what ran there as before.
+    /// A worker whose guard has died keeps reporting that guard's replicas as running.
     GuardDeathUnseen,
     /// Reports are not sent again to a new leader.
     ReportsOfOldLeader,
-    /// The leader does not hear that a decision was refused.
+    /// The planner is not notified that a decision was refused.
     RefusalUnheard,
-    /// A decision whose fate is unknown is taken for refused.
+    /// A decision with an unknown outcome is treated as refused.
     UnknownTakenForRefused,
-    /// Stops are missing in the log, one time out of ten.
+    /// One log entry in ten loses its stops.
     StopsForgotten,
     /// The log stops one more replica than was decided, one time out of ten.
     StopsOneMore,
     /// All replicas on a node get the same port.
     PortGrantedTwice,
-    /// A worker loses an update of its assignments and goes on with the next one.
+    /// A worker drops an update of its assignments and continues with the next.
     UpdateSkipped,
-    /// A singleton's loss is counted from its last change, not from the end of the lease.
+    /// A node counts as lost as soon as contact ends, before its lease has expired.
     LossForetold,
     /// A restored singleton starts without waiting for the nodes' reports.
     BackupTrusted,
-    /// A worker starts a slot's next run beside one that is not assigned any more.
+    /// A worker starts a slot's next replica while an unassigned predecessor still runs.
     PredecessorIgnored,
 }
 

@@ -1,4 +1,4 @@
-//! Model of a worker's daemon, after `zlayer_native/replicas/runner.py`.
+//! Model of a worker's daemon, based on `zlayer_native/replicas/runner.py`.
 
 use std::collections::BTreeSet;
 
@@ -15,24 +15,24 @@ use crate::rng::SimRng;
 /// A worker's daemon.
 #[derive(Debug, Default)]
 pub(super) struct Daemon {
-    /// None until the cluster has said what is assigned.
+    /// The assignments; `None` until the first update from the cluster.
     desired: Option<Desired>,
-    /// Fences of replicas that wait for a lease, or for the end of an earlier run.
+    /// Fences of replicas that wait for a lease, or for a predecessor to exit.
     unstarted: BTreeSet<u64>,
-    /// What was reported last.
+    /// The most recent report.
     pub(super) reported: Option<NodeReport>,
-    /// Replicas that a new daemon does not see: a planted bug.
+    /// For a planted bug: the replicas that a restarted daemon has not adopted.
     unseen: BTreeSet<u64>,
-    /// What it last saw of a guard that has died: a planted bug.
+    /// For a planted bug: the last known replicas of a guard that has died.
     pub(super) stale_replicas: Vec<ReplicaStatus>,
 }
 
-/// What a daemon did that is worth a look.
+/// The starts and stops of one daemon step, for the invariants and the failure report.
 #[derive(Debug, Default)]
 pub(super) struct Actions {
-    /// Fences of the replicas that it told to stop.
+    /// Fences of the replicas that were told to stop.
     pub(super) stopped: Vec<u64>,
-    /// Fences of the replicas that it started.
+    /// Fences of the replicas that were started.
     pub(super) started: Vec<u64>,
 }
 
@@ -50,7 +50,7 @@ impl Daemon {
         daemon
     }
 
-    /// Take what the cluster assigns, over a connection.
+    /// Receive the node's assignments. `skips` drops the update's contents, for a planted bug.
     pub(super) fn watch(&mut self, state: &State, node: u64, skips: bool) {
         let known_revision = self.desired.as_ref().map_or(0, Desired::revision);
         let update = match (state.assignments(node), &self.desired) {
@@ -64,11 +64,12 @@ impl Daemon {
             set.clear();
             removed.clear();
         }
-        // An update that does not follow is asked for again.
+        // An update that does not follow the current revision is requested again.
         let _ = self.desired.get_or_insert_default().apply(update);
     }
 
-    /// Carry out what is assigned, and report. Returns what it did, and whether the report is new.
+    /// Apply the assignments and build a report. Returns the starts and stops, and whether the
+    /// report has changed.
     pub(super) fn step(
         &mut self,
         now: Ms,
@@ -158,6 +159,6 @@ fn status(fence: u64, state: ReplicaState) -> ReplicaStatus {
 }
 
 fn assigned_spec(state: &State, assignment: &Assignment) -> Option<zlayer_core::service::Spec> {
-    // A declaration comes with the assignment: it is there for as long as a replica needs it.
+    // The spec comes with the assignment, and is retained for as long as a replica needs it.
     state.service_by_id(assignment.service)?.spec(assignment.version).ok().cloned()
 }

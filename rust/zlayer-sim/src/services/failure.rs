@@ -1,4 +1,4 @@
-//! The result of a world: figures, or a broken invariant with what led to it.
+//! The result of a simulation: statistics, or a violated invariant with the events that led to it.
 
 use std::fmt;
 
@@ -6,41 +6,42 @@ use super::jobs::JobSummary;
 use crate::Ms;
 use crate::report::Clock;
 
-/// Figures of a world in which every invariant held.
+/// Statistics of a world in which every invariant held.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ServiceSummary {
-    /// Decisions of leaders that were committed.
+    /// Decisions that were committed.
     pub decisions: u64,
     /// Replicas that were started on their machines.
     pub started: u64,
-    /// Faults of machines.
+    /// Machine faults that were injected.
     pub faults: u64,
-    /// Leaders so far.
+    /// Leaders that were elected.
     pub leaders: u64,
-    /// Wishes of the operator that were carried out.
+    /// Operator requests that were carried out.
     pub requests: u64,
-    /// Rollouts that went back to the former version.
+    /// Rollouts that were rolled back.
     pub rolled_back: u64,
     /// Restores of a backup, as the same cluster or as a new one.
     pub restores: u64,
-    /// Figures of the jobs, if the world has any.
+    /// Statistics of the jobs, if the world has any.
     pub jobs: Option<JobSummary>,
 }
 
 /// A world that broke an invariant.
 #[derive(Debug, Clone)]
 pub struct ServiceFailure {
-    /// Option of the command that runs worlds of this kind.
+    /// The command-line flag that runs this kind of world.
     pub(super) world: &'static str,
     /// Seed of the world.
     pub seed: u64,
-    /// Name of the invariant: one of an `invariants` module of `services`, `progress` or `replay`.
+    /// Name of the invariant: from an `invariants` module below `services`, or `progress` or
+    /// `replay`.
     pub invariant: &'static str,
     /// Simulated time.
     pub at: Ms,
-    /// What was seen.
+    /// Description of the violation.
     pub message: String,
-    /// What happened before, oldest first.
+    /// The preceding events, oldest first.
     pub(super) before: Vec<(Ms, String)>,
 }
 

@@ -6,22 +6,22 @@ use super::host::Host;
 use crate::Ms;
 use crate::rng::SimRng;
 
-/// What happened to a machine.
+/// A fault of one machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fault {
-    /// The power went: everything on it is gone.
+    /// The machine lost power, and all its processes are gone.
     HostLost,
-    /// The daemon was killed; the guard and the replicas go on.
+    /// The daemon was killed; the guard and the replicas keep running.
     DaemonKilled,
     /// The guard was killed, and all replicas with it.
     GuardKilled,
-    /// Nothing goes through the network.
+    /// The machine is cut off from the network.
     CutOff,
-    /// The daemon has little time from now on, or again.
+    /// The daemon became slow, or returned to normal speed.
     Slowed,
 }
 
-/// Draw a fault and let it happen.
+/// Draw a fault and inject it.
 pub(super) fn inject(host: &mut Host, now: Ms, bug: Option<ServiceBug>, rng: &mut SimRng) -> Fault {
     let ends_at = now + rng.skewed(500, 60_000);
     match rng.below(10) {
@@ -57,7 +57,7 @@ pub(super) fn inject(host: &mut Host, now: Ms, bug: Option<ServiceBug>, rng: &mu
     }
 }
 
-/// Start the daemon again when its time has come.
+/// Restart the daemon if its restart is due.
 pub(super) fn restart(host: &mut Host, now: Ms, bug: Option<ServiceBug>) {
     if host.daemon.is_none() && now >= host.starts_at {
         host.daemon = Some(Daemon::start(&host.guard, bug));

@@ -18,13 +18,13 @@ pub(super) struct Process {
     pub(super) slot: u32,
     pub(super) is_singleton: bool,
     flaw: Flaw,
-    /// Time after the end of the worker's lease at which it is ended.
+    /// Time from the expiry of the worker's lease until the process is killed.
     fence_after: Option<Ms>,
-    /// Time from which on it is healthy, unless its version has a flaw.
+    /// Time from which the process is healthy, unless its version has a flaw.
     pub(super) healthy_at: Ms,
-    /// When it ends, once it was told to stop.
+    /// Time at which the process exits, once it has been told to stop.
     stops_at: Option<Ms>,
-    /// None while it runs.
+    /// `None` while the process runs.
     pub(super) ended_at: Option<Ms>,
 }
 
@@ -41,7 +41,7 @@ impl Process {
         self.is_alive() && self.flaw == Flaw::None && now >= self.healthy_at
     }
 
-    /// Whether its program could not be started.
+    /// Whether the program could not be started.
     pub(super) fn never_ran(&self) -> bool {
         self.flaw == Flaw::Ends
     }
@@ -54,22 +54,23 @@ impl Process {
 /// A machine's guard.
 #[derive(Debug, Default)]
 pub(super) struct Guard {
-    /// By their fences. What has ended is known until it is forgotten.
+    /// Processes by fence. An ended process stays listed until the daemon removes it.
     pub(super) processes: BTreeMap<u64, Process>,
-    /// End of the worker's lease, as its daemon said last.
+    /// End of the worker's lease, as last reported by the daemon.
     pub(super) lease_until: Ms,
-    /// Last time at which each replica was healthy, for the invariants: it outlives the guard.
+    /// Last time at which each replica was healthy. The invariants need this even after the guard
+    /// has died.
     pub(super) served: BTreeMap<u64, Ms>,
     /// The tasks of the replicas that are lanes, by fence.
     pub(super) lanes: BTreeMap<u64, Lane>,
-    /// What happened to tasks since the invariants last looked.
+    /// Task events that the invariants have not seen yet.
     pub(super) task_facts: Vec<TaskFact>,
-    /// The bug that is planted in its lanes.
+    /// The bug that is planted in the lanes.
     pub(super) job_bug: Option<JobBug>,
 }
 
 impl Guard {
-    /// Start a replica; return false without the lease that it must not outlive.
+    /// Start a replica. Returns false if the replica needs a lease and the worker has none.
     pub(super) fn start(
         &mut self,
         now: Ms,
@@ -100,13 +101,13 @@ impl Guard {
         true
     }
 
-    /// End the guard, and all replicas with it.
+    /// Kill the guard, and all replicas with it.
     pub(super) fn die(&mut self) {
         self.processes.clear();
         self.lanes.values_mut().for_each(Lane::lose_guard);
     }
 
-    /// Give each lane its tasks, and forget the lanes that are neither assigned nor alive.
+    /// Pass each lane its tasks, and drop the lanes that are neither assigned nor alive.
     pub(super) fn assign_tasks(&mut self, desired: &Desired) {
         let Self { lanes, processes, .. } = self;
         lanes.retain(|fence, local_lane| {
@@ -116,17 +117,15 @@ impl Guard {
         });
     }
 
-    /// Tell a replica to stop; it takes its time, and is killed in the end.
+    /// Tell a replica to stop. It exits after a random delay.
     pub(super) fn stop(&mut self, now: Ms, fence: u64, rng: &mut SimRng) {
         if let Some(process) = self.processes.get_mut(&fence) {
             process.stops_at.get_or_insert(now + rng.skewed(100, 5_000));
         }
     }
 
-    /// Let time pass.
-    ///
-    /// # Arguments
-    /// * `fences` - whether what must not outlive the lease is ended with it; false is a planted bug.
+    /// Advance to `now`. `fences` says whether replicas that must not outlive the lease are killed
+    /// when it expires; false is a planted bug.
     pub(super) fn step(&mut self, now: Ms, fences: bool) {
         let lease_until = self.lease_until;
         for (fence, process) in &mut self.processes {

@@ -6,15 +6,15 @@ use super::daemon::Daemon;
 use super::guard::Guard;
 use crate::Ms;
 
-/// Lease of a worker from its last contact on, as the worker counts it.
+/// Length of a worker's lease from its last contact, as the worker counts it.
 pub(super) const LEASE_MS: Ms = 4_000;
-/// What the leader waits beyond the worker's own count.
+/// Extra time that the leader waits beyond the worker's own count.
 pub(super) const GRACE_MS: Ms = 2_000;
 
-/// Thousandths of a core that each machine has.
+/// CPU of each machine, in millicores.
 pub(super) const CPU_MILLICORES: u32 = 4_000;
 
-/// What each machine has for replicas.
+/// Return the resources that each machine offers to replicas.
 pub(super) fn inventory() -> Inventory {
     Inventory {
         cpu_millicores: CPU_MILLICORES,
@@ -29,21 +29,22 @@ pub(super) fn inventory() -> Inventory {
 pub(super) struct Host {
     pub(super) id: NodeId,
     pub(super) guard: Guard,
-    /// None while it does not run.
+    /// `None` while the daemon is down.
     pub(super) daemon: Option<Daemon>,
     /// When the machine, or its daemon, starts again.
     pub(super) starts_at: Ms,
-    /// Until when its connection is cut.
+    /// Time until which the connection is cut.
     pub(super) cut_until: Ms,
     /// Time of the last contact with a server.
     pub(super) contact: Ms,
-    /// Since when it has been in contact without a break.
+    /// Start of the current uninterrupted contact.
     pub(super) connected_since: Ms,
     /// The leader does not have the newest report.
     pub(super) must_report: bool,
-    /// The daemon looks at its assignments only now and then.
+    /// The daemon processes its assignments only occasionally.
     pub(super) is_slow: bool,
-    /// When it enrols again, while its identity is of a cluster that was replaced.
+    /// Time at which the machine enrols again; set while its identity belongs to a cluster that was
+    /// replaced.
     pub(super) enrols_at: Option<Ms>,
 }
 

@@ -1,4 +1,4 @@
-//! The leader: the core's planner, and its decisions on their way into the log.
+//! Model of the leader: the core's planner, and its decisions that are not committed yet.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,21 +10,21 @@ use crate::Ms;
 /// Longest time from a decision to its entry in the log.
 pub(super) const COMMIT_MS_MAX: Ms = 2_000;
 
-/// A decision on its way into the log.
+/// A decision that is not committed yet.
 #[derive(Debug)]
 pub(super) struct Proposal {
     pub(super) due: Ms,
     pub(super) decision: Decision,
-    /// Nobody learns what becomes of it: it is sent again.
+    /// The leader will not learn the outcome, so the decision is sent again.
     pub(super) is_outcome_unknown: bool,
 }
 
-/// A server that leads.
+/// The current leader.
 #[derive(Debug, Default)]
 pub(super) struct Leader {
     pub(super) planner: Planner,
     pub(super) proposals: VecDeque<Proposal>,
-    /// Reports on their way here: the newest of each node.
+    /// Reports in flight to the leader: the newest of each node, with its arrival time.
     pub(super) reports: BTreeMap<NodeId, (Ms, NodeReport)>,
 }
 
@@ -108,7 +108,8 @@ mod tests {
         assert_eq!(planner.take_due(journal.state(), MonoMs(9_100)).len(), 1, "nothing is awaited");
     }
 
-    /// Let the planner look at the service; return from when its replica's time to start counts.
+    /// Run the planner on the service; return the time from which the replica's start deadline
+    /// counts.
     fn start_of_deadline(planner: &mut Planner, journal: &Journal, at: Ms) -> Ms {
         let name = "web".into();
         let verb = ServiceVerb::Scale { replicas: 1 };

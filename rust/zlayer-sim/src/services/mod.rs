@@ -1,4 +1,5 @@
-//! Services on a simulated fleet: the core's planner, control state and assignments, with models of workers and guards.
+//! Simulation of services on a small fleet: the core's planner, control state and assignments, with
+//! models of workers and guards.
 //!
 //! ```text
 //!   operator ── requests ──> leader: Planner ── decisions ──> journal: State ── assignments ──> daemons ──> guards
@@ -6,17 +7,23 @@
 //!                               └──────────────────────── reports ────────────────────────────────┘
 //! ```
 //!
-//! The world goes on in steps of 100 ms. In its first part everything fails: machines, daemons, guards, connections,
-//! leaders, decisions whose fate nobody knows, and all servers at once, after which an old backup is restored. An operator
-//! declares, scales, drains and removes meanwhile. Then the
-//! faults end, everything is declared anew, and the world has to become what was declared, and stay so.
+//! The world advances in steps of 100 ms. Its first phase is the *storm*, in which machines,
+//! daemons, guards, connections and leaders fail, and the outcomes of decisions are lost. Sometimes
+//! all servers are lost, and an old backup is restored. Meanwhile an operator declares, scales,
+//! drains and removes. Then the faults end, every service is declared again, and the cluster has to
+//! reach its declared state and stay there.
 //!
-//! The model of a worker follows `zlayer_native/replicas/runner.py`. Not modelled: the guard's restarts and probes, which
-//! `uneven` has, and liveness, which has the other world of this crate.
+//! The model of a worker follows `zlayer_native/replicas/runner.py`. It leaves out the guard's
+//! restarts and probes, which `uneven` covers, and liveness, which [`crate::World`] covers.
 //!
-//! `jobs` adds arrays, gangs and schedules to this world. `static_cluster` has the same services on nodes without a vote.
-//! `tight` has updates and drains on fleets with no room to spare. `uneven` has crash loops, and machines that differ.
-//! `shared` has projects, quotas, fair share and preemption. `volumes` has disks, moves and restores.
+//! The submodules extend or vary this world:
+//!
+//! * `jobs` adds arrays, gangs and schedules.
+//! * `static_cluster` runs the same services in mode `static`.
+//! * `tight` has updates and drains on fleets without spare capacity.
+//! * `uneven` has crash loops and heterogeneous machines.
+//! * `shared` has projects, quotas, fair share and preemption.
+//! * `volumes` has disks, moves and restores.
 
 mod bug;
 mod daemon;

@@ -1,4 +1,4 @@
-//! What people ask for.
+//! The simulated operator's requests.
 
 use zlayer_core::command::Command;
 use zlayer_core::record::NodeId;
@@ -8,14 +8,14 @@ use zlayer_scheduler::scheduling::ServiceRequest;
 use super::specs::{self, Flaw, NAMES};
 use crate::rng::SimRng;
 
-/// Somebody's wish.
+/// A request of the operator.
 #[derive(Debug, Clone)]
 pub(super) enum OperatorRequest {
     Service(ServiceRequest),
     Node(Command),
 }
 
-/// Ask for a change of a service.
+/// Build a request that changes a service.
 pub(super) fn request(name: &str, verb: ServiceVerb) -> OperatorRequest {
     OperatorRequest::Service(ServiceRequest {
         name: name.to_owned(),
@@ -36,7 +36,7 @@ pub(super) fn declare(name: &str, spec: Spec, replicas: Option<u32>) -> Operator
     request(name, ServiceVerb::Apply { replicas, spec })
 }
 
-/// Draw a wish.
+/// Draw a random request.
 pub(super) fn random_request(rng: &mut SimRng, number: u64, nodes: &[NodeId]) -> OperatorRequest {
     let name = NAMES[rng.below(NAMES.len() as u64) as usize];
     let node_id = nodes[rng.below(nodes.len() as u64) as usize];

@@ -15,11 +15,11 @@ use crate::rng::SimRng;
 /// Backups and restores of one world.
 pub(super) struct Restores {
     backup: Option<State>,
-    /// Machines that have enrolled so far; gives each its key.
+    /// Number of machines enrolled so far, used for their keys.
     enrolled: u64,
     /// Feature level that the machines declare.
     feature_level: Option<u32>,
-    /// Instants of schedules that restores have counted as missed.
+    /// Scheduled times that restores have counted as missed.
     pub(super) missed: u64,
     rng: SimRng,
 }
@@ -40,7 +40,8 @@ impl Restores {
         Some(Host::new(node_id))
     }
 
-    /// Now and then save a backup, or restore the last one. Returns what was restored: the servers are lost then.
+    /// Occasionally save a backup, or lose all servers and restore the last backup. Returns a
+    /// description of the restore, if there was one.
     pub(super) fn back_up_or_restore(
         &mut self,
         now: Ms,
@@ -66,9 +67,10 @@ impl Restores {
         Some("a backup is restored as a new cluster")
     }
 
-    /// Enrol the machines again that are due by this time. Returns their old and new ids.
+    /// Re-enrol the machines that are due by this time. Returns their old and new ids.
     ///
-    /// As the guide says: a worker ends its replicas when it enrols, and then the operator removes its old node.
+    /// This follows the guide: a worker stops its replicas when it enrols, and then the operator
+    /// removes its old node.
     pub(super) fn enrol_again(
         &mut self,
         (now, due): (Ms, Ms),

@@ -9,25 +9,25 @@ use zlayer_core::service::{Disconnect, Kind, Run, Spec};
 use crate::Ms;
 use crate::rng::SimRng;
 
-/// Names of the services. Each is always of the same sort.
+/// Names of the services. Each name always has the same kind of service.
 pub(super) const NAMES: [&str; 5] = ["web", "api", "owner", "door", "agent"];
 
 /// Time after which a worker stops a singleton without a lease.
 const FENCE_AFTER_MS: Ms = 2_000;
 
-/// What is wrong with a version.
+/// A defect of a version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Flaw {
-    /// It works.
+    /// The version works.
     None,
-    /// It is never healthy.
+    /// The version never becomes healthy.
     NeverHealthy,
-    /// It ends at once, and is not started again.
+    /// The version exits immediately, and is not restarted.
     Ends,
 }
 
 impl Flaw {
-    /// Read the flaw from a declaration.
+    /// Decode the flaw from a spec.
     pub(super) fn from_spec(spec: &Spec) -> Self {
         match spec.env.get("FLAW").map(String::as_str) {
             Some("never_healthy") => Self::NeverHealthy,
@@ -36,7 +36,7 @@ impl Flaw {
         }
     }
 
-    /// Write the flaw into a declaration.
+    /// Encode the flaw into a spec.
     pub(super) fn write(self, spec: &mut Spec) {
         spec.env.insert("FLAW".to_owned(), self.name().to_owned());
     }
@@ -50,10 +50,10 @@ impl Flaw {
     }
 }
 
-/// Thousandths of a core of a replica while everything fails: machines are full now and then.
+/// Millicores of a replica during the storm, so that machines are sometimes full.
 pub(super) const LARGE: u32 = 500;
 
-/// Thousandths of a core of a replica in the end: there is room for every update.
+/// Millicores of a replica after the storm, so that every update fits.
 pub(super) const SMALL: u32 = 50;
 
 /// Declare a version of a service.
@@ -81,7 +81,7 @@ pub(super) fn spec(name: &str, number: u64, flaw: Flaw, cpu_millicores: u32) -> 
             spec.singleton = true;
             spec.disconnect.stop_on_worker_after_ms = Some(FENCE_AFTER_MS);
         }
-        // One for each machine, and the old one has to be gone first.
+        // A fixed port allows one replica per machine, so the old replica must exit first.
         "door" => spec.place.ports = port(80),
         "agent" => spec.kind = Kind::PerNode,
         _ => {}
@@ -89,7 +89,7 @@ pub(super) fn spec(name: &str, number: u64, flaw: Flaw, cpu_millicores: u32) -> 
     spec
 }
 
-/// Draw how many replicas a service gets; none where there is nothing to choose.
+/// Draw a service's replica count; `None` for a `per_node` service.
 pub(super) fn replicas(name: &str, rng: &mut SimRng) -> Option<u32> {
     match name {
         "agent" => None,

@@ -1,4 +1,4 @@
-//! The simulated fleet: goes from step to step, and has every invariant look at each.
+//! The main loop of the service simulation, which checks every invariant after each step.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -26,11 +26,11 @@ use crate::rng::{SimRng, Stream};
 
 /// Length of a step.
 const TICK_MS: Ms = 100;
-/// Machines of a world.
+/// Number of machines in a world.
 const HOSTS: u64 = 8;
-/// Time in which everything fails.
+/// Duration of the storm, in which faults are injected.
 const STORM_MS: Ms = 15 * 60_000;
-/// Time in which nothing may move, at the end.
+/// Final period, in which nothing may change.
 const STILL_MS: Ms = 60_000;
 /// Facts in the report of a failure, by default.
 const FACTS_KEPT: usize = 60;
@@ -39,13 +39,13 @@ const FACTS_KEPT: usize = 60;
 pub struct ServiceWorld {
     seed: u64,
     bug: Option<ServiceBug>,
-    /// None in a world of services alone.
+    /// `None` in a world without jobs.
     jobs: Option<Workload>,
     now: Ms,
     journal: Journal,
     hosts: BTreeMap<NodeId, Host>,
     leader: Option<Leader>,
-    /// When the next server leads, while none does.
+    /// Time at which the next leader is elected, while there is none.
     next_leader_at: Ms,
     requests: VecDeque<OperatorRequest>,
     restores: Restores,
@@ -60,19 +60,19 @@ pub struct ServiceWorld {
 }
 
 impl ServiceWorld {
-    /// Make the world of a seed.
+    /// Create the world for a seed.
     pub fn new(seed: u64) -> Self {
         Self::at_level(seed, None)
     }
 
-    /// Make the world of a seed in which jobs run beside the services, with a planted bug or without.
+    /// Create the world for a seed, with jobs beside the services and an optional planted bug.
     pub fn with_jobs(seed: u64, bug: Option<JobBug>) -> Self {
         let jobs = Some(Workload::new(seed, bug));
         let invariants = invariants::with_jobs();
         Self { jobs, invariants, ..Self::at_level(seed, Some(Workload::LEVEL)) }
     }
 
-    /// Make the world of a seed, with machines that declare a feature level or none.
+    /// Create the world for a seed, with machines that declare the given feature level, if any.
     fn at_level(seed: u64, level: Option<u32>) -> Self {
         let mut journal = Journal::new();
         journal.apply(0, Command::RaiseFeatureLevel { to: level.unwrap_or(2) });
@@ -104,7 +104,8 @@ impl ServiceWorld {
     /// Plant a bug.
     #[must_use]
     pub fn with_bug(mut self, bug: ServiceBug) -> Self {
-        // A worker that misreports makes verdicts wrong too, but the bug has to be found by the promise that it breaks.
+        // A worker that misreports also makes verdicts wrong, but the bug must be detected by the
+        // invariant that it targets.
         self.invariants.retain(|invariant| invariant.name() != Verdicts::NAME);
         Self { bug: Some(bug), ..self }
     }
@@ -116,13 +117,13 @@ impl ServiceWorld {
         self
     }
 
-    /// Keep this number of last facts for the report of a failure.
+    /// Set the number of recent facts in the report of a failure.
     #[must_use]
     pub fn with_report_facts(self, facts_kept: usize) -> Self {
         Self { facts_kept, ..self }
     }
 
-    /// Time at which the operator asks for the last thing.
+    /// Time of the operator's last request.
     fn last_request_at(&self) -> Ms {
         STORM_MS + self.jobs.as_ref().map_or(0, |_| FINALE_MS)
     }
@@ -130,7 +131,7 @@ impl ServiceWorld {
     /// Run the world to its end.
     ///
     /// # Errors
-    /// The first invariant that is broken, with what led to it.
+    /// Returns the first violated invariant, with the events that led to it.
     pub fn run(mut self) -> Result<ServiceSummary, Box<ServiceFailure>> {
         let end = self.last_request_at() + convergence::SETTLE_MS + STILL_MS;
         while self.now < end {
@@ -167,7 +168,7 @@ impl ServiceWorld {
         self.work()?;
         self.check_tasks()?;
         self.commit()?;
-        // Before the planner takes over what is wrong, and trips over it.
+        // Check before the planner reads an invalid state and panics on it.
         self.check(|invariant, context| invariant.check_state(context))?;
         self.restore();
         self.plan();
@@ -175,7 +176,8 @@ impl ServiceWorld {
         Ok(())
     }
 
-    /// Lose all servers now and then, and let machines enrol in a new cluster: all of them before the storm ends.
+    /// Occasionally lose all servers and restore a backup. Machines re-enrol in a new cluster
+    /// before the storm ends.
     fn restore(&mut self) {
         let journal = &mut self.journal;
         let hosts = &mut self.hosts;
@@ -220,7 +222,7 @@ impl ServiceWorld {
         Ok(())
     }
 
-    /// Let things fail, and people wish.
+    /// Inject random faults and requests.
     fn storm(&mut self) -> Result<(), (&'static str, String)> {
         if self.faults.once_in(100) {
             let index = self.faults.below(self.hosts.len() as u64) as usize;
@@ -243,7 +245,8 @@ impl ServiceWorld {
         Ok(())
     }
 
-    /// Let people ask for jobs. A world whose last wishes take too long would end before it had to be at rest.
+    /// Queue the requests about jobs. Fails if the last requests take so long that the world would
+    /// end before convergence is checked.
     fn request_jobs(&mut self) -> Result<(), (&'static str, String)> {
         let is_late =
             self.quiet_since.is_none() && self.now > self.last_request_at() + STILL_MS / 2;
@@ -255,7 +258,8 @@ impl ServiceWorld {
         Ok(())
     }
 
-    /// End all faults, and declare everything anew; return whether all of that is done.
+    /// End all faults, and declare every service again; return whether all requests have been
+    /// carried out.
     fn calm(&mut self) -> bool {
         if self.now == STORM_MS {
             for host in self.hosts.values_mut() {
@@ -285,7 +289,7 @@ impl ServiceWorld {
         self.requests.is_empty() && (self.jobs.is_none() || self.now > self.last_request_at())
     }
 
-    /// End the leader's process. Some of what it had proposed is committed.
+    /// Kill the leader. Some of its proposals are still committed.
     fn lose_leader(&mut self) -> Result<(), (&'static str, String)> {
         let Some(leader) = self.leader.take() else { return Ok(()) };
         let survive = self.faults.below(leader.proposals.len() as u64 + 1) as usize;
@@ -321,7 +325,7 @@ impl ServiceWorld {
         self.log("another server leads".to_owned());
     }
 
-    /// Renew leases, and record what became of them.
+    /// Renew the leases, and record changes of liveness.
     fn update_liveness(&mut self) {
         let grace = match self.bug {
             Some(ServiceBug::LossForetold) => 0,
@@ -404,7 +408,7 @@ impl ServiceWorld {
         })
     }
 
-    /// Show the invariants what happened to tasks on their machines.
+    /// Pass the tasks' events to the invariants.
     fn check_tasks(&mut self) -> Result<(), (&'static str, String)> {
         let Some(jobs) = &mut self.jobs else { return Ok(()) };
         let mut facts = Vec::new();
@@ -418,7 +422,7 @@ impl ServiceWorld {
         })
     }
 
-    /// Bring decisions into the log whose time has come.
+    /// Commit the decisions that are due.
     fn commit(&mut self) -> Result<(), (&'static str, String)> {
         loop {
             let Some(leader) = &mut self.leader else { return Ok(()) };
@@ -447,7 +451,7 @@ impl ServiceWorld {
         }
     }
 
-    /// Apply a decision; return whether the control state took it.
+    /// Apply a decision; return whether the control state accepted it.
     fn apply(&mut self, decision: &Decision) -> Result<bool, (&'static str, String)> {
         let mut command = decision.command.clone();
         self.apply_bug(&mut command);
@@ -471,7 +475,7 @@ impl ServiceWorld {
             _ => String::new(),
         };
         self.log(fact);
-        // What was decided on another revision is refused, and means nothing.
+        // A decision based on another revision will be refused, so it needs no check.
         let stored = self.journal.state().service(&decision.service.name);
         if let Command::ChangeService { if_revision, step, .. } = &command
             && stored.map_or(0, |stored| stored.revision) == *if_revision
@@ -496,7 +500,7 @@ impl ServiceWorld {
         Ok(is_written)
     }
 
-    /// Change an entry as the planted bug does.
+    /// Corrupt a log entry according to the planted bug.
     fn apply_bug(&mut self, command: &mut Command) {
         let Command::ChangeService { name, step, .. } = command else { return };
         match self.bug {
@@ -532,7 +536,7 @@ impl ServiceWorld {
         }
     }
 
-    /// Carry out the oldest wish, if nothing is in its way.
+    /// Send the oldest request to the leader, if there is a leader.
     fn send_request(&mut self) {
         let Some(leader) = &mut self.leader else { return };
         let Some(operator_request) = self.requests.pop_front() else { return };
@@ -562,7 +566,7 @@ impl ServiceWorld {
     }
 }
 
-/// Send a decision to the log. Now and then nobody learns what becomes of it.
+/// Propose a decision to the log. Occasionally the leader does not learn the outcome.
 fn propose(
     leader: &mut Leader,
     decision: Decision,

@@ -1,4 +1,5 @@
-//! After a quiet time what was declared runs, healthy and nowhere else, and nothing moves any more.
+//! Invariant: after a quiet period, exactly the declared replicas run and are healthy, and the
+//! planner makes no more changes.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +10,7 @@ use super::invariant::{CheckResult, Context, Invariant};
 use crate::Ms;
 use crate::services::specs::NAMES;
 
-/// Time that the world has to become what was declared.
+/// Time that the cluster has to reach its declared state.
 pub(in crate::services) const SETTLE_MS: Ms = 240_000;
 
 pub(in crate::services) struct Convergence;
@@ -54,7 +55,7 @@ impl Invariant for Convergence {
     }
 }
 
-/// Whether the world has had its time to become what was declared.
+/// Whether the cluster has had enough time to reach its declared state.
 pub(super) fn is_settled(context: &Context<'_>) -> bool {
     context.quiet_since.is_some_and(|since| context.now > since + SETTLE_MS)
 }

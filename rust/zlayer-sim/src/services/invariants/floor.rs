@@ -1,7 +1,9 @@
-//! No decision stops a replica that serves, unless another one serves in its place or the user has asked for the gap.
+//! Invariant: no decision stops a serving replica, unless another replica serves in its place or
+//! the user has asked for the downtime.
 //!
-//! That other one is of the same slot if the service starts first and the node has room; of a remaining slot after scaling down; and
-//! otherwise of any slot. This holds for every kind of service, through the delays that the exhaustive search leaves out.
+//! The other replica must be in the same slot if the service starts first and the node has room, in
+//! a remaining slot after scaling down, and otherwise in any slot. This holds for every kind of
+//! service, including under the delays that the exhaustive search leaves out.
 
 use std::collections::BTreeMap;
 
@@ -16,18 +18,20 @@ use crate::services::host::CPU_MILLICORES;
 use crate::services::leader::COMMIT_MS_MAX;
 use crate::services::specs::LARGE;
 
-/// Time for which a leader may not know what became of a replica: its worker is slow, or cut off and its lease goes on.
+/// Time for which a leader may have stale information about a replica, because its worker is slow,
+/// or is cut off with a valid lease.
 const LAG_MS: Ms = 15_000;
 
 #[derive(Default)]
 pub(super) struct Floor {
-    /// When each node last had so many thousandths of a core given.
+    /// Last time at which each node had each amount of CPU allocated, by node and millicores.
     allocated_at: BTreeMap<(NodeId, u32), Ms>,
-    /// When each node was last being drained by force, which stops its replicas at once.
+    /// Last time at which each node was being drained by force, which stops its replicas
+    /// immediately.
     forced_at: BTreeMap<NodeId, Ms>,
     /// When each node was last being drained in any way.
     drained_at: BTreeMap<NodeId, Ms>,
-    /// The fewest replicas that each service was meant to have since its present update began.
+    /// The lowest replica count that each service has had declared since its current update began.
     replicas_before: BTreeMap<ServiceId, u32>,
 }
 
@@ -38,7 +42,8 @@ impl Invariant for Floor {
 
     fn check_state(&mut self, context: &Context<'_>) -> CheckResult {
         for node in context.hosts.keys() {
-            // Room is taken from the decision on, and is free only once the log has that.
+            // Resources are allocated from the decision onward, and are freed only once the log
+            // records that.
             let proposals = context.proposals.into_iter().flatten();
             let starts = proposals.flat_map(|proposal| &proposal.decision.change.start);
             let starting = starts.filter(|new| new.grant.node == *node).count() as u32;
@@ -70,7 +75,8 @@ impl Invariant for Floor {
             self.replicas_before.insert(service.id, fewest);
         }
         self.check(context, service, step)?;
-        // Until the log has a step, the leader holds both what it starts and what it forgets.
+        // Until a step is committed, the leader allocates resources both to the replicas that it
+        // starts and to those that it forgets.
         for new in &step.start {
             let node = new.grant.node;
             let held = context.allocated_cpu(node) + started_on(step, node) * LARGE;
@@ -103,7 +109,7 @@ impl Floor {
             let mut full = self.allocated_at.range((node, full_threshold)..=(node, u32::MAX));
             full.all(|(_, at)| context.now > at + LAG_MS)
         };
-        // The decision may have been on its way into the log when the drain ended.
+        // The decision may have been in flight when the drain ended.
         let is_evicted = |replica: &ReplicaRecord| {
             let drains =
                 if spec.kind == Kind::PerNode { &self.drained_at } else { &self.forced_at };
@@ -139,12 +145,14 @@ impl Floor {
     }
 }
 
-/// Return the number of replicas that a service is meant to have. A `per_node` service declares none.
+/// Return the number of replicas that a service is meant to have. A `per_node` service declares
+/// none.
 fn replica_count(service: &ServiceRecord) -> u32 {
     if service.wanted == 0 { service.slots.len() as u32 } else { service.wanted }
 }
 
-/// Return the number of nodes that drains have taken from a `per_node` service, and where its replicas have yet to end.
+/// Return the number of drained nodes on which the replicas of a `per_node` service are still
+/// stopping.
 fn draining_nodes(context: &Context<'_>, service: &ServiceRecord) -> u32 {
     let has_left = |replica: &ReplicaRecord| {
         replica.stopping && context.state.node(replica.grant.node).is_some_and(|node| node.draining)
@@ -161,7 +169,7 @@ fn started_on(step: &ServiceStep, node: NodeId) -> u32 {
     step.start.iter().filter(|new| new.grant.node == node).count() as u32
 }
 
-/// Whether a replica serves, and has done so for long enough that the leader must know.
+/// Whether a replica serves, and has done so for long enough that the leader must know it.
 fn is_known_to_serve(context: &Context<'_>, replica: &ReplicaRecord) -> bool {
     let node = replica.grant.node;
     let is_ready = |node: &NodeRecord| node.liveness == Liveness::Ready;
@@ -174,7 +182,7 @@ fn is_known_to_serve(context: &Context<'_>, replica: &ReplicaRecord) -> bool {
     healthy_since.is_some_and(|since| context.now > since.max(host.connected_since) + LAG_MS)
 }
 
-/// Whether a replica served lately: its end may not be known to the leader.
+/// Whether a replica served so recently that the leader may not know of its exit.
 fn has_served_recently(context: &Context<'_>, replica: &ReplicaRecord) -> bool {
     let host = context.hosts.get(&replica.grant.node);
     let served_at = host.and_then(|host| host.guard.served.get(&replica.fence));

@@ -1,4 +1,5 @@
-//! What the log forgets has ended, unless its node was lost. What a replica was given is free from then on.
+//! Invariant: the log forgets a replica, and frees its resources, only after the replica has exited
+//! or its node was lost.
 
 use zlayer_core::record::Liveness;
 use zlayer_core::service::{ServiceRecord, ServiceStep};
@@ -22,7 +23,7 @@ impl Invariant for Forgotten {
             let Some((_, replica)) = service.replica(*fence) else { continue };
             let node = replica.grant.node;
             let process = context.hosts.get(&node).and_then(|host| host.guard.processes.get(fence));
-            // A worker that is back finds out what is assigned, and stops the rest.
+            // A worker that returns fetches its assignments, and stops all other replicas.
             let was_lost = context.state.node(node).is_some_and(|record| {
                 record.liveness == Liveness::Unreachable || context.has_just_returned(node)
             });

@@ -1,6 +1,7 @@
-//! What the leader keeps up to date is what a scan of everything would find.
+//! Invariant: the leader's incremental indexes match the result of a full scan.
 //!
-//! A kept tally is dropped by the same notice that makes its service due. So a stale one also shows a change that no look follows.
+//! A cached tally is invalidated by the same notification that schedules its service for
+//! reconciliation. A stale tally therefore also reveals a change that is never reconciled.
 
 use zlayer_core::time::MonoMs;
 use zlayer_scheduler::verdict::{Tallies, Tally};
@@ -9,7 +10,7 @@ use super::invariant::{CheckResult, Context, Invariant};
 
 #[derive(Default)]
 pub(super) struct Indexes {
-    /// Those of the present leader. Some time passes between two leaders.
+    /// The current leader's tallies. They are cleared while there is no leader.
     tallies: Tallies,
 }
 

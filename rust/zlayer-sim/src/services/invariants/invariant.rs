@@ -1,4 +1,4 @@
-//! What an invariant is, and what it sees.
+//! The `Invariant` trait for services and jobs, and the context that an invariant receives.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,10 +14,10 @@ use super::super::jobs::TaskFact;
 use crate::Ms;
 use crate::services::leader::Proposal;
 
-/// Time after a node's return in which the leader may still decide as if it was lost.
+/// Time after a node's return during which the leader may still decide as if the node were lost.
 const BACK_MS: Ms = 5_000;
 
-/// What is broken, in one line.
+/// The result of a check; the error describes the violation in one line.
 pub(in crate::services) type CheckResult = Result<(), String>;
 
 /// The world as an invariant sees it.
@@ -26,9 +26,9 @@ pub(in crate::services) struct Context<'a> {
     pub(in crate::services) state: &'a State,
     pub(in crate::services) hosts: &'a BTreeMap<NodeId, Host>,
     pub(in crate::services) planner: Option<&'a Planner>,
-    /// The leader's decisions that are on their way into the log.
+    /// The leader's decisions that are not committed yet.
     pub(in crate::services) proposals: Option<&'a VecDeque<Proposal>>,
-    /// Time since which nothing has failed and nobody has asked for anything.
+    /// Start of the period without faults and requests.
     pub(in crate::services) quiet_since: Option<Ms>,
 }
 
@@ -38,7 +38,7 @@ impl<'a> Context<'a> {
         self.state.last_fence() / RESUME_MARGIN * RESUME_MARGIN
     }
 
-    /// The leader's time of day; none without a leader.
+    /// The leader's wall-clock time; `None` without a leader.
     pub(in crate::services) fn time(&self) -> Option<UnixMs> {
         Some(self.planner?.time(MonoMs(self.now)))
     }
@@ -53,7 +53,7 @@ impl<'a> Context<'a> {
         })
     }
 
-    /// Thousandths of a core that are given to the replicas on a node.
+    /// Millicores allocated to the replicas on a node.
     pub(in crate::services) fn allocated_cpu(&self, node: NodeId) -> u32 {
         let assignments =
             self.state.assignments(node).into_iter().flat_map(|assigned| assigned.items());
@@ -63,29 +63,30 @@ impl<'a> Context<'a> {
         specs.map(|spec| spec.place.cpu_millicores).sum()
     }
 
-    /// Whether a node was lost, and has been back for a moment only.
+    /// Whether a node has only just reconnected.
     pub(in crate::services) fn has_just_returned(&self, node: NodeId) -> bool {
         self.hosts.get(&node).is_some_and(|host| self.now < host.connected_since + BACK_MS)
     }
 }
 
-/// Whether no earlier run of its job is in the way of a run.
+/// Whether a run may execute, because no earlier run of its job blocks it.
 pub(super) fn has_turn(service: &ServiceRecord, number: u64) -> bool {
     let job = service.job.as_ref().zip(service.job_spec());
     job.is_some_and(|(job, spec)| job.current(spec).contains(&number))
 }
 
-/// A promise about services or jobs.
+/// A property of services or jobs that must always hold.
 pub(in crate::services) trait Invariant {
-    /// Return the name: that of the file.
+    /// Return the invariant's name, which is also the name of its file.
     fn name(&self) -> &'static str;
 
-    /// Look at the world after a step.
+    /// Check the world after a step.
     fn check_state(&mut self, _moment: &Context<'_>) -> CheckResult {
         Ok(())
     }
 
-    /// Look at an entry that the log is about to take: a service as it was decided on, and what follows for its replicas.
+    /// Check an entry that is about to be committed: the service as the planner saw it, and the
+    /// changes to its replicas.
     fn check_decision(
         &mut self,
         _moment: &Context<'_>,
@@ -95,12 +96,12 @@ pub(in crate::services) trait Invariant {
         Ok(())
     }
 
-    /// Look at what happened to a task on a node.
+    /// Check an event of a task on a node.
     fn check_task(&mut self, _moment: &Context<'_>, _node: NodeId, _fact: TaskFact) -> CheckResult {
         Ok(())
     }
 
-    /// Look at a replica that its daemon has told to stop.
+    /// Check a replica that its daemon has told to stop.
     fn check_stop(&mut self, _moment: &Context<'_>, _node: NodeId, _fence: u64) -> CheckResult {
         Ok(())
     }

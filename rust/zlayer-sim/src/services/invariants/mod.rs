@@ -1,4 +1,4 @@
-//! Promises about services, each in a file of its own.
+//! Invariants of services, one per file.
 
 pub(super) mod convergence;
 mod floor;
@@ -33,7 +33,8 @@ pub(super) fn all() -> Vec<Box<dyn Invariant>> {
 
 /// Return the invariants of a world with jobs.
 ///
-/// `floor` is not among them: it infers a full node from the log, which does not show the lanes that a leader is about to start.
+/// `floor` is not among them: it infers a full node from the log, which does not show the lanes
+/// that a leader is about to start.
 pub(super) fn with_jobs() -> Vec<Box<dyn Invariant>> {
     let of_services = all().into_iter().filter(|invariant| invariant.name() != "floor");
     jobs::all().into_iter().chain(of_services).collect()

@@ -1,4 +1,4 @@
-//! Of a singleton there is never more than one process, wherever it was lost.
+//! Invariant: a singleton never has more than one process, even if its node is lost.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! On one machine a slot's run from before a restore has ended when its next one starts.
+//! Invariant: on each machine, a slot's replica from before a restore has exited before its next
+//! replica starts.
 
 use super::invariant::{CheckResult, Context, Invariant};
 

@@ -1,9 +1,9 @@
-//! Each node has one reason that it takes no further replica: the reasons of a service are as many as the nodes.
+//! Invariant: the planner explains a service's placement with exactly one reason per node.
 
 use super::invariant::{CheckResult, Context, Invariant};
 use crate::Ms;
 
-/// Time between two looks.
+/// Interval between checks.
 const INTERVAL_MS: Ms = 10_000;
 
 pub(super) struct Reasons;

@@ -1,4 +1,4 @@
-//! Nothing is given to two replicas: neither a port nor a core.
+//! Invariant: no port is allocated twice, and no node's CPU is overcommitted.
 
 use std::collections::BTreeSet;
 

@@ -1,9 +1,13 @@
-//! The core's verdicts on services, nodes and the cluster agree with what the machines really do, after [`DELAY_MS`].
+//! Invariant: the core's health verdicts on services, nodes and the cluster match the machines'
+//! actual state, within [`DELAY_MS`].
 //!
-//! * A service that lacks a healthy process is not `ok`. One that has served and has none at all is an alarm.
-//! * A node that is out of contact is an alarm. With either, so is the cluster.
-//! * A service whose replicas are all healthy and in contact is neither `down` nor `unknown`, and a node in contact is no alarm.
-//! * Once the world has become what was declared, everything is `ok`.
+//! * A service with a slot that has no healthy process is not `ok`. A service that has served and
+//!   now has no healthy process is an alarm.
+//! * A node that is out of contact is an alarm. Either kind of alarm makes the cluster an alarm
+//!   too.
+//! * A service whose replicas are all healthy and in contact is neither `down` nor `unknown`, and a
+//!   node in contact is no alarm.
+//! * Once the cluster has reached its declared state, everything is `ok`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,20 +25,21 @@ use super::invariant::{CheckResult, Context, Invariant};
 use crate::Ms;
 use crate::journal::EPOCH_MS;
 
-/// Time that a verdict may lag behind the truth. Derived: a slow daemon's 5 s twice, a lease with its grace, and a report's way.
+/// Time by which a verdict may lag: twice a slow daemon's 5 s, a lease with its grace, and the
+/// latency of a report.
 const DELAY_MS: Ms = 20_000;
 
-/// Time between two verdicts. The truth is looked at in every step.
+/// Interval between verdicts. The actual state is observed in every step.
 const INTERVAL_MS: Ms = 1_000;
 
-/// One deliberate bug in the facts that verdicts go by.
+/// A deliberate bug in the facts on which verdicts are based.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum VerdictBug {
-    /// Whatever is missing during a rollout is taken for a start.
+    /// During a rollout, every missing replica counts as starting.
     UpdateHidesOutage,
     /// Replicas that have failed, or are on lost nodes, count as serving.
     BrokenReplicasCount,
-    /// A node is ready whatever became of its lease.
+    /// A node counts as ready even if its lease has expired.
     LostNodeIgnored,
     /// The cluster's verdict leaves the services out.
     ServicesLeftOut,
@@ -53,14 +58,15 @@ impl VerdictBug {
     ];
 }
 
-/// Something that is true in the world.
+/// A condition that actually holds on the machines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Truth {
-    /// This wanted slot of the service has no healthy process. Each has its own delay: one may fail just as another recovers.
+    /// This wanted slot of the service has no healthy process. Each slot is timed separately,
+    /// because one may fail just as another recovers.
     Short(ServiceId, u32),
-    /// None has, though one had before.
+    /// No slot of the service has a healthy process, although the service has served before.
     Outage(ServiceId),
-    /// All of its replicas are healthy and in contact with one leader, and all slots have one.
+    /// Every slot has a replica, and all replicas are healthy and in contact with one leader.
     Whole(ServiceId),
     /// The node is in contact, or is not.
     Connected(NodeId, bool),
@@ -69,7 +75,7 @@ enum Truth {
 #[derive(Default)]
 pub(in crate::services) struct Verdicts {
     bug: Option<VerdictBug>,
-    /// What is true, and since when without a break.
+    /// The conditions that hold, and the time since which each has held continuously.
     since: BTreeMap<Truth, Ms>,
     /// Slots that have had a healthy process since the last restore.
     served: BTreeSet<(ServiceId, u32)>,
@@ -83,7 +89,7 @@ impl Verdicts {
         Self { bug: Some(bug), ..Self::default() }
     }
 
-    /// Note what is true now, by the machines.
+    /// Record which conditions hold on the machines now.
     fn observe(&mut self, context: &Context<'_>) {
         if std::mem::replace(&mut self.first_fence, context.first_fence()) != self.first_fence {
             self.since.clear();
@@ -135,7 +141,7 @@ impl Verdicts {
         self.since = truths.into_iter().map(since).collect();
     }
 
-    /// Whether something has been true for longer than a verdict may lag.
+    /// Whether a condition has held for longer than a verdict may lag.
     fn has_persisted(&self, truth: Truth, now: Ms) -> bool {
         self.since.get(&truth).is_some_and(|since| now > since + DELAY_MS)
     }
@@ -178,7 +184,7 @@ impl Invariant for Verdicts {
             if self.bug == Some(VerdictBug::LostNodeIgnored) {
                 record.liveness = Liveness::Ready;
             }
-            // This world has no sessions, so the record alone has to tell.
+            // This world has no sessions, so the verdict must come from the record alone.
             let facts = NodeFacts { connected: Some(true), ..NodeFacts::default() };
             let name = format!("node {}", record.id);
             let verdict = facts.verdict(&record);
@@ -222,7 +228,8 @@ fn services<'a>(context: &Context<'a>) -> impl Iterator<Item = &'a ServiceRecord
     context.state.services_after("").map(AsRef::as_ref).filter(|service| service.job.is_none())
 }
 
-/// A `per_node` service does without a node that has been lost for `disconnect.lost_after`.
+/// Return the slots that should serve. A `per_node` service drops a node that has been lost for
+/// `disconnect.lost_after`.
 fn wanted_slots(context: &Context<'_>, service: &ServiceRecord) -> Vec<u32> {
     let spec = service.spec(service.rollout.target()).ok();
     let Some(spec) = spec.filter(|spec| spec.kind == Kind::PerNode) else {

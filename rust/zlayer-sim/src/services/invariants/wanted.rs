@@ -1,4 +1,5 @@
-//! A worker stops nothing that is assigned to it: not when it starts, not when it was cut off.
+//! Invariant: a worker never stops a replica that it is assigned to run, even after a restart or a
+//! network cut.
 
 use zlayer_core::record::NodeId;
 

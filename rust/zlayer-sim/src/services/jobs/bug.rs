@@ -3,16 +3,16 @@
 #[cfg(feature = "planted-bugs")]
 use zlayer_scheduler::reconcile::PlanBug;
 
-/// One deliberate bug. Those of the leader's decisions need the feature `planted-bugs`.
+/// A deliberate bug. Bugs in the leader's decisions need the feature `planted-bugs`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum JobBug {
-    /// A lane goes on starting tasks after the cluster has given it up.
+    /// A lane keeps starting tasks after the cluster has given it up.
     LostLaneGoesOn,
-    /// The log takes a task that was given back for one that has succeeded.
+    /// The log records a returned task as succeeded.
     ReturnTakenForSuccess,
-    /// A lane drops the tasks that are recalled, and does not say so.
+    /// A lane drops recalled tasks without reporting that.
     RecallUnanswered,
-    /// The leader does not look at a job when a back-off ends.
+    /// The leader does not reconcile a job when a backoff ends.
     BackOffUnwatched,
     /// The leader starts as many members of a gang as fit.
     GangStartedInPart,
@@ -20,23 +20,23 @@ pub enum JobBug {
     GangOutlivesMember,
     /// A new guard starts a member of a gang again, without the others.
     MemberRestarted,
-    /// Lanes keep getting tasks although their room is reserved.
+    /// Lanes keep getting tasks although their capacity is reserved for another run.
     LanesNeverYield,
-    /// New lanes take room that is reserved.
+    /// New lanes use capacity that is reserved for another run.
     ReservationsIgnored,
-    /// The log keeps an instant of a schedule due after its run, one time out of ten.
+    /// One time in ten, the log does not advance a schedule after starting its run.
     InstantRepeated,
-    /// The log moves a schedule on without the run, one time out of ten.
+    /// One time in ten, the log advances a schedule without starting its run.
     InstantDropped,
-    /// A guard takes a task that exits with 0 on its stop signal for one that has succeeded.
+    /// A guard counts a task as succeeded if it exits with 0 on its stop signal.
     StopTakenForSuccess,
     /// A new guard starts the task of an array again, under the same fence.
     TaskRestarted,
-    /// The leader gives a task that starts again to any lane.
+    /// The leader assigns a restarted task to any lane, ignoring its earlier attempts.
     PastIgnored,
     /// The leader keeps giving tasks to a node on which they only fail.
     BrokenNodeUsed,
-    /// The leader lets the failures on such a node cost retries.
+    /// The leader charges the failures on a broken node against the tasks' retries.
     FailuresNotExcused,
 }
 
@@ -61,7 +61,7 @@ impl JobBug {
         Self::FailuresNotExcused,
     ];
 
-    /// Return the bug as the core knows it, if it is one of the leader's decisions.
+    /// Return the corresponding bug of the planner, if this is a bug in the leader's decisions.
     #[cfg(feature = "planted-bugs")]
     pub(in crate::services) fn plan_bug(self) -> Option<PlanBug> {
         match self {

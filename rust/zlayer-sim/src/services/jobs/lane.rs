@@ -1,4 +1,6 @@
-//! A lane in its guard. Which task starts, and what its end means, is decided by the [`shipped`] rules; the processes are a model.
+//! Model of a lane, which runs a job's tasks one after another. The guard's real rules
+//! ([`shipped`]) decide which task starts and what its exit means; only the processes are
+//! simulated.
 
 use zlayer_core::assignment::Assignment;
 use zlayer_core::job::{self, TaskEnd, TaskOutcome};
@@ -19,12 +21,12 @@ pub(in crate::services) struct TaskId {
     pub(in crate::services) index: u32,
 }
 
-/// What happened to a task on its machine, for the invariants.
+/// An event of a task on its machine, for the invariants.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::services) enum TaskFact {
-    /// It was started in the lane with this fence.
+    /// The task was started in the lane with this fence.
     Started { task: TaskId, fence: u64, is_member: bool },
-    /// Its work ran to its end, and it exited with 0.
+    /// The task ran to completion and exited with 0.
     Succeeded(TaskId),
 }
 
@@ -33,7 +35,7 @@ pub(in crate::services) enum TaskFact {
 struct Running {
     index: u32,
     since: Ms,
-    /// When it ends, and why, if it gets no signal.
+    /// Time at which the process exits for `reason`, unless it gets a signal.
     ends_at: Ms,
     reason: Reason,
 }
@@ -48,7 +50,8 @@ pub(in crate::services) struct Lane {
     is_member: bool,
     program: Program,
     timeout_ms: Ms,
-    /// Time after the end of the worker's lease from which on the cluster may have given its tasks to others.
+    /// Time after the worker's lease expires from which the cluster may have reassigned the lane's
+    /// tasks.
     given_up_after: Option<Ms>,
     bug: Option<JobBug>,
     tasks: shipped::lane::Lane,
@@ -56,7 +59,7 @@ pub(in crate::services) struct Lane {
 }
 
 impl Lane {
-    /// Make the lane of an assignment; none for the replica of a service.
+    /// Create the lane for an assignment; `None` for a replica of a service.
     pub(in crate::services) fn from_assignment(
         assignment: &Assignment,
         spec: &Spec,
@@ -82,7 +85,8 @@ impl Lane {
         self.running.is_some()
     }
 
-    /// Take what is assigned now. That acknowledges the outcomes of the tasks that it does not list.
+    /// Accept the currently assigned tasks. This acknowledges the outcomes of the tasks that are no
+    /// longer listed.
     pub(in crate::services) fn assign(&mut self, lane: &job::Lane) {
         let range = |&job::TaskRange { seq, first, count, attempt, restarts }| TaskRange {
             seq,
@@ -99,7 +103,7 @@ impl Lane {
         });
     }
 
-    /// Let time pass while the lane has no stop signal. `may_start`: it is prepared.
+    /// Advance a lane that has no stop signal. `may_start` says whether the lane has been prepared.
     pub(in crate::services) fn step(
         &mut self,
         (now, lease_until): (Ms, Ms),
@@ -144,7 +148,8 @@ impl Lane {
         }
     }
 
-    /// Tell the guard's rules how a process ended. Every program exits with 0 on its stop signal, as after a checkpoint.
+    /// Pass a process's exit to the guard's rules. Every program exits with 0 on its stop signal,
+    /// as it would after a checkpoint.
     fn finish(&mut self, reason: Reason, ran_ms: Ms) {
         let code = match reason {
             Reason::Code { code } => Some(code),
@@ -157,7 +162,7 @@ impl Lane {
         }
     }
 
-    /// Lose the guard. Its journal has the running task as interrupted.
+    /// Handle the death of the guard, whose journal records the running task as interrupted.
     pub(in crate::services) fn lose_guard(&mut self) {
         self.running = None;
         let bug = if self.is_member { JobBug::MemberRestarted } else { JobBug::TaskRestarted };

@@ -1,7 +1,9 @@
-//! Jobs in the world of services: what is declared, what the tasks do, and how a guard runs them.
+//! Jobs in the service simulation: their declarations, the behaviour of their tasks, and how a
+//! guard runs them.
 //!
-//! The faults are those of the services, which run beside the jobs and compete for room. The clocks of leaders also differ by
-//! a few seconds. Not modelled: a machine that crashes before the last outcomes of a lane have reached its disk.
+//! The faults are the same as for services, which run beside the jobs and compete with them for
+//! capacity. In addition, the leaders' clocks differ by a few seconds. The model leaves out a
+//! machine that crashes before a lane's last outcomes have reached its disk.
 
 mod bug;
 mod lane;

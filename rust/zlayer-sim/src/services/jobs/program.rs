@@ -1,4 +1,4 @@
-//! What the tasks of a job do: how long they run, and how they end.
+//! Model of a job's program: how long its tasks run, and how they end.
 
 use zlayer_core::record::NodeId;
 use zlayer_core::service::Spec;
@@ -7,34 +7,36 @@ use super::shipped::exit::Reason;
 use crate::Ms;
 use crate::rng::{SimRng, Stream};
 
-/// Run time of a straggler: longer than it takes to give its node up and to run the next task elsewhere.
+/// Run time of a straggler: longer than it takes to give its node up and to run the next task
+/// elsewhere.
 const STRAGGLER_MS: Ms = 40_000;
 
-/// The variables that hold the fields of a [`Program`].
+/// The environment variables that hold the fields of a [`Program`].
 const NAMES: [&str; 4] = ["LONGEST_MS", "FAILS", "STRAGGLES", "BREAKS"];
 
-/// The behaviour of a job's tasks. It travels in the variables of the declaration.
+/// The behaviour of a job's tasks. It is encoded in the environment variables of the job's spec.
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::services) struct Program {
     /// Longest run time of an ordinary task.
     pub(super) longest_ms: Ms,
-    /// One attempt in so many fails; 0 for none.
+    /// One attempt in this many fails; 0 for none.
     pub(super) fails: u64,
-    /// One attempt in so many is a straggler; 0 for none.
+    /// One attempt in this many is a straggler; 0 for none.
     pub(super) straggles: u64,
-    /// Every attempt fails at once on one node in so many; 0 for none. A third of those nodes lack the program.
+    /// On one node in this many, every attempt fails immediately; 0 for none. A third of those
+    /// nodes lack the program.
     pub(super) breaks: u64,
 }
 
 impl Program {
-    /// Read it from a declaration.
+    /// Decode the program from a spec.
     pub(in crate::services) fn from_spec(spec: &Spec) -> Self {
         let read = |name| spec.env.get(name).and_then(|value| value.parse().ok()).unwrap_or(0);
         let [longest_ms, fails, straggles, breaks] = NAMES.map(read);
         Self { longest_ms, fails, straggles, breaks }
     }
 
-    /// Write it into a declaration.
+    /// Encode the program into a spec.
     pub(super) fn write(self, spec: &mut Spec) {
         let Self { longest_ms, fails, straggles, breaks } = self;
         let values = NAMES.into_iter().zip([longest_ms, fails, straggles, breaks]);
@@ -46,7 +48,8 @@ impl Program {
         node.checked_rem(self.breaks) == Some(0)
     }
 
-    /// Draw the run time and the end of the task with this sequence number in the lane with this fence.
+    /// Draw the run time and the end of the task with this sequence number in the lane with this
+    /// fence.
     pub(super) fn run(self, node: NodeId, fence: u64, seq: u64) -> (Ms, Reason) {
         if self.is_broken_on(node) {
             let missing = Reason::Spawn { detail: "no such program".to_owned() };

@@ -1,4 +1,5 @@
-//! The guard's own rules for the tasks of a lane, compiled from its source: the guard is a program, and has no library.
+//! The guard's own rules for the tasks of a lane. They are compiled from its source files, because
+//! the guard is a binary without a library.
 #![expect(
     dead_code,
     reason = "the rest of these files is for the guard's processes and its journal"

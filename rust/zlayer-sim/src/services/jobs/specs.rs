@@ -1,4 +1,4 @@
-//! Jobs that the operator declares, and what is asked of them.
+//! The jobs that the operator declares, and the operator's requests about them.
 
 use zlayer_core::job::{JobSpec, JobVerb};
 use zlayer_core::schedule::{Overlap, Schedule};
@@ -11,7 +11,8 @@ use crate::rng::SimRng;
 use crate::services::operator::{self, OperatorRequest};
 use crate::services::specs::Flaw;
 
-/// Name of a gang that is too large for the fleet. It is first in the queue, and must hold up nobody.
+/// Name of a gang that is too large for the fleet. It is first in the queue, and must not block
+/// other runs.
 pub(in crate::services) const OVERSIZED: &str = "oversized";
 
 /// Name of the job with a schedule.
@@ -23,10 +24,11 @@ pub(in crate::services) const PERIOD_MS: Ms = 20_000;
 /// Largest error of a leader's clock.
 pub(in crate::services) const CLOCK_OFF_MS: Ms = 3_000;
 
-/// Names of the jobs of the storm. Each is always of the same sort.
+/// Names of the jobs that are declared during the storm. Each name always has the same kind of job.
 const NAMES: [&str; 8] = ["sweep", "etl", "tiles", "crawl", "train", "once", REPORT, OVERSIZED];
 
-/// Unfinished runs of a job from which on the operator asks for no more: all of them have to end in time.
+/// Number of unfinished runs of a job at which the operator stops requesting more, so that all of
+/// them can end in time.
 const BACKLOG_MAX: usize = 2;
 
 /// Time from the end of the storm to the last declaration.
@@ -45,22 +47,22 @@ fn declaration(name: &str, cpu_millicores: u32, program: Program, job: JobSpec) 
     spec
 }
 
-/// Draw a version of a job of the storm.
+/// Draw a version of a job for the storm.
 fn spec(name: &str, rng: &mut SimRng) -> Spec {
     let priority = rng.below(3) as i32;
     let job =
         JobSpec { priority, retries: rng.below(3) as u32, keep_runs: 3, ..JobSpec::default() };
     let program = |longest_ms, fails| Program { longest_ms, fails, ..Program::default() };
     let (cpu, program, job) = match name {
-        // Lanes get many tasks ahead.
+        // Short tasks, so that lanes get many of them in advance.
         "sweep" => (500, program(60, 100), JobSpec { count: 400, parallel: 4, ..job }),
         "etl" => (1_000, program(8_000, 6), JobSpec { count: 16, timeout_ms: Some(7_000), ..job }),
-        // It fails on some nodes, and only there.
+        // The program fails on some nodes, and only there.
         "tiles" => {
             let program = Program { breaks: 3, ..program(9_000, 0) };
             (1_000, program, JobSpec { count: 40, ..job })
         }
-        // Tasks wait behind stragglers. They take no room, so nobody else does.
+        // Tasks wait behind stragglers. They request no CPU, so they delay no other job.
         "crawl" => {
             let program = Program { straggles: 8, ..program(500, 0) };
             (0, program, JobSpec { count: 16, parallel: 4, ..job })
@@ -90,7 +92,7 @@ fn spec(name: &str, rng: &mut SimRng) -> Spec {
     spec
 }
 
-/// Draw a wish about a job.
+/// Draw a request about a job.
 pub(in crate::services) fn random_request(rng: &mut SimRng, state: &State) -> OperatorRequest {
     let name = NAMES[rng.below(NAMES.len() as u64) as usize];
     let Some(job) = state.service(name).and_then(|service| service.job.as_ref()) else {
@@ -108,10 +110,11 @@ pub(in crate::services) fn random_request(rng: &mut SimRng, state: &State) -> Op
     operator::request(name, ServiceVerb::Job(verb))
 }
 
-/// Return what is asked at this time after the storm.
+/// Return the requests to send at this time after the storm.
 ///
-/// The schedule gives way to a task that always fails, so that the world can come to rest. An array fills the fleet for minutes,
-/// and then a gang that is ahead of it in the queue needs most of the room.
+/// The scheduled job is replaced by a task that always fails, so that the world can come to rest.
+/// An array fills the fleet for minutes, and then a gang with a higher priority needs most of the
+/// capacity.
 pub(in crate::services) fn finale(after_ms: Ms) -> Vec<OperatorRequest> {
     let declare = |name, cpu, job| {
         let fails = u64::from(name == REPORT);

@@ -1,10 +1,10 @@
-//! Figures of the jobs of a world.
+//! Statistics of the jobs in a world.
 
 use std::fmt;
 
 use zlayer_core::job::{JobStep, TaskEnd};
 
-/// Figures of the jobs of a world in which every invariant held.
+/// Statistics of the jobs in a world in which every invariant held.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct JobSummary {
     /// Attempts of tasks that were started on their machines.
@@ -15,9 +15,9 @@ pub struct JobSummary {
     pub returned: u64,
     /// Attempts of gangs.
     pub gangs: u64,
-    /// Instants of schedules that were due in time.
+    /// Scheduled times that were handled on time.
     pub instants: u64,
-    /// Instants that were missed.
+    /// Scheduled times that were missed.
     pub missed: u64,
 }
 

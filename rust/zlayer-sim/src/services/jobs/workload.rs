@@ -1,4 +1,4 @@
-//! What a world with jobs does beyond one of services.
+//! The additions that turn a world of services into a world with jobs.
 
 use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_core::job::{HISTORY_LEVEL, JobStep, TaskEnd};
@@ -29,7 +29,8 @@ impl Workload {
         Self { bug, summary: JobSummary::default(), rng: SimRng::new(seed, Stream::Workers) }
     }
 
-    /// Draw what people ask of jobs in one step. `calm_ms`: the time since the end of the storm; none before.
+    /// Draw the job requests of one step. `calm_ms` is the time since the storm ended, or `None`
+    /// during the storm.
     pub(in crate::services) fn requests(
         &mut self,
         calm_ms: Option<Ms>,
@@ -50,7 +51,7 @@ impl Workload {
         planner.plant(self.bug.and_then(JobBug::plan_bug));
     }
 
-    /// Change an entry about a job as the planted bug does.
+    /// Corrupt a job's log entry according to the planted bug.
     pub(in crate::services) fn apply_bug(&mut self, command: &mut Command) {
         let Command::ChangeService { step, .. } = command else { return };
         let Some(JobStep { outcomes, firing, .. }) = &mut step.job else { return };
@@ -70,10 +71,11 @@ impl Workload {
         }
     }
 
-    /// Count what the log has taken of a step.
+    /// Count a step if it was committed.
     ///
     /// # Errors
-    /// If the control state does not understand the step: then the leader's copy of the job has gone another way.
+    /// Returns an error if the control state rejects the step as invalid, which means that the
+    /// leader's copy of the job has diverged.
     pub(in crate::services) fn record_outcome(
         &mut self,
         step: &JobStep,

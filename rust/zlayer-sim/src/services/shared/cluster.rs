@@ -1,4 +1,5 @@
-//! A leader whose decisions take a step or two to commit, its log, and workers.
+//! Model of a shared cluster: a leader whose decisions take a step or two to commit, its log, and
+//! its workers.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +31,7 @@ pub(super) struct Cluster {
     proposed: Vec<Decision>,
     workers: BTreeMap<NodeId, Worker>,
     pub(super) truth: Truth,
-    /// The leader changes once in so many steps; 0 for never.
+    /// The leader changes once in this many steps; 0 for never.
     pub(super) elections: u64,
     pub(super) rng: SimRng,
     pub(super) facts: Vec<(Ms, String)>,
@@ -38,7 +39,7 @@ pub(super) struct Cluster {
     pub(super) bug: Option<PlanBug>,
 }
 
-/// Declare a job whose tasks take some cores each, for up to `longest_ms`.
+/// Build the spec of a job whose tasks each use `cores` for up to `longest_ms`.
 pub(super) fn job(cores: u64, longest_ms: Ms, job: JobSpec) -> Spec {
     let mut spec = Spec { job: Some(Box::new(job)), ..Spec::new(Run::Exec(vec!["work".into()])) };
     spec.place.cpu_millicores = cores as u32 * 1_000;
@@ -88,7 +89,7 @@ impl Cluster {
         self.facts.push((0, format!("project {name}: weight {weight}, quota {cores:?}")));
     }
 
-    /// Apply a declaration. Its entry is on its way into the log when this returns.
+    /// Apply a declaration. Its entry is proposed, but not yet committed, when this returns.
     pub(super) fn submit(&mut self, owner: &str, name: &str, spec: Spec) -> Checked {
         let tasks = spec.job.as_ref().map(|job| {
             let JobSpec { count, gang, priority, preemptible, .. } = **job;
@@ -138,7 +139,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Let another server lead, which has only the log. Some of the last leader's own decisions are lost.
+    /// Elect a new leader, which has only the log. Some of the old leader's own decisions are lost.
     fn elect(&mut self) -> Checked {
         self.proposed.retain(|decision| {
             matches!(decision.command, Command::By { .. }) || self.rng.once_in(2)
@@ -184,7 +185,7 @@ impl Cluster {
         Ok(self.proposed.len() - before)
     }
 
-    /// Go on for up to `ms`, until something holds; return whether it does.
+    /// Step for up to `ms`, until the condition holds; return whether it does.
     pub(super) fn run_until(&mut self, ms: Ms, holds: impl Fn(&Self) -> bool) -> Checked<bool> {
         let end = self.now + ms;
         while self.now < end && !holds(self) {

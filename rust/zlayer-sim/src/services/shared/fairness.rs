@@ -1,4 +1,4 @@
-//! Owners with more work than the fleet can ever do.
+//! Fair-share scenarios, in which owners submit more work than the fleet can ever finish.
 
 use zlayer_core::job::JobSpec;
 use zlayer_core::service::Spec;
@@ -14,7 +14,8 @@ fn endless(longest_ms: Ms) -> Spec {
     job(1, longest_ms, JobSpec { count: 1_000_000, ..JobSpec::default() })
 }
 
-/// Check the shares of three projects, one of them with two owners. Return the largest error, in thousandths.
+/// Check the shares of three projects, one of them with two owners. Return the largest error, in
+/// thousandths.
 pub(super) fn shares(cluster: &mut Cluster) -> Checked<u64> {
     let nodes = cluster.rng.between(1, 3);
     let cores = cluster.rng.between(1, 4);
@@ -48,7 +49,7 @@ pub(super) fn shares(cluster: &mut Cluster) -> Checked<u64> {
 fn check_newcomer_starts(cluster: &mut Cluster) -> Checked {
     cluster.elections = 0;
     cluster.submit("eve", "new", job(1, 1_000, JobSpec::default()))?;
-    // Until the lanes have heard of it.
+    // Wait until the new run has reached the lanes.
     cluster.run_for(800)?;
     let before = cluster.truth.succeeded;
     cluster.run_until(MINUTE, |cluster| cluster.truth.succeeded > before)?;
@@ -58,7 +59,7 @@ fn check_newcomer_starts(cluster: &mut Cluster) -> Checked {
     Err(("newcomer", "a task has ended, and the newcomer still waits".to_owned()))
 }
 
-/// Check that a gang of the whole fleet starts.
+/// Check that a gang that needs the whole fleet starts.
 pub(super) fn large_run(cluster: &mut Cluster) -> Checked {
     let nodes = cluster.rng.between(1, 3);
     let cores = 2 * cluster.rng.between(1, 2);
@@ -73,7 +74,7 @@ pub(super) fn large_run(cluster: &mut Cluster) -> Checked {
     all_succeed(cluster, &["gang", "own", "other"], 3 * MINUTE)
 }
 
-/// Check that owners get work done although their turns are over before their lanes are prepared.
+/// Check that owners get work done even if their turns end before their lanes are prepared.
 pub(super) fn slow_lanes(cluster: &mut Cluster) -> Checked {
     cluster.add_nodes(1, 1);
     for owner in ["ada", "bob"] {

@@ -1,7 +1,9 @@
-//! What really ran on the machines, and what must hold of it at every step.
+//! A record of what actually ran on the machines, and the invariants checked against it at every
+//! step.
 //!
 //! * `quota`: the processes of a project never have more than its quota.
-//! * `preemption`: only a preemptible task is stopped, after its minimum run time, and work with a higher priority starts for it.
+//! * `preemption`: only a preemptible task is stopped, only after its minimum run time, and work
+//!   with a higher priority then starts.
 //! * `needs`: no task starts before all tasks of the jobs that it needs have succeeded.
 
 use std::collections::BTreeMap;
@@ -14,18 +16,19 @@ use super::worker::Process;
 use crate::Ms;
 use crate::services::jobs::{Lane, TaskFact};
 
-/// A value, or a broken invariant: its name, and what was seen.
+/// A result whose error is the name of a violated invariant and a description.
 pub(super) type Checked<T = ()> = Result<T, (&'static str, String)>;
 
-/// Longest time between a preemption and the start that it is for: the slowest stop, and some commits.
+/// Longest time from a preemption to the start that it made room for: the slowest stop, and some
+/// commits.
 const HAND_OVER_MS: Ms = 5_000;
 
-/// What the tasks of a job did.
+/// Counts of a job's tasks and their CPU usage.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Tally {
     pub(super) started: u32,
     pub(super) succeeded: u32,
-    /// Thousandths of a core, summed over all steps.
+    /// Millicores, summed over all steps.
     pub(super) used: u64,
 }
 
@@ -34,7 +37,7 @@ pub(super) struct Truth {
     tallies: BTreeMap<String, Tally>,
     pub(super) succeeded: u64,
     pub(super) preempted: u64,
-    /// Preemptions that have yet to be judged: when, and the priority and name of the job.
+    /// Preemptions that have not been checked yet: the time, and the job's priority and name.
     open: Vec<(Ms, i32, String)>,
     /// When a task of each priority last started.
     starts: BTreeMap<i32, Ms>,
@@ -46,7 +49,7 @@ impl Truth {
         self.tallies.get(name).copied().unwrap_or_default()
     }
 
-    /// Note new work or a new leader: either may give the room of a preempted task to another.
+    /// Record new work or a new leader. Either may divert the capacity that a preemption has freed.
     pub(super) fn disturb(&mut self, now: Ms) {
         self.disturbed = now;
     }

@@ -1,4 +1,5 @@
-//! Arrays, gangs and services with quotas, priorities, preemption and needs. All of them have to come to their end.
+//! Scenario that mixes arrays, gangs and services with quotas, priorities, preemption and needs.
+//! All of them have to finish.
 
 use zlayer_core::job::JobSpec;
 use zlayer_core::rollout::Phase;
@@ -14,7 +15,7 @@ const CORES: u64 = 4;
 /// Time for all tasks, if they ran one after another.
 const END_MS: Ms = 90 * 60_000;
 
-/// Run the part; return the number of tasks that were preempted.
+/// Run the scenario; return the number of tasks that were preempted.
 pub(super) fn run(cluster: &mut Cluster) -> Checked<u64> {
     let nodes = cluster.rng.between(1, 3);
     cluster.add_nodes(nodes, CORES);
@@ -25,7 +26,7 @@ pub(super) fn run(cluster: &mut Cluster) -> Checked<u64> {
     let mut newest: [Option<String>; 3] = Default::default();
     for index in 0..JOBS {
         if index % 6 == 0 {
-            // Each time another version, whose update has to get by with the quota.
+            // Apply a new version each time, whose update has to fit into the quota.
             let mut web = Spec { job: None, ..job(1, index, JobSpec::default()) };
             web.update.healthy_for_ms = 0;
             cluster.submit("ops", "p0..web", web)?;
@@ -46,7 +47,7 @@ pub(super) fn run(cluster: &mut Cluster) -> Checked<u64> {
         let owner = format!("o{}", rng.below(2));
         let pause = rng.below(2) * rng.below(40_000);
         if !spec.needs.is_empty() {
-            // What it needs has to be in the log.
+            // The job that it needs must be committed first.
             cluster.run_for(200)?;
         }
         cluster.submit(&owner, &format!("p{project}..j{index}"), spec)?;
@@ -63,7 +64,7 @@ pub(super) fn run(cluster: &mut Cluster) -> Checked<u64> {
     unfinished(cluster).map_or(Ok(cluster.truth.preempted), Err)
 }
 
-/// The jobs have no retries, so a preemption that cost one would fail them.
+/// The jobs have no retries, so they would fail if a preemption used up an attempt.
 fn is_done(service: &ServiceRecord) -> bool {
     service
         .job

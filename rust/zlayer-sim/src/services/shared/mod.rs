@@ -1,13 +1,15 @@
-//! A cluster that several projects and owners share, with slow commits and changing leaders.
+//! Simulation of a cluster that several projects and owners share, with slow commits and changing
+//! leaders.
 //!
-//! Each seed has four parts, all judged by what really ran on the machines:
+//! Each seed runs four scenarios, all checked against what actually ran on the machines:
 //!
-//! * `shares`: projects with full queues get what their weights say, and a newcomer starts when the next task ends.
-//! * `large_run`: a gang starts although its owner and another have endless small tasks.
+//! * `shares`: projects with full queues get shares in proportion to their weights, and a newcomer
+//!   starts when the next task ends.
+//! * `large_run`: a gang starts although its owner and another owner have endless small tasks.
 //! * `slow_lanes`: owners whose lanes take long to prepare all get work done.
-//! * `mixed`: arrays, gangs and services with quotas, priorities, preemption and needs all come to their end.
+//! * `mixed`: arrays, gangs and services with quotas, priorities, preemption and needs all finish.
 //!
-//! `invariants` has what must hold at every step.
+//! `invariants` holds the checks that run at every step.
 
 mod cluster;
 mod fairness;
@@ -25,10 +27,11 @@ use crate::rng::{SimRng, Stream};
 use cluster::Cluster;
 use invariants::Checked;
 
-/// Figures of a world in which every invariant held.
+/// Statistics of a world in which every invariant held.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SharedSummary {
-    /// The largest difference between a share and what its weight says, in thousandths of the latter.
+    /// The largest deviation of a share from its weight's entitlement, in thousandths of the
+    /// entitlement.
     pub share_error: u64,
     /// Tasks that were preempted.
     pub preempted: u64,
@@ -42,7 +45,7 @@ pub struct SharedWorld {
 }
 
 impl SharedWorld {
-    /// Make the world of a seed.
+    /// Create the world for a seed.
     pub fn new(seed: u64) -> Self {
         Self {
             seed,
@@ -51,7 +54,7 @@ impl SharedWorld {
         }
     }
 
-    /// Make the world of a seed, with a planted bug.
+    /// Create the world for a seed, with a planted bug.
     #[cfg(feature = "planted-bugs")]
     pub fn with_bug(seed: u64, bug: PlanBug) -> Self {
         Self { seed, bug: Some(bug) }
@@ -60,7 +63,7 @@ impl SharedWorld {
     /// Run the world to its end.
     ///
     /// # Errors
-    /// The first invariant that is broken, with what led to it.
+    /// Returns the first violated invariant, with the events that led to it.
     pub fn run(self) -> Result<SharedSummary, Box<ServiceFailure>> {
         let preempted = self.run_scenario(mixed::run)?;
         self.run_scenario(fairness::large_run)?;
@@ -68,11 +71,11 @@ impl SharedWorld {
         Ok(SharedSummary { share_error: self.run_scenario(fairness::shares)?, preempted })
     }
 
-    /// Queue runs of many projects on a full fleet. `measure` gets a function that takes the next step, with all its reports and
-    /// decisions, and returns the number of those decisions.
+    /// Queue the runs of many projects on a full fleet, for a benchmark. `measure` receives a
+    /// function that performs the next step and returns its number of decisions.
     ///
     /// # Errors
-    /// If the work is refused.
+    /// Returns an error if the cluster refuses a run.
     pub fn crowd(
         self,
         (projects, runs): (u64, u64),

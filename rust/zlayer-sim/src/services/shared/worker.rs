@@ -1,4 +1,4 @@
-//! A worker that is always in contact. Its lanes follow the guard's own rules.
+//! Model of a worker that is always connected. Its lanes follow the guard's real rules.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use zlayer_scheduler::scheduling::{NodeReport, ReplicaState, ReplicaStatus};
 use crate::Ms;
 use crate::services::jobs::{Lane, TaskFact};
 
-/// The variable of a declaration with the time that its lanes take to prepare.
+/// The environment variable that sets how long a job's lanes take to prepare.
 pub(super) const PREPARE: &str = "PREPARE_MS";
 
 /// Longest time from the stop signal to the end of a task.
@@ -21,21 +21,22 @@ pub(super) struct Process {
     pub(super) name: String,
     pub(super) cpu_millicores: u32,
     pub(super) ready_at: Ms,
-    /// When it ends, once it was told to stop.
+    /// Time at which the process exits, once it has been told to stop.
     pub(super) ends_at: Option<Ms>,
     pub(super) lane: Option<Lane>,
 }
 
 #[derive(Default)]
 pub(super) struct Worker {
-    /// By fence.
+    /// Processes by fence.
     pub(super) processes: BTreeMap<u64, Process>,
-    /// What the leader has heard of it.
+    /// The last report that the leader has received.
     pub(super) last_report: Option<NodeReport>,
 }
 
 impl Worker {
-    /// Carry out the assignments; return a report if there is news. `interrupted` gets the fence of each task that is stopped.
+    /// Apply the assignments; return a report if it has changed. The fence of each interrupted task
+    /// is appended to `interrupted`.
     pub(super) fn step(
         &mut self,
         (state, node, now): (&State, NodeId, Ms),

@@ -1,19 +1,20 @@
-//! Bugs that can be planted in nodes without a vote, to show that the invariants detect them.
+//! Bugs that can be planted in mode `static`, to show that the invariants detect them.
 
 /// One deliberate bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StaticBug {
-    /// A node keeps its leader for as long as that one is alive, though a lower one is back.
+    /// A node keeps its leader while that leader is alive, even if a node with a lower id has
+    /// returned.
     LeaderKept,
-    /// A node takes over what any other one has decided.
+    /// A node adopts decisions from any node, not only from its leader.
     AnybodyObeyed,
-    /// What a node missed is not given to it when it is back.
+    /// A returning node is not sent the changes that it missed.
     NothingRepaired,
-    /// A leader copies its decisions, and not those of others that it took over.
+    /// A leader replicates its own decisions, but not those that it adopted from others.
     OthersForgotten,
-    /// A power cut takes what was acknowledged right before.
+    /// A power cut loses the most recently acknowledged entries.
     NothingSynced,
-    /// A node's revisions are taken for those of the leader.
+    /// A node's local revisions are mistaken for the leader's.
     ForeignRevision,
 }
 

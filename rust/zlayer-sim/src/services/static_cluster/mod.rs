@@ -1,13 +1,14 @@
-//! Services on nodes without a vote: each has a control state of its own, and they copy what a leader decides.
+//! Simulation of services in mode `static`. There is no consensus: each node has its own control
+//! state, and copies the leader's decisions.
 //!
 //! ```text
 //!   node 1: State, PeerView, Planner while it leads ── probes, copies, reports ── node 2: State, PeerView, ...
 //!     └─ daemon, guard                                                               └─ daemon, guard
 //! ```
 //!
-//! The rules are the core's (`peer_view`, `desired`, `State::lowest_alive`); what asks whom and when follows
-//! `zlayer-node/src/server/static_cluster`. Every node takes changes of services while links are cut in one direction or both, and
-//! while nodes are killed; then everything is whole again.
+//! The rules are the core's (`peer_view`, `desired`, `State::lowest_alive`); the messages and their
+//! timing follow `zlayer-node/src/server/static_cluster`. Every node accepts changes of services
+//! while links are cut in one or both directions, and while nodes are killed. Then all faults end.
 
 mod bug;
 mod invariants;

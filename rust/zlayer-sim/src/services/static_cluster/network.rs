@@ -1,4 +1,4 @@
-//! Links between nodes without a vote, and what is on its way over them.
+//! The links between the nodes of mode `static`, and the messages in flight on them.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use zlayer_scheduler::scheduling::NodeReport;
 use crate::Ms;
 use crate::rng::SimRng;
 
-/// What a node says of itself when it is probed.
+/// A node's response to a probe.
 #[derive(Debug, Clone)]
 pub(super) struct Health {
     pub(super) is_ready: bool,
@@ -17,18 +17,18 @@ pub(super) struct Health {
     pub(super) desired: u64,
 }
 
-/// What one node gets from another.
+/// A message between two nodes.
 #[derive(Debug)]
 pub(super) enum Message {
-    /// When a probe was sent, and its answer; none if there is none, or none in time.
+    /// The time at which a probe was sent, and its response; `None` if it failed or timed out.
     Probed(Ms, Option<Health>),
-    /// What the sender has decided as the leader.
+    /// A decision that the sender has made as the leader.
     Copy(Box<DesiredState>),
-    /// What the sender runs, for the leader.
+    /// The sender's report of its replicas, for the leader.
     Report(NodeReport),
 }
 
-/// A message on its way.
+/// A message in flight.
 #[derive(Debug)]
 pub(super) struct Envelope {
     pub(super) from: NodeId,
@@ -36,35 +36,35 @@ pub(super) struct Envelope {
     pub(super) message: Message,
 }
 
-/// All links, each in both directions by itself.
+/// All links. Each direction can fail independently.
 #[derive(Debug, Default)]
 pub(super) struct Network {
-    /// Until when the first node can't open connections to the second.
+    /// Time until which the first node cannot connect to the second.
     cut_until: BTreeMap<(NodeId, NodeId), Ms>,
-    /// By the time of their arrival, and their number.
+    /// Messages in flight, by arrival time and sequence number.
     in_flight: BTreeMap<(Ms, u64), Envelope>,
     sent: u64,
 }
 
 impl Network {
-    /// Whether the first node can ask the second.
+    /// Whether `from` can connect to `to`.
     pub(super) fn is_open(&self, from: NodeId, to: NodeId, now: Ms) -> bool {
         self.cut_until.get(&(from, to)).is_none_or(|until| now >= *until)
     }
 
-    /// Mend all links.
+    /// Restore all links.
     pub(super) fn heal(&mut self) {
         self.cut_until.clear();
     }
 
-    /// Cut links, of one kind or another; return what it was.
+    /// Cut a random set of links; return a description of the cut.
     pub(super) fn cut(&mut self, nodes: &[NodeId], until: Ms, rng: &mut SimRng) -> String {
         let mut draw = || nodes[rng.below(nodes.len() as u64) as usize];
         let first = draw();
         let second = draw();
         let kind = rng.below(4);
         let part: Vec<NodeId> = match kind {
-            // The nodes fall into two parts, at random.
+            // Partition the nodes into two random groups.
             0 | 1 => nodes.iter().copied().filter(|_| rng.once_in(2)).collect(),
             _ => vec![first],
         };
@@ -84,7 +84,7 @@ impl Network {
         }
     }
 
-    /// Send a message that arrives at a time.
+    /// Send a message that arrives at the given time.
     pub(super) fn send(&mut self, at: Ms, envelope: Envelope) {
         self.sent += 1;
         self.in_flight.insert((at, self.sent), envelope);
@@ -96,7 +96,7 @@ impl Network {
         first.map(std::collections::btree_map::OccupiedEntry::remove)
     }
 
-    /// Return the items of which a copy is on its way.
+    /// Return the items of which a copy is in flight.
     pub(super) fn copied(&self) -> impl Iterator<Item = ItemKey> {
         self.in_flight.values().filter_map(|envelope| match &envelope.message {
             Message::Copy(state) => Some(state.item.key()),
@@ -104,7 +104,7 @@ impl Network {
         })
     }
 
-    /// Forget what a node sends and awaits: its process has ended.
+    /// Drop the messages from and to a node whose process has ended.
     pub(super) fn forget(&mut self, node: NodeId) {
         self.in_flight.retain(|_, envelope| envelope.from != node && envelope.to != node);
     }

@@ -1,4 +1,5 @@
-//! A node without a vote: its control state, its view of the others, and its planner while it acts as the leader.
+//! A node of mode `static`: its control state, its view of its peers, and its planner while it acts
+//! as the leader.
 
 use std::collections::BTreeMap;
 
@@ -15,29 +16,29 @@ use crate::journal::Journal;
 
 /// Time between two probes of a node.
 pub(super) const INTERVAL_MS: Ms = 1_000;
-/// Time without a good answer after which a node has failed.
+/// Time without a good response after which a node counts as failed.
 const THRESHOLD_MS: Ms = 3_000;
 
-/// What a node keeps in its memory.
+/// A node's in-memory state.
 pub(super) struct Process {
     started_at: Ms,
     pub(super) view: PeerView,
-    /// Time of the last answer that counted, of each other node.
+    /// Time of the last good response from each peer.
     contacts: BTreeMap<NodeId, Ms>,
     /// When each other node is probed next.
     pub(super) probes: BTreeMap<NodeId, Ms>,
     /// None while the node does not act as the leader.
     pub(super) planner: Option<Planner>,
-    /// The last leader: a planted bug.
+    /// For a planted bug: the previous leader.
     kept: Option<NodeId>,
 }
 
 /// A node.
 pub(super) struct Node {
     pub(super) id: NodeId,
-    /// It is on the disk: a new process goes on with it.
+    /// The durable log, which survives restarts.
     pub(super) journal: Journal,
-    /// None while it does not run.
+    /// `None` while the node is down.
     pub(super) process: Option<Process>,
 }
 
@@ -54,7 +55,7 @@ impl Node {
     /// Start the process.
     pub(super) fn start(&mut self, now: Ms, nodes: &[NodeId]) {
         let others: Vec<NodeId> = nodes.iter().copied().filter(|id| *id != self.id).collect();
-        // Leases begin anew, and probes of different nodes are sent at different times.
+        // Restart the leases, and stagger the probes of different peers.
         let contacts = others.iter().map(|id| (*id, now)).collect();
         let probes = others.iter().map(|id| (*id, now + id * INTERVAL_MS / 10)).collect();
         let rules = StaticRules {
@@ -81,7 +82,7 @@ impl Node {
         kept.unwrap_or_else(|| self.journal.state().lowest_alive(self.id))
     }
 
-    /// Return the nodes that are alive for this one.
+    /// Return the nodes that this node regards as alive.
     pub(super) fn alive(&self) -> Vec<NodeId> {
         let is_alive = |liveness| matches!(liveness, Liveness::Ready | Liveness::Suspect);
         let nodes = self.journal.state().nodes();
@@ -101,7 +102,8 @@ impl Node {
         })
     }
 
-    /// Take another node's good answer to the probe sent at `sent`, and the leader that it names.
+    /// Handle a peer's good response to the probe sent at `sent`. `leader` is the leader that the
+    /// peer reports.
     pub(super) fn probe_succeeded(&mut self, now: Ms, sent: Ms, other: NodeId, leader: NodeId) {
         let time = self.time(now);
         let sent = self.time(sent);
@@ -114,7 +116,7 @@ impl Node {
         process.view.good(other, time, leader);
     }
 
-    /// Note that another node did not answer well.
+    /// Record that a probe of a peer has failed.
     pub(super) fn probe_failed(&mut self, now: Ms, other: NodeId) {
         let Some(process) = &mut self.process else { return };
         process.view.bad(other, "no good answer");
@@ -123,7 +125,8 @@ impl Node {
         }
     }
 
-    /// End leases, and begin or end to act as the leader; return whether it began.
+    /// Expire leases, and start or stop acting as the leader; return whether the node has just
+    /// become the leader.
     pub(super) fn lead(&mut self, now: Ms, bug: Option<StaticBug>) -> bool {
         let time = self.time(now);
         let Some(process) = &mut self.process else { return false };

@@ -1,15 +1,15 @@
-//! Figures of a world of nodes without a vote.
+//! Statistics of a simulation of mode `static`.
 
 use std::fmt;
 
-/// Figures of a world in which every invariant held.
+/// Statistics of a world in which every invariant held.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StaticSummary {
-    /// Nodes.
+    /// Number of nodes.
     pub nodes: u64,
     /// Changes that leaders decided.
     pub changes: u64,
-    /// Copies of services and nodes that a node got, and that were changed apart from its own.
+    /// Received copies of services and nodes that conflicted with the receiver's own changes.
     pub conflicts: u64,
     /// Times that a node began to act as the leader.
     pub leaders: u64,
@@ -17,7 +17,7 @@ pub struct StaticSummary {
     pub faults: u64,
     /// Replicas that were started.
     pub started: u64,
-    /// Time until all nodes had the same desired state, after everything was whole again, milliseconds.
+    /// Time from the end of the faults until all nodes had the same desired state, milliseconds.
     pub agreed_ms: u64,
 }
 

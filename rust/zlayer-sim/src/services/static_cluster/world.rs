@@ -1,4 +1,4 @@
-//! The simulated nodes: goes from step to step, and has every invariant look at each.
+//! The main loop of the simulation of mode `static`, which checks every invariant after each step.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -27,9 +27,9 @@ use crate::services::specs::{self, Flaw, NAMES};
 const TICK_MS: Ms = 100;
 /// Time in which links are cut and nodes are killed.
 const STORM_MS: Ms = 10 * 60_000;
-/// Time in which nothing is asked for, right after that.
+/// Time without requests right after the storm.
 const HEAL_MS: Ms = 10_000;
-/// Time in which nothing may move, at the end.
+/// Final period, in which nothing may change.
 const STILL_MS: Ms = 60_000;
 /// Time that a node has to answer a probe.
 const ANSWER_MS: Ms = 1_000;
@@ -38,7 +38,7 @@ const FACTS_KEPT: usize = 60;
 
 type Checked = Result<(), (&'static str, String)>;
 
-/// Nodes without a vote that run services.
+/// A cluster in mode `static` that runs services.
 pub struct StaticWorld {
     seed: u64,
     bug: Option<StaticBug>,
@@ -47,7 +47,7 @@ pub struct StaticWorld {
     nodes: BTreeMap<NodeId, Node>,
     hosts: BTreeMap<NodeId, Host>,
     network: Network,
-    /// What is asked for, and at which node.
+    /// Pending requests, each with the node that receives it.
     requests: VecDeque<(NodeId, OperatorRequest)>,
     quiet_since: Option<Ms>,
     faults: SimRng,
@@ -59,7 +59,7 @@ pub struct StaticWorld {
 }
 
 impl StaticWorld {
-    /// Make the world of a seed.
+    /// Create the world for a seed.
     pub fn new(seed: u64) -> Self {
         let mut operator_rng = SimRng::new(seed, Stream::Scenario);
         let ids: Vec<NodeId> = (1..=operator_rng.between(3, 5)).collect();
@@ -107,7 +107,7 @@ impl StaticWorld {
     /// Run the world to its end.
     ///
     /// # Errors
-    /// The first invariant that is broken, with what led to it.
+    /// Returns the first violated invariant, with the events that led to it.
     pub fn run(mut self) -> Result<StaticSummary, Box<ServiceFailure>> {
         let end = STORM_MS + HEAL_MS + convergence::SETTLE_MS + STILL_MS;
         while self.now < end {
@@ -160,7 +160,7 @@ impl StaticWorld {
         self.facts.push_back((self.now, fact));
     }
 
-    /// Let things fail, and people wish.
+    /// Inject random faults and requests.
     fn storm(&mut self) -> Checked {
         if self.faults.once_in(100) {
             let until = self.now + self.faults.skewed(500, 60_000);
@@ -182,7 +182,7 @@ impl StaticWorld {
         Ok(())
     }
 
-    /// End a node's process, or its machine.
+    /// Kill a node's process, or its whole machine.
     fn kill(&mut self, id: NodeId, until: Ms) -> Checked {
         let is_machine = self.faults.once_in(2);
         let (Some(node), Some(host)) = (self.nodes.get_mut(&id), self.hosts.get_mut(&id)) else {
@@ -211,7 +211,7 @@ impl StaticWorld {
         }
     }
 
-    /// Mend everything; after a while, declare everything anew.
+    /// End all faults; after a while, declare every service again.
     fn calm(&mut self) {
         if self.now == STORM_MS {
             self.network.heal();
@@ -246,7 +246,7 @@ impl StaticWorld {
         }
     }
 
-    /// Probe the nodes whose time has come.
+    /// Send the probes that are due.
     fn probe(&mut self, from: NodeId) {
         let now = self.now;
         let Some(process) = self.nodes.get_mut(&from).and_then(|node| node.process.as_mut()) else {
@@ -304,14 +304,14 @@ impl StaticWorld {
         Ok(())
     }
 
-    /// Use a node that runs.
+    /// Call `work` on a node if it is running.
     fn with_node(&mut self, id: NodeId, work: impl FnOnce(&mut Node, Ms)) {
         if let Some(node) = self.nodes.get_mut(&id).filter(|node| node.process.is_some()) {
             work(node, self.now);
         }
     }
 
-    /// Return the desired state that the second node lacks.
+    /// Return the desired state that `from` has and `to` is missing.
     fn missing_items(&self, from: NodeId, to: NodeId) -> Vec<DesiredState> {
         let (Some(from), Some(to)) = (self.nodes.get(&from), self.nodes.get(&to)) else {
             return Vec::new();
@@ -319,7 +319,8 @@ impl StaticWorld {
         from.journal.state().desired_beyond(to.journal.state().lineages()).collect()
     }
 
-    /// Take over what another node knows, then give it what it lacks, if this one leads.
+    /// Adopt the changes that `peer` has and `local` is missing. If `local` leads, also send `peer`
+    /// the changes that it is missing.
     fn reconcile(&mut self, local: NodeId, peer: NodeId) -> Checked {
         if self.bug == Some(StaticBug::NothingRepaired) {
             return Ok(());
@@ -346,7 +347,7 @@ impl StaticWorld {
         Ok(())
     }
 
-    /// Take over what another node has decided, if that one leads; return whether that was done.
+    /// Adopt another node's decision if that node is the leader; return whether it was adopted.
     fn adopt_from_leader(
         &mut self,
         local: NodeId,
@@ -373,7 +374,7 @@ impl StaticWorld {
         node.journal.apply(self.now, Command::Adopt { items: vec![item] });
     }
 
-    /// Let a node decide as the leader, if it is.
+    /// Run a node's planner if the node is the leader.
     fn lead(&mut self, id: NodeId) -> Checked {
         let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
         if node.lead(self.now, self.bug) {
@@ -456,7 +457,7 @@ impl StaticWorld {
         daemon.watch(state, id, false);
         let (actions, is_new) = daemon.step(now, state, &mut host.guard, None, &mut self.latency);
         self.summary.started += actions.started.len() as u64;
-        // Somebody else may lead by now.
+        // Resend periodically, because the leader may have changed.
         if !is_new && !now.is_multiple_of(INTERVAL_MS) {
             return;
         }
@@ -491,7 +492,7 @@ impl StaticWorld {
         });
     }
 
-    /// Carry out the oldest wish, on the leader that its node sees.
+    /// Send the oldest request to the node that its receiver regards as the leader.
     fn send_request(&mut self) -> Checked {
         let Some((receiver, operator_request)) = self.requests.pop_front() else { return Ok(()) };
         let leader = self.nodes.get(&receiver).map_or(receiver, Node::leader);
@@ -530,7 +531,8 @@ impl StaticWorld {
         Ok(())
     }
 
-    /// Compare what runs with what is declared, in the view of the lowest node, or look at a change of it.
+    /// Compare what runs with the state declared on the node with the lowest id, or check a change
+    /// of that state.
     fn check_convergence(
         &mut self,
         change: Option<(&Decision, &zlayer_core::service::ServiceStep)>,

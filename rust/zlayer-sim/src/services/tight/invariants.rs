@@ -1,4 +1,5 @@
-//! Promises about updates, restarts and drains. Each function is named as its invariant.
+//! Invariants of updates, restarts and drains. Each checking function has the name of its
+//! invariant.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,8 @@ use zlayer_scheduler::placement::{Fleet, Node};
 use super::scenario::Scenario;
 use crate::services::invariants::CheckResult;
 
-/// Where a fresh placement would put the replicas, with one node left out.
+/// Return the nodes on which a fresh placement would put the replicas, optionally excluding one
+/// node.
 pub(super) fn fresh_placement(
     state: &State,
     scenario: &Scenario,
@@ -60,7 +62,8 @@ fn counts(state: &State, demand: &Demand, nodes: &[NodeId]) -> [Vec<u32>; 2] {
     counts
 }
 
-/// A version that works is neither rolled back nor held: not for a node's fault, a passing one, a move, or a lack of room.
+/// A working version is never rolled back or held because of a node's fault, a transient fault, a
+/// move, or a lack of capacity.
 pub(super) fn blame(service: &ServiceRecord) -> CheckResult {
     match service.rollout.phase {
         Phase::Rolling | Phase::Done if service.rollout.failures == 0 => Ok(()),
@@ -68,7 +71,7 @@ pub(super) fn blame(service: &ServiceRecord) -> CheckResult {
     }
 }
 
-/// With room to spare every slot serves throughout; without, all but `update.parallel`.
+/// With spare capacity, every slot serves throughout; without it, all but `update.parallel` do.
 pub(super) fn serving(scenario: &Scenario, serving: usize) -> CheckResult {
     let may_pause = if scenario.is_roomy { 0 } else { scenario.spec.update.parallel };
     if serving < scenario.replicas.saturating_sub(may_pause) as usize {

@@ -1,7 +1,9 @@
-//! Updates, restarts and drains of one service on a fleet with little or no room to spare.
+//! Simulation of updates, restarts and drains of one service on a fleet with little or no spare
+//! capacity.
 //!
-//! Every version works, and no machine is lost. One change is made at a time and has to come to its end, while leaders change,
-//! ports are taken, nodes fail to start replicas, and replicas are unhealthy.
+//! Every version works, and no machine is lost. Changes are made one at a time, and each has to
+//! complete, even though leaders change, ports are in use, nodes fail to start replicas, and
+//! replicas are unhealthy.
 
 mod invariants;
 mod scenario;

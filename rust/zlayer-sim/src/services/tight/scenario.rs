@@ -1,4 +1,4 @@
-//! The fleet of a seed, its service, and the changes that are made.
+//! The fleet and the service of a seed, and the changes and faults that can be drawn.
 
 use zlayer_core::record::Device;
 use zlayer_core::record::{Inventory, NodeId};
@@ -9,7 +9,7 @@ use zlayer_core::service::{Run, Spec};
 use crate::rng::SimRng;
 use crate::services::host;
 
-/// Label that tells zones apart.
+/// The node label that holds the zone.
 pub(super) const ZONE: &str = "zone";
 
 /// A fleet and its service.
@@ -24,7 +24,7 @@ pub(super) struct Scenario {
     pub(super) is_roomy: bool,
 }
 
-/// What the operator does.
+/// A change made by the operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Change {
     Update,
@@ -32,15 +32,15 @@ pub(super) enum Change {
     Drain(NodeId),
 }
 
-/// What goes wrong meanwhile.
+/// A fault that occurs during a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fault {
     None,
     /// Other programs hold a third of the ports of the range.
     PortsTaken,
-    /// The next replica that starts goes with its guard.
+    /// The next replica that starts dies with its guard.
     GuardDies,
-    /// The next replica waits for its node, for longer than an update has.
+    /// The next replica is blocked by its node for longer than the update's deadline.
     DiskFull,
     /// No replica is healthy, wherever it runs.
     Unhealthy,

@@ -1,4 +1,5 @@
-//! A worker that is always in contact, and says why a replica does not start in the words of a real one.
+//! Model of a worker that is always connected, and reports start failures with the same messages as
+//! a real worker.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,7 @@ const DISK_FULL: &str = "disk full";
 struct Process {
     state: ReplicaState,
     detail: String,
-    /// When it is healthy, or has ended if it stops.
+    /// Time at which the replica becomes healthy or, if it is stopping, exits.
     due: Ms,
 }
 
@@ -29,7 +30,7 @@ pub(super) struct Worker {
 }
 
 impl Worker {
-    /// Carry out what is assigned, and report. A trouble that strikes once is over afterwards.
+    /// Apply the assignments and return a report. A one-time fault is cleared once it has occurred.
     pub(super) fn step(
         &mut self,
         now: Ms,
@@ -51,9 +52,9 @@ impl Worker {
             process.step(now, assignment.stopping, *fault, rng);
             let state = process.state;
             let detail = process.detail.clone();
-            // One that went with its guard is not listed.
+            // A replica that died with its guard is not listed.
             if state != ReplicaState::Ended || !detail.is_empty() {
-                // The other details stand for workers that report no cause.
+                // The other failures model workers that report no cause.
                 let cause = (detail == DISK_FULL).then_some(ReplicaCause::Node);
                 replicas.push(ReplicaStatus {
                     fence: assignment.fence,

@@ -1,4 +1,5 @@
-//! The world of a tight fleet: makes one change after the other, and has the invariants look at each.
+//! The main loop of the tight simulation, which makes one change after another and checks the
+//! invariants for each.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,16 +23,16 @@ use crate::services::failure::ServiceFailure;
 
 /// Length of a step.
 const TICK_MS: Ms = 200;
-/// Changes of a world.
+/// Number of changes in a world.
 const CHANGES: u64 = 8;
-/// Time in which a change has to come to its end.
+/// Time within which a change has to complete.
 const CHANGE_MS: Ms = 400_000;
 const NAME: &str = "web";
 
-/// A broken invariant: its name, and what was seen.
+/// A result whose error is the name of a violated invariant and a description.
 type Checked = Result<(), (&'static str, String)>;
 
-/// Figures of a world in which every invariant held.
+/// Statistics of a world in which every invariant held.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TightSummary {
     /// Updates and restarts.
@@ -42,7 +43,7 @@ pub struct TightSummary {
     pub compared: u64,
 }
 
-/// A fleet with little room that runs one service.
+/// A fleet with little spare capacity that runs one service.
 pub struct TightWorld {
     seed: u64,
     #[cfg(feature = "planted-bugs")]
@@ -51,17 +52,17 @@ pub struct TightWorld {
     now: Ms,
     journal: Journal,
     planner: Planner,
-    /// Each with what the leader has heard of it.
+    /// Each worker, with the last report that the leader has received from it.
     workers: BTreeMap<NodeId, (Worker, Option<NodeReport>)>,
     fault: Fault,
     rng: SimRng,
-    /// Since the change began.
+    /// Events since the current change began.
     facts: Vec<(Ms, String)>,
     summary: TightSummary,
 }
 
 impl TightWorld {
-    /// Make the world of a seed.
+    /// Create the world for a seed.
     pub fn new(seed: u64) -> Self {
         let scenario = Scenario::draw(&mut SimRng::new(seed, Stream::Scenario));
         let mut journal = Journal::new();
@@ -104,7 +105,7 @@ impl TightWorld {
     /// Run the world to its end.
     ///
     /// # Errors
-    /// The first invariant that is broken, with what led to it.
+    /// Returns the first violated invariant, with the events that led to it.
     pub fn run(mut self) -> Result<TightSummary, Box<ServiceFailure>> {
         let Err((invariant, message)) = self.make_changes() else { return Ok(self.summary) };
         let seed = self.seed;
@@ -117,7 +118,8 @@ impl TightWorld {
         self.step()?;
         self.declare()?;
         self.settle(None, false)?;
-        // A drain moves nothing but what is on its node: it keeps a spread even, and does not make it so.
+        // A drain moves only the replicas on its node, so it preserves an even spread but does not
+        // create one.
         let mut is_even = true;
         for _ in 0..CHANGES {
             let change = self.draw_change();
@@ -128,11 +130,11 @@ impl TightWorld {
             let parallel = spec.update.parallel;
             let fact = format!("{change:?}, {fault:?}: {replicas} by {parallel} of {place:?}");
             self.facts = vec![(self.now, fact)];
-            // The leader has heard of the trouble before the change is made.
+            // Let the leader learn of the fault before the change is made.
             self.step()?;
             let drained = self.begin(change)?;
             self.settle(drained, fault != Fault::Unhealthy)?;
-            // A node that has failed comes last for a while.
+            // The planner ranks a node last for a while after it has failed.
             let has_failed = self
                 .planner
                 .memory(NAME)
@@ -170,7 +172,7 @@ impl TightWorld {
         }
     }
 
-    /// Ask for a change; return the node that it drains.
+    /// Request a change; return the node that it drains, if any.
     fn begin(&mut self, change: Change) -> Result<Option<NodeId>, (&'static str, String)> {
         match change {
             Change::Update => self.declare()?,

@@ -1,4 +1,4 @@
-//! A leader, its log and workers that are always in contact.
+//! Model of the cluster: a leader, its log, and workers that are always connected.
 
 use std::collections::BTreeMap;
 
@@ -20,14 +20,14 @@ const TICK_MS: Ms = 100;
 /// Feature level of the cluster and its workers: that of jobs.
 const LEVEL: u32 = 4;
 
-/// A value, or a broken invariant: its name, and what was seen.
+/// A result whose error is the name of a violated invariant and a description.
 pub(super) type Checked<T = ()> = Result<T, (&'static str, String)>;
 
 pub(super) struct Cluster {
     pub(super) now: Ms,
     pub(super) journal: Journal,
     pub(super) planner: Planner,
-    /// Each with what the leader has heard of it.
+    /// Each worker, with the last report that the leader has received from it.
     pub(super) workers: BTreeMap<NodeId, (Worker, Option<NodeReport>)>,
     pub(super) fault: Fault,
     pub(super) rng: SimRng,
@@ -66,14 +66,14 @@ impl Cluster {
         self.workers.insert(node_id, (Worker::default(), None));
     }
 
-    /// Let another server lead.
+    /// Elect a new leader.
     pub(super) fn elect(&mut self) {
         self.planner = Planner::default();
         self.workers.values_mut().for_each(|(_, last_report)| *last_report = None);
         self.facts.push((self.now, "another server leads".to_owned()));
     }
 
-    /// Decide on a declaration; [`Cluster::commit`] follows.
+    /// Decide on a declaration. The caller passes the decision to [`Cluster::commit`].
     pub(super) fn declare(
         &mut self,
         name: &str,

@@ -1,10 +1,12 @@
-//! One service with the default policies meets one fault.
+//! Scenario in which one service with the default policies has one fault.
 //!
-//! * `rollback`: a version that keeps exiting is replaced by the old one within 15 s. A first version is held by then.
-//! * `blame`: two exits at the start, or the fault of one node, roll nothing back.
+//! * `rollback`: a version that keeps exiting is replaced by the previous version within 15 s. A
+//!   first version is held by then.
+//! * `blame`: neither two exits at the start nor the fault of one node cause a rollback.
 //! * `home`: updates and rollbacks leave each slot on its node, where the spread is even.
 //! * `leaves`: replicas leave a node on which only they fail, unless they are pinned.
-//! * `flapping`: a fault that follows a slot moves it only a few times, and a fault of all nodes does not move it.
+//! * `flapping`: a fault that follows a slot moves it only a few times, and a fault of all nodes
+//!   does not move it.
 //! * `recovery`: a service comes up without an operator once its database does.
 
 use zlayer_core::record::NodeId;
@@ -20,7 +22,7 @@ use crate::services::host;
 const NAME: &str = "web";
 /// Time within which the cluster acts on a crash loop.
 const ACT_MS: Ms = 15_000;
-/// Time within which an update of a few slots ends, and a replica gets its next start.
+/// Time within which an update of a few slots completes, and a crashed replica is restarted.
 const SETTLE_MS: Ms = 120_000;
 
 /// The service of a seed.
@@ -72,7 +74,7 @@ impl Scenario {
         cluster.commit(&decision)
     }
 
-    /// Whether each slot has a replica that really works.
+    /// Whether each slot has a replica that actually works.
     fn serves(&self, cluster: &Cluster, service: &ServiceRecord) -> bool {
         let works = |replica: &ReplicaRecord| {
             let worker = cluster.workers.get(&replica.grant.node);
@@ -136,7 +138,8 @@ impl Scenario {
         if can_move && (self.replicas > 1 || fault.run_ms.is_none()) {
             return self.wait_done(cluster, "blame");
         }
-        // A second node shows that the version works, unless a healthy replica would have to stop for that.
+        // A second node shows that the version works, unless a healthy replica would have to stop
+        // for that.
         let is_proven = slot > 0 || self.replicas > 1 && !self.has_fixed_port;
         wait(cluster, SETTLE_MS, "blame", |cluster, service| {
             let phase = service.rollout.phase;
@@ -172,7 +175,7 @@ impl Scenario {
     }
 }
 
-/// Step until the service is as wanted; return the time that it took.
+/// Step until the service satisfies `is_reached`; return the time that this took.
 fn wait(
     cluster: &mut Cluster,
     within: Ms,
@@ -217,7 +220,7 @@ fn check_home(cluster: &Cluster, before: &[NodeId]) -> Checked {
     }
 }
 
-/// Let some minutes pass in which at most so many replicas are placed.
+/// Run for some minutes, and check that at most `limit` replicas are placed.
 fn check_starts(cluster: &mut Cluster, limit: usize) -> Checked {
     let before = cluster.starts;
     run_for(cluster, 4 * SETTLE_MS)?;

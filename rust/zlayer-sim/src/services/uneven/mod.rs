@@ -1,11 +1,12 @@
-//! Machines that differ, in size and in what runs on them, and programs that exit and are restarted with the default back-off.
+//! Simulation of heterogeneous machines, and of programs that exit and are restarted with the
+//! default backoff.
 //!
-//! Each seed has two parts, both judged by what really happened on the machines:
+//! Each seed runs two scenarios, both checked against what actually happened on the machines:
 //!
-//! * `crashes`: one service meets one fault of its version, its database or a node.
-//! * `reasons`: services and jobs fill a fleet, and those that wait say why.
+//! * `crashes`: one service has a fault in its version, its database or a node.
+//! * `reasons`: services and jobs fill a fleet, and those that are pending report the reason.
 //!
-//! Every fifth seed has a third part, `releases`: an application whose releases succeed or fail as a whole.
+//! Every fifth seed also runs `releases`: an application whose releases succeed or fail as a whole.
 
 mod cluster;
 mod crashes;
@@ -23,18 +24,19 @@ use crate::Ms;
 use crate::rng::{SimRng, Stream};
 use cluster::{Checked, Cluster};
 
-/// Figures of a world in which every invariant held.
+/// Statistics of a world in which every invariant held.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct UnevenSummary {
-    /// Time from a crashing update until the old version served again everywhere; 0 if there was none.
+    /// Time from a crashing update until the old version served again everywhere; 0 if there was
+    /// none.
     pub rollback_ms: Ms,
-    /// Reasons that were compared with the truth.
+    /// Pending reasons that were checked against the machines.
     pub reasons: u64,
     /// Releases that failed, and were undone as a whole.
     pub failed_releases: u64,
 }
 
-/// A fleet of machines that differ.
+/// A fleet of heterogeneous machines.
 pub struct UnevenWorld {
     seed: u64,
     #[cfg(feature = "planted-bugs")]
@@ -42,7 +44,7 @@ pub struct UnevenWorld {
 }
 
 impl UnevenWorld {
-    /// Make the world of a seed.
+    /// Create the world for a seed.
     pub fn new(seed: u64) -> Self {
         Self {
             seed,
@@ -61,7 +63,7 @@ impl UnevenWorld {
     /// Run the world to its end.
     ///
     /// # Errors
-    /// The first invariant that is broken, with what led to it.
+    /// Returns the first violated invariant, with the events that led to it.
     pub fn run(self) -> Result<UnevenSummary, Box<ServiceFailure>> {
         Ok(UnevenSummary {
             rollback_ms: self.run_scenario(crashes::run)?,

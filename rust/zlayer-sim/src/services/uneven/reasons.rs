@@ -1,9 +1,12 @@
-//! Services and jobs fill a fleet of machines that differ. What each says it waits for is compared with the machines.
+//! Scenario in which services and jobs fill a heterogeneous fleet. The reason why each is pending
+//! is checked against the machines.
 //!
-//! * `obstacle`: work that fits nowhere names a node, which really lacks what is said.
+//! * `obstacle`: work that fits nowhere names a node, and that node actually lacks the stated
+//!   resource.
 //! * `nearest`: if a node could run it when empty, such a node is named.
-//! * `holders`: exactly those are named that hold the missing resource there.
-//! * `same_words`: while nothing changes, the reason is the one given at submission, also under another leader.
+//! * `holders`: the reason names exactly the workloads that hold the missing resource on that node.
+//! * `same_words`: while nothing changes, the reason stays as it was at submission, even under a
+//!   new leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +22,7 @@ use super::cluster::{Checked, Cluster};
 use crate::rng::SimRng;
 use crate::services::host;
 
-/// Thousandths of cores, bytes, thousandths of GPUs, and port 80.
+/// Millicores, bytes of memory, thousandths of GPUs, and port 80.
 type Amounts = [u64; 4];
 
 /// Fill the fleet of a seed; return the number of reasons that were checked.
@@ -49,7 +52,8 @@ pub(super) fn run(cluster: &mut Cluster) -> Checked<u64> {
             cluster.elect();
         }
         (0..5).try_for_each(|_| cluster.step())?;
-        // A new leader may reserve other nodes for a large run, and start what has waited for the former ones.
+        // A new leader may reserve other nodes for a large run, and start work that was waiting for
+        // the previously reserved nodes.
         let has_changed = is_elected && cluster.starts > starts;
         let state = cluster.journal.state();
         for service in state.services_after("") {
@@ -79,7 +83,7 @@ fn draw(rng: &mut SimRng) -> Spec {
     spec
 }
 
-/// What the planner says.
+/// Return the obstacle that the planner reports for a pending service.
 fn nearest(cluster: &Cluster, service: &ServiceRecord) -> Option<Obstacle> {
     let spec = service.spec(1).ok()?;
     let run = service.job.as_ref().map(|job| job.last_run);
@@ -125,7 +129,7 @@ fn check(state: &State, service: &ServiceRecord, obstacle: Option<&Obstacle>) ->
     };
     let violation = |invariant| Err((invariant, format!("{} says {obstacle:?}", service.name)));
     let Some(Obstacle { miss, holders, .. }) = obstacle else {
-        // The room is reserved for somebody ahead in the queue.
+        // The free capacity is reserved for work that is ahead in the queue.
         let has_room = state.nodes().any(|node| {
             (0..demand.len()).all(|resource| demand[resource] <= free(node.id, resource))
         });

@@ -1,6 +1,8 @@
-//! An application gets releases and rollbacks. Some have a service that crashes, some overtake others, and leaders change.
+//! Scenario of an application's releases and rollbacks. Some releases have a crashing service, some
+//! supersede a release in progress, and leaders change.
 //!
-//! * `unit`: once all is quiet, every service really works with what the last good release declares, and no other one is left.
+//! * `unit`: once the cluster is quiet, exactly the services of the last good release run, in the
+//!   versions that it declares.
 //! * `outcome`: a release has succeeded if and only if none of its services crashes.
 
 use std::collections::BTreeMap;
@@ -19,10 +21,11 @@ use crate::services::host;
 
 const APP: &str = "shop";
 const NAMES: [&str; 4] = ["api", "mail", "web", "worker"];
-/// Time within which a release ends, and its services return.
+/// Time within which a release ends and its services recover.
 const SETTLE_MS: Ms = 180_000;
 
-/// The files of a release: each service with the number of the release that changed it last, and its replicas.
+/// The files of a release: for each service, the number of the release that last changed it, and
+/// its replica count.
 type Files = BTreeMap<String, (u64, u32)>;
 
 /// Run the scenario of a seed; return the number of releases that failed.
@@ -123,7 +126,8 @@ fn send_request(cluster: &mut Cluster, verb: ApplicationVerb) -> Checked {
     }
 }
 
-/// Go on until the newest release has ended and all is quiet, and compare that with the truth.
+/// Step until the newest release has ended and the cluster is quiet, and check the result against
+/// the machines.
 fn settle(cluster: &mut Cluster, crashes: bool, expected: Option<&Files>) -> Checked {
     let end = cluster.now + SETTLE_MS;
     let election = cluster.now + cluster.rng.between(1, 80) * 100;
@@ -133,7 +137,7 @@ fn settle(cluster: &mut Cluster, crashes: bool, expected: Option<&Files>) -> Che
             cluster.elect();
         }
         cluster.step()?;
-        // An entry may be lost on its way, or come twice.
+        // An entry may be lost or delivered twice.
         for command in cluster.planner.release_ends(cluster.journal.state()) {
             for _ in 0..cluster.rng.below(3) {
                 cluster.journal.apply(cluster.now, command.clone());
@@ -163,7 +167,8 @@ fn settle(cluster: &mut Cluster, crashes: bool, expected: Option<&Files>) -> Che
     Ok(())
 }
 
-/// Return what really works on the machines; none if a replica does not, or a service has several declarations.
+/// Return what actually works on the machines; `None` if a replica does not work, or a service runs
+/// several versions.
 fn working(cluster: &Cluster) -> Option<Files> {
     let mut files = Files::new();
     for service in cluster.journal.state().services_after("") {

@@ -1,4 +1,5 @@
-//! A worker whose guard restarts programs with the default back-off, and reports them as a real one does.
+//! Model of a worker whose guard restarts programs with the default backoff, and reports them as a
+//! real worker does.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,7 @@ const PROBE_MS: Ms = 500;
 /// How a program fails, and where.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Fault {
-    /// The version that has it; 0 for none.
+    /// The affected version; 0 for none.
     pub(super) version: u64,
     /// Only in this service.
     pub(super) service: Option<ServiceId>,
@@ -28,9 +29,9 @@ pub(super) struct Fault {
     pub(super) slot: Option<u32>,
     /// Only before this time.
     pub(super) until: Option<Ms>,
-    /// Only in so many first runs of each replica.
+    /// Only in this many first runs of each replica.
     pub(super) runs: Option<u32>,
-    /// Time from a start to the exit; none if the program is missing.
+    /// Time from a start to the exit; `None` if the program is missing.
     pub(super) run_ms: Option<Ms>,
     /// Whether the service has a probe. Without one, a program is healthy until it exits.
     pub(super) has_probe: bool,
@@ -39,9 +40,9 @@ pub(super) struct Fault {
 #[derive(Debug)]
 struct Process {
     restarts: u32,
-    /// When the present run began, or the next one begins.
+    /// Start of the current run or, while the process is down, of the next run.
     started: Ms,
-    /// It has exited, and waits for `started`.
+    /// The process has exited, and is restarted at `started`.
     is_down: bool,
     state: ReplicaState,
 }
@@ -50,12 +51,12 @@ struct Process {
 #[derive(Debug, Default)]
 pub(super) struct Worker {
     processes: BTreeMap<u64, Process>,
-    /// Fences of the replicas whose program really works.
+    /// Fences of the replicas whose program actually works.
     pub(super) working: Vec<u64>,
 }
 
 impl Worker {
-    /// Carry out what is assigned, and report.
+    /// Apply the assignments and return a report.
     pub(super) fn step(
         &mut self,
         now: Ms,

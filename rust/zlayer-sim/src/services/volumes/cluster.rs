@@ -1,4 +1,4 @@
-//! A leader, its log, and machines with disks.
+//! Model of the cluster: a leader, its log, and machines with disks.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -23,12 +23,12 @@ use crate::rng::SimRng;
 pub(super) const TICK_MS: Ms = 500;
 const MACHINES: usize = 3;
 
-/// Figures of a world in which every invariant held.
+/// Statistics of a world in which every invariant held.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct VolumeSummary {
     /// Moves and imports that switched to their copies.
     pub switched: u64,
-    /// Moves and imports that did not.
+    /// Moves and imports that ended without switching.
     pub cut: u64,
     /// Volumes that were adopted.
     pub adopted: u64,
@@ -61,7 +61,7 @@ pub(super) struct Cluster {
     pub(super) bug: Option<VolumeBug>,
     pub(super) facts: Vec<(Ms, String)>,
     pub(super) summary: VolumeSummary,
-    /// The nodes of the backup that was restored last, until they report.
+    /// The nodes of the last restored backup that have not reported yet.
     pub(super) unreported: BTreeSet<NodeId>,
     enrolled: u64,
 }
@@ -94,7 +94,7 @@ impl Cluster {
         self.facts.push((self.now, fact));
     }
 
-    /// Enrol a machine as a new node. It keeps its disk, and ends its replicas.
+    /// Enrol a machine as a new node. It keeps its disk, and stops its replicas.
     pub(super) fn enrol(&mut self, index: usize) {
         let (jti, token) = self.journal.token(1);
         self.journal.apply(self.now, token);
@@ -110,7 +110,7 @@ impl Cluster {
         self.log(format!("machine {index} enrols as node {node_id}"));
     }
 
-    /// Let another server lead.
+    /// Elect a new leader.
     pub(super) fn elect(&mut self) {
         self.planner = Planner::default();
         for machine in &mut self.machines {
@@ -129,13 +129,13 @@ impl Cluster {
         self.machines.iter_mut().find(|machine| machine.is_up && machine.node == node)
     }
 
-    /// Whether any disk has what a slot wrote last.
+    /// Whether any disk has the content that a slot last wrote.
     pub(super) fn has_latest_data(&self, slot: u32) -> bool {
         let mut copies = self.machines.iter().flat_map(|machine| machine.copies(slot));
         copies.any(|(_, content)| Some(content) == self.truth.last(slot))
     }
 
-    /// Propose a step of an operation on a slot; return whether the log took it.
+    /// Propose a step of an operation on a slot; return whether the log accepted it.
     pub(super) fn change(&mut self, slot: u32, token: u64, change: VolumeChange) -> bool {
         let fact = (change != VolumeChange::Renew).then(|| format!("slot {slot}: {change:?}"));
         let command = Command::ChangeVolumes { service: self.key.to_owned(), slot, token, change };
@@ -144,8 +144,8 @@ impl Cluster {
         outcome == Outcome::Done
     }
 
-    /// Declare the service with so many replicas; return whether the leader could decide. A second user of a shared volume comes
-    /// and goes with that number.
+    /// Declare the service with this many replicas; return whether the leader could decide. With a
+    /// shared volume, the number also determines whether a second service is applied or removed.
     pub(super) fn declare(&mut self, replicas: u32) -> Checked<bool> {
         self.step()?;
         let mut spec = Spec::new(Run::Exec(vec!["database".into()]));
@@ -191,7 +191,8 @@ impl Cluster {
         let start: Vec<_> =
             change.start.iter().map(|new| (slot(new.slot), new.grant.node)).collect();
         for (slot, _) in &start {
-            // No leader can know of data that the log has forgotten, unless a worker has reported it or has to be waited for.
+            // The leader can know of data that the log has forgotten only if a worker has reported
+            // it, or its report is still awaited.
             let last = self.truth.last(*slot);
             let reveals_data = |machine: &Machine| {
                 let is_awaited = self.unreported.contains(&machine.node)
@@ -201,7 +202,8 @@ impl Cluster {
             };
             if self.record(*slot).is_none() && !self.machines.iter().any(reveals_data) {
                 self.truth.offer(*slot, EMPTY);
-                // The manual has the operator delete it. Else two copies would both be the last.
+                // The documentation tells the operator to delete the old data. Otherwise two copies
+                // would both be the latest.
                 for machine in &mut self.machines {
                     machine.disk.remove(slot);
                 }

@@ -13,7 +13,7 @@ use super::truth::{Checked, Content, EMPTY, Truth};
 /// Names of the service and of its volume.
 pub(super) const SERVICE: &str = "db";
 pub(super) const VOLUME: &str = "data";
-/// The key of that volume where it is shared.
+/// The key of the volume when it is shared.
 pub(super) const SHARED: &str = "_data";
 
 /// A copy of one slot's volume.
@@ -42,11 +42,11 @@ pub(super) struct Machine {
     pub(super) key: &'static str,
     /// The volumes' folders, by slot.
     pub(super) disk: BTreeMap<u32, Data>,
-    /// Whole copies beside them, by slot and id.
+    /// Complete copies that are not active yet, by slot and id.
     pub(super) staged: BTreeMap<(u32, u64), Content>,
     /// Slots of the replicas that run, by fence.
     pub(super) running: BTreeMap<u64, u32>,
-    /// What the leader has heard of it.
+    /// The last report that the leader has received.
     pub(super) last_report: Option<NodeReport>,
 }
 
@@ -55,7 +55,7 @@ impl Machine {
         self.running.values().any(|running_slot| *running_slot == slot)
     }
 
-    /// Return its copies of a slot's volume: id and content.
+    /// Return the id and content of this machine's copies of a slot's volume.
     pub(super) fn copies(&self, slot: u32) -> impl Iterator<Item = (u64, Content)> {
         let staged = self.staged.range((slot, 0)..=(slot, u64::MAX));
         let staged = staged.map(|((_, id), content)| (*id, *content));
@@ -68,7 +68,7 @@ impl Machine {
         }
     }
 
-    /// Carry out what is assigned, let the replicas write, and report.
+    /// Apply the assignments, let the replicas write, and return a report.
     pub(super) fn step(
         &mut self,
         state: &State,

@@ -1,16 +1,20 @@
-//! Named volumes on machines whose disks are lost, under an operator who removes, prunes, enrols again, moves, imports, backs up
-//! and restores. Moves and imports are cut or stall at any step.
+//! Simulation of named volumes on machines that lose their disks. An operator removes, prunes and
+//! re-enrols nodes, moves and imports volumes, and makes and restores backups. Moves and imports
+//! can be interrupted or stall at any step.
 //!
-//! Invariants, judged by what is really on the disks:
+//! The invariants are checked against the actual contents of the disks:
 //!
-//! * `own_data`: a replica starts only on what its slot wrote last, or on what a command has put in its place.
-//! * `last_copy`: nothing deletes the last copy of that, but a command that names the volume.
+//! * `own_data`: a replica starts only on the data that its slot last wrote, or on data that a
+//!   command has put in its place.
+//! * `last_copy`: only a command that names the volume deletes the last copy of that data.
 //! * `one_node`: all replicas with a shared volume are on its node.
 //! * `removal`: a node with volumes is removed only by force.
-//! * `told`: a service with a slot that waits for its data is not well, and its reason names a volume.
-//! * `progress`: once the faults end, the operator's verbs get every slot running.
+//! * `told`: a service with a slot that waits for its data is not healthy, and its reason names the
+//!   command that fixes it.
+//! * `progress`: once the faults end, the operator's commands get every slot running.
 //!
-//! `machine` follows `zlayer_native/replicas/storage/volumes.py`, and `transfer` follows `api/operations/volume_transfers.py`.
+//! `machine` follows `zlayer_native/replicas/storage/volumes.py`, and `transfer` follows
+//! `api/operations/volume_transfers.py`.
 
 mod bug;
 mod cluster;
@@ -25,19 +29,20 @@ pub use bug::VolumeBug;
 use cluster::Cluster;
 pub use cluster::VolumeSummary;
 
-/// A cluster with one service that has named volumes; with every fourth seed, with two services that share one.
+/// A cluster with one service that has named volumes. Every fourth seed has two services that share
+/// a volume instead.
 pub struct VolumeWorld {
     seed: u64,
     bug: Option<VolumeBug>,
 }
 
 impl VolumeWorld {
-    /// Make the world of a seed.
+    /// Create the world for a seed.
     pub fn new(seed: u64) -> Self {
         Self { seed, bug: None }
     }
 
-    /// Plant a bug. Those of the core need the feature `planted-bugs`.
+    /// Plant a bug. Bugs in the core need the feature `planted-bugs`.
     #[must_use]
     pub fn with_bug(self, bug: VolumeBug) -> Self {
         Self { bug: Some(bug), ..self }
@@ -46,7 +51,7 @@ impl VolumeWorld {
     /// Run the world to its end.
     ///
     /// # Errors
-    /// The first invariant that is broken, with what led to it.
+    /// Returns the first violated invariant, with the events that led to it.
     pub fn run(self) -> Result<VolumeSummary, Box<ServiceFailure>> {
         let mut cluster = Cluster::new(
             SimRng::new(self.seed, Stream::Scenario),

@@ -1,4 +1,4 @@
-//! What happens to the cluster: faults of machines, and an operator's verbs.
+//! The events of the simulation: machine faults and the operator's commands.
 
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::{Liveness, NodeId};
@@ -13,11 +13,12 @@ use super::machine::{SERVICE, SHARED, VOLUME};
 use super::transfer::Operation;
 use super::truth::Checked;
 
-/// Most slots.
+/// Maximum number of slots.
 const SLOTS: u32 = 3;
-/// Things that happen in one world.
+/// Number of events in one world.
 const EVENTS: u32 = 60;
-/// Steps in which a cluster without faults comes to rest: a hold ends, and a failed node is tried again.
+/// Steps in which a cluster without faults comes to rest: long enough for a hold to expire and a
+/// failed node to be retried.
 const REST_TICKS: u32 = 200;
 
 pub(super) fn run(cluster: &mut Cluster) -> Checked {
@@ -66,7 +67,7 @@ fn run_random_event(cluster: &mut Cluster, backup: &mut Option<State>) -> Checke
         }
         16..=20 => Operation::new(cluster, slot, true).move_to(node)?,
         21 => {
-            // Another node only for data that is lost.
+            // Import onto another node only if the data is lost.
             let record = cluster.record(slot).filter(|_| cluster.has_latest_data(slot));
             if record.is_some() || !cluster.has_latest_data(slot) {
                 Operation::new(cluster, slot, true)
@@ -121,7 +122,8 @@ fn restore(cluster: &mut Cluster, backup: State) {
     cluster.summary.restores += 1;
     cluster.log(format!("a backup is restored; as a new cluster: {is_new}"));
     cluster.elect();
-    // Decided first: an id that is unknown now may be given to another machine in a moment.
+    // Collect the machines first, because an id that is unknown now may be assigned to another
+    // machine by the next enrolment.
     let must_enrol = |index: &usize| {
         is_new || cluster.journal.state().node(cluster.machines[*index].node).is_none()
     };
@@ -130,7 +132,8 @@ fn restore(cluster: &mut Cluster, backup: State) {
     }
 }
 
-/// As `api/operations/volume_adoption.py`: only a copy about which the leader's view leaves no doubt.
+/// Adopt the copies that are unambiguous in the leader's view, as
+/// `api/operations/volume_adoption.py` does.
 fn adopt_all(cluster: &mut Cluster) -> Checked {
     cluster.step()?;
     for slot in 0..slots(cluster) {
@@ -159,7 +162,7 @@ fn adopt_all(cluster: &mut Cluster) -> Checked {
     Ok(())
 }
 
-/// End the faults, and do what the reasons say until every slot runs.
+/// End the faults, and follow the advice in the pending reasons until every slot runs.
 fn recover(cluster: &mut Cluster) -> Checked {
     start_machines(cluster);
     for _ in 0..REST_TICKS {
@@ -183,7 +186,7 @@ fn recover(cluster: &mut Cluster) -> Checked {
         }
     }
     prune(cluster)?;
-    // What was found on a node that never returns counts until that is removed by force.
+    // Data reported by a node that never returns counts until that node is removed by force.
     let nodes: Vec<NodeId> = cluster.journal.state().nodes().map(|node| node.id).collect();
     for node_id in nodes {
         if cluster.reachable_machine(node_id).is_none() {

@@ -1,4 +1,5 @@
-//! What a server does for `volume move`, `import`, `adopt` and `rm`. The cluster goes on between the steps.
+//! Model of a server's steps for `volume move`, `import`, `adopt` and `rm`. The cluster keeps
+//! running between the steps.
 
 use zlayer_core::command::Command;
 use zlayer_core::record::NodeId;
@@ -10,14 +11,14 @@ use super::cluster::{Cluster, TICK_MS};
 use super::machine::VOLUME;
 use super::truth::{Checked, Content};
 
-/// Steps for which the end of a replica is waited for.
+/// Number of steps to wait for a replica to stop.
 const STOP_TICKS: u32 = 20;
 
-/// Why an operation does not go on.
+/// Why an operation ends early.
 enum Abort {
-    /// It has failed, and tidies up.
+    /// The operation has failed, and cleans up.
     Failed,
-    /// Its server has died.
+    /// The server that runs the operation has died.
     Killed,
     Broken((&'static str, String)),
 }
@@ -27,7 +28,7 @@ pub(super) struct Operation<'a> {
     cluster: &'a mut Cluster,
     slot: u32,
     token: u64,
-    /// Id of the copy that it makes.
+    /// Id of the copy that the operation makes.
     id: u64,
     has_faults: bool,
 }
@@ -39,7 +40,8 @@ impl<'a> Operation<'a> {
         Self { cluster, slot, token, id, has_faults }
     }
 
-    /// Let time pass before the next step. The server may die meanwhile, or stall until its hold has ended.
+    /// Let time pass before the next step. The server may die meanwhile, or stall until its hold
+    /// has expired.
     fn pause(&mut self) -> Result<(), Abort> {
         let fault = if self.has_faults { self.cluster.rng.below(25) } else { u64::MAX };
         let ticks = match fault {
@@ -94,7 +96,8 @@ impl<'a> Operation<'a> {
         Ok(())
     }
 
-    /// Release the hold, and put the staged copy to use or drop it. Return whether the server has lived, and whether it switched.
+    /// Release the hold, and activate or drop the staged copy. Return whether the server survived,
+    /// and whether the volume was switched.
     fn finish(&mut self, end: Result<(), Abort>, target: NodeId) -> Checked<(bool, bool)> {
         let has_switched =
             self.cluster.record(self.slot).is_some_and(|record| record.id_of(VOLUME) == self.id);
@@ -210,7 +213,8 @@ impl<'a> Operation<'a> {
         self.finish(end, node).map(drop)
     }
 
-    /// Delete the data that a command has given up, as the manual asks: an older backup would start the slot on it.
+    /// Delete the data that a command has given up, as the documentation asks, because an older
+    /// backup would start the slot on it.
     fn delete_copies(&mut self, except_node: Option<NodeId>) {
         let slot = self.slot;
         for machine in
@@ -221,7 +225,7 @@ impl<'a> Operation<'a> {
         }
     }
 
-    /// Remove the volume by force, and whatever else the disks have of it.
+    /// Remove the volume by force, along with all its copies on the disks.
     pub(super) fn give_up(mut self) -> Checked {
         let slot = self.slot;
         let end = self.hold();

@@ -1,11 +1,11 @@
-//! What each slot has really written.
+//! A record of what each slot has actually written.
 
 use std::collections::BTreeMap;
 
-/// A value, or a broken invariant: its name, and what was seen.
+/// A result whose error is the name of a violated invariant and a description.
 pub(super) type Checked<T = ()> = Result<T, (&'static str, String)>;
 
-/// The state of a volume's files. Each write gives a new one.
+/// Identifies the contents of a volume. Each write produces a new value.
 pub(super) type Content = u64;
 
 /// The content of a new volume.
@@ -13,9 +13,9 @@ pub(super) const EMPTY: Content = 0;
 
 #[derive(Debug, Default)]
 pub(super) struct Truth {
-    /// What each slot has written last, unless a command has given that up.
+    /// The content that each slot last wrote, unless a command has given it up.
     last: BTreeMap<u32, Content>,
-    /// What commands have put in its place since.
+    /// The contents that commands have put in its place since.
     offered: BTreeMap<u32, Vec<Content>>,
     contents: Content,
 }
@@ -25,7 +25,7 @@ impl Truth {
         self.last.get(&slot).copied()
     }
 
-    /// Return a content that nothing has had.
+    /// Return a content that has not been used before.
     pub(super) fn fresh(&mut self) -> Content {
         self.contents += 1;
         self.contents
@@ -38,7 +38,7 @@ impl Truth {
         content
     }
 
-    /// Note that a command has named the volume, and chosen this content for it.
+    /// Record that a command has named the volume and chosen this content for it.
     pub(super) fn offer(&mut self, slot: u32, content: Content) {
         self.offered.entry(slot).or_default().push(content);
     }

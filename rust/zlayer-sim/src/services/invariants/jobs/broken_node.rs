@@ -1,7 +1,10 @@
-//! A node on which a program can't work gets no more of a run, and costs it no task, once the log shows three different tasks
-//! that failed there and one that succeeded on a node that is still open. With no retries, a task that has failed never runs again.
+//! Invariant: a run avoids a node on which its program cannot work. Once the log shows three
+//! different tasks that failed there, and one that succeeded on a schedulable node, the broken node
+//! gets no more tasks and its failures use up no task's last attempt. Without retries, a failed
+//! task never runs again.
 //!
-//! Which nodes are broken is known from the program, and the outcomes are counted here, not read from the run's history.
+//! The program tells which nodes are broken. The outcomes are counted here, independently of the
+//! run's history.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,10 +17,11 @@ use crate::Ms;
 use crate::services::invariants::invariant::{CheckResult, Context, Invariant};
 use crate::services::jobs::Program;
 
-/// Time for which a node must have been open before an entry counts on it: the decision is older than the entry.
+/// Time for which a node must have been schedulable before an entry relies on it, because the
+/// decision is older than the entry.
 const OPEN_MS: Ms = 10_000;
 
-/// What the log has taken about a run since it was last opened.
+/// The outcomes that the log has recorded for a run since it was last opened.
 #[derive(Default)]
 struct Recorded {
     failed: BTreeMap<NodeId, BTreeSet<u32>>,
@@ -30,7 +34,7 @@ struct Recorded {
 pub(super) struct BrokenNode {
     /// By [`Context::first_fence`], job, number of the run, and the time at which it was opened.
     runs: BTreeMap<(u64, ServiceId, u64, u64), Recorded>,
-    /// Since when each node has taken new lanes without a break.
+    /// Time since which each node has continuously been schedulable.
     open_since: BTreeMap<NodeId, Ms>,
 }
 

@@ -1,5 +1,5 @@
-//! Every task ends or has a reason: a run makes progress, or waits for something that can be named and is true. After a quiet
-//! time all runs have ended, except the one that can never fit.
+//! Invariant: every run makes progress, or waits for a real reason. After a quiet period all runs
+//! have ended, except the run that can never fit.
 
 use std::collections::BTreeMap;
 
@@ -16,18 +16,20 @@ use crate::services::invariants::invariant::{CheckResult, Context, Invariant, ha
 use crate::services::jobs::Lane;
 use crate::services::jobs::specs::OVERSIZED;
 
-/// Time between two looks.
+/// Interval between checks.
 const INTERVAL_MS: Ms = 1_000;
 
-/// Longest time without progress and without a reason: a lane stops and another starts, on slow machines and with elections.
+/// Longest time without progress and without a reason. It allows for one lane to stop and another
+/// to start, on slow machines and across elections.
 const STALL_MS: Ms = 45_000;
 
-/// Attempts of a run that have succeeded, were tried again, and have failed for good.
+/// A run's numbers of successes, retries and permanent failures.
 type Progress = (u32, u64, u32);
 
 #[derive(Default)]
 pub(super) struct Ends {
-    /// Runs that had no reason at the last look, by [`Context::first_fence`], job and number: their progress, and since when.
+    /// Runs that had no reason to wait at the last check, by [`Context::first_fence`], job and
+    /// number: their progress, and the time since which it has not changed.
     stalled: BTreeMap<(u64, ServiceId, u64), (Progress, Ms)>,
 }
 
@@ -73,7 +75,8 @@ impl Invariant for Ends {
     }
 }
 
-/// Whether a run waits for an earlier one, a running task, a silent node, the end of a back-off, or room.
+/// Whether a run waits for an earlier one, a running task, a silent node, the end of a back-off, or
+/// room.
 fn has_reason(
     context: &Context<'_>,
     service: &ServiceRecord,
@@ -99,7 +102,7 @@ fn has_reason(
     }
 }
 
-/// Whether the leader says that a run lacks room, and has a reason against all nodes but too few.
+/// Whether the leader reports that a run lacks capacity, and too few nodes are indeed free for it.
 fn lacks_room(
     context: &Context<'_>,
     service: &ServiceRecord,

@@ -1,6 +1,8 @@
-//! Each instant of a schedule gets one run, or is counted as missed or skipped: none twice, none early, and none in silence.
+//! Invariant: each scheduled time (*instant*) gets exactly one run, which is not early, or is
+//! counted as missed or skipped.
 //!
-//! The instants are computed here, and not with the core's calendar. A restore goes back to the instant of its backup.
+//! The instants are computed here, independently of the core's calendar. A restore rewinds a
+//! schedule to the time of the backup.
 
 use std::collections::BTreeMap;
 
@@ -13,14 +15,14 @@ use crate::journal::EPOCH_MS;
 use crate::services::invariants::invariant::{CheckResult, Context, Invariant};
 use crate::services::jobs::specs::{CLOCK_OFF_MS, PERIOD_MS};
 
-/// Longest time for which a schedule stands still: its period, a few elections and slow commits.
+/// Longest time for which a schedule may not advance: its period, a few elections and slow commits.
 const STILL_MS: Ms = PERIOD_MS + 30_000;
 
-/// Where a schedule stood at the last look.
+/// The state of a schedule at the last check.
 #[derive(Clone, Copy)]
 struct Position {
     next: Option<u64>,
-    /// Since when that has been the next instant.
+    /// Time since which `next` has not changed.
     since: Ms,
     last_run: u64,
     /// Instants that were missed or skipped.

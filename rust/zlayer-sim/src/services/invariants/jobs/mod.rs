@@ -1,4 +1,4 @@
-//! Promises about jobs, each in a file of its own.
+//! Invariants of jobs, one per file.
 
 mod broken_node;
 mod ends;

@@ -1,6 +1,8 @@
-//! A task whose success is recorded has run to its end somewhere and exited with 0, and never starts again.
+//! Invariant: a task that is recorded as succeeded has run to completion and exited with 0, and
+//! never starts again.
 //!
-//! A restore forgets what was recorded since the backup, and lanes from before it belong to a history that is gone.
+//! A restore forgets what was recorded since the backup, so lanes from before the restore are
+//! ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,11 +16,11 @@ use crate::services::jobs::{TaskFact, TaskId};
 
 #[derive(Default)]
 pub(super) struct RecordedSuccess {
-    /// [`Context::first_fence`] of the history that `recorded` is of.
+    /// [`Context::first_fence`] of the history to which `recorded` belongs.
     history: u64,
     /// Tasks that the control state has shown as succeeded at any time.
     recorded: BTreeSet<TaskId>,
-    /// Number of successes that each run had at the last look.
+    /// Number of successes that each run had at the last check.
     counted: BTreeMap<(ServiceId, u64), u32>,
     /// Tasks that have succeeded on a machine.
     succeeded: BTreeSet<TaskId>,
@@ -75,7 +77,7 @@ impl Invariant for RecordedSuccess {
     }
 }
 
-/// Return the indexes of the tasks that have succeeded: those that are nowhere else.
+/// Return the indexes of the succeeded tasks: those that are not pending, in a lane or failed.
 fn succeeded(service: &ServiceRecord, number: u64, run: &RunRecord) -> impl Iterator<Item = u32> {
     let handed = service.lanes_of(number).flat_map(|(_, _, lane)| &lane.tasks);
     let unfinished = run.pending.all().chain(handed.map(|range| range.tasks()));

@@ -1,4 +1,4 @@
-//! Each time that a task starts on a machine, it has a higher fence than the time before.
+//! Invariant: each start of a task has a higher fence than its previous start.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,8 @@ impl Invariant for RisingFences {
 
     fn check_task(&mut self, context: &Context<'_>, node: NodeId, fact: TaskFact) -> CheckResult {
         let TaskFact::Started { task, fence, .. } = fact else { return Ok(()) };
-        // A machine that has not heard of a restore goes on with lanes that the cluster does not know.
+        // A machine that has not learned of a restore keeps running lanes that the cluster does not
+        // know.
         if fence < context.first_fence() {
             return Ok(());
         }

@@ -1,6 +1,8 @@
-//! Nothing starves: the first run in the queue that the open nodes could hold gets its room, however much waits behind it.
+//! Invariant: no run starves. The first run in the queue that fits on the schedulable nodes gets
+//! its capacity, however many runs wait behind it.
 //!
-//! Runs end, so each becomes the first in its time. The wait begins anew with each leader, and when other nodes are open.
+//! Since runs end, each eventually becomes the first. The wait restarts with each new leader, and
+//! when the set of schedulable nodes changes.
 
 use std::cmp::Reverse;
 
@@ -13,18 +15,19 @@ use crate::Ms;
 use crate::services::host::CPU_MILLICORES;
 use crate::services::invariants::invariant::{CheckResult, Context, Invariant, has_turn};
 
-/// Time between two looks. Shorter than any election.
+/// Interval between checks; shorter than any election.
 const INTERVAL_MS: Ms = 500;
 
-/// Longest wait: the longest task that holds room, with its start and its stop on a slow machine, and the commits between.
+/// Longest allowed wait: the longest task that holds capacity, its start and stop on a slow
+/// machine, and the commits in between.
 const WAIT_MS: Ms = 50_000;
 
-/// A run that has to get room, by job and number, and the nodes that are open.
+/// The job and number of a run that is entitled to capacity, and the schedulable nodes.
 type Claim = (ServiceId, u64, Vec<NodeId>);
 
 #[derive(Default)]
 pub(super) struct Starvation {
-    /// The claim at the last look, and since when it has stood.
+    /// The claim at the last check, and the time since which it has not changed.
     waiting: Option<(Claim, Ms)>,
 }
 
@@ -50,7 +53,8 @@ impl Invariant for Starvation {
     }
 }
 
-/// Return the claim of the first run that fits beside the services; none if it has begun, or backs off.
+/// Return the claim of the first run that fits beside the services; `None` if that run has started
+/// or is backing off.
 fn first_claim(context: &Context<'_>) -> Option<Claim> {
     let time = context.time()?;
     let open = context
@@ -77,7 +81,7 @@ fn first_claim(context: &Context<'_>) -> Option<Claim> {
     None
 }
 
-/// A run whose turn it is, and whose tasks take room.
+/// A run that may execute, and whose tasks request CPU.
 struct Queued<'a> {
     service: &'a ServiceRecord,
     number: u64,

@@ -1,4 +1,5 @@
-//! A gang is whole or absent: the log has all members of an attempt or none, and no member starts without the others.
+//! Invariant: a gang is scheduled all or nothing. The log has all members of an attempt or none,
+//! and no member starts without the others.
 
 use std::collections::BTreeSet;
 
@@ -32,7 +33,7 @@ impl Invariant for WholeGang {
 
     fn check_task(&mut self, context: &Context<'_>, node: NodeId, fact: TaskFact) -> CheckResult {
         let TaskFact::Started { task, fence, is_member: true } = fact else { return Ok(()) };
-        // What a restore has assigned was not looked at yet.
+        // The assignments of a restored backup have not been checked yet.
         self.check_state(context)?;
         if self.assigned.contains(&fence) && self.started.insert(fence) {
             return Ok(());

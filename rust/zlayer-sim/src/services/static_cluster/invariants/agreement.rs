@@ -1,4 +1,5 @@
-//! Soon after everything is whole again, all nodes have the same desired state, and keep it but for moments.
+//! Invariant: soon after all faults end, all nodes have the same desired state, and they differ
+//! only briefly afterwards.
 
 use std::collections::BTreeSet;
 
@@ -10,29 +11,30 @@ use super::super::node::{INTERVAL_MS, Node};
 use crate::Ms;
 use crate::services::invariants::CheckResult;
 
-/// Time until all nodes have the same: those that had failed count again after an interval of good answers; then one leads, and
-/// its next probe of each node finds what that one lacks. The rest is for the network.
+/// Time until all nodes agree. Failed nodes count as alive after an interval of good responses;
+/// then one node leads, and its next probe of each node finds the missing changes. The remainder
+/// allows for network latency.
 const AGREE_MS: Ms = 3 * INTERVAL_MS + 1_500;
 
-/// Longest time in which a change is on its way to all nodes.
+/// Longest time that a change takes to reach all nodes.
 const COPY_MS: Ms = INTERVAL_MS + 1_000;
 
-/// What has been seen since everything is whole again.
+/// Observations since the faults ended.
 #[derive(Debug, Default)]
 pub(in super::super) struct Agreement {
     healed_at: Option<Ms>,
     changed_at: Ms,
-    /// When all nodes had the same, for the first time and for the last.
+    /// The first and the last time at which all nodes agreed.
     pub(in super::super) agreed: Option<(Ms, Ms)>,
 }
 
 impl Agreement {
-    /// Note that everything is whole.
+    /// Record that the faults have ended.
     pub(in super::super) fn begin(&mut self, now: Ms) {
         self.healed_at.get_or_insert(now);
     }
 
-    /// Note that a leader has changed something.
+    /// Record that a leader has made a change.
     pub(in super::super) fn changed(&mut self, now: Ms) {
         self.changed_at = now;
     }
@@ -49,7 +51,7 @@ impl Agreement {
             self.agreed = Some((self.agreed.map_or(now, |(first, _)| first), now));
             return check_same_content(nodes);
         }
-        // A leader that keeps deciding may always have a copy on its way.
+        // A leader that keeps deciding may always have a copy in flight.
         if self.agreed.is_none() && agree_except_for(&network.copied().collect(), nodes) {
             self.agreed = Some((now, now));
         }
@@ -63,7 +65,7 @@ impl Agreement {
     }
 }
 
-/// Whether the nodes have seen the same changes of all other items.
+/// Whether the nodes have seen the same changes of all items except `keys`.
 fn agree_except_for<'a>(
     keys: &BTreeSet<ItemKey>,
     mut nodes: impl Iterator<Item = &'a Node>,
@@ -74,7 +76,7 @@ fn agree_except_for<'a>(
     nodes.next().is_none_or(|first| nodes.all(|node| others(node).eq(others(first))))
 }
 
-/// Compare what the nodes have with the same digest.
+/// Check that nodes with the same digest have the same content.
 fn check_same_content<'a>(mut nodes: impl Iterator<Item = &'a Node>) -> CheckResult {
     let Some(first) = nodes.next() else { return Ok(()) };
     for other in nodes {
@@ -91,9 +93,9 @@ fn check_same_content<'a>(mut nodes: impl Iterator<Item = &'a Node>) -> CheckRes
     Ok(())
 }
 
-/// Remove what each node has of its own.
+/// Clear the fields that are local to each node.
 fn without_local_fields(mut state: DesiredState) -> DesiredState {
-    // A note for people, of the last conflict that this node has heard of.
+    // This field only informs users of the last conflict that the node has seen.
     state.superseded = None;
     if let DesiredItem::Service { record: Some(record), .. } = &mut state.item {
         **record = ServiceRecord { id: 0, revision: 0, ..(**record).clone() };

@@ -1,5 +1,5 @@
-//! Promises about nodes without a vote, each in a file of its own. What runs in the end is checked by the invariant `convergence`
-//! of services.
+//! Invariants of mode `static`, one per file. The invariant `convergence` of services checks what
+//! runs at the end.
 
 pub(super) mod agreement;
 pub(super) mod obedience;

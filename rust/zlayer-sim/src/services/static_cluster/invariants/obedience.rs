@@ -1,4 +1,4 @@
-//! A node takes over what another one decided only while it takes that one for the leader.
+//! Invariant: a node adopts another node's decisions only while it regards that node as the leader.
 
 use zlayer_core::record::NodeId;
 

@@ -1,4 +1,4 @@
-//! Nodes that see the same nodes alive have the same leader.
+//! Invariant: nodes that see the same set of live nodes have the same leader.
 
 use std::collections::BTreeMap;
 
