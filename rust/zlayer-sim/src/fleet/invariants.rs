@@ -107,7 +107,7 @@ impl FleetWorld {
         for (name, &version) in &self.declared {
             let running_count =
                 state.service(name).and_then(|other| running.remove(&(other.id, version)));
-            if found != Some(REPLICAS) {
+            if running_count != Some(REPLICAS) {
                 let rollout = state.service(name).map(|service| &service.rollout);
                 let message =
                     format!("{name} has {running_count:?} replicas of {version}: {rollout:?}");

@@ -68,7 +68,7 @@ impl Invariant for FalseDown {
                 self.nodes.entry(node).record_impact(Impact::Heavy, until);
             }
             Fact::Affected { node, impact } => {
-                self.nodes.entry(node).record_impact(impact, context.now)
+                self.nodes.entry(node).record_impact(impact, context.now);
             }
             Fact::Acknowledged { node, .. } => {
                 let worker = self.nodes.entry(node);

@@ -99,7 +99,7 @@ impl Invariant for LateExpiry {
                 }
             }
             Fact::Leaving { node, .. } | Fact::Removed { node } => {
-                self.nodes.entry(node).held = false
+                self.nodes.entry(node).held = false;
             }
             Fact::Proposed { node, to: Liveness::Unreachable, .. } => {
                 self.nodes.entry(node).expiry_proposed = true;

@@ -24,7 +24,7 @@ impl Invariant for OneSession {
     fn observe(&mut self, _: &Context<'_>, fact: &Fact) -> CheckResult {
         match *fact {
             Fact::Booted => {
-                self.nodes.iter_mut().for_each(|(_, current)| *current = Session::default())
+                self.nodes.iter_mut().for_each(|(_, current)| *current = Session::default());
             }
             Fact::Resumed { node, session } => self.nodes.entry(node).number = session,
             Fact::Closed { node, session } => {

@@ -77,7 +77,7 @@ impl Invariant for Suspicion {
             }
             Fact::Closed { node, session } => {
                 let state = self.nodes.entry(node);
-                state.replaced.retain(|replaced| *one != session);
+                state.replaced.retain(|replaced| *replaced != session);
                 if session == state.newest && state.open {
                     state.open = false;
                     state.owed = state.has_lease;

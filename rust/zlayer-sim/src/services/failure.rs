@@ -65,7 +65,7 @@ impl fmt::Display for ServiceSummary {
             self;
         write!(
             f,
-            "{requests} requests, {decisions} decisions, {started} replicas started, {rolled_back} rollouts went back, {faults} \
+            "{requests} wishes, {decisions} decisions, {started} replicas started, {rolled_back} rollouts went back, {faults} \
              faults, {leaders} leaders, {restores} restores"
         )?;
         jobs.iter().try_for_each(|jobs| write!(f, "; {jobs}"))

@@ -440,9 +440,9 @@ impl ServiceWorld {
             let Some(leader) = &mut self.leader else { return Ok(()) };
             let state = self.journal.state();
             let now = MonoMs(self.now);
+            let assumes_refusal = self.bug == Some(ServiceBug::UnknownTakenForRefused);
             match is_written {
-                _ if is_outcome_unknown && self.bug == Some(ServiceBug::UnknownTakenForRefused) => {
-                }
+                _ if is_outcome_unknown && assumes_refusal => {}
                 true => leader.planner.committed(&decision, state, now),
                 false if self.bug == Some(ServiceBug::RefusalUnheard) => {}
                 false if is_outcome_unknown => leader.planner.lost(&decision),

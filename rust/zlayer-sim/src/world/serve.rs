@@ -38,7 +38,7 @@ impl World {
             }
             (ProcessState::Up, SimEvent::Tick { boot }) if boot == self.server.boots => self.tick(),
             (ProcessState::Up, SimEvent::Durable { boot }) if boot == self.server.boots => {
-                self.durable()
+                self.durable();
             }
             (ProcessState::Up, SimEvent::AtServer { id, up }) => self.receive(id, up),
             (ProcessState::Up, SimEvent::Accepted { id }) => self.accepted(id),

@@ -4,7 +4,7 @@
 //! | file | promise |
 //! |---|---|
 //! | `stops` | no stop causes unrequested downtime, and exclusive replicas never run twice |
-//! | `rest` | a slot serves again if a machine can run it, and the service recovers once the faults end |
+//! | `rest` | a slot serves again if it has a place, and the service recovers once faults end |
 //! | `rivals` | no machine is overcommitted, and other workloads are neither stopped nor starved |
 //! | `honesty` | the status never counts a replica that does not serve |
 //!

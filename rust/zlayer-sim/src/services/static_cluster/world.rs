@@ -273,7 +273,7 @@ impl StaticWorld {
     fn receive(&mut self, Envelope { from, to, message }: Envelope) -> Checked {
         match message {
             Message::Probed(_, None) => {
-                self.with_node(to, |node, now| node.probe_failed(now, from))
+                self.with_node(to, |node, now| node.probe_failed(now, from));
             }
             Message::Probed(sent, Some(health)) => {
                 let Some(node) = self.nodes.get(&to) else { return Ok(()) };
@@ -519,7 +519,7 @@ impl StaticWorld {
                     }
                 }
                 Err(Undecided::Busy) => {
-                    self.requests.push_back((receiver, OperatorRequest::Service(request)))
+                    self.requests.push_back((receiver, OperatorRequest::Service(request)));
                 }
                 // A service that is being removed can be declared again once it is gone.
                 Err(Undecided::Refused(_)) if now >= STORM_MS => {

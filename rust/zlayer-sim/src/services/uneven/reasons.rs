@@ -148,7 +148,7 @@ fn check(state: &State, service: &ServiceRecord, obstacle: Option<&Obstacle>) ->
         free(miss.node, resource)
     };
     if available >= demand[resource]
-        || said != available
+        || reported != available
         || miss.is_too_small == could_fit(miss.node)
     {
         return violation("obstacle");

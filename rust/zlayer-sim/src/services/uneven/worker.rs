@@ -77,7 +77,7 @@ impl Worker {
             };
             let process = self.processes.entry(assignment.fence).or_insert(new);
             if process.is_down && now >= process.started {
-                process.restarts = process.restarts + 1;
+                process.restarts += 1;
                 process.is_down = false;
             }
             let fails = fault.affects(now, node, assignment, process.restarts);

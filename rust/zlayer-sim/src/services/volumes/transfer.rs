@@ -221,7 +221,7 @@ impl<'a> Operation<'a> {
             self.cluster.machines.iter_mut().filter(|machine| Some(machine.node) != except_node)
         {
             machine.disk.remove(&slot);
-            machine.staged.retain(|(staged_slot, _), _| *of != slot);
+            machine.staged.retain(|(staged_slot, _), _| *staged_slot != slot);
         }
     }
 
