@@ -96,7 +96,7 @@ pub(crate) fn absolute_path(value: &Bound<'_, PyAny>) -> PyResult<PathBuf> {
 }
 
 /// Returns a `memoryview` of a buffer. `expected` says in the error what the argument must be.
-fn view<'py>(buffer: &Bound<'py, PyAny>, expected: &str) -> PyResult<Bound<'py, PyAny>> {
+fn memory_view<'py>(buffer: &Bound<'py, PyAny>, expected: &str) -> PyResult<Bound<'py, PyAny>> {
     match host_call::apply("builtins", "memoryview", buffer) {
         Err(error) if error.is_instance_of::<PyTypeError>(buffer.py()) => {
             Err(PyTypeError::new_err(format!("{expected}, not {}", buffer.get_type().name()?)))
@@ -118,7 +118,7 @@ pub(crate) fn entry_data(
         check_len(array.len())?;
         return Ok(array.clone().into());
     }
-    let view = view(data, "an entry's data must be bytes")?;
+    let view = memory_view(data, "an entry's data must be bytes")?;
     check_len(view.getattr("nbytes")?.extract()?)?;
     Ok(view.call_method0("tobytes")?.cast_into::<PyBytes>()?.into())
 }
@@ -164,7 +164,7 @@ pub(crate) fn handles(buffer: &Bound<'_, PyAny>) -> PyResult<Vec<u64>> {
         return words.to_vec(buffer.py());
     }
     // Buffers that are empty, unaligned, signed, or made by ctypes.
-    let view = view(buffer, EXPECTED)?;
+    let view = memory_view(buffer, EXPECTED)?;
     let format: String = view.getattr("format")?.extract()?;
     let native_order = if cfg!(target_endian = "little") { '<' } else { '>' };
     let item_type = format.trim_start_matches(['@', '=', native_order]);

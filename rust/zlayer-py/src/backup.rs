@@ -11,16 +11,16 @@ use crate::errors::CoreError;
 /// Read and check a whole backup file; return its header as JSON.
 #[pyfunction]
 pub(crate) fn inspect_backup(py: Python<'_>, path: &str) -> PyResult<Vec<u8>> {
-    let read = py.detach(|| backup::read(Path::new(path)));
-    let (header, _) = read.map_err(|error| CoreError::new_err(error.to_string()))?;
+    let result = py.detach(|| backup::read(Path::new(path)));
+    let (header, _) = result.map_err(|error| CoreError::new_err(error.to_string()))?;
     serde_json::to_vec(&header).map_err(|error| CoreError::new_err(error.to_string()))
 }
 
 /// Check only the checksum of a backup file of any version; return its header as JSON.
 #[pyfunction]
 pub(crate) fn backup_header(py: Python<'_>, path: &str) -> PyResult<Vec<u8>> {
-    let read = py.detach(|| backup::read_header(Path::new(path)));
-    let header = read.map_err(|error| CoreError::new_err(error.to_string()))?;
+    let result = py.detach(|| backup::read_header(Path::new(path)));
+    let header = result.map_err(|error| CoreError::new_err(error.to_string()))?;
     serde_json::to_vec(&header).map_err(|error| CoreError::new_err(error.to_string()))
 }
 
@@ -45,8 +45,8 @@ pub(crate) fn restore_backup(
 /// Return the encrypted secrets of a backup, as JSON.
 #[pyfunction]
 pub(crate) fn backup_secrets(py: Python<'_>, path: &str) -> PyResult<Vec<u8>> {
-    let read = py.detach(|| backup::read(Path::new(path)));
-    let (_, state) = read.map_err(|error| CoreError::new_err(error.to_string()))?;
+    let result = py.detach(|| backup::read(Path::new(path)));
+    let (_, state) = result.map_err(|error| CoreError::new_err(error.to_string()))?;
     let secrets: Vec<_> = state.secrets().collect();
     serde_json::to_vec(&secrets).map_err(|error| CoreError::new_err(error.to_string()))
 }
@@ -54,16 +54,17 @@ pub(crate) fn backup_secrets(py: Python<'_>, path: &str) -> PyResult<Vec<u8>> {
 /// Return as JSON what a backup's services and jobs depend on, and which work a restore may repeat or skip.
 #[pyfunction]
 pub(crate) fn backup_work(py: Python<'_>, path: &str) -> PyResult<Vec<u8>> {
-    let read = py.detach(|| backup::read(Path::new(path)).map(|(_, state)| BackupWork::of(&state)));
-    let work = read.map_err(|error| CoreError::new_err(error.to_string()))?;
+    let result =
+        py.detach(|| backup::read(Path::new(path)).map(|(_, state)| BackupWork::of(&state)));
+    let work = result.map_err(|error| CoreError::new_err(error.to_string()))?;
     serde_json::to_vec(&work).map_err(|error| CoreError::new_err(error.to_string()))
 }
 
 /// Return the addresses of each server in a backup, and the certificates of the CAs that the cluster trusts, as JSON.
 #[pyfunction]
 pub(crate) fn backup_trust(py: Python<'_>, path: &str) -> PyResult<Vec<u8>> {
-    let read = py.detach(|| backup::read(Path::new(path)));
-    let (_, state) = read.map_err(|error| CoreError::new_err(error.to_string()))?;
+    let result = py.detach(|| backup::read(Path::new(path)));
+    let (_, state) = result.map_err(|error| CoreError::new_err(error.to_string()))?;
     let servers = state.servers().filter(|server| !server.removed);
     let addresses = |server: &ServerRecord| {
         let known = [&server.raft_addr, &server.worker_addr]
@@ -100,8 +101,8 @@ pub(crate) fn stopped_members(
     cluster_id: &str,
     node_id: u64,
 ) -> PyResult<Vec<u8>> {
-    let read = py.detach(|| recover::members(Path::new(control_dir), cluster_id, node_id));
-    let members = read.map_err(|error| CoreError::new_err(error.to_string()))?;
+    let result = py.detach(|| recover::members(Path::new(control_dir), cluster_id, node_id));
+    let members = result.map_err(|error| CoreError::new_err(error.to_string()))?;
     serde_json::to_vec(&members).map_err(|error| CoreError::new_err(error.to_string()))
 }
 
@@ -117,6 +118,6 @@ pub(crate) fn recover_alone(
 ) -> PyResult<String> {
     let recovered =
         py.detach(|| recover::recover(Path::new(control_dir), cluster_id, node_id, is_copy));
-    let kept = recovered.map_err(|error| CoreError::new_err(error.to_string()))?;
-    Ok(kept.to_string_lossy().into_owned())
+    let old_dir = recovered.map_err(|error| CoreError::new_err(error.to_string()))?;
+    Ok(old_dir.to_string_lossy().into_owned())
 }

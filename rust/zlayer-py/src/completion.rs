@@ -28,17 +28,17 @@ fn completion_tuple(
     ticket: u64,
     result: Result<AdminResponse, AdminError>,
 ) -> PyResult<CompletionTuple<'_>> {
-    let json = |error: serde_json::Error| CoreError::new_err(error.to_string());
+    let to_core_error = |error: serde_json::Error| CoreError::new_err(error.to_string());
     let error = match result {
         Ok(AdminResponse::Outcome(Outcome::Refused { refusal })) => {
-            let mut error = serde_json::to_value(&refusal).map_err(json)?;
+            let mut error = serde_json::to_value(&refusal).map_err(to_core_error)?;
             if let Some(fields) = error.as_object_mut() {
                 fields.insert("message".into(), refusal.to_string().into());
             }
             error
         }
         Ok(AdminResponse::Outcome(outcome)) => {
-            let bytes = serde_json::to_vec(&outcome).map_err(json)?;
+            let bytes = serde_json::to_vec(&outcome).map_err(to_core_error)?;
             return Ok((ticket, Some(PyBytes::new(py, &bytes).into_any()), None));
         }
         Ok(AdminResponse::Document(document)) => {
@@ -48,8 +48,8 @@ fn completion_tuple(
                 None,
             ));
         }
-        Ok(AdminResponse::Values(answer)) => {
-            return Ok((ticket, Some(values::answer(py, answer)?), None));
+        Ok(AdminResponse::Values(response)) => {
+            return Ok((ticket, Some(values::response(py, response)?), None));
         }
         Err(error) => request_error(&error),
     };

@@ -10,6 +10,6 @@ use crate::errors::CoreError;
 #[allow(clippy::needless_pass_by_value)] // PyO3 makes the list.
 pub(crate) fn grants_allow(grants: Vec<String>, needed: &str) -> PyResult<bool> {
     let to_core_error = |error: GrantError| CoreError::new_err(error.to_string());
-    let held = grants.iter().map(|text| text.parse()).collect::<Result<Vec<Grant>, _>>();
-    Ok(allows(&held.map_err(to_core_error)?, &needed.parse().map_err(to_core_error)?))
+    let granted = grants.iter().map(|text| text.parse()).collect::<Result<Vec<Grant>, _>>();
+    Ok(allows(&granted.map_err(to_core_error)?, &needed.parse().map_err(to_core_error)?))
 }

@@ -129,7 +129,7 @@ struct TruncatingWriter<'a>(&'a mut String);
 impl fmt::Write for TruncatingWriter<'_> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         let capacity = TEXT_MAX.saturating_sub(self.0.len()).min(text.len());
-        let end = (0..=capacity).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
+        let end = (0..=capacity).rev().find(|index| text.is_char_boundary(*index)).unwrap_or(0);
         self.0.push_str(&text[..end]);
         if end < text.len() { Err(fmt::Error) } else { Ok(()) }
     }

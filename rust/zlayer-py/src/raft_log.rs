@@ -49,7 +49,11 @@ impl RaftLog {
     }
 
     /// Converts an entry's data, and counts it against the limits of one append.
-    fn data(&self, data: &Bound<'_, PyAny>, size: &mut AppendSize) -> PyResult<PyBackedBytes> {
+    fn entry_data(
+        &self,
+        data: &Bound<'_, PyAny>,
+        size: &mut AppendSize,
+    ) -> PyResult<PyBackedBytes> {
         arguments::entry_data(data, |len| {
             size.add(len).map_err(|error| raft_log_error(data.py(), &self.folder, &error))
         })
@@ -99,7 +103,7 @@ impl RaftLog {
     ///     ValueError: the term is below that of the previous entry.
     #[pyo3(signature = (term, data, *, index=None))]
     fn append(&self, term: Int, data: &Bound<'_, PyAny>, index: Option<Int>) -> PyResult<u64> {
-        let bytes = self.data(data, &mut AppendSize::default())?;
+        let bytes = self.entry_data(data, &mut AppendSize::default())?;
         self.with_log(data.py(), |log| log.append(&[(term.0, &*bytes)], index.map(u64::from)))
     }
 
@@ -118,7 +122,7 @@ impl RaftLog {
                     pairs.len()
                 )));
             };
-            pairs.push((integer(&term)?, self.data(&data, &mut size)?));
+            pairs.push((integer(&term)?, self.entry_data(&data, &mut size)?));
             Ok(())
         })?;
         let batch: Vec<(u64, &[u8])> = pairs.iter().map(|(term, data)| (*term, &**data)).collect();

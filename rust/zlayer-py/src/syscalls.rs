@@ -62,7 +62,7 @@ pub(crate) fn setns(descriptor: RawFd) -> PyResult<()> {
 /// Return the value of an extended attribute.
 #[pyfunction]
 pub(crate) fn getxattr(py: Python<'_>, file: FileArgument, name: &[u8]) -> PyResult<Vec<u8>> {
-    read(py, move |buffer| match file {
+    read_into_buffer(py, move |buffer| match file {
         FileArgument::Descriptor(descriptor) => fs::fgetxattr(borrowed(descriptor)?, name, buffer),
         FileArgument::Path(path) => fs::getxattr(path, name, buffer),
     })
@@ -71,7 +71,7 @@ pub(crate) fn getxattr(py: Python<'_>, file: FileArgument, name: &[u8]) -> PyRes
 /// Return the names of a file's extended attributes, each followed by a NUL byte.
 #[pyfunction]
 pub(crate) fn listxattr(py: Python<'_>, file: FileArgument) -> PyResult<Vec<u8>> {
-    read(py, move |buffer| match file {
+    read_into_buffer(py, move |buffer| match file {
         FileArgument::Descriptor(descriptor) => fs::flistxattr(borrowed(descriptor)?, buffer),
         FileArgument::Path(path) => fs::listxattr(path, buffer),
     })
@@ -96,7 +96,7 @@ pub(crate) fn setxattr(
 }
 
 /// Returns the bytes that `call` writes into a buffer. Releases the GIL, because a file system may hang.
-fn read(
+fn read_into_buffer(
     py: Python<'_>,
     call: impl FnOnce(&mut [u8]) -> Result<usize, Errno> + Send,
 ) -> PyResult<Vec<u8>> {

@@ -20,7 +20,7 @@ pub(crate) fn send_writes(
 ) -> Vec<(u64, String)> {
     let (mut converted, mut invalid) = (Vec::with_capacity(writes.len()), Vec::new());
     for (ticket, fields) in writes {
-        match write(&fields) {
+        match value_write(&fields) {
             Ok(write) => converted.push((ticket, write)),
             Err(error) => invalid.push((ticket, error.value(fields.py()).to_string())),
         }
@@ -30,7 +30,7 @@ pub(crate) fn send_writes(
 }
 
 /// Convert `(key, value, if_revision)` or `(writes, conditions)`.
-fn write(fields: &Bound<'_, PyTuple>) -> PyResult<ValueWrite> {
+fn value_write(fields: &Bound<'_, PyTuple>) -> PyResult<ValueWrite> {
     if fields.len() == 3 {
         let (name, value, expected): (Bound<'_, PyAny>, PyBackedBytes, Option<Bound<'_, PyAny>>) =
             fields.extract()?;
@@ -77,7 +77,7 @@ pub(crate) fn value_tuple(py: Python<'_>, stored: StoredValue) -> ValueTuple<'_>
 }
 
 /// Converts a response. The result is never `bytes`, because those mean JSON in a completion.
-pub(crate) fn answer(py: Python<'_>, answer: ValueAnswer) -> PyResult<Bound<'_, PyAny>> {
+pub(crate) fn response(py: Python<'_>, answer: ValueAnswer) -> PyResult<Bound<'_, PyAny>> {
     match answer {
         ValueAnswer::Revision(revision) => revision.into_bound_py_any(py),
         ValueAnswer::Found(values) => {
