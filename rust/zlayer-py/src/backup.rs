@@ -35,7 +35,8 @@ pub(crate) fn restore_backup(
     node_id: u64,
     secrets_json: Option<&[u8]>,
 ) -> PyResult<()> {
-    let (path, dir) = (Path::new(path), Path::new(control_dir));
+    let path = Path::new(path);
+    let dir = Path::new(control_dir);
     let secrets = secrets_json.map(serde_json::from_slice).transpose();
     let secrets = secrets.map_err(|error| CoreError::new_err(format!("secrets: {error}")))?;
     let restored = py.detach(|| backup::restore_with(path, dir, (cluster_id, node_id), secrets));

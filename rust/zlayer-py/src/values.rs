@@ -18,7 +18,8 @@ pub(crate) fn send_writes(
     writes: Vec<(u64, Bound<'_, PyTuple>)>,
     send: impl FnOnce(Vec<(u64, ValueWrite)>),
 ) -> Vec<(u64, String)> {
-    let (mut converted, mut invalid) = (Vec::with_capacity(writes.len()), Vec::new());
+    let mut converted = Vec::with_capacity(writes.len());
+    let mut invalid = Vec::new();
     for (ticket, fields) in writes {
         match value_write(&fields) {
             Ok(write) => converted.push((ticket, write)),
