@@ -1,4 +1,5 @@
-//! Converts the arguments of the public classes. Built-in types take a fast path; others go through [`host_call`].
+//! Converts the arguments of the public classes. Built-in types take a fast path; others go through
+//! [`host_call`].
 
 use std::path::PathBuf;
 
@@ -40,9 +41,10 @@ impl<'a, 'py> FromPyObject<'a, 'py> for Millis {
     }
 }
 
-// Arguments with a default use these functions directly, because `help()` only shows a default that is a literal.
+// Arguments with a default use these functions instead of the wrapper types, because `help()` shows
+// a default only if it is a literal.
 
-/// Converts as [`Int`] does.
+/// Converts an argument to an unsigned integer, as [`Int`] does.
 #[inline]
 pub(crate) fn integer<T: TryFrom<u64>>(value: &Bound<'_, PyAny>) -> PyResult<T> {
     if value.is_exact_instance_of::<PyInt>() {
@@ -51,7 +53,7 @@ pub(crate) fn integer<T: TryFrom<u64>>(value: &Bound<'_, PyAny>) -> PyResult<T> 
     narrow(host_call::apply("operator", "index", value)?.extract()?)
 }
 
-/// Converts as [`Millis`] does.
+/// Converts an argument to milliseconds, as [`Millis`] does.
 #[inline]
 pub(crate) fn milliseconds(value: &Bound<'_, PyAny>) -> PyResult<u64> {
     timedelta_us(value)?.map_or_else(|| integer(value), |us| Ok(us.div_ceil(1_000) as u64))
@@ -89,13 +91,14 @@ fn timedelta_us(value: &Bound<'_, PyAny>) -> PyResult<Option<u128>> {
     u128::try_from(us).map(Some).map_err(|_| PyValueError::new_err("a duration can't be negative"))
 }
 
-/// Converts a `str`, `bytes` or path object to an absolute path, since the program may change its working directory.
+/// Converts a `str`, `bytes` or path object to an absolute path, since the program may change its
+/// working directory.
 pub(crate) fn absolute_path(value: &Bound<'_, PyAny>) -> PyResult<PathBuf> {
     let path: PathBuf = host_call::apply("os", "fsdecode", value)?.extract()?;
     std::path::absolute(path).map_err(|error| PyValueError::new_err(format!("folder: {error}")))
 }
 
-/// Returns a `memoryview` of a buffer. `expected` says in the error what the argument must be.
+/// Returns a `memoryview` of a buffer. `expected` describes the required type in the error message.
 fn memory_view<'py>(buffer: &Bound<'py, PyAny>, expected: &str) -> PyResult<Bound<'py, PyAny>> {
     match host_call::apply("builtins", "memoryview", buffer) {
         Err(error) if error.is_instance_of::<PyTypeError>(buffer.py()) => {
@@ -134,7 +137,7 @@ pub(crate) fn for_each<'py>(
     host_call::iterate(items)?.try_for_each(|item| visit(item?))
 }
 
-/// Returns the items of a sequence of two, or `None` for any other value.
+/// Returns the items of a two-element sequence, or `None` for any other value.
 pub(crate) fn pair<'py>(value: &Bound<'py, PyAny>) -> PyResult<Option<[Bound<'py, PyAny>; 2]>> {
     if let Ok(tuple) = value.cast::<PyTuple>() {
         return Ok(tuple.extract().ok().map(|(first, second)| [first, second]));
@@ -163,7 +166,7 @@ pub(crate) fn handles(buffer: &Bound<'_, PyAny>) -> PyResult<Vec<u64>> {
     {
         return words.to_vec(buffer.py());
     }
-    // Buffers that are empty, unaligned, signed, or made by ctypes.
+    // The slow path, for buffers that are empty, unaligned, signed, or created by ctypes.
     let view = memory_view(buffer, EXPECTED)?;
     let format: String = view.getattr("format")?.extract()?;
     let native_order = if cfg!(target_endian = "little") { '<' } else { '>' };

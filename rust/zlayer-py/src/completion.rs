@@ -8,11 +8,11 @@ use zlayer_node::{AdminError, AdminResponse, Completion};
 use crate::errors::{CoreError, request_error};
 use crate::values;
 
-/// `(ticket, outcome, error)`, where either the outcome or the error is `None`. An outcome is JSON in `bytes`, or the
-/// result of [`values::answer`]. An error is JSON text.
+/// `(ticket, outcome, error)`, where either the outcome or the error is `None`. An outcome is JSON
+/// in `bytes`, or the result of [`values::response`]. An error is JSON text.
 pub(crate) type CompletionTuple<'py> = (u64, Option<Bound<'py, PyAny>>, Option<String>);
 
-/// Converts completed requests.
+/// Converts completed requests to the tuples that Python receives.
 pub(crate) fn completion_tuples(
     py: Python<'_>,
     completions: Vec<Completion>,

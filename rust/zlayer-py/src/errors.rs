@@ -1,5 +1,5 @@
-//! Maps the core's errors to the classes of `zlayer_native.errors`. The matches have no wildcard arm, so a new error
-//! does not compile until it has a Python class.
+//! Maps the core's errors to the classes of `zlayer_native.errors`. The matches have no wildcard
+//! arm, so a new error does not compile until it has a Python class.
 
 use std::path::Path;
 
@@ -97,7 +97,8 @@ pub(crate) fn raft_log_error(py: Python<'_>, folder: &Path, error: &StandaloneEr
     }
 }
 
-/// Converts an error that kept a log from being opened or repaired; `action` is one of those two words.
+/// Converts an error that kept a log from being opened or repaired; `action` is one of those two
+/// words.
 fn open_error(error: &WalError, action: &str) -> PyErr {
     match error {
         WalError::Locked { .. } => RaftLogInUse::new_err(format!(
@@ -135,7 +136,8 @@ pub(crate) fn config_error(py: Python<'_>, error: &impl ToString) -> PyErr {
     exception::<ConfigError>(py, &error.to_string())
 }
 
-/// Describe the error of a command or an administrative request as JSON: code, message, and the leader if known.
+/// Describes the error of a command or an admin request as JSON: code, message, and the leader if
+/// known.
 pub(crate) fn request_error(error: &AdminError) -> serde_json::Value {
     let (code, leader) = match error {
         AdminError::Alone => ("alone", None),

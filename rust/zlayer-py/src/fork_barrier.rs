@@ -1,4 +1,5 @@
-//! Makes `fork` wait for short computations that run without the GIL, so that a child never inherits a locked mutex.
+//! Makes `fork` wait for short computations that run without the GIL, so that a child never
+//! inherits a locked mutex.
 
 use std::sync::Once;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,7 +20,7 @@ impl Drop for Running {
 /// Installs the fork handler. Idempotent.
 pub(crate) fn install() {
     extern "C" fn before_fork() {
-        // The forking thread holds the GIL, so no further computation starts.
+        // The forking thread holds the GIL, so no new computation can start.
         while RUNNING.load(Ordering::Acquire) > 0 {
             std::thread::yield_now();
         }
@@ -31,7 +32,7 @@ pub(crate) fn install() {
     });
 }
 
-/// Runs `work` with the GIL released. It must not wait for I/O or for the GIL.
+/// Runs `work` with the GIL released. `work` must not wait for I/O or for the GIL.
 pub(crate) fn detach<T: Send>(py: Python<'_>, work: impl FnOnce() -> T + Send) -> T {
     RUNNING.fetch_add(1, Ordering::Relaxed);
     py.detach(|| {

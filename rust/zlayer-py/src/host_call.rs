@@ -1,8 +1,10 @@
-//! The only way in which this crate calls Python code: for arguments such as generators, and for exception classes.
+//! All calls from this crate into Python code, which arguments such as generators and exception
+//! classes require.
 //!
-//! Python code can release the GIL. If the interpreter exits meanwhile, CPython before 3.14 ends a daemon thread with
-//! `pthread_exit` when the thread asks for the GIL again. Unwinding through Rust frames would abort the process, so
-//! the thread is parked instead, as newer versions of CPython do themselves.
+//! Python code can release the GIL. If the interpreter exits meanwhile, CPython before 3.14 ends a
+//! daemon thread with `pthread_exit` when the thread asks for the GIL again. Unwinding through Rust
+//! frames would abort the process, so the thread is parked instead, as newer versions of CPython do
+//! themselves.
 
 use std::hint::black_box;
 
@@ -14,7 +16,7 @@ use pyo3::types::PyTuple;
 type Call = unsafe extern "C" fn(*mut PyObject, *mut PyObject) -> *mut PyObject;
 type UnwindingCall = unsafe extern "C-unwind" fn(*mut PyObject, *mut PyObject) -> *mut PyObject;
 
-/// Parks the thread for ever when it is dropped.
+/// Parks the thread forever when dropped.
 struct ParkOnUnwind;
 
 impl Drop for ParkOnUnwind {
@@ -32,8 +34,9 @@ pub(crate) fn call<'py>(
 ) -> PyResult<Bound<'py, PyAny>> {
     let py = function.py();
     let arguments = PyTuple::new(py, arguments.iter().copied())?;
-    // SAFETY: the two ABIs differ only in that the second permits unwinding, which this function can do. `black_box`
-    // keeps the optimiser from applying PyO3's declaration, which says that it can't.
+    // SAFETY: the two ABIs differ only in that `C-unwind` permits unwinding, which
+    // `PyObject_CallObject` can do. `black_box` keeps the optimiser from applying PyO3's
+    // declaration, which rules unwinding out.
     let call_object =
         black_box(unsafe { std::mem::transmute::<Call, UnwindingCall>(PyObject_CallObject) });
     let guard = ParkOnUnwind;

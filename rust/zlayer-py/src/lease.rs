@@ -43,14 +43,15 @@ impl ExpiredLease {
 ///     capacity_max: the maximum number of leases. Memory is allocated as leases are granted.
 #[pyclass(frozen, weakref, module = "zlayer_native")]
 pub(crate) struct LeaseTable {
-    /// Renewals go here without a lock, unless the table is frozen.
+    /// Renewals use the slots directly, without a lock, unless the table is frozen.
     slots: Arc<LeaseSlots>,
     is_frozen: AtomicBool,
     table: Mutex<Table>,
 }
 
 impl LeaseTable {
-    /// Runs `work` on the table with the GIL released, so that the holder of the lock never waits for the GIL.
+    /// Runs `work` on the table with the GIL released, so that the holder of the lock never waits
+    /// for the GIL.
     fn with_table<T: Send>(&self, py: Python<'_>, work: impl FnOnce(&mut Table) -> T + Send) -> T {
         fork_barrier::detach(py, || {
             work(&mut self.table.lock().unwrap_or_else(PoisonError::into_inner))

@@ -1,11 +1,15 @@
-//! The Python extension, and the only crate that uses PyO3. It converts arguments and results, and makes no decisions.
+//! The Python extension, and the only crate that uses PyO3. It converts arguments and results, and
+//! makes no decisions.
 //!
-//! A call either returns immediately, or releases the GIL while it works. Results of the core's threads wait in
-//! bounded queues, which Python drains when an eventfd wakes its event loop. Those threads never call Python.
+//! A call either returns immediately, or releases the GIL while it works. Results of the core's
+//! threads wait in bounded queues, which Python drains when an eventfd wakes its event loop. Those
+//! threads never call Python.
 //!
-//! The doc comments of the public classes are their `help()` text. `tools/gen_stub.py` copies them into `_native.pyi`.
+//! The doc comments of the public classes are their `help()` text. `tools/gen_stub.py` copies them
+//! into `_native.pyi`.
 
-// Needed for PyO3's generated code, calls into Python's C API, fork handlers and raw file descriptors.
+// Needed for PyO3's generated code, calls into Python's C API, fork handlers and raw file
+// descriptors.
 #![allow(unsafe_code)]
 #![allow(clippy::doc_markdown, reason = "many doc comments are Python docstrings")]
 
@@ -72,8 +76,8 @@ mod _native {
     #[pymodule_export]
     use crate::ttl::AdaptiveTtlConfig;
 
-    /// Return the JSON schemas of the types that cross to Python, for `tools/gen_bridge.py`. Only in development
-    /// builds.
+    /// Return the JSON schemas of the types that cross to Python, for `tools/gen_bridge.py`. Only
+    /// in development builds.
     #[cfg(feature = "as-in-tests")]
     #[pyo3::pyfunction]
     fn bridge_schemas() -> String {

@@ -1,7 +1,7 @@
 //! Passes the core's `tracing` events to `_bridge/logs.py` through a bounded queue.
 //!
-//! Nothing is collected before [`start_logs`]. Events that don't fit into the queue are dropped and counted. The reader
-//! polls a file descriptor, so it does not depend on an event loop.
+//! Nothing is collected before [`start_logs`]. Events that don't fit into the queue are dropped and
+//! counted. The reader polls a file descriptor, so it does not depend on an event loop.
 
 use std::collections::VecDeque;
 use std::fmt::{self, Write as _};
@@ -25,7 +25,7 @@ const QUEUE_MAX: usize = 4096;
 /// Maximum bytes of one field's text. Longer text is truncated.
 const TEXT_MAX: usize = 2048;
 
-/// One event: seconds since 1970, level of Python's `logging`, target, message, and fields.
+/// One event: Unix time in seconds, level of Python's `logging`, target, message, and fields.
 type LogEvent = (f64, u8, &'static str, String, Vec<(&'static str, String)>);
 
 #[derive(Default)]
@@ -34,18 +34,20 @@ struct Pending {
     dropped: u64,
 }
 
-/// The queue between the core's threads and the one reader.
+/// The queue from the core's threads to the single reader.
 struct LogQueue {
     pending: Mutex<Pending>,
     wake: WakeFd,
-    /// The process that created the queue. A forked child would share its descriptor, and could inherit a locked mutex.
+    /// The process that created the queue. A forked child would share its descriptor, and could
+    /// inherit a locked mutex.
     process: u32,
 }
 
-/// The queue of this process, or of the parent until [`start_logs`] is called here.
+/// The current queue. In a forked child, this is the parent's queue until [`start_logs`] is called.
 static QUEUE: ArcSwapOption<LogQueue> = ArcSwapOption::const_empty();
 
-/// The installed filter. It is reloaded, because `tracing` allows only one global subscriber per process.
+/// Handle for replacing the filter, because `tracing` allows only one global subscriber per
+/// process.
 static FILTER: Mutex<Option<reload::Handle<Targets, Registry>>> = Mutex::new(None);
 
 /// Layer that puts events into the queue.

@@ -4,8 +4,8 @@ use pyo3::prelude::*;
 
 use crate::errors::ForkedProcess;
 
-/// Id of the process that created a handle. `fork` copies only the calling thread, so a handle in the child would wait
-/// for threads that do not exist.
+/// Id of the process that created a handle. `fork` copies only the calling thread, so a handle in
+/// the child would wait for threads that do not exist.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct OwnerProcess(u32);
 

@@ -1,4 +1,5 @@
-//! The server's core, which `_bridge/server.py` wraps. `model/generated/` has the types of its JSON documents.
+//! The server's core, which `_bridge/server.py` wraps. `model/generated/` has the types of its JSON
+//! documents.
 
 use std::os::fd::IntoRawFd;
 

@@ -1,6 +1,6 @@
 //! System calls that some builds of Python lack, for `_bridge/syscalls.py`.
 //!
-//! They don't depend on the version of the C library.
+//! These wrappers do not depend on the version of the C library.
 
 use std::os::fd::{BorrowedFd, IntoRawFd, RawFd};
 
@@ -31,7 +31,8 @@ fn borrowed<'call>(descriptor: RawFd) -> Result<BorrowedFd<'call>, Errno> {
     if descriptor < 0 {
         return Err(Errno::BADF);
     }
-    // SAFETY: it is not -1, and the caller keeps it open for the one system call that uses it, as with Python's `os`.
+    // SAFETY: the descriptor is not -1, and the caller keeps it open for the duration of the system
+    // call, as with Python's `os`.
     Ok(unsafe { BorrowedFd::borrow_raw(descriptor) })
 }
 
@@ -95,7 +96,8 @@ pub(crate) fn setxattr(
     written.map_err(os_error)
 }
 
-/// Returns the bytes that `call` writes into a buffer. Releases the GIL, because a file system may hang.
+/// Returns the bytes that `call` writes into a buffer. Releases the GIL, because a file system may
+/// hang.
 fn read_into_buffer(
     py: Python<'_>,
     call: impl FnOnce(&mut [u8]) -> Result<usize, Errno> + Send,

@@ -12,8 +12,8 @@ use zlayer_node::{ChangedValue, StoredValue, ValueAnswer, ValueWrite};
 /// Key, value, revision, and the revision that created the key.
 pub(crate) type ValueTuple<'py> = (String, Bound<'py, PyBytes>, u64, u64);
 
-/// Converts writes and passes the valid ones to `send`. Returns the ticket and error of each invalid write, so that it
-/// does not fail other callers' writes.
+/// Converts writes and passes the valid ones to `send`. Returns the ticket and error of each
+/// invalid write, so that one caller's mistake does not fail the others' writes.
 pub(crate) fn send_writes(
     writes: Vec<(u64, Bound<'_, PyTuple>)>,
     send: impl FnOnce(Vec<(u64, ValueWrite)>),
@@ -30,7 +30,7 @@ pub(crate) fn send_writes(
     invalid
 }
 
-/// Convert `(key, value, if_revision)` or `(writes, conditions)`.
+/// Converts `(key, value, if_revision)` to a put, or `(writes, conditions)` to a transaction.
 fn value_write(fields: &Bound<'_, PyTuple>) -> PyResult<ValueWrite> {
     if fields.len() == 3 {
         let (name, value, expected): (Bound<'_, PyAny>, PyBackedBytes, Option<Bound<'_, PyAny>>) =
@@ -77,7 +77,7 @@ pub(crate) fn value_tuple(py: Python<'_>, stored: StoredValue) -> ValueTuple<'_>
     (stored.key, PyBytes::new(py, &stored.value.0), stored.revision, stored.created_revision)
 }
 
-/// Converts a response. The result is never `bytes`, because those mean JSON in a completion.
+/// Converts a response. The result is never `bytes`, because `bytes` in a completion mean JSON.
 pub(crate) fn response(py: Python<'_>, answer: ValueAnswer) -> PyResult<Bound<'_, PyAny>> {
     match answer {
         ValueAnswer::Revision(revision) => revision.into_bound_py_any(py),

@@ -1,5 +1,5 @@
-//! A prost codec with small buffers. A heartbeat has some 30 bytes; tonic's default of 8 KiB for each direction of each
-//! stream would be most of the memory of a connected worker.
+//! A prost codec with small buffers. A heartbeat is about 30 bytes, so tonic's default of 8 KiB per
+//! stream and direction would make up most of a connected worker's memory.
 
 use std::marker::PhantomData;
 
@@ -10,10 +10,10 @@ use tonic_prost::{ProstDecoder, ProstEncoder};
 /// Initial size of a stream's encode and decode buffers, bytes. The largest common message fits.
 const BUFFER_BYTES: usize = 256;
 
-/// Bytes of encoded messages after which a stream yields to the connection.
+/// Number of encoded bytes after which a stream yields to the connection.
 const YIELD_BYTES: usize = 8 * 1024;
 
-/// [`tonic_prost::ProstCodec`] with [`BufferSettings`] for many quiet streams.
+/// A [`tonic_prost::ProstCodec`] whose [`BufferSettings`] suit many mostly idle streams.
 #[derive(Debug, Clone)]
 pub struct SmallCodec<T, U>(PhantomData<(T, U)>);
 
