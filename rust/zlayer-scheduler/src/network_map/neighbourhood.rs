@@ -81,17 +81,18 @@ impl<'a> Neighbourhood<'a> {
     /// Make the map, given the fences of the endpoints of those services.
     pub fn map(&self, endpoints: &BTreeSet<u64>) -> NetworkMap {
         let mut map = NetworkMap::default();
-        let all = self.state.network_users().flat_map(|service| placed(service));
-        let near = all.map(|other| (other, self.relying_on(other)));
+        let replicas = self.state.network_users().flat_map(|service| placed(service));
+        let near = replicas.map(|other| (other, self.local_peers_of(other)));
         let near: Vec<_> = near.filter(|(_, fences)| !fences.is_empty()).collect();
         if near.is_empty() {
             return map;
         }
-        let (own, addresses) = match self.settings_of(self.node) {
-            Ok(found) => found,
-            Err(why) => {
-                let fences: BTreeSet<u64> = near.into_iter().flat_map(|(_, all)| all).collect();
-                map.faults = fences.into_iter().map(|fence| (fence, why.to_owned())).collect();
+        let (local, addresses) = match self.network_settings(self.node) {
+            Ok(settings) => settings,
+            Err(reason) => {
+                let fences: BTreeSet<u64> =
+                    near.into_iter().flat_map(|(_, fences)| fences).collect();
+                map.faults = fences.into_iter().map(|fence| (fence, reason.to_owned())).collect();
                 return map;
             }
         };
@@ -100,7 +101,7 @@ impl<'a> Neighbourhood<'a> {
         let (mut peers, mut faults) = (BTreeMap::new(), BTreeMap::new());
         for (other, mut fences) in near {
             let (node, fence) = (other.replica.grant.node, other.replica.fence);
-            let address = other.replica.host_number.map(|number| own.address(number));
+            let address = other.replica.host_number.map(|number| local.address(number));
             for name in self.shared(other.service, other.spec) {
                 map.networks.entry(name).or_default().members.extend(address);
             }
@@ -119,19 +120,21 @@ impl<'a> Neighbourhood<'a> {
             }
             // What one project runs must not make another's services degraded.
             fences.retain(|fence| !self.is_foreign_ingress(other, *fence));
-            match peers.entry(node).or_insert_with(|| self.peer(own, node)) {
+            match peers.entry(node).or_insert_with(|| self.peer(local, node)) {
                 Ok(peer) => {
                     peer.replicas.extend(address);
                     peer.fences.extend(fences);
                 }
-                Err(why) => faults.extend(fences.into_iter().map(|fence| (fence, why.clone()))),
+                Err(reason) => {
+                    faults.extend(fences.into_iter().map(|fence| (fence, reason.clone())))
+                }
             }
         }
         map.peers = peers.into_values().flatten().collect();
         map.faults = faults.into_iter().collect();
         for service in self.services() {
-            self.add_service(&mut map, own, service, endpoints);
-            self.add_published(&mut map, own, service, endpoints);
+            self.add_service(&mut map, local, service, endpoints);
+            self.add_published(&mut map, local, service, endpoints);
         }
         map
     }
@@ -144,7 +147,7 @@ impl<'a> Neighbourhood<'a> {
     }
 
     /// Return the fences of the node's replicas that exchange packets with this one.
-    fn relying_on(&self, other: Placed<'_>) -> Vec<u64> {
+    fn local_peers_of(&self, other: Placed<'_>) -> Vec<u64> {
         let shared = self.shared(other.service, other.spec);
         let neighbours = shared.iter().flat_map(|name| &self.networks[name]);
         let proxies = self.ingresses.iter().filter(|_| private_route(other.spec).is_some());
@@ -156,10 +159,10 @@ impl<'a> Neighbourhood<'a> {
     /// different project.
     fn is_foreign_ingress(&self, other: Placed<'_>, fence: u64) -> bool {
         let project = project_of(&other.service.name);
-        let own = || self.state.assigned_version(self.node, fence);
+        let local_version = || self.state.assigned_version(self.node, fence);
         other.spec.is_ingress()
             && project != DEFAULT
-            && own().is_none_or(|(service, _)| project_of(&service.name) != project)
+            && local_version().is_none_or(|(service, _)| project_of(&service.name) != project)
     }
 
     fn liveness(&self, node: NodeId) -> Option<Liveness> {
@@ -167,7 +170,10 @@ impl<'a> Neighbourhood<'a> {
     }
 
     /// Return a node's settings and addresses, or why it can't have a hub.
-    fn settings_of(&self, node: NodeId) -> Result<(&'a NodeNetwork, NodeAddresses), &'static str> {
+    fn network_settings(
+        &self,
+        node: NodeId,
+    ) -> Result<(&'a NodeNetwork, NodeAddresses), &'static str> {
         let inventory = self.state.node(node).and_then(|record| record.inventory.as_ref());
         let settings = inventory.and_then(|inventory| inventory.network.as_deref());
         let support = settings.map(|settings| settings.support).unwrap_or_default();
@@ -179,24 +185,25 @@ impl<'a> Neighbourhood<'a> {
     }
 
     /// Return another node as a peer, or why there can be no tunnel to it.
-    fn peer(&self, own: &NodeNetwork, id: NodeId) -> Result<TunnelPeer, String> {
+    fn peer(&self, local: &NodeNetwork, id: NodeId) -> Result<TunnelPeer, String> {
         let record = self.state.node(id);
         let name = record.map(|record| record.name.clone()).filter(|name| !name.is_empty());
         let name = name.unwrap_or_else(|| format!("node {id}"));
-        let fault = |why: &str| format!("no tunnel to {name}: {why}");
-        let (theirs, node) = self.settings_of(id).map_err(|why| fault(&format!("there, {why}")))?;
-        if own.key.is_empty() || theirs.key.is_empty() {
+        let fault = |reason: &str| format!("no tunnel to {name}: {reason}");
+        let (remote, node) =
+            self.network_settings(id).map_err(|reason| fault(&format!("there, {reason}")))?;
+        if local.key.is_empty() || remote.key.is_empty() {
             return Err(fault("install wireguard-tools on both nodes, and restart their daemons"));
         }
-        if own.range != theirs.range {
+        if local.range != remote.range {
             return Err(fault("set services.network.range to the same value on both nodes"));
         }
         let address = record.and_then(|record| record.address()?.parse().ok());
         let address = address.ok_or_else(|| fault("it has no address: set --advertise on it"))?;
         Ok(TunnelPeer {
             name,
-            key: theirs.key.clone(),
-            endpoint: SocketAddr::new(address, theirs.port),
+            key: remote.key.clone(),
+            endpoint: SocketAddr::new(address, remote.port),
             node,
             replicas: BTreeSet::new(),
             fences: BTreeSet::new(),
@@ -206,11 +213,11 @@ impl<'a> Neighbourhood<'a> {
     fn add_service(
         &self,
         map: &mut NetworkMap,
-        own: &NodeNetwork,
+        local: &NodeNetwork,
         service: &ServiceRecord,
         endpoints: &BTreeSet<u64>,
     ) {
-        let Some(address) = service.host_number.map(|number| own.address(number)) else { return };
+        let Some(address) = service.host_number.map(|number| local.address(number)) else { return };
         for spec in service.live_specs() {
             for network in self.shared(service, spec) {
                 let names = &mut map.networks.entry(network).or_default().names;
@@ -220,13 +227,13 @@ impl<'a> Neighbourhood<'a> {
                 }
             }
         }
-        let address_of = |other: &Placed<'_>| Some(own.address(other.replica.host_number?));
-        let has_way = |other: &Placed<'_>| {
+        let address_of = |other: &Placed<'_>| Some(local.address(other.replica.host_number?));
+        let is_reachable = |other: &Placed<'_>| {
             let node = other.replica.grant.node;
             !self.shared(service, other.spec).is_empty()
-                && (node == self.node || self.peer(own, node).is_ok())
+                && (node == self.node || self.peer(local, node).is_ok())
         };
-        let reached: Vec<_> = placed(service).filter(has_way).collect();
+        let reached: Vec<_> = placed(service).filter(is_reachable).collect();
         let targets = self.targets(reached.clone(), endpoints);
         if !targets.iter().any(|target| self.is_lost(target)) {
             map.lost
@@ -241,7 +248,7 @@ impl<'a> Neighbourhood<'a> {
     fn add_published(
         &self,
         map: &mut NetworkMap,
-        own: &NodeNetwork,
+        settings: &NodeNetwork,
         service: &ServiceRecord,
         endpoints: &BTreeSet<u64>,
     ) {
@@ -260,7 +267,7 @@ impl<'a> Neighbourhood<'a> {
             }
             let port_of = |other: &Placed<'_>| {
                 let port = other.spec.published().iter().find(|port| is_same(port))?.target;
-                Some(ReplicaPort { address: own.address(other.replica.host_number?), port })
+                Some(ReplicaPort { address: settings.address(other.replica.host_number?), port })
             };
             let holds_port = |other: &Placed<'_>| other.spec.has_fixed_port(declared.port);
             let rivals = local
@@ -286,7 +293,11 @@ impl<'a> Neighbourhood<'a> {
     /// Choose the targets of new connections: endpoints first, then replicas that may become
     /// endpoints, then stopping replicas. Replicas on a lost node come last; they may still work if
     /// only the daemon is gone.
-    fn targets<'s>(&self, mut all: Vec<Placed<'s>>, endpoints: &BTreeSet<u64>) -> Vec<Placed<'s>> {
+    fn targets<'s>(
+        &self,
+        mut candidates: Vec<Placed<'s>>,
+        endpoints: &BTreeSet<u64>,
+    ) -> Vec<Placed<'s>> {
         let serves =
             |replica: &ReplicaRecord| endpoints.contains(&replica.fence) && !replica.stopping;
         // Without a probe, a replica is healthy before it listens. So it gets connections only once
@@ -304,8 +315,8 @@ impl<'a> Neighbourhood<'a> {
                 is_unproven(other),
             )
         };
-        let best = all.iter().map(rank).min();
-        all.retain(|other| Some(rank(other)) == best);
-        all
+        let best = candidates.iter().map(rank).min();
+        candidates.retain(|other| Some(rank(other)) == best);
+        candidates
     }
 }

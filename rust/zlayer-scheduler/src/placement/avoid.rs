@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn taken_ports_count_only_when_there_are_many_and_waits_exclude_nothing() {
+    fn port_collisions_count_in_batches_and_put_last_never_excludes() {
         let (mut failures, now) = (Failures::default(), MonoMs(1_000));
         (0..9).for_each(|_| failures.record_collision(7, now));
         failures.forget(now);

@@ -60,10 +60,10 @@ pub(super) struct Scratch {
 
 impl Scratch {
     /// Resize the buffers for a search.
-    pub(super) fn fit(&mut self, slots: usize, classes: usize, zones: usize) {
-        self.counts.resize(slots, 0);
-        self.going.resize(slots, 0);
-        self.homes.resize(slots, 0);
+    pub(super) fn fit(&mut self, nodes: usize, classes: usize, zones: usize) {
+        self.counts.resize(nodes, 0);
+        self.going.resize(nodes, 0);
+        self.homes.resize(nodes, 0);
         self.going_in_zone.clear();
         self.going_in_zone.resize(zones, 0);
         self.zone_of.resize(classes, NO_ZONE);

@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Allocation, Amounts, Demand, ServiceId};
 
-use super::fleet::{Fleet, Slot};
+use super::fleet::{Fleet, NodeEntry};
 use super::node::Availability;
 
 impl Fleet {
     /// Return the resources of the available nodes, used or not.
     pub fn capacity(&self) -> Amounts {
         let mut sum = Amounts::default();
-        for slot in self.indexes().map(|index| &self.slots[index as usize]) {
-            if slot.availability == Availability::Available {
-                slot.room.add_capacity(&mut sum);
+        for entry in self.indexes().map(|index| &self.entries[index as usize]) {
+            if entry.availability == Availability::Available {
+                entry.room.add_capacity(&mut sum);
             }
         }
         sum
@@ -22,7 +22,8 @@ impl Fleet {
 
     /// Whether all that a grant has is free on its node.
     pub(crate) fn is_free(&self, demand: &Demand, grant: &Allocation) -> bool {
-        self.index(grant.node).is_some_and(|at| self.slots[at as usize].room.is_free(demand, grant))
+        self.index(grant.node)
+            .is_some_and(|index| self.entries[index as usize].room.is_free(demand, grant))
     }
 
     /// Whether nodes exist that run replicas, but are too few, too small or of the wrong kind to
@@ -33,7 +34,7 @@ impl Fleet {
 
     /// Whether the nodes could run this many replicas at once if all of them were ready and empty.
     pub fn could_ever_hold(&self, demand: &Demand, wanted: u32) -> bool {
-        self.could_hold(demand, wanted, |slot| slot.room.places_if_empty(demand))
+        self.could_hold(demand, wanted, |entry| entry.room.places_if_empty(demand))
     }
 
     /// Whether the usable nodes could run this many replicas at once when their tasks have ended.
@@ -45,17 +46,17 @@ impl Fleet {
         demand: &Demand,
         wanted: u32,
         is_usable: impl Fn(NodeId) -> bool,
-        lasting: impl Fn(ServiceId) -> Option<&'a Demand>,
+        service_demand: impl Fn(ServiceId) -> Option<&'a Demand>,
     ) -> bool {
-        self.could_hold(demand, wanted, |slot| {
-            if !is_usable(slot.id) {
+        self.could_hold(demand, wanted, |entry| {
+            if !is_usable(entry.id) {
                 return 0;
             }
-            let mut room = slot.room.clone();
+            let mut room = entry.room.clone();
             room.clear();
             let mut take =
-                |demand: &Demand| room.lacks(demand).is_none().then(|| room.take(slot.id, demand));
-            for held in slot.services.iter().filter_map(|service| lasting(*service)) {
+                |demand: &Demand| room.lacks(demand).is_none().then(|| room.take(entry.id, demand));
+            for held in entry.services.iter().filter_map(|service| service_demand(*service)) {
                 take(held);
             }
             (0..wanted).map_while(|_| take(demand)).count() as u64
@@ -63,18 +64,23 @@ impl Fleet {
     }
 
     /// Whether the nodes that suit a demand have this many places, within its limits for nodes and zones.
-    fn could_hold(&self, demand: &Demand, wanted: u32, places_on: impl Fn(&Slot) -> u64) -> bool {
+    fn could_hold(
+        &self,
+        demand: &Demand,
+        wanted: u32,
+        places_on: impl Fn(&NodeEntry) -> u64,
+    ) -> bool {
         let limit = |max: u32| if max == 0 { u64::MAX } else { max.into() };
         let (mut places, mut in_zone) = (0_u64, BTreeMap::<&str, u64>::new());
         for class in self.classes.iter().filter(|class| class.key.lacks(demand).is_none()) {
             let in_zone = in_zone.entry(class.key.zone(&demand.over)).or_default();
-            let slots = class
+            let entries = class
                 .members
                 .iter()
-                .map(|(_, at)| &self.slots[*at as usize])
-                .filter(|slot| demand.allows(slot.id));
-            for slot in slots.filter(|slot| slot.availability != Availability::RunsNothing) {
-                let here = places_on(slot).min(wanted.into());
+                .map(|(_, index)| &self.entries[*index as usize])
+                .filter(|entry| demand.allows(entry.id));
+            for entry in entries.filter(|entry| entry.availability != Availability::RunsNothing) {
+                let here = places_on(entry).min(wanted.into());
                 let here = here.min(limit(demand.max_per_node));
                 let here = here.min(limit(demand.max_per_zone) - *in_zone);
                 *in_zone += here;

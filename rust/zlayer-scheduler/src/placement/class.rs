@@ -24,7 +24,7 @@ pub(super) struct ClassKey {
 }
 
 impl ClassKey {
-    pub(super) fn of(node: &Node) -> Self {
+    pub(super) fn new(node: &Node) -> Self {
         Self {
             os: node.os.clone(),
             arch: node.arch.clone(),
@@ -98,8 +98,8 @@ impl Class {
     }
 
     pub(super) fn add(&mut self, id: NodeId, index: u32) {
-        let at = self.members.partition_point(|(member, _)| *member < id);
-        self.members.insert(at, (id, index));
+        let position = self.members.partition_point(|(member, _)| *member < id);
+        self.members.insert(position, (id, index));
         self.is_stale = true;
     }
 

@@ -11,7 +11,7 @@ use super::node::Availability;
 use super::reason::PlacementReason;
 
 /// The inputs that are shared by the explanations for all nodes.
-struct Question<'a> {
+struct ExplainContext<'a> {
     demand: &'a Demand,
     pinned: Option<NodeId>,
     avoid: &'a BTreeMap<NodeId, Avoid>,
@@ -35,23 +35,23 @@ impl Fleet {
         pinned: Option<NodeId>,
         avoid: &BTreeMap<NodeId, Avoid>,
     ) -> Vec<(NodeId, PlacementReason)> {
-        let question = self.question(service, demand, pinned, avoid);
+        let context = self.context(service, demand, pinned, avoid);
         // What a class lacks is the same for all of its members.
-        let mut of_class: BTreeMap<u32, Option<PlacementReason>> = BTreeMap::new();
+        let mut class_reason: BTreeMap<u32, Option<PlacementReason>> = BTreeMap::new();
         self.indexes()
             .map(|index| {
-                let slot = &self.slots[index as usize];
-                let of_class = of_class
-                    .entry(slot.class)
-                    .or_insert_with(|| self.classes[slot.class as usize].key.lacks(demand));
-                (slot.id, self.reason(index, of_class.as_ref(), &question))
+                let entry = &self.entries[index as usize];
+                let class_reason = class_reason
+                    .entry(entry.class)
+                    .or_insert_with(|| self.classes[entry.class as usize].key.lacks(demand));
+                (entry.id, self.reason(index, class_reason.as_ref(), &context))
             })
             .collect()
     }
 
     /// Whether a node's operating system, architecture and labels are what a service asks for.
     pub fn suits(&self, node: NodeId, demand: &Demand) -> bool {
-        let class = |index| &self.classes[self.slots[index as usize].class as usize];
+        let class = |index| &self.classes[self.entries[index as usize].class as usize];
         demand.allows(node)
             && self.index(node).is_some_and(|index| class(index).key.lacks(demand).is_none())
     }
@@ -68,8 +68,8 @@ impl Fleet {
         avoid: &BTreeMap<NodeId, Avoid>,
     ) -> Result<Allocation, PlacementReason> {
         let index = self.check_on(service, demand, node, avoid)?;
-        let grant = self.slots[index as usize].room.take(node, demand);
-        self.count_in(service, index);
+        let grant = self.entries[index as usize].room.take(node, demand);
+        self.add_replica(service, index);
         self.refresh(index);
         Ok(grant)
     }
@@ -83,9 +83,10 @@ impl Fleet {
         avoid: &BTreeMap<NodeId, Avoid>,
     ) -> Result<u32, PlacementReason> {
         let index = self.index(node).ok_or(PlacementReason::Pinned { to: node })?;
-        let of_class = self.classes[self.slots[index as usize].class as usize].key.lacks(demand);
-        let question = self.question(service, demand, None, avoid);
-        match self.reason(index, of_class.as_ref(), &question) {
+        let class_reason =
+            self.classes[self.entries[index as usize].class as usize].key.lacks(demand);
+        let context = self.context(service, demand, None, avoid);
+        match self.reason(index, class_reason.as_ref(), &context) {
             PlacementReason::NotChosen | PlacementReason::Stalled => Ok(index),
             reason => Err(reason),
         }
@@ -99,76 +100,83 @@ impl Fleet {
     /// Replicas of a service in the zone of each node that has some, and on the node itself.
     pub fn crowding(&self, service: ServiceId, demand: &Demand) -> BTreeMap<NodeId, (u32, u32)> {
         let avoid = BTreeMap::new();
-        let Question { counts, in_zone, .. } = self.question(service, demand, None, &avoid);
+        let ExplainContext { counts, in_zone, .. } = self.context(service, demand, None, &avoid);
         let of_node = |(index, count): (u32, u32)| {
             let in_zone = in_zone.get(self.zone(index, demand)).copied().unwrap_or(count);
-            (self.slots[index as usize].id, (in_zone, count))
+            (self.entries[index as usize].id, (in_zone, count))
         };
         counts.into_iter().map(of_node).collect()
     }
 
-    fn question<'a>(
+    fn context<'a>(
         &'a self,
         service: ServiceId,
         demand: &'a Demand,
         pinned: Option<NodeId>,
         avoid: &'a BTreeMap<NodeId, Avoid>,
-    ) -> Question<'a> {
+    ) -> ExplainContext<'a> {
         let counts: BTreeMap<u32, u32> = self.held(service).collect();
         let mut in_zone = BTreeMap::new();
         for (index, count) in &counts {
             *in_zone.entry(self.zone(*index, demand)).or_default() += count;
         }
         let avoids_stalled = pinned.is_none() && self.avoids_stalled(demand);
-        Question { demand, pinned: pinned.or(demand.node), avoid, avoids_stalled, counts, in_zone }
+        ExplainContext {
+            demand,
+            pinned: pinned.or(demand.node),
+            avoid,
+            avoids_stalled,
+            counts,
+            in_zone,
+        }
     }
 
     fn zone(&self, index: u32, demand: &Demand) -> &str {
-        self.classes[self.slots[index as usize].class as usize].key.zone(&demand.over)
+        self.classes[self.entries[index as usize].class as usize].key.zone(&demand.over)
     }
 
     fn reason(
         &self,
         index: u32,
-        of_class: Option<&PlacementReason>,
-        question: &Question<'_>,
+        class_reason: Option<&PlacementReason>,
+        context: &ExplainContext<'_>,
     ) -> PlacementReason {
-        let slot = &self.slots[index as usize];
-        match slot.availability {
+        let entry = &self.entries[index as usize];
+        match entry.availability {
             Availability::Available => {}
             Availability::NotReady(state) => return PlacementReason::NotReady { state },
             Availability::Draining => return PlacementReason::Draining,
             Availability::Cordoned => return PlacementReason::Cordoned,
             Availability::RunsNothing => return PlacementReason::RunsNothing,
         }
-        if let Some(reason) = of_class {
+        if let Some(reason) = class_reason {
             return reason.clone();
         }
-        if let Some(to) = question.pinned.filter(|to| *to != slot.id) {
+        if let Some(to) = context.pinned.filter(|to| *to != entry.id) {
             return PlacementReason::Pinned { to };
         }
-        if question.demand.excludes(slot.id) {
+        if context.demand.excludes(entry.id) {
             return PlacementReason::Excluded;
         }
-        if let Some(&Avoid { failures, retry_in_ms }) = question.avoid.get(&slot.id)
+        if let Some(&Avoid { failures, retry_in_ms }) = context.avoid.get(&entry.id)
             && retry_in_ms > 0
         {
             return PlacementReason::RecentlyFailed { failures, retry_in_ms };
         }
-        if let Some(reason) = slot.room.lacks(question.demand) {
+        if let Some(reason) = entry.room.lacks(context.demand) {
             return reason;
         }
-        let Demand { max_per_node, max_per_zone, .. } = *question.demand;
-        let count = question.counts.get(&index).copied().unwrap_or(0);
+        let Demand { max_per_node, max_per_zone, .. } = *context.demand;
+        let count = context.counts.get(&index).copied().unwrap_or(0);
         if max_per_node != 0 && count >= max_per_node {
             return PlacementReason::MaxPerNode { max: max_per_node };
         }
-        let zone = self.zone(index, question.demand);
-        let count = question.in_zone.get(zone).copied().unwrap_or(0);
+        let zone = self.zone(index, context.demand);
+        let count = context.in_zone.get(zone).copied().unwrap_or(0);
         if max_per_zone != 0 && count >= max_per_zone {
             return PlacementReason::MaxPerZone { zone: zone.to_owned(), max: max_per_zone };
         }
-        if question.avoids_stalled && self.stalled.contains(&slot.id) {
+        if context.avoids_stalled && self.stalled.contains(&entry.id) {
             return PlacementReason::Stalled;
         }
         PlacementReason::NotChosen

@@ -28,7 +28,7 @@ pub(super) struct Filter {
     /// Indexes of class and zone.
     pub(super) classes: Vec<(u32, u32)>,
     zones: BTreeMap<String, u32>,
-    seen: usize,
+    classes_checked: usize,
 }
 
 impl Filter {
@@ -42,8 +42,8 @@ impl Filter {
         self.zones.get(name).map(|zone| *zone as usize)
     }
 
-    fn see(&mut self, classes: &[Class], demand: &Demand) {
-        for (index, class) in classes.iter().enumerate().skip(self.seen) {
+    fn add_new_classes(&mut self, classes: &[Class], demand: &Demand) {
+        for (index, class) in classes.iter().enumerate().skip(self.classes_checked) {
             if class.key.lacks(demand).is_some() {
                 continue;
             }
@@ -55,7 +55,7 @@ impl Filter {
             });
             self.classes.push((index as u32, zone));
         }
-        self.seen = classes.len();
+        self.classes_checked = classes.len();
     }
 }
 
@@ -79,7 +79,7 @@ impl Filters {
             self.0.clear();
         }
         let filter = self.0.entry(key).or_default();
-        filter.see(classes, demand);
+        filter.add_new_classes(classes, demand);
         filter
     }
 }

@@ -11,23 +11,23 @@ use super::class::{Class, ClassKey};
 use super::filter::Filters;
 use super::load_tree::{Bound, LoadTree};
 use super::node::{Availability, Node};
-use super::room::Room;
+use super::room::NodeResources;
 
 /// Empty classes are dropped once there are this many more classes than twice the number of nodes.
 const CLASSES_SPARE: usize = 64;
 
 /// A node with what is granted on it.
 #[derive(Debug, Clone)]
-pub(super) struct Slot {
+pub(super) struct NodeEntry {
     pub(super) id: NodeId,
     pub(super) class: u32,
     pub(super) availability: Availability,
-    pub(super) room: Room,
+    pub(super) room: NodeResources,
     /// The service of each replica here, in no order.
     pub(super) services: Vec<ServiceId>,
 }
 
-impl Slot {
+impl NodeEntry {
     fn bound(&self) -> Bound {
         match self.availability {
             Availability::Available => self.room.bound(self.id),
@@ -47,7 +47,7 @@ pub(crate) struct Reserved {
 /// All nodes that work can be placed on, and what is granted on them.
 #[derive(Debug, Clone, Default)]
 pub struct Fleet {
-    pub(super) slots: Vec<Slot>,
+    pub(super) entries: Vec<NodeEntry>,
     by_id: BTreeMap<NodeId, u32>,
     unused: Vec<u32>,
     pub(super) classes: Vec<Class>,
@@ -68,30 +68,30 @@ impl Fleet {
     pub fn set_node(&mut self, node: &Node) {
         let class = self.class_for(node);
         let Some(index) = self.index(node.id) else {
-            let slot = Slot {
+            let entry = NodeEntry {
                 id: node.id,
                 class,
                 availability: node.availability,
-                room: Room::new(node),
+                room: NodeResources::new(node),
                 services: Vec::new(),
             };
-            let index = self.unused.pop().unwrap_or(self.slots.len() as u32);
-            if index as usize == self.slots.len() {
-                self.slots.push(slot);
+            let index = self.unused.pop().unwrap_or(self.entries.len() as u32);
+            if index as usize == self.entries.len() {
+                self.entries.push(entry);
             } else {
-                self.slots[index as usize] = slot;
+                self.entries[index as usize] = entry;
             }
             self.by_id.insert(node.id, index);
             self.join(class, node.id, index);
             return;
         };
-        let slot = &mut self.slots[index as usize];
-        slot.availability = node.availability;
-        slot.room.set_capacity(node);
-        if slot.class == class {
+        let entry = &mut self.entries[index as usize];
+        entry.availability = node.availability;
+        entry.room.set_capacity(node);
+        if entry.class == class {
             self.refresh(index);
         } else {
-            let former = std::mem::replace(&mut slot.class, class);
+            let former = std::mem::replace(&mut entry.class, class);
             // Join the new class first: leaving the old one may drop empty classes and renumber the
             // rest.
             self.join(class, node.id, index);
@@ -102,7 +102,7 @@ impl Fleet {
     /// Change whether anything new is placed on a node.
     pub fn set_availability(&mut self, id: NodeId, availability: Availability) {
         if let Some(index) = self.index(id) {
-            self.slots[index as usize].availability = availability;
+            self.entries[index as usize].availability = availability;
             self.refresh(index);
         }
     }
@@ -130,17 +130,17 @@ impl Fleet {
     /// counts even if it is busy, because work can't be taken back from a stalled node.
     pub(super) fn avoids_stalled(&self, demand: &Demand) -> bool {
         !self.stalled.is_empty()
-            && self.available_for(demand).any(|slot| {
-                !self.stalled.contains(&slot.id) && slot.room.places_if_empty(demand) > 0
+            && self.available_for(demand).any(|entry| {
+                !self.stalled.contains(&entry.id) && entry.room.places_if_empty(demand) > 0
             })
     }
 
     /// Forget a node and all that is granted on it.
     pub fn remove_node(&mut self, id: NodeId) {
         let Some(index) = self.by_id.remove(&id) else { return };
-        let slot = &mut self.slots[index as usize];
-        let class = slot.class;
-        for service in std::mem::take(&mut slot.services) {
+        let entry = &mut self.entries[index as usize];
+        let class = entry.class;
+        for service in std::mem::take(&mut entry.services) {
             if let Some(nodes) = self.services.get_mut(&service) {
                 nodes.remove(&index);
                 if nodes.is_empty() {
@@ -155,8 +155,8 @@ impl Fleet {
     /// Account for an existing grant, such as one from the log. Returns whether the node is known.
     pub fn hold(&mut self, service: ServiceId, demand: &Demand, grant: &Allocation) -> bool {
         let Some(index) = self.index(grant.node) else { return false };
-        self.slots[index as usize].room.hold(demand, grant);
-        self.count_in(service, index);
+        self.entries[index as usize].room.hold(demand, grant);
+        self.add_replica(service, index);
         self.refresh(index);
         true
     }
@@ -175,10 +175,10 @@ impl Fleet {
     {
         let mut counts = vec![Vec::<(u32, u32)>::new(); services.len()];
         for index in self.indexes().collect::<Vec<_>>() {
-            let slot = &mut self.slots[index as usize];
-            for (service, demand, grant) in granted(slot.id) {
-                slot.room.hold(demand, grant);
-                slot.services.push(services[service]);
+            let entry = &mut self.entries[index as usize];
+            for (service, demand, grant) in granted(entry.id) {
+                entry.room.hold(demand, grant);
+                entry.services.push(services[service]);
                 match counts[service].last_mut() {
                     Some((last, count)) if *last == index => *count += 1,
                     _ => counts[service].push((index, 1)),
@@ -193,21 +193,21 @@ impl Fleet {
     /// Free a grant. The demand is the one that it was made for. Returns whether it was held.
     pub fn release(&mut self, service: ServiceId, demand: &Demand, grant: &Allocation) -> bool {
         let Some(index) = self.index(grant.node) else { return false };
-        if !self.count_out(service, index) {
+        if !self.remove_replica(service, index) {
             return false;
         }
-        self.slots[index as usize].room.give_back(demand, grant);
+        self.entries[index as usize].room.give_back(demand, grant);
         self.refresh(index);
         true
     }
 
     /// Reserve capacity for a replica on a node if it is free, ignoring all other constraints.
     /// Returns whether it was free.
-    pub fn squeeze_in(&mut self, service: ServiceId, demand: &Demand, node: NodeId) -> bool {
-        let has_room = |index: &u32| self.slots[*index as usize].room.lacks(demand).is_none();
+    pub fn hold_if_free(&mut self, service: ServiceId, demand: &Demand, node: NodeId) -> bool {
+        let has_room = |index: &u32| self.entries[*index as usize].room.lacks(demand).is_none();
         let Some(index) = self.index(node).filter(has_room) else { return false };
-        self.slots[index as usize].room.take(node, demand);
-        self.count_in(service, index);
+        self.entries[index as usize].room.take(node, demand);
+        self.add_replica(service, index);
         self.refresh(index);
         true
     }
@@ -215,15 +215,18 @@ impl Fleet {
     /// Number of cores of the available nodes that suit a demand, used or not.
     pub fn cores_for(&self, demand: &Demand) -> u32 {
         self.available_for(demand)
-            .fold(0, |cores: u32, slot| cores.saturating_add(slot.room.cores()))
+            .fold(0, |cores: u32, entry| cores.saturating_add(entry.room.cores()))
     }
 
     /// The available nodes that suit a demand, whatever their size.
-    fn available_for(&self, demand: &Demand) -> impl Iterator<Item = &Slot> {
+    fn available_for(&self, demand: &Demand) -> impl Iterator<Item = &NodeEntry> {
         let classes = self.classes.iter().filter(|class| class.key.lacks(demand).is_none());
-        let slots =
-            classes.flat_map(|class| &class.members).map(|(_, at)| &self.slots[*at as usize]);
-        slots.filter(|slot| slot.availability == Availability::Available && demand.allows(slot.id))
+        let entries = classes
+            .flat_map(|class| &class.members)
+            .map(|(_, index)| &self.entries[*index as usize]);
+        entries.filter(|entry| {
+            entry.availability == Availability::Available && demand.allows(entry.id)
+        })
     }
 
     /// Number of replicas of a service on a node.
@@ -234,7 +237,7 @@ impl Fleet {
 
     /// Return the service of each replica on a node.
     pub fn services_on(&self, node: NodeId) -> &[ServiceId] {
-        self.index(node).map_or(&[], |index| &self.slots[index as usize].services)
+        self.index(node).map_or(&[], |index| &self.entries[index as usize].services)
     }
 
     /// Return the fleet as it would be if nothing ran, and all nodes that can run replicas were available.
@@ -245,11 +248,11 @@ impl Fleet {
         fleet.reserved.clear();
         fleet.stalled.clear();
         for index in self.indexes() {
-            let slot = &mut fleet.slots[index as usize];
-            slot.services.clear();
-            slot.room.clear();
-            if slot.availability != Availability::RunsNothing {
-                slot.availability = Availability::Available;
+            let entry = &mut fleet.entries[index as usize];
+            entry.services.clear();
+            entry.room.clear();
+            if entry.availability != Availability::RunsNothing {
+                entry.availability = Availability::Available;
             }
             fleet.refresh(index);
         }
@@ -263,7 +266,7 @@ impl Fleet {
 
     /// Return the availability of a node; none if it is not known.
     pub fn availability(&self, id: NodeId) -> Option<Availability> {
-        self.index(id).map(|index| self.slots[index as usize].availability)
+        self.index(id).map(|index| self.entries[index as usize].availability)
     }
 
     /// Whether there are no nodes.
@@ -290,12 +293,12 @@ impl Fleet {
         self.services.get(&service).into_iter().flatten().map(|(index, count)| (*index, *count))
     }
 
-    pub(super) fn count_in(&mut self, service: ServiceId, index: u32) {
+    pub(super) fn add_replica(&mut self, service: ServiceId, index: u32) {
         *self.services.entry(service).or_default().entry(index).or_default() += 1;
-        self.slots[index as usize].services.push(service);
+        self.entries[index as usize].services.push(service);
     }
 
-    fn count_out(&mut self, service: ServiceId, index: u32) -> bool {
+    fn remove_replica(&mut self, service: ServiceId, index: u32) -> bool {
         let Some(nodes) = self.services.get_mut(&service) else { return false };
         let Some(count) = nodes.get_mut(&index) else { return false };
         *count -= 1;
@@ -305,22 +308,22 @@ impl Fleet {
         if nodes.is_empty() {
             self.services.remove(&service);
         }
-        let held = &mut self.slots[index as usize].services;
-        if let Some(at) = held.iter().position(|held| *held == service) {
-            held.swap_remove(at);
+        let held = &mut self.entries[index as usize].services;
+        if let Some(position) = held.iter().position(|held| *held == service) {
+            held.swap_remove(position);
         }
         true
     }
 
     /// Update a node's entry in the tree of its class.
     pub(super) fn refresh(&mut self, index: u32) {
-        let slot = &self.slots[index as usize];
-        let class = &mut self.classes[slot.class as usize];
+        let entry = &self.entries[index as usize];
+        let class = &mut self.classes[entry.class as usize];
         if class.is_stale {
             return;
         }
-        if let Some(position) = class.position(slot.id) {
-            class.tree.set(position, slot.bound());
+        if let Some(position) = class.position(entry.id) {
+            class.tree.set(position, entry.bound());
         }
     }
 
@@ -329,15 +332,16 @@ impl Fleet {
         for index in std::mem::take(&mut self.stale_classes) {
             let class = &mut self.classes[index as usize];
             if std::mem::take(&mut class.is_stale) {
-                let slots = &self.slots;
-                let bounds = class.members.iter().map(|(_, index)| slots[*index as usize].bound());
+                let entries = &self.entries;
+                let bounds =
+                    class.members.iter().map(|(_, index)| entries[*index as usize].bound());
                 class.tree = LoadTree::new(bounds);
             }
         }
     }
 
     fn class_for(&mut self, node: &Node) -> u32 {
-        let key = ClassKey::of(node);
+        let key = ClassKey::new(node);
         if let Some(class) = self.class_index.get(&key) {
             return *class;
         }
@@ -369,7 +373,7 @@ impl Fleet {
             class.is_stale = true;
             self.class_index.insert(class.key.clone(), index);
             for (_, member) in &class.members {
-                self.slots[*member as usize].class = index;
+                self.entries[*member as usize].class = index;
             }
         }
         self.stale_classes = (0..self.classes.len() as u32).collect();

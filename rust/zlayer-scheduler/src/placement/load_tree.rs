@@ -38,7 +38,7 @@ impl Bound {
             && (demand.devices.is_empty() || self.devices >= demand.device_thousandths())
     }
 
-    fn or(self, other: Self) -> Self {
+    fn merge(self, other: Self) -> Self {
         Self {
             least: self.least.min(other.least),
             most: if inverse(self.most) <= inverse(other.most) { self.most } else { other.most },
@@ -70,36 +70,36 @@ impl LoadTree {
     pub(super) fn new(members: impl ExactSizeIterator<Item = Bound>) -> Self {
         let leaves = members.len().next_power_of_two();
         let mut bounds = vec![Bound::NONE; 2 * leaves];
-        for (at, bound) in members.enumerate() {
-            bounds[leaves + at] = bound;
+        for (index, bound) in members.enumerate() {
+            bounds[leaves + index] = bound;
         }
-        for place in (1..leaves).rev() {
-            bounds[place] = bounds[2 * place].or(bounds[2 * place + 1]);
+        for position in (1..leaves).rev() {
+            bounds[position] = bounds[2 * position].merge(bounds[2 * position + 1]);
         }
         Self { bounds, leaves }
     }
 
     /// Change one member.
     pub(super) fn set(&mut self, member: usize, bound: Bound) {
-        let mut place = self.leaves + member;
-        self.bounds[place] = bound;
-        while place > Self::ROOT {
-            place /= 2;
-            let joined = self.bounds[2 * place].or(self.bounds[2 * place + 1]);
-            if joined == self.bounds[place] {
+        let mut position = self.leaves + member;
+        self.bounds[position] = bound;
+        while position > Self::ROOT {
+            position /= 2;
+            let joined = self.bounds[2 * position].merge(self.bounds[2 * position + 1]);
+            if joined == self.bounds[position] {
                 return;
             }
-            self.bounds[place] = joined;
+            self.bounds[position] = joined;
         }
     }
 
     /// Bounds at a place.
-    pub(super) fn bound(&self, place: usize) -> &Bound {
-        &self.bounds[place]
+    pub(super) fn bound(&self, position: usize) -> &Bound {
+        &self.bounds[position]
     }
 
     /// Return the member at a position of the tree, if that position is a leaf.
-    pub(super) fn member(&self, place: usize) -> Option<usize> {
-        place.checked_sub(self.leaves)
+    pub(super) fn member(&self, position: usize) -> Option<usize> {
+        position.checked_sub(self.leaves)
     }
 }

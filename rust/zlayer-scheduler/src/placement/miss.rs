@@ -76,10 +76,10 @@ impl Fleet {
     ) -> Vec<Miss> {
         let reasons = self.explain(service, demand, pinned, avoid);
         let miss = |(index, (node, reason)): (u32, (NodeId, PlacementReason))| {
-            let slot = &self.slots[index as usize];
+            let entry = &self.entries[index as usize];
             let (lack, (now, empty)) =
-                (slot.room.lacks_for_good(demand), slot.room.shortfall(demand));
-            let is_open = slot.availability == Availability::Available;
+                (entry.room.lacks_even_if_empty(demand), entry.room.shortfall(demand));
+            let is_open = entry.availability == Availability::Available;
             let gap = match (self.suits(node, demand), &lack) {
                 _ if reason == PlacementReason::NotChosen => Gap::None,
                 _ if reason == PlacementReason::RunsNothing => Gap::Irrelevant,

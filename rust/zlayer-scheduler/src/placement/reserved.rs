@@ -11,9 +11,9 @@ impl Fleet {
     ///
     /// A reservation is no replica: it does not count for the spread, or towards the limits of nodes and zones.
     pub(crate) fn reserve(&mut self, service: ServiceId, demand: Demand, node: NodeId) -> bool {
-        let has_room = |index: &u32| self.slots[*index as usize].room.lacks(&demand).is_none();
+        let has_room = |index: &u32| self.entries[*index as usize].room.lacks(&demand).is_none();
         let Some(index) = self.index(node).filter(has_room) else { return false };
-        let grant = self.slots[index as usize].room.take(node, &demand);
+        let grant = self.entries[index as usize].room.take(node, &demand);
         self.reserved.entry(service).or_default().push(Reserved { demand, grant });
         self.refresh(index);
         true
@@ -23,7 +23,7 @@ impl Fleet {
     pub(crate) fn unreserve(&mut self, service: ServiceId) {
         for Reserved { demand, grant } in self.reserved.remove(&service).unwrap_or_default() {
             if let Some(index) = self.index(grant.node) {
-                self.slots[index as usize].room.give_back(&demand, &grant);
+                self.entries[index as usize].room.give_back(&demand, &grant);
                 self.refresh(index);
             }
         }
@@ -31,7 +31,9 @@ impl Fleet {
 
     /// Return all reservations, each with its service.
     pub(crate) fn reservations(&self) -> impl Iterator<Item = (ServiceId, &Reserved)> {
-        self.reserved.iter().flat_map(|(id, all)| all.iter().map(|reserved| (*id, reserved)))
+        self.reserved
+            .iter()
+            .flat_map(|(id, reservations)| reservations.iter().map(|reserved| (*id, reserved)))
     }
 
     /// Whether a service has a reservation on a node.

@@ -11,13 +11,13 @@ use super::reason::PlacementReason;
 
 /// Capacity of a node and what is granted of it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Room {
+pub(super) struct NodeResources {
     cpu: u32,
     cpu_used: u64,
     memory: u64,
     memory_used: u64,
     /// Sorted. A device that has disappeared from the node stays listed while it is granted.
-    devices: Vec<DeviceRoom>,
+    devices: Vec<DeviceUsage>,
     range: PortRange,
     /// Sorted.
     ports_used: Vec<u16>,
@@ -28,13 +28,13 @@ pub(super) struct Room {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct DeviceRoom {
+struct DeviceUsage {
     device: Device,
     used: u32,
     present: bool,
 }
 
-impl DeviceRoom {
+impl DeviceUsage {
     fn is_device_of(&self, grant: &DeviceGrant) -> bool {
         self.device.kind == grant.kind && self.device.id == grant.id
     }
@@ -44,7 +44,7 @@ impl DeviceRoom {
     }
 }
 
-impl Room {
+impl NodeResources {
     /// Room of a node on which nothing is granted.
     pub(super) fn new(node: &Node) -> Self {
         let mut room = Self {
@@ -78,7 +78,7 @@ impl Room {
                 held.present = true;
             } else {
                 let device = device.clone();
-                self.devices.push(DeviceRoom { device, used: 0, present: true });
+                self.devices.push(DeviceUsage { device, used: 0, present: true });
             }
         }
         self.devices.retain(|held| held.present || held.used > 0);
@@ -103,7 +103,7 @@ impl Room {
     }
 
     /// What a replica would lack here even if nothing were granted; `free` is then the node's capacity.
-    pub(super) fn lacks_for_good(&self, demand: &Demand) -> Option<PlacementReason> {
+    pub(super) fn lacks_even_if_empty(&self, demand: &Demand) -> Option<PlacementReason> {
         let device = demand.devices.iter().find_map(|wanted| {
             let (wants, free) = (wanted.thousandths, self.device_capacity(&wanted.kind));
             (free < wants).then(|| PlacementReason::Device {
@@ -130,13 +130,13 @@ impl Room {
                 as u64
         };
         let devices = demand.devices.iter().map(|wanted| {
-            let (free, all) = (self.free_devices(wanted), self.device_capacity(&wanted.kind));
-            (wanted.thousandths.into(), free.into(), all.into())
+            let (free, capacity) = (self.free_devices(wanted), self.device_capacity(&wanted.kind));
+            (wanted.thousandths.into(), free.into(), capacity.into())
         });
         let cpu = (demand.cpu_millicores.into(), self.free_cpu().into(), self.cpu.into());
         let amounts = [cpu, (demand.memory_bytes, self.free_memory(), self.memory)];
-        amounts.into_iter().chain(devices).fold((0, 0), |(now, empty), (wants, free, all)| {
-            (now + missing(wants, free), empty + missing(wants, all))
+        amounts.into_iter().chain(devices).fold((0, 0), |(now, empty), (wants, free, capacity)| {
+            (now + missing(wants, free), empty + missing(wants, capacity))
         })
     }
 
@@ -146,7 +146,7 @@ impl Room {
 
     /// For whole devices, the thousandths of those that are free as a whole; for a share, the largest free share.
     fn free_devices(&self, wanted: &DeviceDemand) -> u32 {
-        let free = self.devices_of(&wanted.kind).map(DeviceRoom::free);
+        let free = self.devices_of(&wanted.kind).map(DeviceUsage::free);
         match wanted.whole() {
             0 => free.max().unwrap_or(0),
             _ => free.filter(|free| *free == WHOLE_DEVICE).sum(),
@@ -189,7 +189,7 @@ impl Room {
         (free < wants).then_some(PlacementReason::PortRange { wants, free })
     }
 
-    fn devices_of(&self, kind: &str) -> impl Iterator<Item = &DeviceRoom> {
+    fn devices_of(&self, kind: &str) -> impl Iterator<Item = &DeviceUsage> {
         self.devices.iter().filter(move |held| held.device.kind == kind)
     }
 
@@ -207,7 +207,7 @@ impl Room {
         let is_taken = |wanted: &DeviceGrant| {
             self.devices
                 .iter()
-                .any(|one| one.is_device_of(wanted) && one.free() < wanted.thousandths)
+                .any(|device| device.is_device_of(wanted) && device.free() < wanted.thousandths)
         };
         self.free_cpu() >= demand.cpu_millicores
             && self.free_memory() >= demand.memory_bytes
@@ -226,18 +226,19 @@ impl Room {
             return 0;
         }
         let times = |has: u64, wants: u64| has.checked_div(wants).unwrap_or(u64::MAX);
-        let of_devices = demand.devices.iter().map(|wanted| {
-            let count = self.devices_of(&wanted.kind).filter(|one| one.present).count() as u64;
+        let by_devices = demand.devices.iter().map(|wanted| {
+            let count =
+                self.devices_of(&wanted.kind).filter(|device| device.present).count() as u64;
             match wanted.whole() {
                 0 => count.saturating_mul(times(WHOLE_DEVICE.into(), wanted.thousandths.into())),
                 whole => count / u64::from(whole),
             }
         });
-        let of_fixed_ports = demand.ports.iter().filter(|port| port.port != 0).map(|_| 1);
-        let of_amounts = times(self.cpu.into(), demand.cpu_millicores.into())
+        let by_fixed_ports = demand.ports.iter().filter(|port| port.port != 0).map(|_| 1);
+        let by_amounts = times(self.cpu.into(), demand.cpu_millicores.into())
             .min(times(self.memory, demand.memory_bytes))
             .min(times(self.range.len() as u64, demand.range_ports() as u64));
-        of_devices.chain(of_fixed_ports).fold(of_amounts, u64::min)
+        by_devices.chain(by_fixed_ports).fold(by_amounts, u64::min)
     }
 
     fn free_cpu(&self) -> u32 {
@@ -281,9 +282,9 @@ impl Room {
                 room.used += held.thousandths;
             } else {
                 let device = Device { kind: held.kind.clone(), id: held.id.clone() };
-                let room = DeviceRoom { device, used: held.thousandths, present: false };
-                let at = self.devices.partition_point(|other| other.device < room.device);
-                self.devices.insert(at, room);
+                let room = DeviceUsage { device, used: held.thousandths, present: false };
+                let position = self.devices.partition_point(|other| other.device < room.device);
+                self.devices.insert(position, room);
             }
         }
     }
@@ -296,12 +297,12 @@ impl Room {
         self.memory_used = self.memory_used.saturating_sub(demand.memory_bytes);
         self.replicas = self.replicas.saturating_sub(1);
         for port in &grant.ports {
-            if let Ok(at) = self.ports_used.binary_search(port) {
-                self.ports_used.remove(at);
+            if let Ok(position) = self.ports_used.binary_search(port) {
+                self.ports_used.remove(position);
             }
         }
         for held in &grant.devices {
-            if let Some(room) = self.devices.iter_mut().find(|d| d.is_device_of(held)) {
+            if let Some(room) = self.devices.iter_mut().find(|room| room.is_device_of(held)) {
                 room.used = room.used.saturating_sub(held.thousandths);
             }
         }
@@ -310,7 +311,7 @@ impl Room {
 
     /// Devices for a demand: whole ones in order of their ids; a share of the fullest one with room.
     fn choose(&self, wanted: &DeviceDemand) -> Vec<DeviceGrant> {
-        let grant = |held: &DeviceRoom, thousandths| DeviceGrant {
+        let grant = |held: &DeviceUsage, thousandths| DeviceGrant {
             kind: held.device.kind.clone(),
             id: held.device.id.clone(),
             thousandths,
@@ -358,8 +359,8 @@ impl Room {
     }
 
     fn use_port(&mut self, port: u16) {
-        let at = self.ports_used.partition_point(|used| *used < port);
-        self.ports_used.insert(at, port);
+        let position = self.ports_used.partition_point(|used| *used < port);
+        self.ports_used.insert(position, port);
     }
 
     /// Return the load as a sort key: the largest share in use, in thousandths, in the high bits,
@@ -380,7 +381,7 @@ impl Room {
 
     /// Return the node's leaf value for the tree of its class.
     pub(super) fn bound(&self, id: NodeId) -> Bound {
-        let (load, devices) = (self.load(), self.devices.iter().map(DeviceRoom::free).sum());
+        let (load, devices) = (self.load(), self.devices.iter().map(DeviceUsage::free).sum());
         // Only demands with devices rank by slack, so a node without a free device must rank last.
         let slack =
             if devices == 0 { u64::MAX } else { (u64::from(devices) << 32) | (!load >> 32) };

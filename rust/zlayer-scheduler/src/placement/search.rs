@@ -10,12 +10,12 @@ use zlayer_core::resources::{Affinity, Allocation, Demand, ServiceId};
 use super::avoid::Avoid;
 use super::candidates::{Candidate, NO_ZONE, Rank, Scratch};
 use super::class::Class;
-use super::fleet::{Fleet, Slot};
+use super::fleet::{Fleet, NodeEntry};
 use super::load_tree::{Bound, LoadTree};
 use super::node::Availability;
 
 /// A place that a search has granted.
-pub(super) struct Found {
+pub(super) struct Placement {
     pub(super) grant: Allocation,
     /// How good it is for the spread, the lowest first: recent failures, replicas in its zone, replicas on its node.
     pub(super) spread: (u32, u32, u32),
@@ -36,8 +36,8 @@ impl Fleet {
         wanted: u32,
         avoid: &BTreeMap<NodeId, Avoid>,
     ) -> Vec<Allocation> {
-        let found = self.search(service, demand, wanted, avoid, &[], &[]);
-        found.into_iter().map(|found| found.grant).collect()
+        let placements = self.search(service, demand, wanted, avoid, &[], &[]);
+        placements.into_iter().map(|placement| placement.grant).collect()
     }
 
     /// Grant places, the best first.
@@ -53,11 +53,11 @@ impl Fleet {
         avoid: &BTreeMap<NodeId, Avoid>,
         going: &[NodeId],
         homes: &[NodeId],
-    ) -> Vec<Found> {
+    ) -> Vec<Placement> {
         self.build_trees();
         let mut avoid = Cow::Borrowed(avoid);
         if demand.node.is_some() || demand.lists_nodes() {
-            let others = self.slots.iter().map(|slot| slot.id).filter(|id| !demand.allows(*id));
+            let others = self.entries.iter().map(|entry| entry.id).filter(|id| !demand.allows(*id));
             avoid.to_mut().extend(others.map(|id| (id, Avoid::FOR_THE_RUN)));
         }
         if self.avoids_stalled(demand) {
@@ -69,23 +69,23 @@ impl Fleet {
         let held: Vec<(u32, u32)> = self.held(service).collect();
         let filter = self.filters.get(&self.classes, demand);
         let mut scratch = std::mem::take(&mut self.scratch);
-        scratch.fit(self.slots.len(), self.classes.len(), filter.zones());
+        scratch.fit(self.entries.len(), self.classes.len(), filter.zones());
         for (class, zone) in &filter.classes {
             scratch.zone_of[*class as usize] = *zone;
         }
         let mut search = Search {
-            slots: &mut self.slots,
+            entries: &mut self.entries,
             classes: &self.classes,
             demand,
             avoid,
             scratch: &mut scratch,
         };
         for (index, count) in &held {
-            let class = &search.classes[search.slots[*index as usize].class as usize];
+            let class = &search.classes[search.entries[*index as usize].class as usize];
             search.count(*index, *count, filter.zone(class.key.zone(&demand.over)));
         }
         for index in going {
-            let class = &search.classes[search.slots[index as usize].class as usize];
+            let class = &search.classes[search.entries[index as usize].class as usize];
             search.discount(index, filter.zone(class.key.zone(&demand.over)));
         }
         for index in &homes {
@@ -97,26 +97,26 @@ impl Fleet {
         for (index, _) in &held {
             search.queue_node(*index);
         }
-        let found = search.run(wanted);
-        let mut changed: Vec<u32> = found.iter().map(|found| found.index).collect();
+        let placements = search.run(wanted);
+        let mut changed: Vec<u32> = placements.iter().map(|placement| placement.index).collect();
         let touched = held.iter().map(|(index, _)| index).chain(&changed).chain(&homes);
-        let touched = touched.map(|index| (*index, self.slots[*index as usize].class));
+        let touched = touched.map(|index| (*index, self.entries[*index as usize].class));
         scratch.reset(touched, filter.classes.iter().map(|(class, _)| *class));
         self.scratch = scratch;
         for index in &changed {
-            self.count_in(service, *index);
+            self.add_replica(service, *index);
         }
         changed.sort_unstable();
         changed.dedup();
         for index in changed {
             self.refresh(index);
         }
-        found
+        placements
     }
 }
 
 struct Search<'a> {
-    slots: &'a mut [Slot],
+    entries: &'a mut [NodeEntry],
     classes: &'a [Class],
     demand: &'a Demand,
     avoid: &'a BTreeMap<NodeId, Avoid>,
@@ -127,7 +127,7 @@ impl Search<'_> {
     /// Count replicas that a node has already.
     fn count(&mut self, index: u32, count: u32, zone: Option<usize>) {
         self.scratch.counts[index as usize] = count;
-        self.scratch.occupied[self.slots[index as usize].class as usize] += 1;
+        self.scratch.occupied[self.entries[index as usize].class as usize] += 1;
         if let Some(zone) = zone {
             self.scratch.in_zone[zone] += count;
         }
@@ -163,7 +163,7 @@ impl Search<'_> {
     }
 
     /// Take the best candidates until enough replicas have a place.
-    fn run(mut self, wanted: u32) -> Vec<Found> {
+    fn run(mut self, wanted: u32) -> Vec<Placement> {
         let mut grants = Vec::new();
         for zone in 0..self.scratch.in_zone.len() as u32 {
             self.queue_zone(zone);
@@ -175,18 +175,18 @@ impl Search<'_> {
             let Some(Reverse((rank, candidate))) = self.scratch.queues[zone as usize].pop() else {
                 continue;
             };
-            let found = match candidate {
+            let chosen = match candidate {
                 Candidate::Node(index) => Some(index),
                 Candidate::Below { class, place } => {
                     self.descend(class, zone, place as usize, rank)
                 }
             };
-            if let Some(index) = found {
-                let slot = &mut self.slots[index as usize];
-                let next_port = slot.room.next_port();
-                let grant = slot.room.take(slot.id, self.demand);
+            if let Some(index) = chosen {
+                let entry = &mut self.entries[index as usize];
+                let next_port = entry.room.next_port();
+                let grant = entry.room.take(entry.id, self.demand);
                 let spread = (rank.penalty, in_zone, rank.on_node);
-                grants.push(Found { grant, spread, index, next_port });
+                grants.push(Placement { grant, spread, index, next_port });
                 let homes = &mut self.scratch.homes[index as usize];
                 *homes = homes.saturating_sub(1);
                 self.scratch.counts[index as usize] += 1;
@@ -253,30 +253,30 @@ impl Search<'_> {
     /// Queue a node, unless it can't take a replica.
     fn queue_node(&mut self, index: u32) {
         if let Some(entry) = self.ranked(index) {
-            let zone = self.scratch.zone_of[self.slots[index as usize].class as usize];
+            let zone = self.scratch.zone_of[self.entries[index as usize].class as usize];
             self.scratch.queues[zone as usize].push(Reverse(entry));
         }
     }
 
     /// A node with its rank, unless it can't take a replica.
     fn ranked(&self, index: u32) -> Option<(Rank, Candidate)> {
-        let slot = &self.slots[index as usize];
-        let zone = self.scratch.zone_of[slot.class as usize];
+        let entry = &self.entries[index as usize];
+        let zone = self.scratch.zone_of[entry.class as usize];
         let count = self.scratch.counts[index as usize];
         let max = self.demand.max_per_node;
         if zone == NO_ZONE
-            || slot.availability != Availability::Available
+            || entry.availability != Availability::Available
             || (max != 0 && count >= max)
-            || slot.room.lacks(self.demand).is_some()
+            || entry.room.lacks(self.demand).is_some()
         {
             return None;
         }
-        let has_failed = match self.avoid.get(&slot.id) {
+        let has_failed = match self.avoid.get(&entry.id) {
             Some(avoid) if avoid.retry_in_ms > 0 => return None,
             avoid => avoid.is_some(),
         };
         let on_node = if self.packs() { 0 } else { count - self.scratch.going[index as usize] };
-        let rank = self.rank(slot.class, has_failed, on_node, &slot.room.bound(slot.id));
+        let rank = self.rank(entry.class, has_failed, on_node, &entry.room.bound(entry.id));
         let is_elsewhere = self.scratch.homes[index as usize] == 0;
         Some((Rank { is_elsewhere, ..rank }, Candidate::Node(index)))
     }

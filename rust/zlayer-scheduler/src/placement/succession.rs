@@ -11,7 +11,7 @@ use zlayer_core::resources::{Allocation, Demand, ServiceId};
 use super::avoid::Avoid;
 use super::fleet::Fleet;
 use super::node::Availability;
-use super::search::Found;
+use super::search::Placement;
 
 /// When an outgoing replica releases its resources.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,22 +73,22 @@ impl Fleet {
         homes: &[NodeId],
     ) -> Succession {
         let trial = Trial { service, demand, avoid, outgoing, homes };
-        let going: Vec<NodeId> = outgoing.iter().map(|one| one.grant.node).collect();
-        let mut found = self.search(service, demand, wanted, avoid, &going, homes);
+        let going: Vec<NodeId> = outgoing.iter().map(|replica| replica.grant.node).collect();
+        let mut placements = self.search(service, demand, wanted, avoid, &going, homes);
         let mut succession = Succession::default();
-        if outgoing.iter().any(|one| self.is_in_the_way(service, demand, one)) {
-            self.take_back(service, demand, &found);
+        if outgoing.iter().any(|replica| self.is_in_the_way(service, demand, replica)) {
+            self.undo_search(service, demand, &placements);
             let best = self.try_after(&trial, wanted, Departure::OnDemand);
-            let now = as_good(&found, &best);
+            let now = count_as_good(&placements, &best);
             if now < best.len() {
                 let soon = self.try_after(&trial, wanted, Departure::Soon);
-                succession.soon = as_good(&soon, &best).saturating_sub(now);
+                succession.soon = count_as_good(&soon, &best).saturating_sub(now);
                 succession.on_demand = best.len() - now - succession.soon;
-                succession.best = best.iter().map(|found| found.grant.node).collect();
+                succession.best = best.iter().map(|placement| placement.grant.node).collect();
             }
-            found = self.search(service, demand, now as u32, avoid, &going, homes);
+            placements = self.search(service, demand, now as u32, avoid, &going, homes);
         }
-        succession.grants = found.into_iter().map(|found| found.grant).collect();
+        succession.grants = placements.into_iter().map(|placement| placement.grant).collect();
         succession
     }
 
@@ -109,37 +109,37 @@ impl Fleet {
         &mut self,
         service: ServiceId,
         demand: &Demand,
-        most: u32,
+        limit: u32,
         avoid: &BTreeMap<NodeId, Avoid>,
         gone: &[Outgoing<'_>],
     ) -> usize {
         let trial = Trial { service, demand, avoid, outgoing: gone, homes: &[] };
-        self.try_after(&trial, most, Departure::Soon).len()
+        self.try_after(&trial, limit, Departure::Soon).len()
     }
 
     /// Whether a node lacks the room for one more replica, or has as many as it may.
     pub fn is_full(&self, service: ServiceId, demand: &Demand, node: NodeId) -> bool {
         let Some(index) = self.index(node) else { return false };
         demand.max_per_node != 0 && self.replicas_on(service, node) >= demand.max_per_node
-            || self.slots[index as usize].room.lacks(demand).is_some()
+            || self.entries[index as usize].room.lacks(demand).is_some()
     }
 
     /// Whether the end of a replica may open a place that is closed now.
-    fn is_in_the_way(&self, service: ServiceId, demand: &Demand, one: &Outgoing<'_>) -> bool {
-        one.departure != Departure::Unknown
-            && (demand.max_per_zone != 0 || self.is_full(service, demand, one.grant.node))
+    fn is_in_the_way(&self, service: ServiceId, demand: &Demand, replica: &Outgoing<'_>) -> bool {
+        replica.departure != Departure::Unknown
+            && (demand.max_per_zone != 0 || self.is_full(service, demand, replica.grant.node))
     }
 
     /// Find the places that there would be after all departures up to `latest`; nothing is granted.
-    fn try_after(&mut self, trial: &Trial<'_>, wanted: u32, latest: Departure) -> Vec<Found> {
+    fn try_after(&mut self, trial: &Trial<'_>, wanted: u32, latest: Departure) -> Vec<Placement> {
         let Trial { service, demand, avoid, outgoing, homes } = *trial;
         let (gone, going): (Vec<Outgoing<'_>>, Vec<Outgoing<'_>>) =
-            outgoing.iter().partition(|one| one.departure <= latest);
-        let going: Vec<NodeId> = going.iter().map(|one| one.grant.node).collect();
+            outgoing.iter().partition(|replica| replica.departure <= latest);
+        let going: Vec<NodeId> = going.iter().map(|replica| replica.grant.node).collect();
         self.without(service, &gone, |fleet| {
-            let found = fleet.search(service, demand, wanted, avoid, &going, homes);
-            fleet.take_back(service, demand, &found);
-            found
+            let placements = fleet.search(service, demand, wanted, avoid, &going, homes);
+            fleet.undo_search(service, demand, &placements);
+            placements
         })
     }
 
@@ -159,38 +159,40 @@ impl Fleet {
         &mut self,
         service: ServiceId,
         gone: &[Outgoing<'_>],
-        look: impl FnOnce(&mut Self) -> T,
+        work: impl FnOnce(&mut Self) -> T,
     ) -> T {
-        let released: Vec<_> =
-            gone.iter().filter(|one| self.release(service, one.demand, one.grant)).collect();
-        let seen = look(self);
-        for one in released {
-            self.hold(service, one.demand, one.grant);
+        let released: Vec<_> = gone
+            .iter()
+            .filter(|replica| self.release(service, replica.demand, replica.grant))
+            .collect();
+        let result = work(self);
+        for replica in released {
+            self.hold(service, replica.demand, replica.grant);
         }
-        seen
+        result
     }
 
     /// Undo a search, so that the next one gives the same ports.
-    fn take_back(&mut self, service: ServiceId, demand: &Demand, found: &[Found]) {
-        for found in found.iter().rev() {
-            self.release(service, demand, &found.grant);
-            self.slots[found.index as usize].room.rewind_ports(found.next_port);
+    fn undo_search(&mut self, service: ServiceId, demand: &Demand, placements: &[Placement]) {
+        for placement in placements.iter().rev() {
+            self.release(service, demand, &placement.grant);
+            self.entries[placement.index as usize].room.rewind_ports(placement.next_port);
         }
     }
 }
 
 /// Count the leading places of `found` that are no worse than `best`: either each is as good as
 /// the place at the same position in `best`, or all of them are on nodes that `best` uses.
-fn as_good(found: &[Found], best: &[Found]) -> usize {
-    let pairs = found.iter().zip(best);
-    let equal = pairs.take_while(|(found, best)| found.spread <= best.spread).count();
+fn count_as_good(placements: &[Placement], best: &[Placement]) -> usize {
+    let pairs = placements.iter().zip(best);
+    let equal = pairs.take_while(|(placement, best)| placement.spread <= best.spread).count();
     let mut on_node: BTreeMap<u32, u32> = BTreeMap::new();
     for best in best {
         *on_node.entry(best.index).or_default() += 1;
     }
-    let is_among = |found: &&Found| {
-        let left = on_node.get_mut(&found.index).filter(|left| **left > 0);
+    let is_among = |placement: &&Placement| {
+        let left = on_node.get_mut(&placement.index).filter(|left| **left > 0);
         left.map(|left| *left -= 1).is_some()
     };
-    equal.max(found.iter().take_while(is_among).count())
+    equal.max(placements.iter().take_while(is_among).count())
 }

@@ -26,11 +26,11 @@ struct Allowance {
 /// One resource that a replica asks for, and that a quota limits.
 struct Limit<'a> {
     /// The quota is that of an owner, not of the whole project.
-    is_owners: bool,
+    is_owner_limit: bool,
     resource: &'a str,
     wants: u64,
     held: u64,
-    most: u64,
+    max: u64,
 }
 
 impl<'a> Limit<'a> {
@@ -38,14 +38,20 @@ impl<'a> Limit<'a> {
         quota: &'a Quota,
         held: &'a Amounts,
         demand: &'a Demand,
-        is_owners: bool,
+        is_owner_limit: bool,
     ) -> impl Iterator<Item = Self> {
-        let limit = move |resource, wants, held, most: Option<u64>| {
-            most.filter(|_| wants > 0).map(|most| Limit { is_owners, resource, wants, held, most })
+        let limit = move |resource, wants, held, max: Option<u64>| {
+            max.filter(|_| wants > 0).map(|max| Limit {
+                is_owner_limit,
+                resource,
+                wants,
+                held,
+                max,
+            })
         };
-        let devices = demand.devices.iter().filter_map(move |one| {
-            let most = quota.devices.get(&one.kind).copied();
-            limit(one.kind.as_str(), one.thousandths.into(), held.device(&one.kind), most)
+        let devices = demand.devices.iter().filter_map(move |device| {
+            let max = quota.devices.get(&device.kind).copied();
+            limit(device.kind.as_str(), device.thousandths.into(), held.device(&device.kind), max)
         });
         let cpu = demand.cpu_millicores.into();
         devices.chain(limit("cpu", cpu, held.cpu_millicores, quota.cpu_millicores)).chain(limit(
@@ -57,7 +63,7 @@ impl<'a> Limit<'a> {
     }
 
     fn places(&self) -> u32 {
-        u32::try_from(self.most.saturating_sub(self.held) / self.wants).unwrap_or(u32::MAX)
+        u32::try_from(self.max.saturating_sub(self.held) / self.wants).unwrap_or(u32::MAX)
     }
 
     fn show(&self, amount: u64) -> String {
@@ -71,21 +77,23 @@ impl<'a> Limit<'a> {
 impl Allowances {
     /// Return the quotas of these projects, with nothing held.
     pub(super) fn unused<'a>(projects: impl Iterator<Item = &'a ProjectRecord>) -> Self {
-        let none = Quota::default();
-        let limited = projects.filter(|one| one.quota != none || one.owner_quota != none);
-        let unused = |one: &ProjectRecord| Allowance {
-            quota: Arc::new(one.quota.clone()),
-            owner_quota: (one.owner_quota != none).then(|| Arc::new(one.owner_quota.clone())),
+        let no_quota = Quota::default();
+        let limited =
+            projects.filter(|project| project.quota != no_quota || project.owner_quota != no_quota);
+        let unused = |project: &ProjectRecord| Allowance {
+            quota: Arc::new(project.quota.clone()),
+            owner_quota: (project.owner_quota != no_quota)
+                .then(|| Arc::new(project.owner_quota.clone())),
             held: Amounts::default(),
             by_owner: BTreeMap::new(),
         };
-        Self(limited.map(|one| (one.name.as_str().into(), unused(one))).collect())
+        Self(limited.map(|project| (project.name.as_str().into(), unused(project))).collect())
     }
 
     /// Return the allowance of one project alone; none if it has no quota.
     pub(super) fn only(&self, project: &str) -> Option<Self> {
-        let (name, own) = self.0.get_key_value(project)?;
-        Some(Self([(Arc::clone(name), own.clone())].into()))
+        let (name, allowance) = self.0.get_key_value(project)?;
+        Some(Self([(Arc::clone(name), allowance.clone())].into()))
     }
 
     /// Return the owner's limits, then the project's.
@@ -94,11 +102,13 @@ impl Allowances {
         holder: Holder<'a>,
         demand: &'a Demand,
     ) -> impl Iterator<Item = Limit<'a>> {
-        self.0.get(holder.project).into_iter().flat_map(move |own| {
-            let held = own.by_owner.get(holder.owner).unwrap_or(&NOTHING);
-            let of_owner =
-                own.owner_quota.iter().flat_map(move |quota| Limit::all(quota, held, demand, true));
-            of_owner.chain(Limit::all(&own.quota, &own.held, demand, false))
+        self.0.get(holder.project).into_iter().flat_map(move |allowance| {
+            let held = allowance.by_owner.get(holder.owner).unwrap_or(&NOTHING);
+            let owner_limits = allowance
+                .owner_quota
+                .iter()
+                .flat_map(move |quota| Limit::all(quota, held, demand, true));
+            owner_limits.chain(Limit::all(&allowance.quota, &allowance.held, demand, false))
         })
     }
 
@@ -109,7 +119,7 @@ impl Allowances {
 
     /// Whether the owner's own quota has no room for one more replica, so that the end of a colleague's would not help.
     pub(crate) fn is_owner_full(&self, holder: Holder<'_>, demand: &Demand) -> bool {
-        self.limits(holder, demand).any(|limit| limit.is_owners && limit.places() == 0)
+        self.limits(holder, demand).any(|limit| limit.is_owner_limit && limit.places() == 0)
     }
 
     pub(crate) fn hold(&mut self, holder: Holder<'_>, demand: &Demand, count: u32) {
@@ -122,32 +132,34 @@ impl Allowances {
 
     /// Change what a project holds, and what an owner in it holds.
     pub(super) fn change(&mut self, holder: Holder<'_>, change: impl Fn(&mut Amounts)) {
-        let Some(own) = self.0.get_mut(holder.project) else { return };
-        change(&mut own.held);
-        if own.owner_quota.is_some() {
-            let held = own.by_owner.entry(holder.owner.to_owned()).or_default();
+        let Some(allowance) = self.0.get_mut(holder.project) else { return };
+        change(&mut allowance.held);
+        if allowance.owner_quota.is_some() {
+            let held = allowance.by_owner.entry(holder.owner.to_owned()).or_default();
             change(held);
             if held.is_empty() {
-                own.by_owner.remove(holder.owner);
+                allowance.by_owner.remove(holder.owner);
             }
         }
     }
 
     /// Whether the project or the owner holds more than its quota of something that this demand asks for.
     pub(crate) fn is_exceeded(&self, holder: Holder<'_>, demand: &Demand) -> bool {
-        self.limits(holder, demand).any(|limit| limit.held > limit.most)
+        self.limits(holder, demand).any(|limit| limit.held > limit.max)
     }
 
     /// Whether a project or an owner holds more than its quota, which was lowered.
     pub(crate) fn is_any_exceeded(&self) -> bool {
         let exceeds = |held: &Amounts, quota: &Quota| {
-            quota.cpu_millicores.is_some_and(|most| held.cpu_millicores > most)
-                || quota.memory_bytes.is_some_and(|most| held.memory_bytes > most)
-                || quota.devices.iter().any(|(kind, most)| held.device(kind) > *most)
+            quota.cpu_millicores.is_some_and(|max| held.cpu_millicores > max)
+                || quota.memory_bytes.is_some_and(|max| held.memory_bytes > max)
+                || quota.devices.iter().any(|(kind, max)| held.device(kind) > *max)
         };
-        self.0.values().any(|own| {
-            let by_owner = |quota: &Quota| own.by_owner.values().any(|held| exceeds(held, quota));
-            exceeds(&own.held, &own.quota) || own.owner_quota.as_deref().is_some_and(by_owner)
+        self.0.values().any(|allowance| {
+            let by_owner =
+                |quota: &Quota| allowance.by_owner.values().any(|held| exceeds(held, quota));
+            exceeds(&allowance.held, &allowance.quota)
+                || allowance.owner_quota.as_deref().is_some_and(by_owner)
         })
     }
 
@@ -158,32 +170,33 @@ impl Allowances {
         demand: &Demand,
         count: u32,
     ) -> Option<(String, AdviceVerb)> {
-        let limit = self.limits(holder, demand).find(|one| one.most / one.wants < count.into())?;
-        let (project, resource, most) = (holder.project, limit.resource, limit.show(limit.most));
+        let limit =
+            self.limits(holder, demand).find(|limit| limit.max / limit.wants < count.into())?;
+        let (project, resource, max) = (holder.project, limit.resource, limit.show(limit.max));
         let wants = limit.show(limit.wants.saturating_mul(count.into()));
-        let (whose, raise) = if limit.is_owners {
+        let (whose, raise) = if limit.is_owner_limit {
             ("each owner in ", AdviceVerb::ProjectOwnerQuota)
         } else {
             ("", AdviceVerb::ProjectQuota)
         };
-        let why = format!(
-            "it can never fit the quota of {whose}project {project}: {resource}: wants {wants}, quota {most}"
+        let reason = format!(
+            "it can never fit the quota of {whose}project {project}: {resource}: wants {wants}, quota {max}"
         );
-        Some((why, raise))
+        Some((reason, raise))
     }
 
     /// Say why the quotas do not allow this many more replicas.
     pub(crate) fn lack(&self, holder: Holder<'_>, demand: &Demand, count: u32) -> Option<String> {
         let limit = self.limits(holder, demand).find(|limit| limit.places() < count)?;
-        if let Some((why, _)) = self.excess(holder, demand, count) {
-            return Some(why);
+        if let Some((reason, _)) = self.excess(holder, demand, count) {
+            return Some(reason);
         }
         let (Holder { project, owner }, resource) = (holder, limit.resource);
-        let whose = if limit.is_owners { format!("owner {owner} in ") } else { String::new() };
-        let amounts = [limit.wants.saturating_mul(count.into()), limit.held, limit.most];
-        let [wants, held, most] = amounts.map(|amount| limit.show(amount));
+        let whose = if limit.is_owner_limit { format!("owner {owner} in ") } else { String::new() };
+        let amounts = [limit.wants.saturating_mul(count.into()), limit.held, limit.max];
+        let [wants, held, max] = amounts.map(|amount| limit.show(amount));
         Some(format!(
-            "quota of {whose}project {project}: {resource}: wants {wants}, {held} of {most} in use"
+            "quota of {whose}project {project}: {resource}: wants {wants}, {held} of {max} in use"
         ))
     }
 }

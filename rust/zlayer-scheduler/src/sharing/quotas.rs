@@ -28,8 +28,8 @@ impl Quotas {
     /// Load the quotas of all projects.
     pub(crate) fn set_projects<'a>(&mut self, projects: impl Iterator<Item = &'a ProjectRecord>) {
         self.left = Allowances::unused(projects);
-        for own in self.held.values().chain(self.reserved.values()) {
-            count(&mut self.left, own, Amounts::add);
+        for usage in self.held.values().chain(self.reserved.values()) {
+            count(&mut self.left, usage, Amounts::add);
         }
     }
 
@@ -44,17 +44,17 @@ impl Quotas {
             return;
         }
         self.forget(&service.name);
-        let own = held_with(service, starts, lanes);
-        count(&mut self.left, &own, Amounts::add);
-        if !own.is_empty() {
-            self.held.insert(service.name.clone(), own);
+        let usage = held_with(service, starts, lanes);
+        count(&mut self.left, &usage, Amounts::add);
+        if !usage.is_empty() {
+            self.held.insert(service.name.clone(), usage);
         }
     }
 
     /// Note that a service holds nothing.
     pub(crate) fn forget(&mut self, name: &str) {
-        if let Some(own) = self.held.remove(name) {
-            count(&mut self.left, &own, Amounts::subtract);
+        if let Some(usage) = self.held.remove(name) {
+            count(&mut self.left, &usage, Amounts::subtract);
         }
     }
 
@@ -126,9 +126,9 @@ impl Quotas {
     }
 }
 
-fn count(left: &mut Allowances, own: &Held, with: fn(&mut Amounts, &Amounts)) {
-    for (account, amounts) in own {
-        left.change(account.holder(), |held| with(held, amounts));
+fn count(left: &mut Allowances, usage: &Held, operation: fn(&mut Amounts, &Amounts)) {
+    for (account, amounts) in usage {
+        left.change(account.holder(), |held| operation(held, amounts));
     }
 }
 

@@ -26,8 +26,8 @@ struct Score {
 
 impl Score {
     fn add(&mut self, parts: impl Iterator<Item = f64>, factor: f64) {
-        for (at, part) in parts.enumerate() {
-            match self.used.get_mut(at) {
+        for (index, part) in parts.enumerate() {
+            match self.used.get_mut(index) {
                 Some(used) => *used += part * factor,
                 None => self.used.push(part * factor),
             }
@@ -36,7 +36,7 @@ impl Score {
 
     /// Return the score minus a bonus. The bonus never brings it to zero, so a newcomer is always
     /// first.
-    fn less(&self, bonus: f64) -> f64 {
+    fn minus_bonus(&self, bonus: f64) -> f64 {
         let score = dominant(self.used.iter().copied()) + self.passed_over;
         score - bonus.min(score / 2.0)
     }
@@ -134,7 +134,7 @@ impl<'a> Turns<'a> {
         let part = keeps.map_or(0.0, |demand| dominant(parts_of(&self.capacity, demand)));
         let owner = &mut self.owners[id];
         owner.bonus = part * self.advance_ms / 2.0;
-        let (project, score) = (owner.project, owner.score.less(owner.bonus));
+        let (project, score) = (owner.project, owner.score.minus_bonus(owner.bonus));
         self.projects[project].waiting.insert((score.to_bits(), age, id));
         self.rank(project);
     }
@@ -158,7 +158,8 @@ impl<'a> Turns<'a> {
             self.waiting.remove(&before);
         }
         project.rank = project.waiting.first().map(|&(_, age, owner)| {
-            let score = project.score.less(self.owners[owner].bonus) / f64::from(project.weight);
+            let score =
+                project.score.minus_bonus(self.owners[owner].bonus) / f64::from(project.weight);
             (score.to_bits(), age, id)
         });
         self.waiting.extend(project.rank);
@@ -176,9 +177,12 @@ fn parts(
     memory: f64,
     device: impl Fn(&str) -> u64,
 ) -> impl Iterator<Item = f64> {
-    let devices = capacity.devices.iter().map(move |(kind, all)| (device(kind) as f64, *all));
+    let devices = capacity.devices.iter().map(move |(kind, total)| (device(kind) as f64, *total));
     let others = [(cpu as f64, capacity.cpu_millicores), (memory, capacity.memory_bytes)];
-    devices.chain(others).filter(|(_, all)| *all > 0).map(|(amount, all)| amount / all as f64)
+    devices
+        .chain(others)
+        .filter(|(_, total)| *total > 0)
+        .map(|(amount, total)| amount / total as f64)
 }
 
 fn parts_of(capacity: &Amounts, demand: &Demand) -> impl Iterator<Item = f64> {

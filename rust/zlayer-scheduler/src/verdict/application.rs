@@ -44,11 +44,11 @@ impl MemberFacts {
     pub fn of(
         app: &ApplicationRecord,
         name: &str,
-        found: Option<(&ServiceRecord, Verdict)>,
+        member: Option<(&ServiceRecord, Verdict)>,
     ) -> Self {
         let part = app.in_force().and_then(|release| release.part(name));
-        let (service, verdict) = found.unzip();
-        let standing = match (part, service.filter(|one| one.intent != Intent::Remove)) {
+        let (service, verdict) = member.unzip();
+        let standing = match (part, service.filter(|service| service.intent != Intent::Remove)) {
             (None, _) => MemberStanding::LeftOver,
             (Some(_), None) => MemberStanding::Missing,
             // No automatic or manual rollback changes a job without a schedule.
@@ -74,49 +74,51 @@ impl MemberFacts {
 
 /// Judge an application. It is no better than its newest release, and than the worst of its members.
 pub fn judge_application(application: &ApplicationRecord, members: &[MemberFacts]) -> Verdict {
-    let mut verdict = application.newest().map_or(Verdict::ok(), of_release);
-    let is_stopped = |one: &MemberFacts| one.verdict.health == Stopped;
-    let is_released = |one: &&MemberFacts| one.standing != MemberStanding::LeftOver;
-    let is_job = |one: &MemberFacts| {
-        let part = application.in_force().and_then(|release| release.part(&one.name));
+    let mut verdict = application.newest().map_or(Verdict::ok(), release_verdict);
+    let is_stopped = |member: &MemberFacts| member.verdict.health == Stopped;
+    let is_released = |member: &&MemberFacts| member.standing != MemberStanding::LeftOver;
+    let is_job = |member: &MemberFacts| {
+        let part = application.in_force().and_then(|release| release.part(&member.name));
         part.is_some_and(|part| part.spec.is_job())
     };
-    let mut services = members.iter().filter(is_released).filter(|one| !is_job(one)).peekable();
+    let mut services =
+        members.iter().filter(is_released).filter(|member| !is_job(member)).peekable();
     if verdict.health == HealthState::Ok && services.peek().is_some() && services.all(is_stopped) {
         return Verdict::notice(Stopped, "all of its services were stopped");
     }
     // To the other members, a stopped service is as good as down.
-    let health_of = |one: &MemberFacts| match one.verdict.health {
-        Stopped if is_released(&one) && !is_job(one) => Degraded,
+    let health_of = |member: &MemberFacts| match member.verdict.health {
+        Stopped if is_released(&member) && !is_job(member) => Degraded,
         Stopped => HealthState::Ok,
         health => health,
     };
     // The release's own reason says so already.
-    let is_implied = |one: &MemberFacts| {
-        verdict.health <= health_of(one) && verdict.health < Updating && !one.verdict.alarm
+    let is_implied = |member: &MemberFacts| {
+        verdict.health <= health_of(member) && verdict.health < Updating && !member.verdict.alarm
     };
-    let is_notable = |one: &&MemberFacts| health_of(one) < HealthState::Ok && !is_implied(one);
+    let is_notable =
+        |member: &&MemberFacts| health_of(member) < HealthState::Ok && !is_implied(member);
     let mut notable: Vec<&MemberFacts> = members.iter().filter(is_notable).collect();
-    notable.sort_by_key(|one| health_of(one));
-    verdict.health = notable.iter().map(|one| health_of(one)).fold(verdict.health, Ord::min);
-    verdict.alarm = members.iter().any(|one| one.verdict.alarm);
-    for one in notable.iter().take(NAMED_MAX) {
-        verdict = verdict.with_detail(Some(format!("{}: {}", one.name, one.verdict.reason)));
-        verdict.advice.extend(one.verdict.advice.iter().cloned());
+    notable.sort_by_key(|member| health_of(member));
+    verdict.health = notable.iter().map(|member| health_of(member)).fold(verdict.health, Ord::min);
+    verdict.alarm = members.iter().any(|member| member.verdict.alarm);
+    for member in notable.iter().take(NAMED_MAX) {
+        verdict = verdict.with_detail(Some(format!("{}: {}", member.name, member.verdict.reason)));
+        verdict.advice.extend(member.verdict.advice.iter().cloned());
     }
     let more = notable.len().saturating_sub(NAMED_MAX);
     verdict.with_detail((more > 0).then(|| format!("and {more} more")))
 }
 
-fn of_release(Release { number, state, .. }: &Release) -> Verdict {
+fn release_verdict(Release { number, state, .. }: &Release) -> Verdict {
     match state {
         ReleaseState::Rolling => {
             Verdict::notice(Updating, format!("release {number} is rolling out"))
         }
         ReleaseState::Failed(failure) => {
             let back = failure.returned_to.map(|to| format!(", back to release {to}"));
-            let (back, why) = (back.unwrap_or_default(), failure.reason());
-            Verdict::notice(Failed, format!("release {number} failed{back}: {why}"))
+            let (back, reason) = (back.unwrap_or_default(), failure.reason());
+            Verdict::notice(Failed, format!("release {number} failed{back}: {reason}"))
         }
         ReleaseState::Succeeded | ReleaseState::Superseded => Verdict::ok(),
     }

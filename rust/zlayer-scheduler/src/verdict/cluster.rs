@@ -111,37 +111,37 @@ impl ClusterFacts {
             alarms.push("a change of cluster.peers is under way".into());
         }
         let joining = self.joining.iter();
-        alarms.extend(
-            joining.map(|(id, at)| format!("server {id} has enrolled and is not reached at {at}")),
-        );
+        alarms.extend(joining.map(|(id, address)| {
+            format!("server {id} has enrolled and is not reached at {address}")
+        }));
         alarms
     }
 
     /// Judge a cluster in which this server finds no leader.
     pub fn without_leader(&self) -> ClusterHealth {
-        self.unsurveyed(Down, "there is no leader")
+        self.without_survey(Down, "there is no leader")
     }
 
     /// Judge a cluster whose leader does not answer this server.
     pub fn without_answer(&self) -> ClusterHealth {
-        self.unsurveyed(Unknown, "the leader does not answer")
+        self.without_survey(Unknown, "the leader does not answer")
     }
 
     /// Judge a cluster whose leader is too old to give a verdict.
     pub fn under_older_leader(&self) -> ClusterHealth {
-        let why = "the leader runs a release before 0.2.0, which gives no verdicts";
-        ClusterHealth { is_leader_older: true, ..self.unsurveyed(Unknown, why) }
+        let reason = "the leader runs a release before 0.2.0, which gives no verdicts";
+        ClusterHealth { is_leader_older: true, ..self.without_survey(Unknown, reason) }
     }
 
-    fn unsurveyed(&self, health: HealthState, why: &str) -> ClusterHealth {
+    fn without_survey(&self, health: HealthState, reason: &str) -> ClusterHealth {
         let mut alarms = self.alarms();
-        alarms.insert(0, why.to_owned());
-        ClusterHealth::of(health, alarms)
+        alarms.insert(0, reason.to_owned());
+        ClusterHealth::new(health, alarms)
     }
 }
 
 impl ClusterHealth {
-    fn of(health: HealthState, alarms: Vec<String>) -> Self {
+    fn new(health: HealthState, alarms: Vec<String>) -> Self {
         Self {
             verdict: Verdict {
                 alarm: !alarms.is_empty(),
@@ -188,15 +188,17 @@ impl Survey {
             node_alarms: BTreeMap::new(),
             widespread: BTreeSet::new(),
             is_certain: false,
-            sums: ClusterHealth::of(HealthState::Ok, Vec::new()),
+            sums: ClusterHealth::new(HealthState::Ok, Vec::new()),
             scope: Scope::All,
         };
         for server in servers {
             let (id, name, verdict) = (Some(server.id), server.name.clone(), server.verdict());
-            survey.note(Subject::Server, (id, &name), verdict.clone(), || server.headline());
+            survey.add_finding(Subject::Server, (id, &name), verdict.clone(), || server.headline());
             survey.sums.servers.push(Finding { kind: Subject::Server, id, name, verdict });
         }
-        let count = |is_it: fn(&ServerFacts) -> bool| servers.iter().filter(|s| is_it(s)).count();
+        let count = |matches: fn(&ServerFacts) -> bool| {
+            servers.iter().filter(|server| matches(server)).count()
+        };
         let voters = count(|server| server.is_voter);
         survey.sums.servers_answering = Some(count(ServerFacts::answers));
         survey.sums.can_lose =
@@ -220,7 +222,7 @@ impl Survey {
             return;
         }
         if verdict.alarm {
-            let words = match record.liveness {
+            let label = match record.liveness {
                 Liveness::Suspect => "Suspect",
                 Liveness::Unreachable => "Unreachable",
                 _ if verdict.health == Unknown => "not connected to the leader",
@@ -228,9 +230,9 @@ impl Survey {
                 _ if record.dispute().is_some() => "claimed by two machines",
                 _ => "with a full disk",
             };
-            *self.node_alarms.entry(words).or_default() += 1;
+            *self.node_alarms.entry(label).or_default() += 1;
         }
-        self.note(Subject::Node, (Some(record.id), &record.name), verdict, String::new);
+        self.add_finding(Subject::Node, (Some(record.id), &record.name), verdict, String::new);
     }
 
     /// Add a service.
@@ -239,7 +241,7 @@ impl Survey {
         let health = verdict.health;
         let shown = self.scope.show(name);
         let headline = || format!("service {shown} {}", facts.headline(health));
-        self.note(Subject::Service, (None, name), verdict, headline);
+        self.add_finding(Subject::Service, (None, name), verdict, headline);
     }
 
     /// Add a job. A failed one-off command is left out, because its user has seen how it ended.
@@ -249,11 +251,11 @@ impl Survey {
         if !facts.is_temporary || health == Down || verdict.alarm {
             let shown = self.scope.show(name);
             let headline = || format!("job {shown} {}", facts.headline(health));
-            self.note(Subject::Job, (None, name), verdict, headline);
+            self.add_finding(Subject::Job, (None, name), verdict, headline);
         }
     }
 
-    fn note(
+    fn add_finding(
         &mut self,
         kind: Subject,
         (id, name): (Option<NodeId>, &str),
@@ -275,12 +277,15 @@ impl Survey {
         {
             self.widespread.insert(kind);
         }
-        let at = listed.partition_point(|(known, _)| rank(&known.verdict) <= rank(&verdict));
+        let position = listed.partition_point(|(known, _)| rank(&known.verdict) <= rank(&verdict));
         if listed.len() == LISTED_MAX {
             *self.sums.omitted.entry(kind).or_default() += 1;
         }
-        if at < LISTED_MAX {
-            listed.insert(at, (Finding { kind, id, name: name.to_owned(), verdict }, headline()));
+        if position < LISTED_MAX {
+            listed.insert(
+                position,
+                (Finding { kind, id, name: name.to_owned(), verdict }, headline()),
+            );
             listed.truncate(LISTED_MAX);
         }
     }
@@ -289,13 +294,13 @@ impl Survey {
     pub fn finish(self, facts: &ClusterFacts) -> ClusterHealth {
         let Self { worst, node_alarms, widespread, is_certain, sums, .. } = self;
         let nodes_stalled = Some(node_alarms.get(STALLED).copied().unwrap_or(0));
-        let of_nodes = node_alarms.into_iter().map(|(words, count)| match words {
-            "Suspect" | "Unreachable" => format!("{count} {words}"),
-            _ => format!("{} {words}", counted(count, "node")),
+        let node_texts = node_alarms.into_iter().map(|(label, count)| match label {
+            "Suspect" | "Unreachable" => format!("{count} {label}"),
+            _ => format!("{} {label}", counted(count, "node")),
         });
-        let of_cluster = facts.alarms();
-        let is_certain = is_certain || !of_cluster.is_empty();
-        let mut alarms: Vec<String> = of_nodes.chain(of_cluster).collect();
+        let cluster_alarms = facts.alarms();
+        let is_certain = is_certain || !cluster_alarms.is_empty();
+        let mut alarms: Vec<String> = node_texts.chain(cluster_alarms).collect();
         let (mut findings, mut advice) = (Vec::new(), Vec::new());
         for (kind, listed) in worst {
             let verb = match kind {
@@ -306,7 +311,8 @@ impl Survey {
                 Subject::Service => Some(AdviceVerb::ServiceLs),
                 Subject::Job => Some(AdviceVerb::JobLs),
             };
-            let list = verb.zip(listed.first()).map(|(verb, one)| Advice::new(verb, &one.0.name));
+            let list =
+                verb.zip(listed.first()).map(|(verb, first)| Advice::new(verb, &first.0.name));
             let mut unnamed = sums.alarm_counts.get(&kind).copied().unwrap_or(0);
             for (finding, headline) in listed {
                 if finding.verdict.alarm && list.is_some() {
@@ -326,7 +332,7 @@ impl Survey {
             (false, true) => Degraded,
             (false, false) => Unknown,
         };
-        let ClusterHealth { verdict, alarms, .. } = ClusterHealth::of(health, alarms);
+        let ClusterHealth { verdict, alarms, .. } = ClusterHealth::new(health, alarms);
         let verdict = Verdict { advice, ..verdict };
         ClusterHealth { verdict, alarms, findings, nodes_stalled, by_leader: true, ..sums }
     }

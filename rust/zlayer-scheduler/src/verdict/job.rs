@@ -33,14 +33,14 @@ impl HoldUp {
         let held = lanes.filter_map(|(_, replica, _)| {
             let status = planner.fleet().statuses.get(&replica.fence)?;
             let is_ending = matches!(status.state, ReplicaState::Stopping | ReplicaState::Ended);
-            let found = match status.cause? {
+            let hold_up = match status.cause? {
                 ReplicaCause::Node | ReplicaCause::Network if !is_ending => Self::NodeFault,
                 ReplicaCause::OutputsWait => Self::OutputsWait,
                 ReplicaCause::NeedsGone => Self::NeedsGone,
                 ReplicaCause::CheckpointGone => Self::CheckpointGone,
                 _ => return None,
             };
-            Some((found, replica.fence))
+            Some((hold_up, replica.fence))
         });
         held.max()
     }
@@ -75,7 +75,7 @@ impl RunFacts {
             return facts;
         }
         let hold_up = HoldUp::of(planner, service, number).filter(|_| state == RunState::Running);
-        facts.hold_up = hold_up.map(|(found, _)| found);
+        facts.hold_up = hold_up.map(|(kind, _)| kind);
         let (fleet, mut busy) = (planner.fleet(), 0);
         for (_, replica, _) in service.lanes_of(number).filter(|(.., lane)| !lane.tasks.is_empty())
         {
@@ -87,8 +87,10 @@ impl RunFacts {
         if let (0, Ok(spec)) = (busy, service.spec(run.version)) {
             let is_gang = spec.job.as_ref().is_some_and(|job| job.gang);
             let needed = if is_gang { count } else { 1 };
-            let mut waiting = planner.memory(&service.name).into_iter().flat_map(|one| &one.runs);
-            facts.never_fits = waiting.any(|(of, missing)| *of == number && *missing > 0)
+            let mut waiting =
+                planner.memory(&service.name).into_iter().flat_map(|memory| &memory.runs);
+            facts.never_fits = waiting
+                .any(|(waiting_run, missing)| *waiting_run == number && *missing > 0)
                 && !fleet.fleet.could_ever_hold(&fleet.view.demand(service, spec), needed);
         }
         facts
@@ -183,7 +185,7 @@ impl JobFacts {
 
     /// Judge the job; return also the number of the run that the reason is about.
     pub fn verdict(&self) -> (Verdict, Option<u64>) {
-        let of_run = |run: RunFacts, alarm| {
+        let run_verdict = |run: RunFacts, alarm| {
             let Verdict { health, reason, advice, .. } = run.verdict();
             let number = run.number;
             let reason = if reason.is_empty() { reason } else { format!("run {number}: {reason}") };
@@ -192,14 +194,14 @@ impl JobFacts {
         let failed = self.last.filter(|run| self.is_scheduled && run.state == RunState::Failed);
         match (self.current, failed, self.lapse) {
             _ if self.is_removing => (Verdict::notice(Stopped, "it is being removed"), None),
-            (Some(run), ..) if run.verdict().health == Down => of_run(run, !self.is_temporary),
-            (Some(run), ..) if run.hold_up.is_some() => of_run(run, true),
+            (Some(run), ..) if run.verdict().health == Down => run_verdict(run, !self.is_temporary),
+            (Some(run), ..) if run.hold_up.is_some() => run_verdict(run, true),
             // Report the failure even while the next run is in progress; otherwise a job that is
             // always running would never show as failed.
-            (_, Some(run), _) => of_run(run, true),
+            (_, Some(run), _) => run_verdict(run, true),
             (.., Some(lapse)) => (Verdict::alarm(Degraded, lapse), None),
             (Some(run), ..) if !self.is_scheduled || run.verdict().health != Stopped => {
-                of_run(run, false)
+                run_verdict(run, false)
             }
             _ => (Verdict::ok(), None),
         }

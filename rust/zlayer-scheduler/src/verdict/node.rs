@@ -24,8 +24,8 @@ pub struct NodeFacts {
 impl NodeFacts {
     /// Judge the node.
     pub fn verdict(&self, record: &NodeRecord) -> Verdict {
-        let own = self.of_current_machine(record);
-        let Some(refused) = record.dispute() else { return own };
+        let current = self.current_machine_verdict(record);
+        let Some(refused) = record.dispute() else { return current };
         let keep = Advice::new(AdviceVerb::NodeChooseCurrent, record.id);
         let change = Advice::new(AdviceVerb::NodeChooseRefused, record.id);
         let reason = format!(
@@ -33,13 +33,13 @@ impl NodeFacts {
              the copy, or else {change}",
             refused.address
         );
-        Verdict::alarm(if own.health == Down { Down } else { Degraded }, reason)
-            .with_detail(Some(own.reason).filter(|reason| !reason.is_empty()))
+        Verdict::alarm(if current.health == Down { Down } else { Degraded }, reason)
+            .with_detail(Some(current.reason).filter(|reason| !reason.is_empty()))
             .advising(keep)
             .advising(change)
     }
 
-    fn of_current_machine(&self, record: &NodeRecord) -> Verdict {
+    fn current_machine_verdict(&self, record: &NodeRecord) -> Verdict {
         let cause = || {
             let cause = match record.reason {
                 Reason::Enrolled => "it has enrolled, but never connected",
@@ -58,11 +58,11 @@ impl NodeFacts {
             (Liveness::Ready, Some(false)) => {
                 Verdict::alarm(Unknown, "it is not connected to the present leader")
             }
-            (Liveness::Ready, Some(true)) => self.of_connected(record),
+            (Liveness::Ready, Some(true)) => self.connected_verdict(record),
         }
     }
 
-    fn of_connected(&self, record: &NodeRecord) -> Verdict {
+    fn connected_verdict(&self, record: &NodeRecord) -> Verdict {
         let full_disk = self.disk.and_then(Disk::trouble);
         if let Some(stall) = self.stall {
             Verdict::alarm(Degraded, format!("stalled: {stall}")).with_detail(full_disk)

@@ -65,9 +65,11 @@ impl ServerFacts {
     pub fn verdict(&self) -> Verdict {
         match &self.contact {
             Contact::NoLeader => Verdict::alarm(Unknown, "there is no leader"),
-            Contact::Refused(why) => Verdict::alarm(Down, format!("it does not answer: {why}")),
+            Contact::Refused(reason) => {
+                Verdict::alarm(Down, format!("it does not answer: {reason}"))
+            }
             _ if !self.answers() => Verdict::alarm(Down, "it does not answer the leader"),
-            _ => self.fault().map_or(Verdict::ok(), |(why, _)| Verdict::alarm(Degraded, why)),
+            _ => self.fault().map_or(Verdict::ok(), |(reason, _)| Verdict::alarm(Degraded, reason)),
         }
     }
 
@@ -85,13 +87,15 @@ impl ServerFacts {
         if let Some(trouble) = self.disk.and_then(Disk::trouble) {
             Some((trouble, format!("the disk of server {id} is full")))
         } else if self.is_log_full {
-            let why = "it refuses changes, because it can't save a snapshot";
-            Some((why.to_owned(), format!("the log of server {id} is full")))
+            let reason = "it refuses changes, because it can't save a snapshot";
+            Some((reason.to_owned(), format!("the log of server {id} is full")))
         } else if !self.unreached_by.is_empty() {
             let ids: Vec<_> = self.unreached_by.iter().map(ToString::to_string).collect();
-            let who = format!("server{} {}", if ids.len() == 1 { "" } else { "s" }, ids.join(", "));
-            let why = format!("{who} can't reach its Raft port: check its address and firewalls");
-            Some((why, format!("{who} can't reach server {id}")))
+            let servers =
+                format!("server{} {}", if ids.len() == 1 { "" } else { "s" }, ids.join(", "));
+            let reason =
+                format!("{servers} can't reach its Raft port: check its address and firewalls");
+            Some((reason, format!("{servers} can't reach server {id}")))
         } else if self.is_clock_wrong {
             Some(("its clock is wrong".to_owned(), format!("the clock of server {id} is wrong")))
         } else {

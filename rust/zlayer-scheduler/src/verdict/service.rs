@@ -101,7 +101,7 @@ impl ServiceFacts {
             phase: rollout.phase,
             paused: rollout.paused,
             abandoned: rollout.goes_back.then_some(rollout.to),
-            waiting: service.waiting.clone().map(|one| (one, service.waits_to_begin())),
+            waiting: service.waiting.clone().map(|waiting| (waiting, service.waits_to_begin())),
             parallel: spec.map_or(1, |spec| spec.update.parallel.max(1) as usize),
             wanted,
             serving: 0,
@@ -112,7 +112,7 @@ impl ServiceFacts {
             pending,
             never_fits: false,
             other_data_on: fleet.conflicting_copy(service).map(|(node, _)| node),
-            running: service.replicas().filter(|(_, one)| !has_ended(fleet, one)).count(),
+            running: service.replicas().filter(|(_, replica)| !has_ended(fleet, replica)).count(),
             failing: None,
             cut_off: cut_off(fleet, service),
             unheard: None,
@@ -163,7 +163,8 @@ impl ServiceFacts {
         let Ok(spec) = service.spec(service.rollout.target()) else { return };
         let is_wanted = |slot: u32| fleet.wants_slot(service, spec, slot);
         let is_used = |slot: u32| {
-            service.former.len() >= FORMER_KEPT || service.former.iter().any(|one| one.slot == slot)
+            service.former.len() >= FORMER_KEPT
+                || service.former.iter().any(|former| former.slot == slot)
         };
         if is_counted {
             let serves = |replica: &ReplicaRecord| {
@@ -202,7 +203,8 @@ impl ServiceFacts {
         // The starts of a large service take several entries.
         if self.pending == 0 && service.former.len() < FORMER_KEPT {
             let is_emptied = |slot: &u32| is_wanted(*slot) && !service.slots.contains_key(slot);
-            let emptied = service.former.iter().map(|one| one.slot).filter(is_emptied).count();
+            let emptied =
+                service.former.iter().map(|former| former.slot).filter(is_emptied).count();
             self.fresh += self.wanted.saturating_sub(filled + emptied);
         }
     }
@@ -228,8 +230,8 @@ impl ServiceFacts {
         for (number, slot) in &service.slots {
             let is_surplus = is_counted && *number >= service.wanted;
             let mut is_ready = false;
-            for replica in slot.replicas.iter().filter(|one| !is_lost(fleet, one)) {
-                let stage = fleet.view.replicas.get(&replica.fence).map(|seen| seen.stage);
+            for replica in slot.replicas.iter().filter(|replica| !is_lost(fleet, replica)) {
+                let stage = fleet.view.replicas.get(&replica.fence).map(|observed| observed.stage);
                 match stage.filter(|_| !has_ended(fleet, replica)) {
                     _ if replica.stopping || replica.leaving || is_surplus => return None,
                     Some(Stage::Stopping { .. }) => return None,
@@ -260,26 +262,27 @@ impl ServiceFacts {
             Intent::Stop => return Verdict::notice(Stopped, "it was stopped"),
             Intent::Run => {}
         }
-        let waiting = self.waiting.as_ref().map(|(one, first)| (one.needs.failure(), *first));
+        let waiting =
+            self.waiting.as_ref().map(|(version, first)| (version.needs.failure(), *first));
         let (health, alarm) = match (self.health(), waiting) {
             (_, Some((Some(_), true))) => (Down, true),
             // As after a rollback, the previous version is fully serving.
             ((_, false), Some((Some(_), false))) => (Failed, false),
             ((_, false), Some((None, _))) | (_, Some((None, true))) => (Updating, false),
-            (own, _) => own,
+            (health_and_alarm, _) => health_and_alarm,
         };
         if health == HealthState::Ok {
             return Verdict::ok();
         }
         let rollout = match (self.phase, self.abandoned) {
-            (Phase::Held(why), _) => Some(format!("the update is held, because {why}")),
+            (Phase::Held(reason), _) => Some(format!("the update is held, because {reason}")),
             (Phase::RolledBack, Some(to)) => Some(format!("version {to} was rolled back")),
             (Phase::RollingBack, Some(to)) => Some(format!("version {to} is being rolled back")),
             (Phase::Rolling, _) if self.paused => Some("the update is paused".to_owned()),
             _ => None,
         };
         let fit = self.never_fits.then(|| "it can never fit on the present nodes".to_owned());
-        let waiting = self.waiting.as_ref().map(|(one, _)| one.to_string());
+        let waiting = self.waiting.as_ref().map(|(version, _)| version.to_string());
         let verdict = Verdict { alarm, ..Verdict::notice(health, self.figures()) };
         verdict.with_detail(rollout).with_detail(waiting).with_detail(fit)
     }
@@ -361,8 +364,8 @@ fn cut_off(fleet: &FleetState, service: &ServiceRecord) -> Option<ReplicaRef> {
 }
 
 fn standing(fleet: &FleetState, replica: &ReplicaRecord, now: MonoMs, start_ms: u64) -> Standing {
-    let seen = fleet.view.replicas.get(&replica.fence);
-    let is_late = seen.is_some_and(|seen| now.since(seen.placed) > start_ms)
+    let observed = fleet.view.replicas.get(&replica.fence);
+    let is_late = observed.is_some_and(|observed| now.since(observed.placed) > start_ms)
         && !fleet.view.preparing.contains(&replica.fence);
     match fleet.serving(replica, now) {
         _ if is_lost(fleet, replica) => return Standing::Lost,

@@ -28,7 +28,8 @@ impl Tally {
     /// Count the replicas of a service that is no job.
     pub fn of(planner: &Planner, service: &ServiceRecord, now: MonoMs) -> Self {
         let fleet = planner.fleet();
-        let moves = |(_, one): &(u32, &ReplicaRecord)| one.leaving && has_lease(fleet, one);
+        let moves =
+            |(_, replica): &(u32, &ReplicaRecord)| replica.leaving && has_lease(fleet, replica);
         Self {
             facts: ServiceFacts::of(planner, service, now),
             ready: ready_slots(fleet, service),
@@ -37,22 +38,25 @@ impl Tally {
     }
 
     /// Whether the tally can be cached, because time alone can't change it.
-    fn lasts(&self, fleet: &FleetState, service: &ServiceRecord, now: MonoMs) -> bool {
-        let may_change = |one: &ReplicaRecord| {
-            stage(fleet, one) == Stage::Starting || fleet.view.crashes.is_looping(one.fence, now)
+    fn is_cacheable(&self, fleet: &FleetState, service: &ServiceRecord, now: MonoMs) -> bool {
+        let may_change = |replica: &ReplicaRecord| {
+            stage(fleet, replica) == Stage::Starting
+                || fleet.view.crashes.is_looping(replica.fence, now)
         };
         self.facts.done_in_ms.is_none_or(|ms| ms == 0)
-            && !service.replicas().any(|(_, one)| has_lease(fleet, one) && may_change(one))
+            && !service
+                .replicas()
+                .any(|(_, replica)| has_lease(fleet, replica) && may_change(replica))
     }
 }
 
 /// Count the slots of a service that have a healthy replica.
 pub fn ready_slots(fleet: &FleetState, service: &ServiceRecord) -> usize {
-    let is_ready = |one: &ReplicaRecord| {
-        has_lease(fleet, one)
-            && !one.stopping
-            && !fleet.view.ended.contains(&one.fence)
-            && matches!(stage(fleet, one), Stage::Healthy { .. })
+    let is_ready = |replica: &ReplicaRecord| {
+        has_lease(fleet, replica)
+            && !replica.stopping
+            && !fleet.view.ended.contains(&replica.fence)
+            && matches!(stage(fleet, replica), Stage::Healthy { .. })
     };
     service.slots.values().filter(|slot| slot.replicas.iter().any(is_ready)).count()
 }
@@ -62,7 +66,7 @@ fn has_lease(fleet: &FleetState, replica: &ReplicaRecord) -> bool {
 }
 
 fn stage(fleet: &FleetState, replica: &ReplicaRecord) -> Stage {
-    fleet.view.replicas.get(&replica.fence).map_or(Stage::Starting, |seen| seen.stage)
+    fleet.view.replicas.get(&replica.fence).map_or(Stage::Starting, |observed| observed.stage)
 }
 
 /// The tallies of one planner, each with the revision of its service and the stamp of the planner's memory.
@@ -78,11 +82,13 @@ impl Tallies {
         now: MonoMs,
     ) -> (Tally, bool) {
         let key = planner.memory(&service.name).map(|memory| (service.revision, memory.stamp));
-        if let Some((_, kept)) = self.0.get(&service.name).filter(|(of, _)| Some(*of) == key) {
-            return (kept.clone(), false);
+        if let Some((_, cached)) =
+            self.0.get(&service.name).filter(|(cached_key, _)| Some(*cached_key) == key)
+        {
+            return (cached.clone(), false);
         }
         let tally = Tally::of(planner, service, now);
-        if let Some(key) = key.filter(|_| tally.lasts(planner.fleet(), service, now)) {
+        if let Some(key) = key.filter(|_| tally.is_cacheable(planner.fleet(), service, now)) {
             self.0.insert(service.name.clone(), (key, tally.clone()));
         }
         if self.0.len() > 2 * planner.service_count() + REMOVED_MAX {

@@ -81,7 +81,7 @@ const CONNECTED: NodeFacts =
     NodeFacts { connected: Some(true), disk: None, stall: None, replicas: 0 };
 
 #[test]
-fn the_health_of_a_service() {
+fn service_health_follows_from_its_facts() {
     use Phase::{Done, RolledBack, Rolling, RollingBack};
     let held = Phase::Held(HoldReason::Policy);
     for (facts, health, alarm) in [
@@ -122,7 +122,7 @@ fn the_health_of_a_service() {
 }
 
 #[test]
-fn the_health_of_a_job() {
+fn job_health_follows_from_its_runs() {
     use RunState::{Cancelled, Queued, Running, Succeeded};
     let (failed, once) = (run(1, RunState::Failed), JobFacts::default());
     let scheduled = JobFacts { is_scheduled: true, ..once };
@@ -149,7 +149,7 @@ fn the_health_of_a_job() {
 }
 
 #[test]
-fn the_health_of_a_node() {
+fn node_health_follows_from_its_facts() {
     let ready = node(1, Liveness::Ready);
     let draining = NodeRecord { draining: true, ..ready.clone() };
     let small = Some(Disk { used_bytes: 50 << 20, free_bytes: 10 << 20 });
@@ -171,7 +171,7 @@ fn the_health_of_a_node() {
 }
 
 #[test]
-fn a_node_that_two_machines_claim_is_an_alarm_that_names_the_refused_one() {
+fn disputed_node_is_an_alarm_that_names_the_refused_machine() {
     let machine = Machine { id: 2, boot: 2, folder: 1, address: 2 };
     let refused = OtherMachine { machine, address: "::2".into(), standing: Standing::Disputed };
     let record = NodeRecord { other_machine: Some(refused.into()), ..node(1, Liveness::Ready) };
@@ -180,7 +180,7 @@ fn a_node_that_two_machines_claim_is_an_alarm_that_names_the_refused_one() {
 }
 
 #[test]
-fn a_server_that_the_leader_has_never_heard_of_is_down_and_can_not_lead() {
+fn server_health_and_failure_tolerance_follow_from_contact_and_faults() {
     let heard = || server(3, Contact::Heard(90));
     for (third, health, can_lose, reason) in [
         (heard(), Ok, 1, ""),
@@ -211,7 +211,7 @@ fn a_server_that_the_leader_has_never_heard_of_is_down_and_can_not_lead() {
 }
 
 #[test]
-fn only_alarms_count_against_the_cluster_and_doubt_alone_makes_it_unknown() {
+fn only_alarms_affect_cluster_health_and_unknown_parts_make_it_unknown() {
     let failed = run(1, RunState::Failed);
     let one_off = JobFacts { is_temporary: true, current: failed, ..JobFacts::default() };
     let health = |last: &ServiceFacts| {
@@ -237,7 +237,7 @@ fn a_large_cluster_lists_the_worst_and_counts_the_rest() {
     let (suspect, lost) = (node(1, Liveness::Suspect), node(2, Liveness::Unreachable));
     (0..10_000).for_each(|_| survey.node(&suspect, &CONNECTED));
     survey.node(&lost, &CONNECTED);
-    (0..3_000).for_each(|at| survey.service(&format!("s{at}"), &service(Phase::Done, 1)));
+    (0..3_000).for_each(|index| survey.service(&format!("s{index}"), &service(Phase::Done, 1)));
     survey.service("worst", &service(Phase::Done, 0));
     let health = survey.finish(&ClusterFacts::default());
     assert_eq!(health.findings.len(), 10);
@@ -252,7 +252,7 @@ fn a_large_cluster_lists_the_worst_and_counts_the_rest() {
 }
 
 #[test]
-fn what_could_ever_fit_is_what_placement_puts_on_empty_nodes() {
+fn could_ever_hold_agrees_with_placement_on_empty_nodes() {
     let gpu = |thousandths| vec![DeviceDemand { kind: "gpu".into(), thousandths }];
     let port = |port| vec![PortDemand { name: "a".into(), port }];
     let base = Demand::default;

@@ -16,7 +16,7 @@ fn device(thousandths: u32) -> Demand {
 fn ports(numbers: &[u16]) -> Demand {
     let ports = numbers.iter().enumerate();
     let ports =
-        ports.map(|(at, port)| PortDemand { name: format!("p{at}"), port: *port }).collect();
+        ports.map(|(index, port)| PortDemand { name: format!("p{index}"), port: *port }).collect();
     Demand { ports, ..Demand::default() }
 }
 
@@ -31,7 +31,7 @@ fn spread_fills_zones_evenly_and_then_nodes() {
 }
 
 #[test]
-fn an_attached_service_goes_to_programs_that_asked_for_it_and_they_take_nothing_else() {
+fn attached_services_go_only_to_nodes_that_attached_them() {
     let mut nodes = [node(1, &[]), node(2, &[]), node(3, &[])];
     nodes[1].attached = vec!["embedder".to_owned(), "ranker".to_owned()];
     nodes[2].attached = vec!["ranker".to_owned()];
@@ -85,7 +85,7 @@ fn whole_devices_are_granted_by_id_and_shares_fill_one_device_first() {
 }
 
 #[test]
-fn a_device_that_is_gone_is_not_granted_and_comes_back_as_it_was_held() {
+fn device_that_disappears_is_not_granted_and_keeps_its_grants() {
     let mut nodes = [node(1, &[])];
     nodes[0].devices = vec![gpu("a"), gpu("b")];
     let mut fleet = fleet(&nodes);
@@ -100,7 +100,7 @@ fn a_device_that_is_gone_is_not_granted_and_comes_back_as_it_was_held() {
 }
 
 #[test]
-fn a_fixed_port_is_granted_once_and_a_freed_one_of_the_range_last() {
+fn fixed_port_is_exclusive_and_released_range_port_is_reused_last() {
     let mut fleet = fleet(&[node(1, &[])]);
     assert_eq!(place(&mut fleet, 1, &ports(&[80, 20_001, 0]), 2).len(), 1);
     let reasons = fleet.explain(1, &ports(&[80]), None, &BTreeMap::new());
@@ -150,7 +150,7 @@ fn nodes_with_failures_come_last_and_excluded_ones_not_at_all() {
 }
 
 #[test]
-fn nothing_new_is_placed_where_it_may_not_be() {
+fn unavailable_or_mismatched_nodes_get_no_replicas() {
     let states =
         [Availability::NotReady(Liveness::Suspect), Availability::Draining, Availability::Cordoned];
     let mut nodes: Vec<_> = (1..5).map(|id| node(id, &[])).collect();
@@ -185,7 +185,7 @@ fn a_pinned_slot_waits_for_its_node() {
 }
 
 #[test]
-fn figures_of_reasons_are_for_people() {
+fn reasons_show_human_readable_amounts() {
     let mut fleet = fleet(&[node(1, &[("zone", "a")])]);
     let reason =
         |demand: &Demand| fleet.explain(1, demand, None, &BTreeMap::new()).remove(0).1.to_string();
@@ -204,7 +204,7 @@ fn figures_of_reasons_are_for_people() {
 }
 
 #[test]
-fn a_demand_that_contradicts_itself_is_refused_by_field() {
+fn invalid_demand_is_rejected_with_its_field_name() {
     let two = |first: &str, second: &str| {
         let ports = [first, second].map(|name| PortDemand { name: name.to_owned(), port: 80 });
         Demand { ports: ports.to_vec(), ..Demand::default() }

@@ -51,7 +51,7 @@ struct Placement {
 /// A node as placement sees it. `cordoned`: nothing new is placed there, for whatever reason.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct KeptNode {
+struct StoredNode {
     id: NodeId,
     cordoned: bool,
     os: String,
@@ -64,7 +64,7 @@ struct KeptNode {
     attached: Vec<String>,
 }
 
-impl From<Node> for KeptNode {
+impl From<Node> for StoredNode {
     fn from(node: Node) -> Self {
         Self {
             id: node.id,
@@ -81,8 +81,8 @@ impl From<Node> for KeptNode {
     }
 }
 
-impl From<KeptNode> for Node {
-    fn from(kept: KeptNode) -> Self {
+impl From<StoredNode> for Node {
+    fn from(kept: StoredNode) -> Self {
         Self {
             id: kept.id,
             availability: if kept.cordoned {
@@ -106,14 +106,14 @@ impl From<KeptNode> for Node {
 }
 
 /// A document without the fields that are as in the default.
-fn short<T: Default + Serialize>(item: &T) -> Value {
+fn without_defaults<T: Default + Serialize>(item: &T) -> Value {
     let default = serde_json::to_value(T::default()).unwrap();
     let mut value = serde_json::to_value(item).unwrap();
     value.as_object_mut().unwrap().retain(|key, value| default.get(key) != Some(value));
     value
 }
 
-fn made() -> Vec<Case> {
+fn generate_cases() -> Vec<Case> {
     let placement = (0..3_usize, 1..9_u32, avoided());
     let case = (vec(a_node(), 3..9), vec(a_demand(), 3..=3), vec(placement, 3..6));
     // Its seed is always the same.
@@ -126,7 +126,7 @@ fn made() -> Vec<Case> {
             reference.set_node(node);
         }
         let nodes = reference.nodes.values().cloned();
-        let nodes = nodes.map(|node| short(&KeptNode::from(node))).collect();
+        let nodes = nodes.map(|node| without_defaults(&StoredNode::from(node))).collect();
         let placements = placements.into_iter().map(|(service, wanted, avoid)| {
             let grants = reference.place(service as u64, &demands[service], wanted, &avoid);
             let avoid = avoid.into_iter().map(|(node, avoid)| (node, avoid.retry_in_ms)).collect();
@@ -134,7 +134,11 @@ fn made() -> Vec<Case> {
         });
         let placements: Vec<_> = placements.collect();
         if reference.replicas.len() >= GRANTS_MIN {
-            cases.push(Case { nodes, demands: demands.iter().map(short).collect(), placements });
+            cases.push(Case {
+                nodes,
+                demands: demands.iter().map(without_defaults).collect(),
+                placements,
+            });
         }
     }
     cases
@@ -147,17 +151,17 @@ fn write(path: &Path, cases: &[Case]) {
 }
 
 #[test]
-fn placement_is_as_written_down() {
+fn placement_matches_the_golden_file() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(FILE);
     if std::env::var_os("ZLAYER_WRITE_GOLDEN").is_some() {
-        write(&path, &made());
+        write(&path, &generate_cases());
     }
     let cases: Vec<Case> = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
     assert_eq!(cases.len(), CASES);
-    for (at, case) in cases.into_iter().enumerate() {
+    for (index, case) in cases.into_iter().enumerate() {
         let (mut fleet, mut reference) = (Fleet::default(), Reference::default());
         for node in case.nodes {
-            let node = Node::from(serde_json::from_value::<KeptNode>(node).unwrap());
+            let node = Node::from(serde_json::from_value::<StoredNode>(node).unwrap());
             fleet.set_node(&node);
             reference.set_node(&node);
         }
@@ -168,8 +172,8 @@ fn placement_is_as_written_down() {
             let avoid = avoid.into_iter();
             let avoid = avoid.map(|(node, retry_in_ms)| (node, Avoid { failures: 1, retry_in_ms }));
             let (avoid, demand, id) = (avoid.collect(), &demands[service], service as u64);
-            assert_eq!(fleet.place(id, demand, wanted, &avoid), grants, "case {at}");
-            assert_eq!(reference.place(id, demand, wanted, &avoid), grants, "case {at}");
+            assert_eq!(fleet.place(id, demand, wanted, &avoid), grants, "case {index}");
+            assert_eq!(reference.place(id, demand, wanted, &avoid), grants, "case {index}");
         }
     }
 }

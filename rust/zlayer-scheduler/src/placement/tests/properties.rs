@@ -106,7 +106,7 @@ pub(super) fn a_demand() -> impl Strategy<Value = Demand> {
                     .into_iter()
                     .collect(),
                 ports: ports
-                    .map(|(at, port)| PortDemand { name: format!("p{at}"), port })
+                    .map(|(index, port)| PortDemand { name: format!("p{index}"), port })
                     .collect(),
                 affinity,
                 over: over.to_owned(),
@@ -211,8 +211,8 @@ fn run(nodes: &[Node], demands: &[Demand], ops: Vec<Op>) {
                 if reference.replicas.is_empty() {
                     continue;
                 }
-                let at = pick % reference.replicas.len();
-                let (service, demand, grant) = reference.replicas.swap_remove(at);
+                let index = pick % reference.replicas.len();
+                let (service, demand, grant) = reference.replicas.swap_remove(index);
                 assert!(fleet.release(service, &demand, &grant));
             }
         }
@@ -246,17 +246,17 @@ fn check_same_as_held(fleet: &mut Fleet, reference: &Reference) {
 
 /// What is free on a node, but for the ports' order.
 fn free(fleet: &Fleet, id: NodeId) -> (super::super::load_tree::Bound, Option<PlacementReason>) {
-    let slot = &fleet.slots[fleet.index(id).unwrap() as usize];
+    let entry = &fleet.entries[fleet.index(id).unwrap() as usize];
     let ports = vec![PortDemand { name: "p".to_owned(), port: 0 }; 99];
     let everything = Demand { ports, ..Demand::default() };
-    (slot.room.bound(id), slot.room.lacks(&everything))
+    (entry.room.bound(id), entry.room.lacks(&everything))
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 600, ..ProptestConfig::default() })]
 
     #[test]
-    fn placement_and_reasons_are_those_of_the_reference(
+    fn placement_and_reasons_match_the_reference(
         nodes in vec(a_node(), 0..8),
         demands in vec(a_demand(), 4..=4),
         ops in vec(an_op(), 0..24),

@@ -83,8 +83,8 @@ impl Reference {
         }
     }
 
-    fn count(&self, service: ServiceId, of: impl Fn(&Node) -> bool) -> usize {
-        let here = |grant: &Allocation| self.nodes.get(&grant.node).is_some_and(&of);
+    fn count(&self, service: ServiceId, includes: impl Fn(&Node) -> bool) -> usize {
+        let here = |grant: &Allocation| self.nodes.get(&grant.node).is_some_and(&includes);
         self.replicas.iter().filter(|(owner, _, grant)| *owner == service && here(grant)).count()
     }
 
@@ -220,12 +220,17 @@ impl Reference {
             let free = |port: &u16| {
                 !self.is_used(&node, *port) && !granted.contains(port) && !fixed.contains(port)
             };
-            let found = if *port == 0 { round.into_iter().find(free).unwrap() } else { *port };
+            let granted_port =
+                if *port == 0 { round.into_iter().find(free).unwrap() } else { *port };
             if *port == 0 {
-                let after = if found == node.ports.last { node.ports.first } else { found + 1 };
+                let after = if granted_port == node.ports.last {
+                    node.ports.first
+                } else {
+                    granted_port + 1
+                };
                 self.next_port.insert(id, after);
             }
-            granted.push(found);
+            granted.push(granted_port);
         }
         Allocation { node: id, ports: granted, devices }
     }

@@ -54,10 +54,10 @@ impl Round<'_> {
         // The large run has to wait anyway for leaving lanes that do not fit next to its
         // reservation.
         for HeldLane { service, spec, grant, .. } in leaving {
-            fleet.squeeze_in(service.id, &spec.place, grant.node);
+            fleet.hold_if_free(service.id, &spec.place, grant.node);
         }
         for Place { position, demand, grant } in places {
-            if !fleet.squeeze_in(position.service, demand, grant.node)
+            if !fleet.hold_if_free(position.service, demand, grant.node)
                 && let Some(claim) = claims.get_mut(&(position.service, position.run))
             {
                 claim.occupied.push(grant.node);

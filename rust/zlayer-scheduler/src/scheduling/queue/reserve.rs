@@ -269,7 +269,7 @@ impl<'a> Filling<'a> {
         let HeldLane { service, spec, holder, grant, .. } = lane;
         if !self.reservations.holders.contains_key(&grant.node) {
             self.fleet.hold(service.id, &spec.place, grant);
-        } else if !self.fleet.squeeze_in(service.id, &spec.place, grant.node) {
+        } else if !self.fleet.hold_if_free(service.id, &spec.place, grant.node) {
             self.displaced.push(lane.clone());
             return false;
         }
