@@ -1,4 +1,4 @@
-//! The map of a node, as its worker gets it.
+//! The network map that a node's worker receives.
 
 use core::net::{Ipv4Addr, SocketAddr};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,5 @@
-//! What one node has to know of the private networks: who may talk to whom, where names lead, and which tunnels it needs.
+//! Computes each node's map of the private networks: which replicas may connect to each other, what
+//! names resolve to, and which tunnels the node needs.
 //!
 //! A map follows from the control state and the endpoints. The node's worker translates it into
 //! network rules, and decides nothing.

@@ -15,7 +15,7 @@ use super::document::{
 
 const RANGE_FULL: &str = "the range of private addresses is full: run fewer replicas in networks";
 
-/// A replica with what it runs.
+/// A replica with its service and spec.
 #[derive(Clone, Copy)]
 struct Placed<'a> {
     service: &'a ServiceRecord,
@@ -36,7 +36,7 @@ fn networks_of(service: &ServiceRecord, spec: &Spec) -> Vec<String> {
     names.map(|name| sibling(&service.name, name)).collect()
 }
 
-/// Return the port of a declaration's route, if that leads into a network.
+/// Return the port of a declaration's route, if the service is in a private network.
 fn private_route(spec: &Spec) -> Option<u16> {
     let route = spec.route.as_ref().filter(|_| spec.network.is_some())?;
     spec.ports_by_name(&[]).get(&route.port).copied()
@@ -78,7 +78,7 @@ impl<'a> Neighbourhood<'a> {
         })
     }
 
-    /// Make the map, given the fences of the endpoints of those services.
+    /// Build the map, given the fences of the endpoints of [`Self::services`].
     pub fn map(&self, endpoints: &BTreeSet<u64>) -> NetworkMap {
         let mut map = NetworkMap::default();
         let replicas = self.state.network_users().flat_map(|service| placed(service));
@@ -118,7 +118,7 @@ impl<'a> Neighbourhood<'a> {
             if self.liveness(node) != Some(Liveness::Ready) {
                 fences.clear();
             }
-            // What one project runs must not make another's services degraded.
+            // One project's ingress must not degrade another project's services.
             fences.retain(|fence| !self.is_foreign_ingress(other, *fence));
             match peers.entry(node).or_insert_with(|| self.peer(local, node)) {
                 Ok(peer) => {
@@ -146,7 +146,7 @@ impl<'a> Neighbourhood<'a> {
         names
     }
 
-    /// Return the fences of the node's replicas that exchange packets with this one.
+    /// Return the fences of the node's replicas that exchange packets with `other`.
     fn local_peers_of(&self, other: Placed<'_>) -> Vec<u64> {
         let shared = self.shared(other.service, other.spec);
         let neighbours = shared.iter().flat_map(|name| &self.networks[name]);

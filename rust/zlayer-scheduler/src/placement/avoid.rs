@@ -1,4 +1,4 @@
-//! Nodes on which replicas failed recently.
+//! Tracks the nodes on which replicas failed recently, so that placement can avoid them.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,7 +15,7 @@ pub const FAILURES_BEFORE_EXCLUSION: u32 = 5;
 /// range do not fill the log.
 const COLLISIONS_PER_FAILURE: usize = 10;
 
-/// First exclusion; it doubles with each further one.
+/// Duration of the first exclusion, in milliseconds; it doubles with each further one.
 const EXCLUSION_MS: u64 = 60_000;
 
 /// Longest exclusion.
@@ -39,7 +39,7 @@ struct History {
 /// How a node is avoided.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Avoid {
-    /// Failures that count.
+    /// Number of failures within the window.
     pub failures: u32,
     /// Time until the node is tried again; 0 means that it is not excluded, but ranked last.
     pub retry_in_ms: u64,
@@ -89,7 +89,7 @@ impl Failures {
         self.nodes.get(&node).is_some_and(|history| !history.recent.is_empty())
     }
 
-    /// Forget what does not count any more.
+    /// Drop the failures and exclusions that have expired.
     pub fn forget(&mut self, now: MonoMs) {
         self.nodes.values_mut().for_each(|history| history.forget(now));
         self.nodes.retain(|_, history| {

@@ -12,7 +12,7 @@ pub(super) const NO_ZONE: u32 = u32::MAX;
 /// lower bound of its nodes' ranks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
-    /// 2 after failures, and 1 more if the node has devices that the replica should leave to others.
+    /// 2 after recent failures, plus 1 if the node has devices that the replica does not need.
     pub(super) penalty: u32,
     /// Replicas of the service in the zone. Filled in where zones are compared.
     pub(super) in_zone: u32,
@@ -25,7 +25,7 @@ pub(super) struct Rank {
     pub(super) id: NodeId,
 }
 
-/// Where a candidate is.
+/// A node or a subtree of nodes that a search has yet to examine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Candidate {
     /// The index of a node, which has room.

@@ -1,4 +1,4 @@
-//! Whether work could fit at all.
+//! Checks whether work could fit on the fleet's total capacity, regardless of current use.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ impl Fleet {
         sum
     }
 
-    /// Whether all that a grant has is free on its node.
+    /// Whether all resources of a grant are free on its node.
     pub(crate) fn is_free(&self, demand: &Demand, grant: &Allocation) -> bool {
         self.index(grant.node)
             .is_some_and(|index| self.entries[index as usize].room.is_free(demand, grant))
@@ -40,7 +40,7 @@ impl Fleet {
     /// Whether the usable nodes could run this many replicas at once when their tasks have ended.
     ///
     /// # Arguments
-    /// * `lasting` - returns what each replica of a service takes; none for a job.
+    /// * `service_demand` - returns the demand of each replica of a service; `None` for a job.
     pub(crate) fn could_hold_after_tasks<'a>(
         &self,
         demand: &Demand,
@@ -63,7 +63,8 @@ impl Fleet {
         })
     }
 
-    /// Whether the nodes that suit a demand have this many places, within its limits for nodes and zones.
+    /// Whether the nodes that suit a demand have this many places, within its limits for nodes and
+    /// zones.
     fn could_hold(
         &self,
         demand: &Demand,

@@ -1,5 +1,6 @@
-//! Nodes of equal operating system, architecture, labels, attached services, feature level and containers, and that all have
-//! devices or all have none.
+//! Groups nodes into classes, so that placement checks a demand once per class. The nodes of a
+//! class have the same operating system, architecture, labels, attached services, feature level and
+//! container support, and either all or none of them have devices.
 
 use zlayer_core::node::container_support::{ContainerDemand, ContainerSupport};
 use zlayer_core::node::network_support::NetworkSupport;
@@ -75,7 +76,7 @@ impl ClassKey {
             .then(|| PlacementReason::Arch { wants: arches.join(" or "), has: self.arch.clone() })
     }
 
-    /// The zone of these nodes: the label's value, or nothing.
+    /// Return the zone of these nodes: the value of the label `over`, or an empty string.
     pub(super) fn zone(&self, over: &str) -> &str {
         if over.is_empty() { "" } else { self.labels.get(over).map_or("", String::as_str) }
     }
@@ -88,7 +89,7 @@ pub(super) struct Class {
     /// Ids and indexes of the members, sorted.
     pub(super) members: Vec<(NodeId, u32)>,
     pub(super) tree: LoadTree,
-    /// Members came or went since the tree was built.
+    /// Whether members were added or removed since the tree was built.
     pub(super) is_stale: bool,
 }
 

@@ -36,7 +36,7 @@ impl Fleet {
         avoid: &BTreeMap<NodeId, Avoid>,
     ) -> Vec<(NodeId, PlacementReason)> {
         let context = self.context(service, demand, pinned, avoid);
-        // What a class lacks is the same for all of its members.
+        // A mismatch of a class applies to all of its members.
         let mut class_reason: BTreeMap<u32, Option<PlacementReason>> = BTreeMap::new();
         self.indexes()
             .map(|index| {
@@ -97,7 +97,8 @@ impl Fleet {
         self.index(node).map(|index| self.zone(index, demand))
     }
 
-    /// Replicas of a service in the zone of each node that has some, and on the node itself.
+    /// For each node with replicas of a service, return their number in the node's zone and on the
+    /// node.
     pub fn crowding(&self, service: ServiceId, demand: &Demand) -> BTreeMap<NodeId, (u32, u32)> {
         let avoid = BTreeMap::new();
         let ExplainContext { counts, in_zone, .. } = self.context(service, demand, None, &avoid);

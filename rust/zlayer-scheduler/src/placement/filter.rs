@@ -59,7 +59,7 @@ impl Filter {
     }
 }
 
-/// All filters that are kept.
+/// The cached filters.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Filters(BTreeMap<FilterKey, Filter>);
 

@@ -16,7 +16,7 @@ use super::room::NodeResources;
 /// Empty classes are dropped once there are this many more classes than twice the number of nodes.
 const CLASSES_SPARE: usize = 64;
 
-/// A node with what is granted on it.
+/// A node and its grants.
 #[derive(Debug, Clone)]
 pub(super) struct NodeEntry {
     pub(super) id: NodeId,
@@ -44,7 +44,7 @@ pub(crate) struct Reserved {
     pub(crate) grant: Allocation,
 }
 
-/// All nodes that work can be placed on, and what is granted on them.
+/// All nodes that work can be placed on, and their grants.
 #[derive(Debug, Clone, Default)]
 pub struct Fleet {
     pub(super) entries: Vec<NodeEntry>,
@@ -64,7 +64,7 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// Add a node, or change what is known of one. What is granted on it stays.
+    /// Add or update a node. Its grants are kept.
     pub fn set_node(&mut self, node: &Node) {
         let class = self.class_for(node);
         let Some(index) = self.index(node.id) else {
@@ -99,7 +99,7 @@ impl Fleet {
         }
     }
 
-    /// Change whether anything new is placed on a node.
+    /// Set whether new replicas may be placed on a node.
     pub fn set_availability(&mut self, id: NodeId, availability: Availability) {
         if let Some(index) = self.index(id) {
             self.entries[index as usize].availability = availability;
@@ -135,7 +135,7 @@ impl Fleet {
             })
     }
 
-    /// Forget a node and all that is granted on it.
+    /// Remove a node and its grants.
     pub fn remove_node(&mut self, id: NodeId) {
         let Some(index) = self.by_id.remove(&id) else { return };
         let entry = &mut self.entries[index as usize];
@@ -161,11 +161,12 @@ impl Fleet {
         true
     }
 
-    /// [`Fleet::hold`] all grants, in a fleet that holds none yet. It goes node by node and builds the counts of each service in one
-    /// go, which takes about a third of the time.
+    /// [`Fleet::hold`] all grants, in a fleet that holds none yet. Going node by node and building
+    /// each service's counts in bulk takes about a third of the time.
     ///
     /// # Arguments
-    /// * `granted` - returns the grants on a node, each with the position of its service in `services`.
+    /// * `granted` - returns the grants on a node, each with the position of its service in
+    ///   `services`.
     pub fn hold_all<'a, Grants>(
         &mut self,
         services: &[ServiceId],
@@ -190,7 +191,8 @@ impl Fleet {
         self.services = held.map(|(id, counts)| (*id, counts.into_iter().collect())).collect();
     }
 
-    /// Free a grant. The demand is the one that it was made for. Returns whether it was held.
+    /// Release a grant, and return whether it was held. `demand` must be the demand that it was
+    /// made for.
     pub fn release(&mut self, service: ServiceId, demand: &Demand, grant: &Allocation) -> bool {
         let Some(index) = self.index(grant.node) else { return false };
         if !self.remove_replica(service, index) {
@@ -240,7 +242,8 @@ impl Fleet {
         self.index(node).map_or(&[], |index| &self.entries[index as usize].services)
     }
 
-    /// Return the fleet as it would be if nothing ran, and all nodes that can run replicas were available.
+    /// Return the fleet as it would be if nothing ran, and all nodes that can run replicas were
+    /// available.
     #[must_use]
     pub fn emptied(&self) -> Self {
         let mut fleet = self.clone();
@@ -259,7 +262,7 @@ impl Fleet {
         fleet
     }
 
-    /// Whether anything new is placed on a node.
+    /// Whether new replicas may be placed on a node.
     pub fn is_available(&self, id: NodeId) -> bool {
         self.availability(id) == Some(Availability::Available)
     }
@@ -364,7 +367,7 @@ impl Fleet {
         }
     }
 
-    /// Labels that change at run time leave classes without members behind.
+    /// Drop the classes without members, which changes of labels leave behind.
     fn drop_empty_classes(&mut self) {
         self.class_index.clear();
         self.filters = Filters::default();

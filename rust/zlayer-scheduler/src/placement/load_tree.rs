@@ -1,4 +1,4 @@
-//! Tree over the members of a class that finds the first one with room.
+//! A segment tree over the members of a class, which finds the best member with free capacity.
 
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::Demand;
@@ -7,11 +7,12 @@ use zlayer_core::resources::Demand;
 /// range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Bound {
-    /// Lowest load, and the first id of those that have it.
+    /// Lowest load, and the lowest id among the members with that load.
     pub(super) least: (u64, NodeId),
-    /// Highest load, and the first id of those that have it.
+    /// Highest load, and the lowest id among the members with that load.
     pub(super) most: (u64, NodeId),
-    /// Lowest slack (free devices, then the unused share), and the first id of those that have it.
+    /// Lowest slack (free devices, then the unused share), and the lowest id among the members with
+    /// that slack.
     pub(super) tightest: (u64, NodeId),
     pub(super) memory: u64,
     pub(super) cpu: u32,
@@ -55,7 +56,8 @@ fn inverse((load, id): (u64, NodeId)) -> (u64, NodeId) {
     (!load, id)
 }
 
-/// Complete binary tree of bounds. Place 1 is the root, places `2 * p` and `2 * p + 1` lie below `p`.
+/// A complete binary tree of bounds in an array. Position 1 is the root, and the children of `p`
+/// are `2 * p` and `2 * p + 1`.
 #[derive(Debug, Clone, Default)]
 pub(super) struct LoadTree {
     bounds: Vec<Bound>,
@@ -63,10 +65,10 @@ pub(super) struct LoadTree {
 }
 
 impl LoadTree {
-    /// Place of the root.
+    /// Position of the root.
     pub(super) const ROOT: usize = 1;
 
-    /// Tree over members in their order.
+    /// Build a tree whose leaves are the members, in order.
     pub(super) fn new(members: impl ExactSizeIterator<Item = Bound>) -> Self {
         let leaves = members.len().next_power_of_two();
         let mut bounds = vec![Bound::NONE; 2 * leaves];
@@ -79,7 +81,7 @@ impl LoadTree {
         Self { bounds, leaves }
     }
 
-    /// Change one member.
+    /// Update one member's bound, and its ancestors.
     pub(super) fn set(&mut self, member: usize, bound: Bound) {
         let mut position = self.leaves + member;
         self.bounds[position] = bound;
@@ -93,7 +95,7 @@ impl LoadTree {
         }
     }
 
-    /// Bounds at a place.
+    /// Return the bound at a position.
     pub(super) fn bound(&self, position: usize) -> &Bound {
         &self.bounds[position]
     }

@@ -1,4 +1,5 @@
-//! How close each node comes to taking one more replica.
+//! Measures how close each node comes to fitting one more replica, so that messages can name the
+//! closest.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -18,7 +19,8 @@ pub struct Miss {
     pub node: NodeId,
     /// Why the node can't take the replica.
     pub reason: PlacementReason,
-    /// The node would lack the same if it were empty; the reason's `free` is then its capacity.
+    /// Whether the node would be too small even if it were empty. The reason's `free` is then its
+    /// capacity.
     pub is_too_small: bool,
     gap: Gap,
     /// Thousandths of the demand that are missing.

@@ -1,23 +1,24 @@
-//! Choice of the nodes that replicas run on.
+//! Chooses the nodes that replicas run on.
 //!
-//! [`Fleet`] holds what placement knows: the nodes with their free room, and what is granted on
-//! them. It is changed node by node and grant by grant, so the cost of a change is proportional to
-//! its size. [`Fleet::place`] takes nodes in this order:
+//! [`Fleet`] holds the nodes with their free capacity and their grants. It is updated node by node
+//! and grant by grant, so the cost of a change is proportional to its size. [`Fleet::place`] ranks
+//! nodes in this order:
 //!
 //! 1. nodes on which the service has not failed recently; then, for `auto`, nodes without devices,
 //! 2. `spread`: the zone with the fewest replicas of the service, then the node with the fewest,
 //! 3. the node of the replica that is replaced,
-//! 4. `spread`: the least loaded node; `pack`: the most loaded one; `auto` with devices: the one with the fewest free devices,
-//!    and of those the most loaded one,
+//! 4. `spread`: the least loaded node; `pack`: the most loaded one; `auto` with devices: the one
+//!    with the fewest free devices, and of those the most loaded one,
 //! 5. the lowest id.
 //!
 //! Without devices, `auto` is `spread` in 2 and 4.
 //!
-//! Replicas that are on their way out do not count in 2: see [`Fleet::place_successors`].
+//! Replicas that are being stopped or replaced do not count in 2: see [`Fleet::place_successors`].
 //!
-//! Load is the largest share in use of cpu, memory and devices, in thousandths, then the number of replicas. Nodes of equal
-//! operating system, architecture and labels are one class: what is decided by those is decided once for the class, and a
-//! tree over its members finds the first one with room without looking at the others (decision 0015).
+//! Load is the largest share in use of cpu, memory and devices, in thousandths, then the number of
+//! replicas. Nodes with the same operating system, architecture and labels form a class. Those
+//! properties are checked once per class, and a tree over its members finds the best one with free
+//! capacity without visiting the others (decision 0015).
 //!
 //! Grants never move automatically: a grant ends only when its owner releases it.
 

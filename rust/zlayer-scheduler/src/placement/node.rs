@@ -1,4 +1,4 @@
-//! What placement knows of a node.
+//! The properties of a node that placement uses.
 
 use zlayer_core::level_range::UNANNOUNCED_WORKER;
 use zlayer_core::node::container_support::ContainerSupport;
@@ -10,7 +10,7 @@ use zlayer_core::record::{Device, Labels, Liveness, NodeId, NodeRecord, PortRang
 pub struct Node {
     /// Id of the node.
     pub id: NodeId,
-    /// Whether anything new is placed here.
+    /// Whether new replicas may be placed here.
     pub availability: Availability,
     /// Operating system, such as `linux`.
     pub os: String,
@@ -26,7 +26,8 @@ pub struct Node {
     pub devices: Vec<Device>,
     /// Ports that are handed out to replicas.
     pub ports: PortRange,
-    /// Services that the node's program runs itself: it takes no others. Empty: the node starts processes.
+    /// Services that the node's embedding program runs itself; the node accepts no others. Empty if
+    /// the node starts processes.
     pub attached: Vec<String>,
     /// Highest feature level of the services that its worker can run.
     pub feature_level: u32,
@@ -36,7 +37,7 @@ pub struct Node {
     pub network: NetworkSupport,
 }
 
-/// Whether anything new is placed on a node.
+/// Whether new replicas may be placed on a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Availability {
     /// New replicas are placed here.

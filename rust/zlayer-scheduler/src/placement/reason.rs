@@ -1,4 +1,4 @@
-//! Why a replica is not on a node.
+//! The reasons why a node can't accept a replica.
 
 use std::fmt;
 
@@ -8,7 +8,8 @@ use zlayer_core::node::network_support::NetworkSupport;
 use zlayer_core::record::{Liveness, NodeId};
 use zlayer_core::resources::Bytes;
 
-/// The first reason, in the order of this list, that a node does not take one more replica of a service.
+/// The first reason, in the order of this list, that a node does not take one more replica of a
+/// service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "reason", rename_all = "snake_case")]
 pub enum PlacementReason {
@@ -105,7 +106,8 @@ pub enum PlacementReason {
         kind: String,
         /// Thousandths that a replica needs.
         wants: u32,
-        /// For whole devices, thousandths of those that are free as a whole; for a share, the largest free share.
+        /// For whole devices, thousandths of those that are free as a whole; for a share, the
+        /// largest free share.
         free: u32,
     },
     /// A fixed port is in use.
@@ -181,7 +183,7 @@ impl PlacementReason {
         )
     }
 
-    /// Whether other replicas hold what is missing.
+    /// Whether other replicas hold the missing capacity.
     pub fn is_lack_of_room(&self) -> bool {
         match self {
             Self::RecentlyFailed { .. } => false,

@@ -1,4 +1,4 @@
-//! Capacity that a service keeps on nodes without a replica that uses it.
+//! Capacity that a service reserves on nodes before a replica uses it.
 
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Demand, ServiceId};
@@ -9,7 +9,8 @@ impl Fleet {
     /// Reserve the resources of a demand on a node if all of them are free; return whether they
     /// were reserved.
     ///
-    /// A reservation is no replica: it does not count for the spread, or towards the limits of nodes and zones.
+    /// A reservation is not a replica: it does not count for the spread, or towards the limits of
+    /// nodes and zones.
     pub(crate) fn reserve(&mut self, service: ServiceId, demand: Demand, node: NodeId) -> bool {
         let has_room = |index: &u32| self.entries[*index as usize].room.lacks(&demand).is_none();
         let Some(index) = self.index(node).filter(has_room) else { return false };
@@ -19,7 +20,7 @@ impl Fleet {
         true
     }
 
-    /// Free all that a service has reserved.
+    /// Release all reservations of a service.
     pub(crate) fn unreserve(&mut self, service: ServiceId) {
         for Reserved { demand, grant } in self.reserved.remove(&service).unwrap_or_default() {
             if let Some(index) = self.index(grant.node) {

@@ -9,7 +9,7 @@ use super::load_tree::Bound;
 use super::node::Node;
 use super::reason::PlacementReason;
 
-/// Capacity of a node and what is granted of it.
+/// A node's capacity, and the part of it that is granted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct NodeResources {
     cpu: u32,
@@ -45,7 +45,7 @@ impl DeviceUsage {
 }
 
 impl NodeResources {
-    /// Room of a node on which nothing is granted.
+    /// Create the accounting for a node without grants.
     pub(super) fn new(node: &Node) -> Self {
         let mut room = Self {
             cpu: 0,
@@ -85,7 +85,7 @@ impl NodeResources {
         self.devices.sort_by(|a, b| a.device.cmp(&b.device));
     }
 
-    /// The first thing that a replica with this demand lacks here.
+    /// Return the first resource that is insufficient for this demand.
     pub(super) fn lacks(&self, demand: &Demand) -> Option<PlacementReason> {
         let free = self.free_cpu();
         if free < demand.cpu_millicores {
@@ -102,7 +102,8 @@ impl NodeResources {
             .or_else(|| self.lacks_port(demand))
     }
 
-    /// What a replica would lack here even if nothing were granted; `free` is then the node's capacity.
+    /// Return a resource that is insufficient even without any grants; `free` is then the node's
+    /// capacity.
     pub(super) fn lacks_even_if_empty(&self, demand: &Demand) -> Option<PlacementReason> {
         let device = demand.devices.iter().find_map(|wanted| {
             let (wants, free) = (wanted.thousandths, self.device_capacity(&wanted.kind));
@@ -122,8 +123,8 @@ impl NodeResources {
             .or((range < ports).then_some(PlacementReason::PortRange { wants: ports, free: range }))
     }
 
-    /// Return the thousandths of a demand that are missing, summed over cpu, memory and devices: now, and if nothing were
-    /// granted.
+    /// Return the thousandths of a demand that are missing, summed over cpu, memory and devices:
+    /// now, and if nothing were granted.
     pub(super) fn shortfall(&self, demand: &Demand) -> (u64, u64) {
         let missing = |wants: u64, has: u64| {
             (u128::from(wants.saturating_sub(has)) * 1_000).checked_div(wants.into()).unwrap_or(0)
@@ -144,7 +145,8 @@ impl NodeResources {
         self.devices_of(kind).filter(|held| held.present).count() as u32 * WHOLE_DEVICE
     }
 
-    /// For whole devices, the thousandths of those that are free as a whole; for a share, the largest free share.
+    /// For whole devices, the thousandths of those that are free as a whole; for a share, the
+    /// largest free share.
     fn free_devices(&self, wanted: &DeviceDemand) -> u32 {
         let free = self.devices_of(&wanted.kind).map(DeviceUsage::free);
         match wanted.whole() {
@@ -153,7 +155,7 @@ impl NodeResources {
         }
     }
 
-    /// Take all grants back.
+    /// Release all grants.
     pub(super) fn clear(&mut self) {
         (self.cpu_used, self.memory_used, self.replicas) = (0, 0, 0);
         self.ports_used.clear();
@@ -193,7 +195,7 @@ impl NodeResources {
         self.devices.iter().filter(move |held| held.device.kind == kind)
     }
 
-    /// Add its capacity to a sum.
+    /// Add the node's capacity to `sum`.
     pub(super) fn add_capacity(&self, sum: &mut Amounts) {
         sum.cpu_millicores += u64::from(self.cpu);
         sum.memory_bytes = sum.memory_bytes.saturating_add(self.memory);
@@ -202,7 +204,7 @@ impl NodeResources {
         }
     }
 
-    /// Whether all that a grant has is free.
+    /// Whether all resources of a grant are free.
     pub(super) fn is_free(&self, demand: &Demand, grant: &Allocation) -> bool {
         let is_taken = |wanted: &DeviceGrant| {
             self.devices
@@ -289,7 +291,7 @@ impl NodeResources {
         }
     }
 
-    /// Free what was granted.
+    /// Release a grant.
     pub(super) fn give_back(&mut self, demand: &Demand, grant: &Allocation) {
         // Saturate, so that an accounting error cannot crash the leader. The simulator checks for
         // such errors.
@@ -309,7 +311,8 @@ impl NodeResources {
         self.devices.retain(|held| held.present || held.used > 0);
     }
 
-    /// Devices for a demand: whole ones in order of their ids; a share of the fullest one with room.
+    /// Choose devices for a demand: whole devices in order of their ids, or a share of the fullest
+    /// device that fits it.
     fn choose(&self, wanted: &DeviceDemand) -> Vec<DeviceGrant> {
         let grant = |held: &DeviceUsage, thousandths| DeviceGrant {
             kind: held.device.kind.clone(),
@@ -332,7 +335,7 @@ impl NodeResources {
         }
     }
 
-    /// Take a port: this one, or for 0 the next free one of the range that is none of `fixed`.
+    /// Take the port `wanted`, or for 0 the next free port of the range that is not in `fixed`.
     fn choose_port(&mut self, wanted: u16, fixed: &[u16]) -> u16 {
         let mut port = wanted;
         if wanted == 0 {
@@ -353,7 +356,7 @@ impl NodeResources {
         self.next_port
     }
 
-    /// Begin the search for a free port where it began before a trial.
+    /// Restore the start of the search for a free port after a trial.
     pub(super) fn rewind_ports(&mut self, next_port: u16) {
         self.next_port = next_port;
     }

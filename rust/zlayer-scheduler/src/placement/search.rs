@@ -1,4 +1,4 @@
-//! Search for the nodes of new replicas: best first, over the trees of all classes at once.
+//! Finds the nodes for new replicas with a best-first search over the trees of all classes.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -17,10 +17,11 @@ use super::node::Availability;
 /// A place that a search has granted.
 pub(super) struct Placement {
     pub(super) grant: Allocation,
-    /// How good it is for the spread, the lowest first: recent failures, replicas in its zone, replicas on its node.
+    /// Sort key for the spread, lower is better: recent failures, replicas in the zone, replicas on
+    /// the node.
     pub(super) spread: (u32, u32, u32),
     pub(super) index: u32,
-    /// Where the node's search for a free port began before.
+    /// The node's next port before this grant, for undoing it.
     pub(super) next_port: u16,
 }
 
@@ -44,7 +45,8 @@ impl Fleet {
     ///
     /// # Arguments
     /// * `going` - the node of each replica that is held, but does not count for the spread.
-    /// * `homes` - for each new replica, a node that comes before others which are as good for the spread.
+    /// * `homes` - for each new replica, a node that comes before others which are as good for the
+    ///   spread.
     pub(super) fn search(
         &mut self,
         service: ServiceId,
@@ -133,7 +135,7 @@ impl Search<'_> {
         }
     }
 
-    /// Note that one of a node's replicas is on its way out.
+    /// Exclude one outgoing replica of a node from the spread.
     fn discount(&mut self, index: u32, zone: Option<usize>) {
         let going = &mut self.scratch.going[index as usize];
         if *going < self.scratch.counts[index as usize] {
@@ -303,7 +305,7 @@ impl Search<'_> {
         }
     }
 
-    /// Rank of the first member of a class within bounds.
+    /// Return the rank of the best member within `bound`.
     fn rank(&self, class: u32, has_failed: bool, on_node: u32, bound: &Bound) -> Rank {
         let ((load, id), blocks_devices) = match self.demand.affinity {
             Affinity::Spread | Affinity::Pin => (bound.least, false),

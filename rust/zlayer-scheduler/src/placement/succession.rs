@@ -1,7 +1,8 @@
 //! Placement of new replicas while other replicas of the service are being stopped or replaced.
 //!
-//! A successor belongs where it would go if those had ended already. It gets a place now only if that is as good for the
-//! spread; otherwise the caller learns what has to end first.
+//! A successor belongs where it would go if those replicas had already exited. It gets a place now
+//! only if that place is as good for the spread; otherwise the caller learns which replicas have to
+//! exit first.
 
 use std::collections::BTreeMap;
 
@@ -27,9 +28,9 @@ pub enum Departure {
 /// A replica that is being stopped or replaced.
 #[derive(Debug, Clone, Copy)]
 pub struct Outgoing<'a> {
-    /// What its grant was made for.
+    /// The demand that its grant was made for.
     pub demand: &'a Demand,
-    /// What it holds.
+    /// The resources that it holds.
     pub grant: &'a Allocation,
     /// When its resources become free.
     pub departure: Departure,
@@ -59,7 +60,8 @@ struct Trial<'a> {
 }
 
 impl Fleet {
-    /// Grant places for up to `wanted` replicas that leave the service spread as a fresh placement would.
+    /// Grant places for up to `wanted` replicas that leave the service spread as a fresh placement
+    /// would.
     ///
     /// # Arguments
     /// * `homes` - nodes of the replicas that are replaced; of equally good nodes these come first.
@@ -92,7 +94,7 @@ impl Fleet {
         succession
     }
 
-    /// Whether a node would take one more replica once these have ended.
+    /// Whether a node would accept one more replica once the replicas in `gone` have exited.
     pub fn fits_after(
         &mut self,
         service: ServiceId,
@@ -104,7 +106,8 @@ impl Fleet {
         self.without(service, gone, |fleet| fleet.check_on(service, demand, node, avoid).is_ok())
     }
 
-    /// Count the replicas that there is room for once these have ended, up to `most`; nothing is granted.
+    /// Count the replicas that fit once those in `gone` have exited, up to `limit`. Nothing is
+    /// granted.
     pub fn room_after(
         &mut self,
         service: ServiceId,
@@ -124,7 +127,7 @@ impl Fleet {
             || self.entries[index as usize].room.lacks(demand).is_some()
     }
 
-    /// Whether the end of a replica may open a place that is closed now.
+    /// Whether the exit of an outgoing replica may free a place.
     fn is_in_the_way(&self, service: ServiceId, demand: &Demand, replica: &Outgoing<'_>) -> bool {
         replica.departure != Departure::Unknown
             && (demand.max_per_zone != 0 || self.is_full(service, demand, replica.grant.node))
@@ -154,7 +157,7 @@ impl Fleet {
         result
     }
 
-    /// Run `look` on the fleet as it would be without some replicas.
+    /// Run `work` on the fleet as it would be without the replicas in `gone`.
     pub(crate) fn without<T>(
         &mut self,
         service: ServiceId,
@@ -181,8 +184,8 @@ impl Fleet {
     }
 }
 
-/// Count the leading places of `found` that are no worse than `best`: either each is as good as
-/// the place at the same position in `best`, or all of them are on nodes that `best` uses.
+/// Count the leading places of `placements` that are no worse than `best`: either each is as good
+/// as the place at the same position in `best`, or all of them are on nodes that `best` uses.
 fn count_as_good(placements: &[Placement], best: &[Placement]) -> usize {
     let pairs = placements.iter().zip(best);
     let equal = pairs.take_while(|(placement, best)| placement.spread <= best.spread).count();

@@ -49,7 +49,7 @@ fn fleet(nodes: &[Node]) -> Fleet {
     fleet
 }
 
-/// Place replicas without any failures before.
+/// Place replicas without avoiding any node.
 fn place(fleet: &mut Fleet, service: u64, demand: &Demand, wanted: u32) -> Vec<Allocation> {
     fleet.place(service, demand, wanted, &BTreeMap::new())
 }

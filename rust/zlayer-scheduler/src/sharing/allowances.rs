@@ -1,4 +1,4 @@
-//! How much more the quotas of projects and of their owners allow.
+//! Computes how many more replicas the quotas of projects and owners allow.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use zlayer_core::usage::Holder;
 
 static NOTHING: Amounts = Amounts { cpu_millicores: 0, memory_bytes: 0, devices: BTreeMap::new() };
 
-/// The quotas of each project that has any, and what counts against them.
+/// The quotas and current usage of each project that has a quota.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Allowances(BTreeMap<Arc<str>, Allowance>);
 
@@ -117,7 +117,8 @@ impl Allowances {
         self.limits(holder, demand).map(|limit| limit.places()).min().unwrap_or(u32::MAX)
     }
 
-    /// Whether the owner's own quota has no room for one more replica, so that the end of a colleague's would not help.
+    /// Whether the owner's own quota is exhausted, so that another owner's replica exiting would
+    /// not help.
     pub(crate) fn is_owner_full(&self, holder: Holder<'_>, demand: &Demand) -> bool {
         self.limits(holder, demand).any(|limit| limit.is_owner_limit && limit.places() == 0)
     }
@@ -143,12 +144,12 @@ impl Allowances {
         }
     }
 
-    /// Whether the project or the owner holds more than its quota of something that this demand asks for.
+    /// Whether the project or the owner exceeds its quota for a resource that this demand uses.
     pub(crate) fn is_exceeded(&self, holder: Holder<'_>, demand: &Demand) -> bool {
         self.limits(holder, demand).any(|limit| limit.held > limit.max)
     }
 
-    /// Whether a project or an owner holds more than its quota, which was lowered.
+    /// Whether any project or owner exceeds its quota, as happens when a quota is lowered.
     pub(crate) fn is_any_exceeded(&self) -> bool {
         let exceeds = |held: &Amounts, quota: &Quota| {
             quota.cpu_millicores.is_some_and(|max| held.cpu_millicores > max)
@@ -163,7 +164,8 @@ impl Allowances {
         })
     }
 
-    /// Say why this many replicas would not fit a quota even if nothing were held, and which command raises that quota.
+    /// Explain why this many replicas would exceed a quota even with no other usage, and return the
+    /// command that raises that quota.
     pub(super) fn excess(
         &self,
         holder: Holder<'_>,
@@ -185,7 +187,7 @@ impl Allowances {
         Some((reason, raise))
     }
 
-    /// Say why the quotas do not allow this many more replicas.
+    /// Explain why the quotas do not allow this many more replicas, if they don't.
     pub(crate) fn lack(&self, holder: Holder<'_>, demand: &Demand, count: u32) -> Option<String> {
         let limit = self.limits(holder, demand).find(|limit| limit.places() < count)?;
         if let Some((reason, _)) = self.excess(holder, demand, count) {

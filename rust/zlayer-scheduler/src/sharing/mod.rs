@@ -1,6 +1,7 @@
-//! How projects and owners share a cluster: what they may hold, and whose turn it is.
+//! Quotas and fair share: how much each project and owner may hold, and which gets capacity next.
 //!
-//! * [`Quotas`] is the leader's count of what each project and owner holds, including starts that are not committed yet.
+//! * [`Quotas`] is the leader's count of what each project and owner holds, including starts that
+//!   are not committed yet.
 //! * `Turns` is the fair-share rule. The queue in [`crate::scheduling`] consults it for each lane.
 
 mod allowances;

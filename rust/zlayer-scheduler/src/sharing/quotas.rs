@@ -1,4 +1,4 @@
-//! The leader's count of what projects and their owners hold.
+//! Tracks the resources that each project and owner holds against its quota.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,10 @@ use zlayer_core::usage::{Account, Holder, holdings};
 
 use super::allowances::Allowances;
 
-/// What the owners of one service or job hold.
+/// The resources of one service or job, by owner.
 type Held = BTreeMap<Account, Amounts>;
 
-/// The leader's count of what projects and their owners hold.
+/// The resources that each project and owner holds against its quota.
 #[derive(Debug, Clone, Default)]
 pub struct Quotas {
     pub(crate) left: Allowances,
@@ -33,7 +33,8 @@ impl Quotas {
         }
     }
 
-    /// Note that a service holds its replicas and these starts. A job has one of `lanes` for each start.
+    /// Set a service's usage to its replicas plus these starts. For a job, `lanes` has one entry
+    /// per start.
     pub(crate) fn set<'a>(
         &mut self,
         service: &ServiceRecord,
@@ -51,7 +52,7 @@ impl Quotas {
         }
     }
 
-    /// Note that a service holds nothing.
+    /// Remove a service's usage.
     pub(crate) fn forget(&mut self, name: &str) {
         if let Some(usage) = self.held.remove(name) {
             count(&mut self.left, &usage, Amounts::subtract);
@@ -78,7 +79,8 @@ impl Quotas {
         }
     }
 
-    /// Return the allowance of a service's project, if the service held its replicas and these starts.
+    /// Return the allowance of a service's project, if the service held its replicas and these
+    /// starts.
     pub(crate) fn beside(
         &self,
         service: &ServiceRecord,

@@ -1,7 +1,9 @@
-//! Fair share: the next lane goes to the project, and in it the owner, with the least recent dominant usage for its weight.
+//! Fair share: the next lane goes to the project with the lowest recent dominant usage for its
+//! weight, and within that project to the owner with the lowest.
 //!
-//! Usage is counted in parts of the fleet's capacity, and the dominant one is the largest over all resources. Each lane that an
-//! owner gets is charged some time in advance. So owners with similar usage divide the fleet, rather than take all of it in turns.
+//! Usage is counted in fractions of the fleet's capacity, and the dominant usage is the largest
+//! fraction over all resources. Each lane that an owner gets is charged some time in advance. So
+//! owners with similar usage divide the fleet, rather than take all of it in turns.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,10 +11,11 @@ use zlayer_core::resources::{Amounts, Demand, ServiceId};
 use zlayer_core::time::UnixMs;
 use zlayer_core::usage::{Account, MEMORY_UNIT, ResourceTime};
 
-/// When a run was made, the id of its job, and its number. It decides between equal usages.
+/// A run's creation time, job id and number. It breaks ties between equal usages.
 pub(crate) type Age = (UnixMs, ServiceId, u64);
 
-/// The bits of a score, which sort as the score does; the age; the number of the project or owner.
+/// Sort key of a project or owner: the bits of its score, which sort as the score does, its age,
+/// and its index.
 type Rank = (u64, Age, usize);
 
 /// The usage of a project or an owner, in milliseconds of the whole fleet.
@@ -115,8 +118,8 @@ impl<'a> Turns<'a> {
         self.rank(project);
     }
 
-    /// Charge an owner for a run that did not fit at its turn. Otherwise its smaller runs could keep its usage just high enough
-    /// for that run never to come first.
+    /// Charge an owner for a run that did not fit at its turn. Otherwise its smaller runs could
+    /// keep its usage just high enough for that run never to come first.
     pub(crate) fn pass_over(&mut self, owner: usize, demand: &Demand, count: u32) {
         let part = dominant(parts_of(&self.capacity, demand)) * f64::from(count);
         let (advance, owner) = (part.min(1.0) * self.advance_ms, &mut self.owners[owner]);
@@ -129,7 +132,8 @@ impl<'a> Turns<'a> {
         }
     }
 
-    /// Let an owner wait for a turn. If that is to keep a lane with the demand `keeps`, it has a bonus: handing room over takes time.
+    /// Queue an owner for a turn. An owner that wants to keep a lane with the demand `keeps` gets a
+    /// bonus, because handing capacity over takes time.
     pub(crate) fn enter(&mut self, id: usize, age: Age, keeps: Option<&Demand>) {
         let part = keeps.map_or(0.0, |demand| dominant(parts_of(&self.capacity, demand)));
         let owner = &mut self.owners[id];
@@ -139,7 +143,7 @@ impl<'a> Turns<'a> {
         self.rank(project);
     }
 
-    /// Return the owner whose turn it is, which then waits no more.
+    /// Remove and return the owner whose turn is next.
     pub(crate) fn take(&mut self) -> Option<usize> {
         let &(.., project) = self.waiting.first()?;
         let (.., owner) = self.projects[project].waiting.pop_first()?;
@@ -147,7 +151,7 @@ impl<'a> Turns<'a> {
         Some(owner)
     }
 
-    /// Whether nobody waits.
+    /// Whether no owner is waiting.
     pub(crate) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }

@@ -26,7 +26,7 @@ pub enum MemberStanding {
     Missing,
 }
 
-/// What the leader knows of one service or job of an application.
+/// The facts about one service or job of an application.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberFacts {
     /// Its name within the project.
@@ -40,7 +40,8 @@ pub struct MemberFacts {
 }
 
 impl MemberFacts {
-    /// Gather the facts of a name that the application or its release has. `found` is its record, with its verdict.
+    /// Gather the facts of a name that the application or its release has. `member` is its record
+    /// and verdict, if it exists.
     pub fn of(
         app: &ApplicationRecord,
         name: &str,
@@ -72,7 +73,7 @@ impl MemberFacts {
     }
 }
 
-/// Judge an application. It is no better than its newest release, and than the worst of its members.
+/// Judge an application. Its health is the worst of its newest release and its members.
 pub fn judge_application(application: &ApplicationRecord, members: &[MemberFacts]) -> Verdict {
     let mut verdict = application.newest().map_or(Verdict::ok(), release_verdict);
     let is_stopped = |member: &MemberFacts| member.verdict.health == Stopped;
@@ -86,13 +87,13 @@ pub fn judge_application(application: &ApplicationRecord, members: &[MemberFacts
     if verdict.health == HealthState::Ok && services.peek().is_some() && services.all(is_stopped) {
         return Verdict::notice(Stopped, "all of its services were stopped");
     }
-    // To the other members, a stopped service is as good as down.
+    // For the other members, a stopped service is the same as one that is down.
     let health_of = |member: &MemberFacts| match member.verdict.health {
         Stopped if is_released(&member) && !is_job(member) => Degraded,
         Stopped => HealthState::Ok,
         health => health,
     };
-    // The release's own reason says so already.
+    // Omit members whose state the release's own reason already implies.
     let is_implied = |member: &MemberFacts| {
         verdict.health <= health_of(member) && verdict.health < Updating && !member.verdict.alarm
     };

@@ -1,4 +1,4 @@
-//! The health of the cluster: the sum of the verdicts of its parts.
+//! The health of the cluster, combined from the verdicts on its servers, nodes, services and jobs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ use super::service::ServiceFacts;
 /// counted.
 const LISTED_MAX: usize = 5;
 
-/// The word by which stalled nodes are counted.
+/// Label under which stalled nodes are counted.
 const STALLED: &str = "stalled";
 
 /// What a finding is about.
@@ -73,9 +73,11 @@ pub struct ClusterHealth {
     pub nodes_stalled: Option<u64>,
     /// Every server; empty unless the leader has answered.
     pub servers: Vec<Finding>,
-    /// Number of servers that answer the leader, itself included; null unless the leader has answered.
+    /// Number of servers that answer the leader, itself included; null unless the leader has
+    /// answered.
     pub servers_answering: Option<usize>,
-    /// Number of further voters that may fail without the loss of the quorum; null if it is unknown, or there is no vote.
+    /// Number of further voters that may fail without the loss of the quorum; null if it is
+    /// unknown, or there is no vote.
     pub can_lose: Option<usize>,
     /// Whether a leader has given this verdict.
     pub by_leader: bool,
@@ -83,10 +85,10 @@ pub struct ClusterHealth {
     pub is_leader_older: bool,
 }
 
-/// What is known of the cluster as a whole.
+/// Facts about the cluster as a whole.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClusterFacts {
-    /// The brake holds back the expiry of leases.
+    /// Whether the mass-expiry brake is holding back the expiry of leases.
     pub is_expiry_held: bool,
     /// In mode `static`, all nodes that are regarded as the leader, if there are several.
     pub leaders: BTreeSet<NodeId>,
@@ -168,20 +170,20 @@ impl ClusterHealth {
 pub struct Survey {
     /// The worst findings of each kind, each with its headline.
     worst: BTreeMap<Subject, Vec<(Finding, String)>>,
-    /// Nodes that are alarms, by the words for their trouble.
+    /// Number of nodes with an alarm, by label.
     node_alarms: BTreeMap<&'static str, u64>,
     /// Kinds that have alarms in more than one project.
     widespread: BTreeSet<Subject>,
-    /// Some alarm is about more than a lack of knowledge.
+    /// Whether any alarm has a health other than `unknown`.
     is_certain: bool,
-    /// What is counted so far.
+    /// The counts so far.
     sums: ClusterHealth,
     /// The scope in which headlines name services and jobs.
     scope: Scope,
 }
 
 impl Survey {
-    /// Begin with the servers.
+    /// Start a survey with the servers.
     pub fn new(servers: &[ServerFacts]) -> Self {
         let mut survey = Self {
             worst: BTreeMap::new(),
@@ -206,7 +208,7 @@ impl Survey {
         survey
     }
 
-    /// Name services and jobs as this scope does.
+    /// Show the names of services and jobs as seen from this scope.
     #[must_use]
     pub fn within(self, scope: Scope) -> Self {
         Self { scope, ..self }

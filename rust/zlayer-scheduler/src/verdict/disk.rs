@@ -1,4 +1,4 @@
-//! When a disk counts as full.
+//! Decides when a disk counts as full.
 
 use serde::{Deserialize, Serialize};
 
@@ -19,13 +19,13 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Whether it counts as full.
+    /// Whether the disk counts as full.
     pub fn is_full(self) -> bool {
         let size = self.used_bytes.saturating_add(self.free_bytes);
         self.free_bytes < FREE_MIN.min(size / FREE_SHARE)
     }
 
-    /// Say that it is full; none if it is not.
+    /// Describe the disk if it is full.
     pub(super) fn trouble(self) -> Option<String> {
         self.is_full().then(|| format!("its disk is full: {} MiB free", self.free_bytes >> 20))
     }

@@ -1,4 +1,4 @@
-//! What a verdict consists of.
+//! The types of a verdict: a health state with its reason.
 
 use serde::Serialize;
 use zlayer_core::advice::{Advice, Explanation};
@@ -25,7 +25,7 @@ pub enum HealthState {
 }
 
 impl HealthState {
-    /// Return the name that it has in JSON.
+    /// Return the state's name in JSON.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Down => "down",
@@ -81,7 +81,7 @@ impl Verdict {
         self
     }
 
-    /// Add advice that the reason gives.
+    /// Attach a command that the reason suggests.
     #[must_use]
     pub fn advising(mut self, advice: Advice) -> Self {
         self.advice.push(advice);

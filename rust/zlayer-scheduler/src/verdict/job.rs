@@ -27,7 +27,7 @@ pub enum HoldUp {
 }
 
 impl HoldUp {
-    /// Return what holds up a run most, with the fence of a lane that it concerns.
+    /// Return the worst hold-up of a run, with the fence of an affected lane.
     pub fn of(planner: &Planner, service: &ServiceRecord, run: u64) -> Option<(Self, u64)> {
         let lanes = service.lanes_of(run).filter(|(.., lane)| !lane.tasks.is_empty());
         let held = lanes.filter_map(|(_, replica, _)| {
@@ -46,7 +46,7 @@ impl HoldUp {
     }
 }
 
-/// What the leader knows of a run.
+/// The facts about a run that determine its health.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RunFacts {
     /// Number of the run.
@@ -96,7 +96,7 @@ impl RunFacts {
         facts
     }
 
-    /// Judge the run. It is no alarm by itself; its job may be one.
+    /// Judge the run. A run never raises an alarm itself, but its job may.
     pub fn verdict(&self) -> Verdict {
         let tasks = |count: u32| counted(count.into(), "task");
         let failures = || format!("{} of {} failed", self.failed, tasks(self.count));
@@ -127,7 +127,7 @@ impl RunFacts {
     }
 }
 
-/// What the leader knows of a job.
+/// The facts about a job that determine its health.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct JobFacts {
     /// The job is being removed.
@@ -136,16 +136,16 @@ pub struct JobFacts {
     pub is_temporary: bool,
     /// The job has a schedule.
     pub is_scheduled: bool,
-    /// What is wrong with its schedule.
+    /// Description of a problem with its schedule, if any.
     pub lapse: Option<&'static str>,
-    /// Of its unfinished runs the one in the worst health; without any, its newest run.
+    /// The unfinished run with the worst health, or else the newest run.
     pub current: Option<RunFacts>,
     /// The newest run that has succeeded or failed.
     pub last: Option<RunFacts>,
 }
 
 impl JobFacts {
-    /// Gather the facts of a job; none if the service is no job.
+    /// Gather the facts of a job; `None` if the service is not a job.
     pub fn of(planner: &Planner, service: &ServiceRecord, now: MonoMs) -> Option<Self> {
         let (job, spec) = (service.job.as_ref()?, service.job_spec()?);
         let facts = |(number, run): (u64, &RunRecord)| RunFacts::of(planner, service, number, run);
@@ -207,7 +207,7 @@ impl JobFacts {
         }
     }
 
-    /// Return a few words, to follow the job's name, that say why it is an alarm.
+    /// Return a short phrase that follows the job's name in an alarm.
     pub(super) fn headline(&self, health: HealthState) -> &'static str {
         let hold_up = self.current.and_then(|run| run.hold_up);
         match health {

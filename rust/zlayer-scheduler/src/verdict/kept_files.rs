@@ -11,7 +11,8 @@ use zlayer_core::state::State;
 use super::cluster::ClusterHealth;
 
 impl ClusterHealth {
-    /// Add to the finding on each of the `full` nodes which job keeps the most files there, and how to delete them.
+    /// Extend the finding of each `full` node with the job that keeps the most files there, and how
+    /// to delete them.
     pub fn name_kept_files(&mut self, state: &State, scope: &Scope, full: &BTreeSet<NodeId>) {
         if full.is_empty() {
             return;

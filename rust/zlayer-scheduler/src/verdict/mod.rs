@@ -1,7 +1,8 @@
 //! The health of services, jobs, runs, nodes, servers and the cluster, each with its reason.
 //!
-//! This is the only place that decides it: the command line, the API, metrics and the dashboard show a [`Verdict`]. Each kind has a
-//! type of facts, and a function from those to the verdict. What is not known is [`HealthState::Unknown`], never healthy.
+//! This is the only place that decides health: the command line, the API, metrics and the dashboard
+//! only display a [`Verdict`]. Each kind of object has a type of facts, and a function from those
+//! facts to the verdict. Missing information gives [`HealthState::Unknown`], never a healthy state.
 //! `docs/reference/health.md` has the rules for users.
 
 mod application;

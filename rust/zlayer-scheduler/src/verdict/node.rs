@@ -8,7 +8,7 @@ use super::disk::Disk;
 use super::health::HealthState::{self, Degraded, Down, Stopped, Unknown, Updating};
 use super::health::{Verdict, counted};
 
-/// What is known of a node beyond its record.
+/// Facts about a node that are not in its record.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct NodeFacts {
     /// Whether the leader has a session with it; none if the leader was not asked.

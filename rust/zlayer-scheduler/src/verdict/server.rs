@@ -13,12 +13,12 @@ const SILENT_MS: u64 = 2_000;
 /// full load.
 const LAG_MAX: u64 = 10_000;
 
-/// What the leader hears of a server.
+/// The leader's contact with a server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Contact {
     /// There is no leader to ask.
     NoLeader,
-    /// Its last answer is this old, milliseconds; 0 for the leader itself.
+    /// The age of the server's last response, in milliseconds; 0 for the leader itself.
     Heard(u64),
     /// The server has not answered this leader. A running server does so within a heartbeat of the
     /// election.
@@ -27,7 +27,7 @@ pub enum Contact {
     Refused(String),
 }
 
-/// What is known of a server.
+/// The facts about a server that determine its health.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServerFacts {
     /// Id of the server.
@@ -36,9 +36,9 @@ pub struct ServerFacts {
     pub name: String,
     /// Whether it votes.
     pub is_voter: bool,
-    /// What the leader hears of it.
+    /// The leader's contact with the server.
     pub contact: Contact,
-    /// Entries of the log that it lacks.
+    /// Number of log entries by which it lags.
     pub lag: u64,
     /// Its wall clock differs from the cluster's time.
     pub is_clock_wrong: bool,
@@ -51,12 +51,12 @@ pub struct ServerFacts {
 }
 
 impl ServerFacts {
-    /// Whether it is known to answer the leader.
+    /// Whether the server has responded to the leader recently.
     pub fn answers(&self) -> bool {
         matches!(self.contact, Contact::Heard(silent_ms) if silent_ms <= SILENT_MS)
     }
 
-    /// Whether the leadership can be handed to it.
+    /// Whether leadership can be transferred to the server.
     pub fn can_lead(&self) -> bool {
         self.is_voter && self.answers()
     }
@@ -73,7 +73,7 @@ impl ServerFacts {
         }
     }
 
-    /// Say in a few words why it is an alarm.
+    /// Return a short phrase for the server's alarm.
     pub(super) fn headline(&self) -> String {
         match self.fault().filter(|_| self.answers()) {
             Some((_, headline)) => headline,
@@ -81,7 +81,7 @@ impl ServerFacts {
         }
     }
 
-    /// Return the reason and the headline of what is wrong with a server that answers.
+    /// Return the reason and the headline for a fault of a server that responds.
     fn fault(&self) -> Option<(String, String)> {
         let Self { id, lag, .. } = self;
         if let Some(trouble) = self.disk.and_then(Disk::trouble) {

@@ -29,7 +29,7 @@ pub struct ReplicaRef {
     pub node: NodeId,
 }
 
-/// What the leader knows of a service.
+/// The facts about a service that determine its health.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServiceFacts {
     /// Whether the service should run.
@@ -38,11 +38,11 @@ pub struct ServiceFacts {
     pub phase: Phase,
     /// An operator has paused its rollout.
     pub paused: bool,
-    /// Version that its rollout has turned back from.
+    /// The version that is being or has been rolled back.
     pub abandoned: Option<u64>,
     /// The version that waits for its needs, and whether it is the first.
     pub waiting: Option<(Box<WaitingVersion>, bool)>,
-    /// Slots that an update may take away at a time.
+    /// Number of slots that an update may stop at a time.
     pub parallel: usize,
     /// Desired number of slots.
     pub wanted: usize,
@@ -53,13 +53,15 @@ pub struct ServiceFacts {
     pub surplus: usize,
     /// Other slots with a replica whose worker is out of contact.
     pub unsure: usize,
-    /// Other slots whose very first replica is starting, and has neither failed nor run out of time.
+    /// Other slots whose very first replica is starting, and has neither failed nor run out of
+    /// time.
     pub fresh: usize,
     /// Other slots whose replica has failed, or is on a lost node.
     pub broken: usize,
     /// Slots for which no node has room.
     pub pending: usize,
-    /// The nodes would have no room for all slots even if they were empty; see [`ServiceFacts::check_fit`].
+    /// The nodes would have no room for all slots even if they were empty; see
+    /// [`ServiceFacts::check_fit`].
     pub never_fits: bool,
     /// A node with found data of a volume that a replica runs on.
     pub other_data_on: Option<NodeId>,
@@ -71,7 +73,8 @@ pub struct ServiceFacts {
     pub cut_off: Option<ReplicaRef>,
     /// The replica of an unsure slot.
     pub unheard: Option<ReplicaRef>,
-    /// Time until its rollout is done if nothing happens meanwhile, milliseconds; none if it waits for more than time.
+    /// Time until the rollout is done if nothing else happens, in milliseconds; `None` if it waits
+    /// for an event.
     pub done_in_ms: Option<u64>,
 }
 
@@ -88,7 +91,7 @@ enum Standing {
 }
 
 impl ServiceFacts {
-    /// Gather the facts of a service that is no job.
+    /// Gather the facts of a service that is not a job.
     pub fn of(planner: &Planner, service: &ServiceRecord, now: MonoMs) -> Self {
         let (fleet, rollout) = (planner.fleet(), &service.rollout);
         let spec = service.spec(rollout.target()).ok();
@@ -209,8 +212,9 @@ impl ServiceFacts {
         }
     }
 
-    /// A rollout is done when every wanted slot is ready in its version, and no replica is moving or stopping. A stopped service is
-    /// done when no replica is left; one that is being removed never is.
+    /// A rollout is done when every wanted slot is ready in its version, and no replica is moving
+    /// or stopping. A stopped service is done when no replica is left; one that is being removed
+    /// never is.
     fn time_until_done(
         &self,
         fleet: &FleetState,
@@ -254,7 +258,8 @@ impl ServiceFacts {
         (ready >= self.wanted).then_some(if has_waits { left_ms } else { 0 })
     }
 
-    /// Judge the service. The reason has the figures; the caller may add what a replica or a node says.
+    /// Judge the service. The reason has the replica counts; the caller may add details from a
+    /// replica or a node.
     pub fn verdict(&self) -> Verdict {
         match self.intent {
             Intent::Remove => return Verdict::notice(Stopped, "it is being removed"),
@@ -320,7 +325,8 @@ impl ServiceFacts {
         }
     }
 
-    /// Return the number of slots that serve, wanted or not: what tables, reasons and metrics call ready.
+    /// Return the number of slots that serve, wanted or not. Tables, reasons and metrics call these
+    /// ready.
     pub fn all_serving(&self) -> usize {
         self.serving + self.surplus
     }
@@ -335,7 +341,7 @@ impl ServiceFacts {
         parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
     }
 
-    /// Return a few words, to follow the service's name, that say why it is an alarm.
+    /// Return a short phrase that follows the service's name in an alarm.
     pub(super) fn headline(&self, health: HealthState) -> String {
         match health {
             Down => format!("is down ({})", self.figures()),

@@ -13,10 +13,10 @@ use crate::scheduling::{FleetState, Planner};
 /// The cache is pruned once it has this many more entries than twice the number of services.
 const REMOVED_MAX: usize = 100;
 
-/// All that a listing needs of a service's replicas.
+/// The replica counts of a service that a listing needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tally {
-    /// What its verdict follows from.
+    /// The facts that determine its verdict.
     pub facts: ServiceFacts,
     /// Slots with a healthy replica.
     pub ready: usize,
@@ -25,7 +25,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// Count the replicas of a service that is no job.
+    /// Count the replicas of a service that is not a job.
     pub fn of(planner: &Planner, service: &ServiceRecord, now: MonoMs) -> Self {
         let fleet = planner.fleet();
         let moves =
@@ -69,12 +69,13 @@ fn stage(fleet: &FleetState, replica: &ReplicaRecord) -> Stage {
     fleet.view.replicas.get(&replica.fence).map_or(Stage::Starting, |observed| observed.stage)
 }
 
-/// The tallies of one planner, each with the revision of its service and the stamp of the planner's memory.
+/// The tallies of one planner, each with the revision of its service and the stamp of the planner's
+/// memory.
 #[derive(Debug, Default)]
 pub struct Tallies(BTreeMap<String, ((u64, u64), Tally)>);
 
 impl Tallies {
-    /// Return [`Tally::of`] a service, and whether its replicas had to be counted for that.
+    /// Return the [`Tally`] of a service, and whether it had to be recomputed.
     pub fn get(
         &mut self,
         planner: &Planner,

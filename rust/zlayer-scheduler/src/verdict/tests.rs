@@ -1,4 +1,4 @@
-//! The rules as tables. The simulator checks how the facts are gathered.
+//! Table tests of the rules for verdicts. The simulator checks how the facts are gathered.
 
 #![allow(clippy::unwrap_used)] // A test fails by panicking.
 
@@ -90,12 +90,12 @@ fn service_health_follows_from_its_facts() {
         (service(Done, 2), Degraded, true),
         (service(Done, 0), Down, true),
         (ServiceFacts { surplus: 3, ..service(Done, 0) }, Degraded, true),
-        // A first rollout, and more replicas, while they start and once they fail.
+        // A first rollout and a scale-up, while replicas start and after they fail.
         (ServiceFacts { fresh: 3, ..service(Rolling, 0) }, Updating, false),
         (ServiceFacts { fresh: 2, broken: 1, ..service(Rolling, 0) }, Down, true),
         (ServiceFacts { fresh: 2, ..service(Done, 1) }, Updating, false),
         (ServiceFacts { fresh: 1, broken: 1, ..service(Done, 1) }, Degraded, true),
-        // An update may take as many away as it changes at a time, but never all.
+        // An update may stop up to `parallel` replicas, but never all.
         (service(Rolling, 3), Updating, false),
         (service(Rolling, 2), Updating, false),
         (service(RollingBack, 2), Updating, false),

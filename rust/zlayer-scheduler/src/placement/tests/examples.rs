@@ -1,4 +1,4 @@
-//! Rules one by one.
+//! One example for each rule of placement.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,9 @@
-//! Placement on small random fleets, written down: other languages that have the same rules are held to it.
+//! Recorded placements on small random fleets. Implementations of the same rules in other languages
+//! are tested against them.
 //!
-//! The fleets are read from the file, so another generator leaves them as they are. `ZLAYER_WRITE_GOLDEN=1 cargo test -p
-//! zlayer-scheduler placement` writes the file anew, after a change of the rules.
+//! The fleets are read from the file, so a change of the generator does not affect them. After a
+//! change of the rules, rewrite the file with
+//! `ZLAYER_WRITE_GOLDEN=1 cargo test -p zlayer-scheduler placement`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -26,10 +28,10 @@ const FILE: &str = "../../tests/contract/golden/placement.json";
 /// Fleets in the file.
 const CASES: usize = 200;
 
-/// Fewest grants on a fleet: demands that nothing meets show little.
+/// Minimum number of grants per case, because demands that no node meets test little.
 const GRANTS_MIN: usize = 5;
 
-/// A fleet, the demands of its services by their number, and replicas of them placed one after the other.
+/// A fleet, the demand of each service by number, and a sequence of placements.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Case {
@@ -48,7 +50,7 @@ struct Placement {
     grants: Vec<Allocation>,
 }
 
-/// A node as placement sees it. `cordoned`: nothing new is placed there, for whatever reason.
+/// A node as stored in the file. `cordoned` stands for every kind of unavailability.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct StoredNode {
@@ -105,7 +107,7 @@ impl From<StoredNode> for Node {
     }
 }
 
-/// A document without the fields that are as in the default.
+/// Serialize a value without the fields that have their default.
 fn without_defaults<T: Default + Serialize>(item: &T) -> Value {
     let default = serde_json::to_value(T::default()).unwrap();
     let mut value = serde_json::to_value(item).unwrap();
@@ -116,7 +118,7 @@ fn without_defaults<T: Default + Serialize>(item: &T) -> Value {
 fn generate_cases() -> Vec<Case> {
     let placement = (0..3_usize, 1..9_u32, avoided());
     let case = (vec(a_node(), 3..9), vec(a_demand(), 3..=3), vec(placement, 3..6));
-    // Its seed is always the same.
+    // The seed is fixed.
     let mut runner = TestRunner::deterministic();
     let mut cases = Vec::new();
     while cases.len() < CASES {
@@ -144,7 +146,7 @@ fn generate_cases() -> Vec<Case> {
     cases
 }
 
-/// One case in a line.
+/// Write the file, one case per line.
 fn write(path: &Path, cases: &[Case]) {
     let lines: Vec<_> = cases.iter().map(|case| serde_json::to_string(case).unwrap()).collect();
     fs::write(path, format!("[\n{}\n]\n", lines.join(",\n"))).unwrap();

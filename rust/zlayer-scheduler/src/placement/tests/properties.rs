@@ -1,4 +1,4 @@
-//! Any history of a small fleet against the reference.
+//! Compares random sequences of operations on a small fleet with the reference implementation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use super::super::{Availability, Avoid, Fleet, Node, PlacementReason};
 use super::reference::Reference;
 use super::{gpu, node};
 
-/// One of these, most often the first: each of the others keeps replicas from many nodes.
+/// Choose one of the values, usually the first, because each of the others rules out many nodes.
 fn mostly<T: Clone + std::fmt::Debug + 'static>(values: Vec<T>) -> impl Strategy<Value = T> {
     let first = Just(values[0].clone());
     prop_oneof![first, select(values)]
@@ -193,11 +193,12 @@ fn run(nodes: &[Node], demands: &[Demand], ops: Vec<Op>) {
                     None => PlacementReason::Pinned { to: node },
                 };
                 match fleet.place_on(id, demand, node, &BTreeMap::new()) {
-                    // Any other node would be a mistake; which ports and devices is the same choice.
+                    // Only the node is checked: ports and devices are chosen by the same code as in
+                    // `place`.
                     Ok(grant) => {
                         assert_eq!((grant.node, wanted), (node, PlacementReason::NotChosen));
                         assert!(fleet.release(id, demand, &grant));
-                        // The search for ports goes on behind what was given back, here only.
+                        // Only the fleet's next port has advanced, so reset it in both.
                         let kept = reference.nodes[&node].clone();
                         fleet.set_node(&Node { ports: PortRange::default(), ..kept.clone() });
                         fleet.set_node(&kept);
@@ -223,7 +224,8 @@ fn run(nodes: &[Node], demands: &[Demand], ops: Vec<Op>) {
     check_same_as_held(&mut fleet, &reference);
 }
 
-/// A fleet that holds the same grants is as free as this one, and one that gave all back is as free as an empty one.
+/// Check that a new fleet with the same grants has the same free capacity, and that releasing all
+/// grants frees everything.
 fn check_same_as_held(fleet: &mut Fleet, reference: &Reference) {
     let mut again = Fleet::default();
     reference.nodes.values().for_each(|node| again.set_node(node));
@@ -244,7 +246,7 @@ fn check_same_as_held(fleet: &mut Fleet, reference: &Reference) {
     }
 }
 
-/// What is free on a node, but for the ports' order.
+/// Return the free resources of a node, ignoring the order of ports.
 fn free(fleet: &Fleet, id: NodeId) -> (super::super::load_tree::Bound, Option<PlacementReason>) {
     let entry = &fleet.entries[fleet.index(id).unwrap() as usize];
     let ports = vec![PortDemand { name: "p".to_owned(), port: 0 }; 99];

@@ -1,4 +1,4 @@
-//! The rules of placement as plainly as they can be said: every node is looked at for every replica.
+//! A naive reference implementation of placement, which examines every node for every replica.
 
 use std::collections::BTreeMap;
 
