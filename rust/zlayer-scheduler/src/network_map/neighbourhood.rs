@@ -57,7 +57,9 @@ pub struct Neighbourhood<'a> {
 impl<'a> Neighbourhood<'a> {
     /// Build the neighbourhood from a node's assignments.
     pub fn of(state: &'a State, node: NodeId) -> Self {
-        let (mut networks, mut routed, mut ingresses) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let mut networks = BTreeMap::new();
+        let mut routed = Vec::new();
+        let mut ingresses = Vec::new();
         for item in state.assignments(node).iter().flat_map(|assigned| assigned.items()) {
             let Some(service) = state.service_by_id(item.service) else { continue };
             let Ok(spec) = service.spec(item.version) else { continue };
@@ -98,9 +100,11 @@ impl<'a> Neighbourhood<'a> {
         };
         map.node = Some(addresses);
         map.ingresses.clone_from(&self.ingresses);
-        let (mut peers, mut faults) = (BTreeMap::new(), BTreeMap::new());
+        let mut peers = BTreeMap::new();
+        let mut faults = BTreeMap::new();
         for (other, mut fences) in near {
-            let (node, fence) = (other.replica.grant.node, other.replica.fence);
+            let node = other.replica.grant.node;
+            let fence = other.replica.fence;
             let address = other.replica.host_number.map(|number| local.address(number));
             for name in self.shared(other.service, other.spec) {
                 map.networks.entry(name).or_default().members.extend(address);

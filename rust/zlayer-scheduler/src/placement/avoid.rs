@@ -140,7 +140,8 @@ mod tests {
 
     #[test]
     fn port_collisions_count_in_batches_and_put_last_never_excludes() {
-        let (mut failures, now) = (Failures::default(), MonoMs(1_000));
+        let mut failures = Failures::default();
+        let now = MonoMs(1_000);
         (0..9).for_each(|_| failures.record_collision(7, now));
         failures.forget(now);
         assert!(failures.avoided(now).is_empty());

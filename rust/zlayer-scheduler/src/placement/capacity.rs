@@ -72,7 +72,8 @@ impl Fleet {
         places_on: impl Fn(&NodeEntry) -> u64,
     ) -> bool {
         let limit = |max: u32| if max == 0 { u64::MAX } else { max.into() };
-        let (mut places, mut in_zone) = (0_u64, BTreeMap::<&str, u64>::new());
+        let mut places = 0_u64;
+        let mut in_zone = BTreeMap::<&str, u64>::new();
         for class in self.classes.iter().filter(|class| class.key.lacks(demand).is_none()) {
             let in_zone = in_zone.entry(class.key.zone(&demand.over)).or_default();
             let entries = class

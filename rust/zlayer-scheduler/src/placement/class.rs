@@ -45,7 +45,8 @@ impl ClassKey {
             service => self.attached.iter().any(|offered| offered == service),
         };
         if !is_offered {
-            let (wants, has) = (demand.attached.clone(), self.attached.clone());
+            let wants = demand.attached.clone();
+            let has = self.attached.clone();
             return Some(PlacementReason::Attached { wants, has });
         }
         if !demand.os.is_empty() && demand.os != self.os {
@@ -61,7 +62,8 @@ impl ClassKey {
             let has = self.labels.get(&unmet.key).cloned();
             return Some(PlacementReason::Label { wants: unmet.to_string(), has });
         }
-        let (wants, has) = (demand.feature_level, self.feature_level);
+        let wants = demand.feature_level;
+        let has = self.feature_level;
         if wants > has {
             return Some(PlacementReason::WorkerTooOld { wants, has });
         }

@@ -79,8 +79,8 @@ impl Fleet {
         let reasons = self.explain(service, demand, pinned, avoid);
         let miss = |(index, (node, reason)): (u32, (NodeId, PlacementReason))| {
             let entry = &self.entries[index as usize];
-            let (lack, (now, empty)) =
-                (entry.room.lacks_even_if_empty(demand), entry.room.shortfall(demand));
+            let lack = entry.room.lacks_even_if_empty(demand);
+            let (now, empty) = entry.room.shortfall(demand);
             let is_open = entry.availability == Availability::Available;
             let gap = match (self.suits(node, demand), &lack) {
                 _ if reason == PlacementReason::NotChosen => Gap::None,

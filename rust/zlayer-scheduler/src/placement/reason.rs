@@ -278,7 +278,8 @@ struct Thousandths(u32);
 
 impl fmt::Display for Thousandths {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (whole, part) = (self.0 / 1_000, self.0 % 1_000);
+        let whole = self.0 / 1_000;
+        let part = self.0 % 1_000;
         if part == 0 {
             return write!(f, "{whole}");
         }

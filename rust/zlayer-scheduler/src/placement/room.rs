@@ -106,15 +106,17 @@ impl NodeResources {
     /// capacity.
     pub(super) fn lacks_even_if_empty(&self, demand: &Demand) -> Option<PlacementReason> {
         let device = demand.devices.iter().find_map(|wanted| {
-            let (wants, free) = (wanted.thousandths, self.device_capacity(&wanted.kind));
+            let wants = wanted.thousandths;
+            let free = self.device_capacity(&wanted.kind);
             (free < wants).then(|| PlacementReason::Device {
                 kind: wanted.kind.clone(),
                 wants,
                 free,
             })
         });
-        let (cpu, memory, ports) =
-            (demand.cpu_millicores, demand.memory_bytes, demand.range_ports());
+        let cpu = demand.cpu_millicores;
+        let memory = demand.memory_bytes;
+        let ports = demand.range_ports();
         let range = self.range.len();
         device
             .or((self.cpu < cpu).then_some(PlacementReason::Cpu { wants: cpu, free: self.cpu }))
@@ -131,7 +133,8 @@ impl NodeResources {
                 as u64
         };
         let devices = demand.devices.iter().map(|wanted| {
-            let (free, capacity) = (self.free_devices(wanted), self.device_capacity(&wanted.kind));
+            let free = self.free_devices(wanted);
+            let capacity = self.device_capacity(&wanted.kind);
             (wanted.thousandths.into(), free.into(), capacity.into())
         });
         let cpu = (demand.cpu_millicores.into(), self.free_cpu().into(), self.cpu.into());
@@ -157,7 +160,9 @@ impl NodeResources {
 
     /// Release all grants.
     pub(super) fn clear(&mut self) {
-        (self.cpu_used, self.memory_used, self.replicas) = (0, 0, 0);
+        self.cpu_used = 0;
+        self.memory_used = 0;
+        self.replicas = 0;
         self.ports_used.clear();
         self.devices.retain(|held| held.present);
         self.devices.iter_mut().for_each(|held| held.used = 0);
@@ -384,7 +389,8 @@ impl NodeResources {
 
     /// Return the node's leaf value for the tree of its class.
     pub(super) fn bound(&self, id: NodeId) -> Bound {
-        let (load, devices) = (self.load(), self.devices.iter().map(DeviceUsage::free).sum());
+        let load = self.load();
+        let devices = self.devices.iter().map(DeviceUsage::free).sum();
         // Only demands with devices rank by slack, so a node without a free device must rank last.
         let slack =
             if devices == 0 { u64::MAX } else { (u64::from(devices) << 32) | (!load >> 32) };

@@ -213,7 +213,8 @@ impl Search<'_> {
             if let Some(member) = tree.member(place) {
                 break member;
             }
-            let (left, right) = (2 * place, 2 * place + 1);
+            let left = 2 * place;
+            let right = 2 * place + 1;
             let is_left = self.rank(class, false, 0, tree.bound(left)) == rank;
             place = if is_left { left } else { right };
             self.scratch.siblings.push((class, if is_left { right } else { left } as u32));

@@ -174,7 +174,9 @@ impl Allowances {
     ) -> Option<(String, AdviceVerb)> {
         let limit =
             self.limits(holder, demand).find(|limit| limit.max / limit.wants < count.into())?;
-        let (project, resource, max) = (holder.project, limit.resource, limit.show(limit.max));
+        let project = holder.project;
+        let resource = limit.resource;
+        let max = limit.show(limit.max);
         let wants = limit.show(limit.wants.saturating_mul(count.into()));
         let (whose, raise) = if limit.is_owner_limit {
             ("each owner in ", AdviceVerb::ProjectOwnerQuota)
@@ -193,7 +195,8 @@ impl Allowances {
         if let Some((reason, _)) = self.excess(holder, demand, count) {
             return Some(reason);
         }
-        let (Holder { project, owner }, resource) = (holder, limit.resource);
+        let Holder { project, owner } = holder;
+        let resource = limit.resource;
         let whose = if limit.is_owner_limit { format!("owner {owner} in ") } else { String::new() };
         let amounts = [limit.wants.saturating_mul(count.into()), limit.held, limit.max];
         let [wants, held, max] = amounts.map(|amount| limit.show(amount));

@@ -103,7 +103,8 @@ impl<'a> Turns<'a> {
     pub(crate) fn add_usage(&mut self, account: &'a Account, ResourceTime(used): &ResourceTime) {
         let owner = self.owner(account);
         let owner = &mut self.owners[owner];
-        let (cpu, memory) = (used.cpu_millicores, used.memory_bytes as f64 * MEMORY_UNIT as f64);
+        let cpu = used.cpu_millicores;
+        let memory = used.memory_bytes as f64 * MEMORY_UNIT as f64;
         for score in [&mut owner.score, &mut self.projects[owner.project].score] {
             score.add(parts(&self.capacity, cpu, memory, |kind| used.device(kind)), 1.0);
         }
@@ -122,7 +123,8 @@ impl<'a> Turns<'a> {
     /// keep its usage just high enough for that run never to come first.
     pub(crate) fn pass_over(&mut self, owner: usize, demand: &Demand, count: u32) {
         let part = dominant(parts_of(&self.capacity, demand)) * f64::from(count);
-        let (advance, owner) = (part.min(1.0) * self.advance_ms, &mut self.owners[owner]);
+        let advance = part.min(1.0) * self.advance_ms;
+        let owner = &mut self.owners[owner];
         if advance > owner.score.passed_over {
             owner.score.passed_over = advance;
             let project = owner.project;
@@ -138,7 +140,8 @@ impl<'a> Turns<'a> {
         let part = keeps.map_or(0.0, |demand| dominant(parts_of(&self.capacity, demand)));
         let owner = &mut self.owners[id];
         owner.bonus = part * self.advance_ms / 2.0;
-        let (project, score) = (owner.project, owner.score.minus_bonus(owner.bonus));
+        let project = owner.project;
+        let score = owner.score.minus_bonus(owner.bonus);
         self.projects[project].waiting.insert((score.to_bits(), age, id));
         self.rank(project);
     }
@@ -190,6 +193,7 @@ fn parts(
 }
 
 fn parts_of(capacity: &Amounts, demand: &Demand) -> impl Iterator<Item = f64> {
-    let (cpu, memory) = (demand.cpu_millicores.into(), demand.memory_bytes as f64);
+    let cpu = demand.cpu_millicores.into();
+    let memory = demand.memory_bytes as f64;
     parts(capacity, cpu, memory, |kind| demand.device(kind).into())
 }

@@ -118,7 +118,8 @@ fn release_verdict(Release { number, state, .. }: &Release) -> Verdict {
         }
         ReleaseState::Failed(failure) => {
             let back = failure.returned_to.map(|to| format!(", back to release {to}"));
-            let (back, reason) = (back.unwrap_or_default(), failure.reason());
+            let back = back.unwrap_or_default();
+            let reason = failure.reason();
             Verdict::notice(Failed, format!("release {number} failed{back}: {reason}"))
         }
         ReleaseState::Succeeded | ReleaseState::Superseded => Verdict::ok(),

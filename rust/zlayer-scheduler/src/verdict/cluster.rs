@@ -194,7 +194,9 @@ impl Survey {
             scope: Scope::All,
         };
         for server in servers {
-            let (id, name, verdict) = (Some(server.id), server.name.clone(), server.verdict());
+            let id = Some(server.id);
+            let name = server.name.clone();
+            let verdict = server.verdict();
             survey.add_finding(Subject::Server, (id, &name), verdict.clone(), || server.headline());
             survey.sums.servers.push(Finding { kind: Subject::Server, id, name, verdict });
         }
@@ -303,7 +305,8 @@ impl Survey {
         let cluster_alarms = facts.alarms();
         let is_certain = is_certain || !cluster_alarms.is_empty();
         let mut alarms: Vec<String> = node_texts.chain(cluster_alarms).collect();
-        let (mut findings, mut advice) = (Vec::new(), Vec::new());
+        let mut findings = Vec::new();
+        let mut advice = Vec::new();
         for (kind, listed) in worst {
             let verb = match kind {
                 Subject::Server => Some(AdviceVerb::RaftPeers),

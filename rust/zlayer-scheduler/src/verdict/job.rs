@@ -68,7 +68,9 @@ pub struct RunFacts {
 impl RunFacts {
     /// Gather the facts of a run of a job.
     pub fn of(planner: &Planner, service: &ServiceRecord, number: u64, run: &RunRecord) -> Self {
-        let (state, count, failed) = (run.state(), run.count, run.failed());
+        let state = run.state();
+        let count = run.count;
+        let failed = run.failed();
         let mut facts =
             Self { number, state, count, failed, unsure: 0, never_fits: false, hold_up: None };
         if run.ended_ms.is_some() {
@@ -76,7 +78,8 @@ impl RunFacts {
         }
         let hold_up = HoldUp::of(planner, service, number).filter(|_| state == RunState::Running);
         facts.hold_up = hold_up.map(|(kind, _)| kind);
-        let (fleet, mut busy) = (planner.fleet(), 0);
+        let fleet = planner.fleet();
+        let mut busy = 0;
         for (_, replica, _) in service.lanes_of(number).filter(|(.., lane)| !lane.tasks.is_empty())
         {
             let node = replica.grant.node;
@@ -147,7 +150,8 @@ pub struct JobFacts {
 impl JobFacts {
     /// Gather the facts of a job; `None` if the service is not a job.
     pub fn of(planner: &Planner, service: &ServiceRecord, now: MonoMs) -> Option<Self> {
-        let (job, spec) = (service.job.as_ref()?, service.job_spec()?);
+        let job = service.job.as_ref()?;
+        let spec = service.job_spec()?;
         let facts = |(number, run): (u64, &RunRecord)| RunFacts::of(planner, service, number, run);
         let newest_first = || job.runs.iter().rev().map(|(number, run)| (*number, run.as_ref()));
         let is_result = |(_, run): &(u64, &RunRecord)| {

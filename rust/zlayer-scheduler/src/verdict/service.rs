@@ -93,7 +93,8 @@ enum Standing {
 impl ServiceFacts {
     /// Gather the facts of a service that is not a job.
     pub fn of(planner: &Planner, service: &ServiceRecord, now: MonoMs) -> Self {
-        let (fleet, rollout) = (planner.fleet(), &service.rollout);
+        let fleet = planner.fleet();
+        let rollout = &service.rollout;
         let spec = service.spec(rollout.target()).ok();
         let memory = planner.memory(&service.name);
         let pending = memory.map_or(0, |memory| memory.pending);
@@ -141,7 +142,8 @@ impl ServiceFacts {
         if self.phase == Phase::RolledBack
             && state.application_of(service).is_some_and(|app| app.took_back(service))
         {
-            (self.phase, self.abandoned) = (Phase::Done, None);
+            self.phase = Phase::Done;
+            self.abandoned = None;
         }
     }
 
@@ -179,7 +181,8 @@ impl ServiceFacts {
         let mut filled = 0;
         for (&slot, record) in service.slots.iter().filter(|(slot, _)| is_wanted(**slot)) {
             filled += 1;
-            let (mut best, mut unheard) = (Standing::Starting, None);
+            let mut best = Standing::Starting;
+            let mut unheard = None;
             for replica in &record.replicas {
                 let standing = standing(fleet, replica, now, start_ms);
                 let named = ReplicaRef { slot, fence: replica.fence, node: replica.grant.node };
@@ -228,7 +231,8 @@ impl ServiceFacts {
         if !matches!(self.phase, Phase::Done | Phase::RolledBack) || self.pending > 0 {
             return None;
         }
-        let (mut ready, mut left_ms) = (0, 0);
+        let mut ready = 0;
+        let mut left_ms = 0;
         let is_counted =
             service.spec(service.rollout.target()).is_ok_and(|spec| spec.kind == Kind::Service);
         for (number, slot) in &service.slots {

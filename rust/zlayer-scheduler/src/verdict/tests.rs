@@ -56,8 +56,10 @@ fn node(id: u64, liveness: Liveness) -> NodeRecord {
 }
 
 fn server(id: u64, contact: Contact) -> ServerFacts {
-    let (name, disk) = (String::new(), None);
-    let (is_clock_wrong, is_log_full) = (false, false);
+    let name = String::new();
+    let disk = None;
+    let is_clock_wrong = false;
+    let is_log_full = false;
     ServerFacts {
         id,
         name,
@@ -124,7 +126,8 @@ fn service_health_follows_from_its_facts() {
 #[test]
 fn job_health_follows_from_its_runs() {
     use RunState::{Cancelled, Queued, Running, Succeeded};
-    let (failed, once) = (run(1, RunState::Failed), JobFacts::default());
+    let failed = run(1, RunState::Failed);
+    let once = JobFacts::default();
     let scheduled = JobFacts { is_scheduled: true, ..once };
     let too_large = run(1, Queued).map(|run| RunFacts { never_fits: true, ..run });
     let unheard = run(1, Running).map(|run| RunFacts { unsure: 1, ..run });
@@ -234,7 +237,8 @@ fn only_alarms_affect_cluster_health_and_unknown_parts_make_it_unknown() {
 #[test]
 fn a_large_cluster_lists_the_worst_and_counts_the_rest() {
     let mut survey = Survey::new(&[]);
-    let (suspect, lost) = (node(1, Liveness::Suspect), node(2, Liveness::Unreachable));
+    let suspect = node(1, Liveness::Suspect);
+    let lost = node(2, Liveness::Unreachable);
     (0..10_000).for_each(|_| survey.node(&suspect, &CONNECTED));
     survey.node(&lost, &CONNECTED);
     (0..3_000).for_each(|index| survey.service(&format!("s{index}"), &service(Phase::Done, 1)));

@@ -161,7 +161,8 @@ fn placement_matches_the_golden_file() {
     let cases: Vec<Case> = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
     assert_eq!(cases.len(), CASES);
     for (index, case) in cases.into_iter().enumerate() {
-        let (mut fleet, mut reference) = (Fleet::default(), Reference::default());
+        let mut fleet = Fleet::default();
+        let mut reference = Reference::default();
         for node in case.nodes {
             let node = Node::from(serde_json::from_value::<StoredNode>(node).unwrap());
             fleet.set_node(&node);
@@ -173,7 +174,9 @@ fn placement_matches_the_golden_file() {
         for Placement { service, wanted, avoid, grants } in case.placements {
             let avoid = avoid.into_iter();
             let avoid = avoid.map(|(node, retry_in_ms)| (node, Avoid { failures: 1, retry_in_ms }));
-            let (avoid, demand, id) = (avoid.collect(), &demands[service], service as u64);
+            let avoid = avoid.collect();
+            let demand = &demands[service];
+            let id = service as u64;
             assert_eq!(fleet.place(id, demand, wanted, &avoid), grants, "case {index}");
             assert_eq!(reference.place(id, demand, wanted, &avoid), grants, "case {index}");
         }

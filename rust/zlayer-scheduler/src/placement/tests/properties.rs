@@ -154,7 +154,8 @@ fn check_reasons(fleet: &Fleet, reference: &Reference, service: u64, demand: &De
 }
 
 fn run(nodes: &[Node], demands: &[Demand], ops: Vec<Op>) {
-    let (mut fleet, mut reference) = (Fleet::default(), Reference::default());
+    let mut fleet = Fleet::default();
+    let mut reference = Reference::default();
     for node in nodes {
         fleet.set_node(node);
         reference.set_node(node);
@@ -174,7 +175,8 @@ fn run(nodes: &[Node], demands: &[Demand], ops: Vec<Op>) {
                 reference.remove_node(id);
             }
             Op::Place { service, wanted, avoid } => {
-                let (id, demand) = (service as u64, &demands[service]);
+                let id = service as u64;
+                let demand = &demands[service];
                 let before = reference.replicas.len();
                 let grants = fleet.place(id, demand, wanted, &avoid);
                 assert_eq!(grants, reference.place(id, demand, wanted, &avoid));
@@ -187,7 +189,8 @@ fn run(nodes: &[Node], demands: &[Demand], ops: Vec<Op>) {
                 }
             }
             Op::PlaceOn { service, node } => {
-                let (id, demand) = (service as u64, &demands[service]);
+                let id = service as u64;
+                let demand = &demands[service];
                 let wanted = match reference.nodes.get(&node) {
                     Some(_) => reference.reason(id, demand, node, &BTreeMap::new()),
                     None => PlacementReason::Pinned { to: node },

@@ -57,7 +57,8 @@ impl Reference {
         id: NodeId,
         avoid: &BTreeMap<NodeId, Avoid>,
     ) -> ((bool, bool), usize, usize, i128, NodeId) {
-        let (node, penalty) = (&self.nodes[&id], avoid.contains_key(&id));
+        let node = &self.nodes[&id];
+        let penalty = avoid.contains_key(&id);
         let blocks_devices = demand.devices.is_empty() && !node.devices.is_empty();
         let penalty = (penalty, demand.affinity == Affinity::Auto && blocks_devices);
         let thousandths = |used: u64, whole: u64| (used * 1_000).checked_div(whole).unwrap_or(0);
@@ -106,7 +107,8 @@ impl Reference {
         let runs_itself = node.attached.contains(&demand.attached);
         let starts_processes = node.attached.is_empty();
         if !(if demand.attached.is_empty() { starts_processes } else { runs_itself }) {
-            let (wants, has) = (demand.attached.clone(), node.attached.clone());
+            let wants = demand.attached.clone();
+            let has = node.attached.clone();
             return PlacementReason::Attached { wants, has };
         }
         if !demand.os.is_empty() && demand.os != node.os {
@@ -144,12 +146,14 @@ impl Reference {
     fn lacks(&self, demand: &Demand, node: &Node) -> Option<PlacementReason> {
         let on_node = || self.replicas.iter().filter(|(_, _, grant)| grant.node == node.id);
         let used: u32 = on_node().map(|(_, demand, _)| demand.cpu_millicores).sum();
-        let (wants, free) = (demand.cpu_millicores, node.cpu_millicores.saturating_sub(used));
+        let wants = demand.cpu_millicores;
+        let free = node.cpu_millicores.saturating_sub(used);
         if wants > free {
             return Some(PlacementReason::Cpu { wants, free });
         }
         let used: u64 = on_node().map(|(_, demand, _)| demand.memory_bytes).sum();
-        let (wants, free) = (demand.memory_bytes, node.memory_bytes.saturating_sub(used));
+        let wants = demand.memory_bytes;
+        let free = node.memory_bytes.saturating_sub(used);
         if wants > free {
             return Some(PlacementReason::Memory { wants, free });
         }
@@ -161,7 +165,8 @@ impl Reference {
                 free.filter(|free| *free == 1_000).sum()
             };
             if wanted.thousandths > free {
-                let (kind, wants) = (wanted.kind.clone(), wanted.thousandths);
+                let kind = wanted.kind.clone();
+                let wants = wanted.thousandths;
                 return Some(PlacementReason::Device { kind, wants, free });
             }
         }
