@@ -59,14 +59,17 @@ impl Lineage {
 
     /// Whether this lineage includes all changes of `other`.
     pub fn covers(&self, other: &Self) -> bool {
-        other.0.iter().all(|(leader, last)| self.0.get(leader).is_some_and(|own| own >= last))
+        other
+            .0
+            .iter()
+            .all(|(leader, last)| self.0.get(leader).is_some_and(|own_last| own_last >= last))
     }
 
     /// Add the changes of `other`.
     pub fn merge(&mut self, other: &Self) {
         for (leader, last) in &other.0 {
-            let own = self.0.entry(*leader).or_default();
-            *own = (*own).max(*last);
+            let own_last = self.0.entry(*leader).or_default();
+            *own_last = (*own_last).max(*last);
         }
     }
 }
@@ -191,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_copy_covers_an_earlier_one_whoever_led() {
+    fn a_later_copy_covers_an_earlier_one_across_leader_changes() {
         let (early, late) = (changed_by(&[1, 1, 2]), changed_by(&[1, 1, 2, 3, 1]));
         assert!(late.covers(&early) && !early.covers(&late));
         let last = |lineage: &Lineage| (lineage.last().0.generation, lineage.last().1);
@@ -200,27 +203,27 @@ mod tests {
     }
 
     #[test]
-    fn copies_that_were_changed_apart_merge_to_the_same_on_both_sides() {
-        let (one, other) = (changed_by(&[1, 1]), changed_by(&[1, 3, 3]));
-        assert!(!one.covers(&other) && !other.covers(&one));
-        let (mut here, mut there) = (one.clone(), other.clone());
-        here.merge(&other);
-        there.merge(&one);
-        assert_eq!(here, there);
-        assert!(here.covers(&one) && here.covers(&other));
-        assert_eq!(here.last().1, 3);
+    fn diverged_copies_merge_to_the_same_lineage_in_either_order() {
+        let (left, right) = (changed_by(&[1, 1]), changed_by(&[1, 3, 3]));
+        assert!(!left.covers(&right) && !right.covers(&left));
+        let (mut merged_left, mut merged_right) = (left.clone(), right.clone());
+        merged_left.merge(&right);
+        merged_right.merge(&left);
+        assert_eq!(merged_left, merged_right);
+        assert!(merged_left.covers(&left) && merged_left.covers(&right));
+        assert_eq!(merged_left.last().1, 3);
     }
 
     #[test]
-    fn what_most_nodes_have_followed_outweighs_any_number_of_other_changes() {
-        let (mut large, mut small) = (changed_by(&[1]), changed_by(&[1]));
-        large.advance(1, true);
-        (0..9).for_each(|_| small.advance(3, false));
-        assert!(large.last() > small.last());
+    fn a_change_backed_by_a_majority_outweighs_many_minority_changes() {
+        let (mut majority, mut minority) = (changed_by(&[1]), changed_by(&[1]));
+        majority.advance(1, true);
+        (0..9).for_each(|_| minority.advance(3, false));
+        assert!(majority.last() > minority.last());
         // What comes after the two have met is newer than both.
-        large.merge(&small);
-        let before = large.last();
-        large.advance(2, false);
-        assert!(large.last() > before);
+        majority.merge(&minority);
+        let before = majority.last();
+        majority.advance(2, false);
+        assert!(majority.last() > before);
     }
 }

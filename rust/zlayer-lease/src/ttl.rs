@@ -88,10 +88,10 @@ impl AdaptiveTtlConfig {
     #[must_use]
     pub fn compute_ttl(&self, n_workers: u64) -> u32 {
         let cap = u64::from(self.max_heartbeats_per_second);
-        let wanted = if cap == 0 { u64::MAX } else { n_workers.div_ceil(cap) };
-        let wanted = u32::try_from(wanted).unwrap_or(u32::MAX);
+        let ttl_secs = if cap == 0 { u64::MAX } else { n_workers.div_ceil(cap) };
+        let ttl_secs = u32::try_from(ttl_secs).unwrap_or(u32::MAX);
         // `clamp` would panic if the public fields were set to min > max.
-        wanted.max(self.min_ttl_secs).min(self.max_ttl_secs).max(1)
+        ttl_secs.max(self.min_ttl_secs).min(self.max_ttl_secs).max(1)
     }
 
     /// [`Self::compute_ttl`] in milliseconds.
@@ -109,9 +109,9 @@ impl AdaptiveTtlConfig {
     /// Returns the lease window in milliseconds that a new leader grants to a worker: the failover TTL, or the worker's
     /// last TTL plus grace if that is longer.
     #[must_use]
-    pub fn failover_window_ms(&self, ttl_handed_out_ms: u64) -> u64 {
+    pub fn failover_window_ms(&self, last_ttl_ms: u64) -> u64 {
         let failover = u64::from(self.failover_ttl_secs) * 1000;
-        failover.max(ttl_handed_out_ms.saturating_add(self.grace_ms()))
+        failover.max(last_ttl_ms.saturating_add(self.grace_ms()))
     }
 }
 
@@ -245,8 +245,8 @@ mod tests {
             serde_json::from_str::<AdaptiveTtlConfig>("{}").unwrap(),
             AdaptiveTtlConfig::default()
         );
-        let refused = serde_json::from_str::<AdaptiveTtlConfig>(r#"{"min_ttl_secs":0}"#);
-        assert!(refused.unwrap_err().to_string().contains("min_ttl_secs must be at least 1"));
+        let result = serde_json::from_str::<AdaptiveTtlConfig>(r#"{"min_ttl_secs":0}"#);
+        assert!(result.unwrap_err().to_string().contains("min_ttl_secs must be at least 1"));
         assert!(serde_json::from_str::<AdaptiveTtlConfig>(r#"{"min_ttl":1}"#).is_err());
     }
 }

@@ -18,7 +18,7 @@ const PREFIX_BYTES_MAX: usize = 256;
 pub const ELECTION_PREFIX: &str = "elect/";
 
 /// The accepted grant formats, for error messages.
-pub const FORMS: &str = "kv:r:PREFIX, kv:rw:PREFIX, lock:PREFIX, elect:PREFIX, nodes:read, services:read or events:read";
+pub const ACCEPTED_FORMATS: &str = "kv:r:PREFIX, kv:rw:PREFIX, lock:PREFIX, elect:PREFIX, nodes:read, services:read or events:read";
 
 /// One grant, or what an operation needs. Written as text, such as `kv:rw:app/`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -42,7 +42,7 @@ pub enum Grant {
 
 /// Error for a string that is not a valid grant.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a valid grant: expected {FORMS}")]
+#[error("{0:?} is not a valid grant: expected {ACCEPTED_FORMATS}")]
 pub struct GrantError(String);
 
 impl Grant {
@@ -98,12 +98,12 @@ impl FromStr for Grant {
             ("lock:", Self::Lock),
             ("elect:", Self::Elect),
         ];
-        for (begin, grant) in prefixed {
-            if let Some(prefix) = text.strip_prefix(begin)
+        for (tag, constructor) in prefixed {
+            if let Some(prefix) = text.strip_prefix(tag)
                 && prefix.len() <= PREFIX_BYTES_MAX
                 && prefix.bytes().all(|byte| byte.is_ascii_graphic())
             {
-                return Ok(grant(prefix.to_owned()));
+                return Ok(constructor(prefix.to_owned()));
             }
         }
         match text {
@@ -136,20 +136,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_grant_is_written_as_it_is_read() {
+    fn grants_round_trip_as_text_and_invalid_ones_are_rejected() {
         let forms = ["kv:r:", "kv:rw:app/", "lock:a", "elect:jobs/"];
         for text in forms.into_iter().chain(["nodes:read", "services:read", "events:read"]) {
             assert_eq!(text.parse::<Grant>().unwrap().to_string(), text);
         }
-        let endless = format!("lock:{}", "x".repeat(PREFIX_BYTES_MAX + 1));
-        for text in ["", "kv", "kv:x:a", "kv:rw", "lock: a", "nodes:write", "nodes:read ", &endless]
+        let too_long = format!("lock:{}", "x".repeat(PREFIX_BYTES_MAX + 1));
+        for text in
+            ["", "kv", "kv:x:a", "kv:rw", "lock: a", "nodes:write", "nodes:read ", &too_long]
         {
             assert!(text.parse::<Grant>().unwrap_err().to_string().contains("lock:PREFIX"));
         }
     }
 
     #[test]
-    fn a_grant_covers_what_begins_with_its_prefix_and_nothing_else() {
+    fn a_grant_covers_only_names_with_its_prefix() {
         let grants = ["kv:rw:app/", "kv:r:", "lock:app/", "elect:jobs"];
         let grants = grants.map(|text| text.parse().unwrap());
         let is_allowed = |needed: &str| allows(&grants, &needed.parse().unwrap());

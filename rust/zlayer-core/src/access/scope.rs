@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_name_leads_out_of_a_project() {
+    fn no_name_escapes_the_scope_of_a_project() {
         let names = ["web", "", "blue..web", "default..web", "..web", ".web", "blue.", "a..b..c"];
         for scope in ["default", "red"].map(|project| Scope::of(Some(project))) {
             for name in names {
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_worded_for_its_reader() {
+    fn names_are_formatted_for_the_scope_of_the_request() {
         let (red, all) = (Scope::of(Some("red")), Scope::All);
         for (scope, qualified, name, shown, holder) in [
             (&red, "red..web.0", "web.0", "web.0", "web.0"),

@@ -28,17 +28,17 @@ impl Explanation {
 
     /// Prepend a prefix to the text.
     #[must_use]
-    pub fn after(mut self, start: &str) -> Self {
-        self.text.insert_str(0, start);
+    pub fn after(mut self, prefix: &str) -> Self {
+        self.text.insert_str(0, prefix);
         self
     }
 
     /// Join the explanations with semicolons, skipping `None`.
     pub fn joined(parts: impl IntoIterator<Item = Option<Self>>) -> Option<Self> {
-        parts.into_iter().flatten().reduce(|mut all, next| {
-            all.text = format!("{}; {}", all.text, next.text);
-            all.advice.extend(next.advice);
-            all
+        parts.into_iter().flatten().reduce(|mut joined, next| {
+            joined.text = format!("{}; {}", joined.text, next.text);
+            joined.advice.extend(next.advice);
+            joined
         })
     }
 }

@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use super::verbs::{About, AdviceVerb, Who};
+use super::verbs::{AdviceVerb, Audience, SubjectKind};
 use crate::names::qualified::{QualifiedName, qualify};
 
 const PROGRAM: &str = "zlayerd ";
@@ -35,21 +35,25 @@ impl Advice {
     /// Make a piece of advice. The subject of a verb within a project is a qualified name; a verb that lists things takes only
     /// the project from it.
     pub fn new(verb: AdviceVerb, subject: impl fmt::Display) -> Self {
-        let ((about, who, words), subject) = (verb.row(), subject.to_string());
-        let (project, name) = match about {
-            About::Cluster => (None, &*subject),
-            About::Project => (Some(&*subject), &*subject),
-            About::Service | About::Job | About::Application | About::Volume | About::Secret => {
+        let ((kind, audience, template), subject) = (verb.row(), subject.to_string());
+        let (project, name) = match kind {
+            SubjectKind::Cluster => (None, &*subject),
+            SubjectKind::Project => (Some(&*subject), &*subject),
+            SubjectKind::Service
+            | SubjectKind::Job
+            | SubjectKind::Application
+            | SubjectKind::Volume
+            | SubjectKind::Secret => {
                 let QualifiedName { project, name } = QualifiedName::of(&subject);
                 (Some(project), name)
             }
         };
         let advice = Self {
             verb,
-            subject: if words.contains(SUBJECT) { name.to_owned() } else { String::new() },
+            subject: if template.contains(SUBJECT) { name.to_owned() } else { String::new() },
             argument: String::new(),
             project: project.map(str::to_owned),
-            needs_admin: who == Who::Admin,
+            needs_admin: audience == Audience::Admin,
             command: String::new(),
         };
         advice.with("")
@@ -58,12 +62,12 @@ impl Advice {
     /// Set the verb's additional argument.
     #[must_use]
     pub fn with(mut self, argument: impl fmt::Display) -> Self {
-        let (about, _, words) = self.verb.row();
+        let (kind, _, template) = self.verb.row();
         self.argument = argument.to_string();
         let fill = |part: &str| part.replace(ARGUMENT, &quoted(&self.argument));
-        let parts: Vec<String> = words.split(SUBJECT).map(fill).collect();
+        let parts: Vec<String> = template.split(SUBJECT).map(fill).collect();
         self.command = format!("{PROGRAM}{}", parts.join(&quoted(&self.subject)));
-        if let Some(project) = self.project.as_ref().filter(|_| about != About::Project) {
+        if let Some(project) = self.project.as_ref().filter(|_| kind != SubjectKind::Project) {
             self.command = format!("{}{PROJECT_OPTION}{}", self.command, quoted(project));
         }
         self
@@ -81,21 +85,22 @@ impl Advice {
         // Text after the last backtick is either not a command or a truncated one.
         let closed = message.rsplit_once('`').map_or("", |(before, _)| before);
         let commands = closed.split('`').filter(|part| part.starts_with(PROGRAM));
-        let read = |command| AdviceVerb::ALL.iter().find_map(|verb| Self::read(*verb, command));
-        commands.filter_map(read).collect()
+        let parse = |command| AdviceVerb::ALL.iter().find_map(|verb| Self::parse(*verb, command));
+        commands.filter_map(parse).collect()
     }
 
     /// Parse `command` as advice with this verb; return `None` if it does not match.
-    fn read(verb: AdviceVerb, command: &str) -> Option<Self> {
-        let given = command.strip_prefix(PROGRAM)?;
-        let (given, project) = given.rsplit_once(PROJECT_OPTION).unwrap_or((given, ""));
-        let value = |place: &str| {
-            let mut pairs = verb.row().2.split(' ').zip(given.split(' '));
-            pairs.find(|(word, _)| *word == place).map_or("", |(_, value)| value)
+    fn parse(verb: AdviceVerb, command: &str) -> Option<Self> {
+        let arguments = command.strip_prefix(PROGRAM)?;
+        let (arguments, project) = arguments.rsplit_once(PROJECT_OPTION).unwrap_or((arguments, ""));
+        let value = |placeholder: &str| {
+            let mut pairs = verb.row().2.split(' ').zip(arguments.split(' '));
+            pairs.find(|(word, _)| *word == placeholder).map_or("", |(_, value)| value)
         };
         let name = value(SUBJECT);
         let subject = if project.is_empty() { name.to_owned() } else { qualify(project, name) };
-        Some(Self::new(verb, subject).with(value(ARGUMENT))).filter(|one| one.command == command)
+        Some(Self::new(verb, subject).with(value(ARGUMENT)))
+            .filter(|advice| advice.command == command)
     }
 }
 
@@ -132,19 +137,19 @@ mod tests {
     }
 
     #[test]
-    fn a_shell_reads_a_value_as_one_word() {
+    fn arguments_are_quoted_for_the_shell() {
         let advice = Advice::new(AdviceVerb::NodeGrant, 7).with("kv:r:it's; {subject}");
         assert_eq!(advice.command, r"zlayerd node grant 7 'kv:r:it'\''s; {subject}'");
         assert_eq!((advice.project, advice.needs_admin), (None, true));
     }
 
     #[test]
-    fn all_advice_is_found_again_in_a_message() {
+    fn every_verb_is_parsed_back_from_a_message() {
         for &verb in AdviceVerb::ALL {
-            let (about, _, words) = verb.row();
-            let is_local = !matches!(about, About::Project | About::Cluster);
+            let (kind, _, template) = verb.row();
+            let is_local = !matches!(kind, SubjectKind::Project | SubjectKind::Cluster);
             let advice = Advice::new(verb, if is_local { "lab..db" } else { "lab" });
-            let advice = advice.with(if words.contains(ARGUMENT) { "3" } else { "" });
+            let advice = advice.with(if template.contains(ARGUMENT) { "3" } else { "" });
             assert_eq!(Advice::quoted_in(&format!("`needs`: run {advice}")), [advice]);
         }
         assert_eq!(Advice::quoted_in("run `zlayerd job rm train`, in some project"), []);

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 /// What the subject of a piece of advice is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum About {
+pub(super) enum SubjectKind {
     Service,
     Job,
     Application,
@@ -18,7 +18,7 @@ pub(super) enum About {
 
 /// Who may follow a piece of advice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Who {
+pub(super) enum Audience {
     /// Any token, including one that is limited to a project.
     Member,
     /// Only a token without a project.
@@ -26,7 +26,7 @@ pub(super) enum Who {
 }
 
 macro_rules! verbs {
-    ($($(#[$doc:meta])* $verb:ident => $about:ident, $who:ident, $words:literal;)*) => {
+    ($($(#[$doc:meta])* $verb:ident => $kind:ident, $audience:ident, $template:literal;)*) => {
         /// What a piece of advice suggests. Later releases may add to these.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
         #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -39,9 +39,9 @@ macro_rules! verbs {
             pub(super) const ALL: &[Self] = &[$(Self::$verb,)*];
 
             /// Return its subject's kind, who may run it, and its words on the command line.
-            pub(super) const fn row(self) -> (About, Who, &'static str) {
+            pub(super) const fn row(self) -> (SubjectKind, Audience, &'static str) {
                 match self {
-                    $(Self::$verb => (About::$about, Who::$who, $words),)*
+                    $(Self::$verb => (SubjectKind::$kind, Audience::$audience, $template),)*
                 }
             }
         }

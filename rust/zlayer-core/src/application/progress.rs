@@ -37,16 +37,19 @@ impl Part {
     /// Return the progress of this part's service. This reads the record alone, so a new leader
     /// comes to the same result at any later time.
     pub fn progress(&self, service: Option<&ServiceRecord>) -> Progress {
-        let Some(service) = service.filter(|one| one.intent != Intent::Remove) else {
+        let Some(service) = service.filter(|service| service.intent != Intent::Remove) else {
             return Progress::Failed("was removed".to_owned());
         };
         if !self.is_declared_by(service) {
             return Progress::Failed("was rolled back".to_owned());
         }
-        match (service.waiting.as_ref().map(|one| one.needs.failure()), service.rollout.phase) {
-            (Some(Some(why)), _) => Progress::Failed(format!("was not started: {why}")),
+        match (
+            service.waiting.as_ref().map(|waiting| waiting.needs.failure()),
+            service.rollout.phase,
+        ) {
+            (Some(Some(reason)), _) => Progress::Failed(format!("was not started: {reason}")),
             (Some(None), _) | (None, Phase::Rolling | Phase::RollingBack) => Progress::Pending,
-            (None, Phase::Held(why)) => Progress::Failed(format!("is held, because {why}")),
+            (None, Phase::Held(reason)) => Progress::Failed(format!("is held, because {reason}")),
             (None, Phase::Done | Phase::RolledBack) => Progress::Done,
         }
     }

@@ -150,7 +150,8 @@ pub struct Failure {
 impl Failure {
     /// Say why the release failed, and which members did not return.
     pub fn reason(&self) -> String {
-        let stayed = self.stayed.iter().map(|(name, why)| format!("{name} did not return: {why}"));
+        let stayed =
+            self.stayed.iter().map(|(name, reason)| format!("{name} did not return: {reason}"));
         std::iter::once(self.why.clone()).chain(stayed).collect::<Vec<_>>().join("; ")
     }
 }
@@ -163,11 +164,13 @@ impl Release {
 
     /// Whether a rollback between the two releases would change nothing. Rollbacks ignore jobs
     /// without a schedule.
-    fn runs_as(&self, other: &Self) -> bool {
-        let covers = |one: &Self, other: &Self| {
-            one.parts.iter().filter(|part| !part.spec.runs_once()).all(|part| {
-                let same = other.part(&part.name);
-                same.is_some_and(|same| (&same.spec, same.replicas) == (&part.spec, part.replicas))
+    fn is_equivalent_to(&self, other: &Self) -> bool {
+        let covers = |release: &Self, other: &Self| {
+            release.parts.iter().filter(|part| !part.spec.runs_once()).all(|part| {
+                let counterpart = other.part(&part.name);
+                counterpart.is_some_and(|counterpart| {
+                    (&counterpart.spec, counterpart.replicas) == (&part.spec, part.replicas)
+                })
             })
         };
         covers(self, other) && covers(other, self)
@@ -224,7 +227,8 @@ impl ApplicationRecord {
     fn former(&self) -> Option<&Release> {
         let current = self.current()?;
         let origin = |release: &Release| release.rollback_of.unwrap_or(release.number);
-        self.successes().find(|one| one.number < origin(current) && !one.runs_as(current))
+        self.successes()
+            .find(|release| release.number < origin(current) && !release.is_equivalent_to(current))
     }
 
     /// Return the release that a rollback goes to: the one that is named, or else the one before. Repeated rollbacks go further
@@ -237,7 +241,7 @@ impl ApplicationRecord {
         let (Some(newest), Some(current)) = (self.newest(), self.current()) else {
             return Err(format!("no release of {name} has succeeded: apply files that work"));
         };
-        let (found, why) = match (to, &newest.state) {
+        let (target, reason) = match (to, &newest.state) {
             (Some(to), _) => (
                 self.successes().find(|release| release.number == to),
                 format!("release {to} of {name} did not succeed, or is not kept"),
@@ -257,9 +261,10 @@ impl ApplicationRecord {
                 format!("{name} has no earlier release that differs from {}", current.number),
             ),
         };
-        found.ok_or_else(|| {
-            let numbers: Vec<String> = self.successes().map(|one| one.number.to_string()).collect();
-            format!("{why}; `--to` takes {}", numbers.join(", "))
+        target.ok_or_else(|| {
+            let numbers: Vec<String> =
+                self.successes().map(|release| release.number.to_string()).collect();
+            format!("{reason}; `--to` takes {}", numbers.join(", "))
         })
     }
 
@@ -268,7 +273,10 @@ impl ApplicationRecord {
     pub fn stored(&self) -> impl Iterator<Item = (&str, (&str, u64))> {
         let parts = self.successes().flat_map(|release| &release.parts);
         let released = parts.map(|part| (&part.name, &part.spec));
-        let before = self.before.iter().filter_map(|(name, one)| Some((name, &one.as_ref()?.spec)));
+        let before = self
+            .before
+            .iter()
+            .filter_map(|(name, previous)| Some((name, &previous.as_ref()?.spec)));
         let specs = released.chain(before).filter(|(_, spec)| !spec.runs_once());
         specs.flat_map(|(name, spec)| spec.stored().map(move |file| (name.as_str(), file)))
     }
@@ -286,10 +294,12 @@ impl ApplicationRecord {
         if self.newest().is_some_and(|newest| newest.state == ReleaseState::Rolling) {
             self.end(ReleaseState::Superseded, release.at_ms);
         }
-        let needed = [self.current(), self.former()].map(|one| one.map(|one| one.number));
-        let spare = self.releases.iter().position(|one| !needed.contains(&Some(one.number)));
-        if let Some(at) = spare.filter(|_| self.releases.len() >= RELEASES_KEPT) {
-            self.releases.remove(at);
+        let needed =
+            [self.current(), self.former()].map(|release| release.map(|release| release.number));
+        let droppable =
+            self.releases.iter().position(|release| !needed.contains(&Some(release.number)));
+        if let Some(index) = droppable.filter(|_| self.releases.len() >= RELEASES_KEPT) {
+            self.releases.remove(index);
         }
         self.releases.push(Arc::new(release));
     }

@@ -30,12 +30,14 @@ impl Desired {
     /// [`UpdateError`]: the update does not follow the current revision. Nothing has changed;
     /// resume from [`Desired::revision`].
     pub fn apply(&mut self, update: Update) -> Result<(), UpdateError> {
-        let has = self.revision;
+        let current = self.revision;
         match update {
-            Update::Delta { from, .. } if from != has => {
-                return Err(UpdateError::Gap { from, has });
+            Update::Delta { from, .. } if from != current => {
+                return Err(UpdateError::Gap { from, has: current });
             }
-            Update::Delta { to, .. } if to < has => return Err(UpdateError::Old { to, has }),
+            Update::Delta { to, .. } if to < current => {
+                return Err(UpdateError::Old { to, has: current });
+            }
             Update::Delta { to, set, removed, .. } => {
                 self.revision = to;
                 self.items.retain(|fence, _| !removed.contains(fence));
@@ -60,14 +62,15 @@ impl Desired {
 
     /// Return the devices of the other members that the gang of `member` has on this node, in order of their ranks.
     pub fn gang_devices(&self, member: &Assignment) -> Vec<&DeviceGrant> {
-        let place = |item: &Assignment| {
+        let gang_and_rank = |item: &Assignment| {
             let lane = item.lane.as_ref()?;
             Some(((item.service, lane.run), lane.gang.as_ref()?.rank))
         };
-        let Some((gang, own)) = place(member) else { return Vec::new() };
+        let Some((gang, own_rank)) = gang_and_rank(member) else { return Vec::new() };
         let others = self.items.values().filter_map(|item| {
-            let (of, rank) = place(item)?;
-            (of == gang && rank != own && !item.stopping).then_some((rank, &item.grant.devices))
+            let (other_gang, rank) = gang_and_rank(item)?;
+            (other_gang == gang && rank != own_rank && !item.stopping)
+                .then_some((rank, &item.grant.devices))
         });
         others.collect::<BTreeMap<_, _>>().into_values().flatten().collect()
     }

@@ -42,21 +42,21 @@ impl NodeAssignments {
 
     /// Assign a replica, or change one. Revisions grow; several changes may share one.
     pub fn set(&mut self, revision: u64, item: Assignment) {
-        self.note(revision, item.fence);
+        self.record_change(revision, item.fence);
         self.lanes += usize::from(item.lane.is_some());
         match self.fences.binary_search(&item.fence) {
-            Ok(at) => {
-                let before = std::mem::replace(&mut self.items[at], item);
+            Ok(index) => {
+                let before = std::mem::replace(&mut self.items[index], item);
                 self.lanes -= usize::from(before.lane.is_some());
             }
-            Err(at) => {
+            Err(index) => {
                 if self.items.len() == self.items.capacity() {
-                    let more = 1 + self.items.len() / GROWTH_SHARE;
-                    self.items.reserve_exact(more);
-                    self.fences.reserve_exact(more);
+                    let additional = 1 + self.items.len() / GROWTH_SHARE;
+                    self.items.reserve_exact(additional);
+                    self.fences.reserve_exact(additional);
                 }
-                self.fences.insert(at, item.fence);
-                self.items.insert(at, item);
+                self.fences.insert(index, item.fence);
+                self.items.insert(index, item);
             }
         }
     }
@@ -66,7 +66,7 @@ impl NodeAssignments {
         for fence in fences {
             if let Some(item) = self.get(*fence) {
                 self.lanes -= usize::from(item.lane.is_some());
-                self.note(revision, *fence);
+                self.record_change(revision, *fence);
             }
         }
         self.items.retain(|item| !fences.contains(&item.fence));
@@ -77,7 +77,7 @@ impl NodeAssignments {
         }
     }
 
-    fn note(&mut self, revision: u64, fence: u64) {
+    fn record_change(&mut self, revision: u64, fence: u64) {
         self.revision = self.revision.max(revision);
         if self.history.len() == HISTORY_MAX
             && let Some((revision, _)) = self.history.pop_front()
@@ -96,8 +96,9 @@ impl NodeAssignments {
         if revision < self.compacted || revision > self.revision {
             return Some(self.snapshot());
         }
-        let begin = self.history.partition_point(|(changed, _)| *changed <= revision);
-        let changed: BTreeSet<u64> = self.history.range(begin..).map(|(_, fence)| *fence).collect();
+        let first_unseen = self.history.partition_point(|(changed, _)| *changed <= revision);
+        let changed: BTreeSet<u64> =
+            self.history.range(first_unseen..).map(|(_, fence)| *fence).collect();
         let (set, removed): (Vec<u64>, Vec<u64>) =
             changed.into_iter().partition(|fence| self.get(*fence).is_some());
         let set = set.iter().filter_map(|fence| self.get(*fence).cloned()).collect();

@@ -28,7 +28,7 @@ fn fences<'a>(items: impl Iterator<Item = &'a Assignment>) -> Vec<u64> {
 }
 
 #[test]
-fn a_worker_that_resumes_gets_what_changed() {
+fn a_resuming_worker_gets_a_delta() {
     let mut node = NodeAssignments::default();
     node.set(5, item(5));
     node.set(7, item(7));
@@ -47,7 +47,7 @@ fn a_worker_that_resumes_gets_what_changed() {
 }
 
 #[test]
-fn a_worker_that_was_away_for_too_long_gets_everything() {
+fn a_worker_that_missed_too_many_changes_gets_a_snapshot() {
     let mut node = NodeAssignments::default();
     for fence in 1..=HISTORY_MAX as u64 + 1 {
         node.set(fence, item(fence));
@@ -58,7 +58,7 @@ fn a_worker_that_was_away_for_too_long_gets_everything() {
 }
 
 #[test]
-fn what_is_not_wanted_is_stopped_and_what_is_missing_is_started() {
+fn the_plan_stops_unassigned_replicas_and_starts_missing_ones() {
     let mut worker = Desired::default();
     let stopping = Assignment { stopping: true, ..item(3) };
     worker.apply(Update::Snapshot { to: 9, set: vec![item(1), item(2), stopping] }).unwrap();
@@ -69,7 +69,7 @@ fn what_is_not_wanted_is_stopped_and_what_is_missing_is_started() {
 }
 
 #[test]
-fn what_was_restored_from_a_snapshot_has_no_history_before_it() {
+fn restored_assignments_have_no_earlier_history() {
     let mut node = NodeAssignments::restored(7, [item(3)]);
     assert_eq!(node.since(7), None);
     assert_eq!(node.since(6), Some(Update::Snapshot { to: 7, set: vec![item(3)] }));
@@ -85,7 +85,7 @@ proptest! {
     ) {
         let (mut node, mut worker) = (NodeAssignments::default(), Desired::default());
         let (mut revision, mut late) = (0, None);
-        for (fence, is_set, then, step) in ops {
+        for (fence, is_set, delivery, step) in ops {
             revision += 1 + step;
             let before = node.items().count();
             if is_set {
@@ -94,7 +94,7 @@ proptest! {
                 node.remove(revision, &BTreeSet::from([fence]));
             }
             prop_assert!(node.items().count().abs_diff(before) <= 1);
-            match then {
+            match delivery {
                 // An update that arrives late, or twice, changes nothing or everything.
                 0 => late = node.since(worker.revision()),
                 1 => if let Some(update) = late.clone() {

@@ -25,8 +25,9 @@ impl Command {
             Self::Put { key, value, .. } => key.len() + value.0.len(),
             Self::Delete { key, .. } => key.len(),
             Self::Transact { conditions, writes } => {
-                let conditions = conditions.iter().map(|one| FIELDS_BYTES + one.key.len());
-                conditions.chain(writes.iter().map(bytes_of)).sum()
+                let conditions =
+                    conditions.iter().map(|condition| FIELDS_BYTES + condition.key.len());
+                conditions.chain(writes.iter().map(size_in_log)).sum()
             }
             _ => return None,
         };
@@ -34,7 +35,7 @@ impl Command {
     }
 }
 
-fn bytes_of(Write { key, value, binding }: &Write) -> usize {
+fn size_in_log(Write { key, value, binding }: &Write) -> usize {
     let lock = match binding {
         Some(Binding::Lock { name, .. }) => name.len(),
         Some(Binding::Node(_)) | None => 0,
@@ -45,19 +46,21 @@ fn bytes_of(Write { key, value, binding }: &Write) -> usize {
 /// Split commands into runs that each fit into one entry, keeping their order. A command that can't be in a batch is a run of
 /// its own.
 pub fn batches(commands: Vec<Command>) -> Vec<Vec<Command>> {
-    let (mut runs, mut bytes) = (Vec::<Vec<Command>>::new(), 0);
+    let (mut groups, mut bytes) = (Vec::<Vec<Command>>::new(), 0);
     for command in commands {
-        let own = command.write_bytes().unwrap_or(BATCH_BYTES_MAX);
-        match runs.last_mut() {
-            Some(run) if run.len() < BATCH_WRITES_MAX && bytes + own <= BATCH_BYTES_MAX => {
-                run.push(command);
-                bytes += own;
+        let command_bytes = command.write_bytes().unwrap_or(BATCH_BYTES_MAX);
+        match groups.last_mut() {
+            Some(group)
+                if group.len() < BATCH_WRITES_MAX && bytes + command_bytes <= BATCH_BYTES_MAX =>
+            {
+                group.push(command);
+                bytes += command_bytes;
             }
             _ => {
-                runs.push(vec![command]);
-                bytes = own;
+                groups.push(vec![command]);
+                bytes = command_bytes;
             }
         }
     }
-    runs
+    groups
 }

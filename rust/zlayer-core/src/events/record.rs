@@ -291,8 +291,8 @@ impl EventRecord {
     /// name.
     ///
     /// The kind says which word that is. All other words stay, whatever they look like.
-    pub fn detail_with(&self, form: impl FnOnce(&str) -> String) -> Option<String> {
-        let at = match self.kind {
+    pub fn detail_with(&self, format_name: impl FnOnce(&str) -> String) -> Option<String> {
+        let position = match self.kind {
             EventKind::SecretChanged | EventKind::SecretRemoved | EventKind::ApplicationChanged => {
                 0
             }
@@ -305,8 +305,8 @@ impl EventRecord {
             _ => return None,
         };
         let mut words: Vec<&str> = self.detail.split(' ').collect();
-        let name = form(words.get(at)?);
-        words[at] = &name;
+        let name = format_name(words.get(position)?);
+        words[position] = &name;
         Some(words.join(" "))
     }
 }

@@ -19,7 +19,7 @@ pub enum Trouble {
 
 /// Recognise the detail of a replica whose worker reports no cause.
 pub fn trouble_of(detail: &str) -> Trouble {
-    const LACKS: [&str; 3] = [
+    const UNSUPPORTED_PREFIXES: [&str; 3] = [
         "there is no user ",
         "only a worker that runs as root",
         "this worker's version does not know",
@@ -28,7 +28,9 @@ pub fn trouble_of(detail: &str) -> Trouble {
         .and_then(|rest| rest.strip_suffix(" is in use by another process")?.parse().ok());
     match port {
         Some(port) => Trouble::PortTaken(port),
-        None if LACKS.iter().any(|start| detail.starts_with(start)) => Trouble::Unsupported,
+        None if UNSUPPORTED_PREFIXES.iter().any(|prefix| detail.starts_with(prefix)) => {
+            Trouble::Unsupported
+        }
         None if detail.starts_with("stopped") => Trouble::Stopped,
         None => Trouble::Other,
     }
@@ -52,6 +54,6 @@ pub(crate) fn names_secret(detail: &str) -> bool {
 
 /// Whether a leader's error says that it could not read a request. The matched text comes from
 /// serde.
-pub fn is_unreadable_request(why: &str) -> bool {
-    why.starts_with("unknown variant") || why.starts_with("unknown field")
+pub fn is_unreadable_request(message: &str) -> bool {
+    message.starts_with("unknown variant") || message.starts_with("unknown field")
 }

@@ -130,20 +130,28 @@ impl Command {
             Self::CancelCaRotation {} => ("cancel_ca_rotation", 3),
             Self::NoteServerCa { .. } => ("note_server_ca", 3),
             Self::ConfirmCertificates { .. } => ("confirm_certificates", 3),
-            Self::NoteInventory { inventory: Some(new), .. } if new.network.is_some() => {
+            Self::NoteInventory { inventory: Some(inventory), .. }
+                if inventory.network.is_some() =>
+            {
                 ("note_inventory", crate::node::network_support::NETWORKS_LEVEL)
             }
-            Self::NoteInventory { inventory: Some(new), .. } if !new.gpu_model.is_empty() => {
+            Self::NoteInventory { inventory: Some(inventory), .. }
+                if !inventory.gpu_model.is_empty() =>
+            {
                 ("note_inventory", super::worker_levels::GPU_MODEL_FROM)
             }
-            Self::NoteInventory { inventory: Some(new), .. } if !new.containers.is_default() => {
+            Self::NoteInventory { inventory: Some(inventory), .. }
+                if !inventory.containers.is_default() =>
+            {
                 ("note_inventory", super::worker_levels::CONTAINERS_FROM)
             }
-            Self::NoteInventory { inventory: Some(new), .. } if new.address_in_doubt => {
+            Self::NoteInventory { inventory: Some(inventory), .. }
+                if inventory.address_in_doubt =>
+            {
                 ("note_inventory", super::worker_levels::ADDRESS_DOUBT_FROM)
             }
-            Self::NoteInventory { inventory: Some(new), .. }
-                if new.feature_level.is_some() || !new.address.is_empty() =>
+            Self::NoteInventory { inventory: Some(inventory), .. }
+                if inventory.feature_level.is_some() || !inventory.address.is_empty() =>
             {
                 ("note_inventory", ANNOUNCED_FROM)
             }

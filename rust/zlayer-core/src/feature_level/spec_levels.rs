@@ -60,8 +60,9 @@ impl Spec {
 
     /// Whether it has keys of [`TASKS_LEVEL`]. Only servers act on those.
     pub(super) fn needs_tasks_level(&self) -> bool {
-        let is_new = |job: &JobSpec| !job.requeue_on.is_empty() || !job.needs_tasks.is_empty();
-        self.job.as_deref().is_some_and(is_new)
+        let uses_task_keys =
+            |job: &JobSpec| !job.requeue_on.is_empty() || !job.needs_tasks.is_empty();
+        self.job.as_deref().is_some_and(uses_task_keys)
             || self.place.lists_nodes()
             || self.needs.len() > NEEDS_MAX
     }
@@ -307,26 +308,33 @@ impl DesiredState {
         };
         let versions = record.into_iter().flat_map(|record| record.versions.values());
         let has_addresses = record.is_some_and(|record| !record.addresses.is_empty());
-        let is_new = has_addresses || versions.clone().any(|version| version.note.is_some());
+        let has_notes_or_addresses =
+            has_addresses || versions.clone().any(|version| version.note.is_some());
         let superseded = superseded.iter().filter_map(|superseded| superseded.spec.as_ref());
         let specs = versions.map(|version| &version.spec).chain(superseded);
         let runs = record.iter().flat_map(|record| &record.job).flat_map(|job| job.runs.values());
-        let of_runs = runs.filter_map(|run| match run.results {
+        let levels = runs.filter_map(|run| match run.results {
             _ if run.has_task_marks() => Some(TASKS_LEVEL),
             _ if run.revives => Some(REVIVAL_LEVEL),
             Some(_) => Some(RESULTS_LEVEL),
             None => run.history.as_ref().map(|_| HISTORY_LEVEL),
         });
-        let slots = volumes.into_iter().flat_map(|all| all.values());
-        let of_volumes = slots.map(|own| if own.has_identities() { 6 } else { 5 });
+        let slots = volumes.into_iter().flat_map(|volumes| volumes.values());
+        let volume_levels = slots.map(|slot| if slot.has_identities() { 6 } else { 5 });
         let has_history = record.is_some_and(|record| !record.history.is_empty());
-        let of_runs = of_runs.chain(of_volumes).chain(has_history.then_some(VERSION_HISTORY_LEVEL));
-        let of_source = record.filter(|record| !record.source.is_empty()).map(|_| 6);
+        let levels =
+            levels.chain(volume_levels).chain(has_history.then_some(VERSION_HISTORY_LEVEL));
+        let source_level = record.filter(|record| !record.source.is_empty()).map(|_| 6);
         let kills = record.is_some_and(|record| record.lanes().any(|(_, _, lane)| lane.kill));
-        let of_runs = of_runs.chain(of_source).chain(kills.then_some(KILL_LEVEL));
-        let of_runs =
-            of_runs.chain(record.filter(|record| record.has_causes()).map(|_| STOP_CAUSES_LEVEL));
-        highest(specs.map(Spec::min_level).chain(of_runs).chain(is_new.then_some(NEEDS_LEVEL)))
+        let levels = levels.chain(source_level).chain(kills.then_some(KILL_LEVEL));
+        let levels =
+            levels.chain(record.filter(|record| record.has_causes()).map(|_| STOP_CAUSES_LEVEL));
+        highest(
+            specs
+                .map(Spec::min_level)
+                .chain(levels)
+                .chain(has_notes_or_addresses.then_some(NEEDS_LEVEL)),
+        )
     }
 }
 

@@ -35,11 +35,11 @@ impl Inventory {
         let gpu_model =
             if active >= GPU_MODEL_FROM { self.gpu_model.clone() } else { String::new() };
         let network = self.network.clone().filter(|_| active >= NETWORKS_LEVEL);
-        let known = Self { address_in_doubt, containers, gpu_model, network, ..self.clone() };
+        let inventory = Self { address_in_doubt, containers, gpu_model, network, ..self.clone() };
         if active >= ANNOUNCED_FROM {
-            return known;
+            return inventory;
         }
-        Self { feature_level: None, address: String::new(), ..known }
+        Self { feature_level: None, address: String::new(), ..inventory }
     }
 }
 
@@ -48,8 +48,8 @@ impl Spec {
     ///
     /// Whether a slot stays with its node is decided by `place` alone: a pinned slot waits for the upgrade of its worker.
     pub fn demand(&self) -> Cow<'_, Demand> {
-        let of_variables = if self.uses_address() { ADDRESS_FROM } else { UNANNOUNCED_WORKER };
-        match self.worker_level().max(of_variables) {
+        let variables_level = if self.uses_address() { ADDRESS_FROM } else { UNANNOUNCED_WORKER };
+        match self.worker_level().max(variables_level) {
             ..=UNANNOUNCED_WORKER => Cow::Borrowed(&self.place),
             feature_level => Cow::Owned(Demand {
                 feature_level,

@@ -38,12 +38,12 @@ pub struct FailureGroup {
 
 /// Add tasks to the group of their cause.
 pub(super) fn add(groups: &mut Vec<FailureGroup>, tasks: Tasks, failure: &FailedAttempt) {
-    let known = groups.iter().position(|group| group.first.end == failure.end);
-    let at = known.unwrap_or(groups.len().min(GROUPS_MAX - 1));
-    if at == groups.len() {
+    let existing = groups.iter().position(|group| group.first.end == failure.end);
+    let index = existing.unwrap_or(groups.len().min(GROUPS_MAX - 1));
+    if index == groups.len() {
         groups.push(FailureGroup { first: failure.clone(), tasks: IndexSet::default() });
     }
-    groups[at].tasks.insert(tasks.first, tasks.last());
+    groups[index].tasks.insert(tasks.first, tasks.last());
 }
 
 /// Drop empty groups. Where a group no longer contains its example attempt's task, pick a new

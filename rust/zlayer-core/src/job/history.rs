@@ -67,7 +67,7 @@ impl Trouble {
 impl fmt::Display for Trouble {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.end {
-            TaskEnd::NotStarted(why) => write!(f, "tasks could not start there: {why}"),
+            TaskEnd::NotStarted(reason) => write!(f, "tasks could not start there: {reason}"),
             end => write!(
                 f,
                 "at least {BLAMING_TASKS} tasks failed there and none succeeded (last failure: {end})"
@@ -95,7 +95,7 @@ impl History {
             let earlier: Vec<u32> = self
                 .outputs
                 .range(tasks.first..tasks.first + tasks.count)
-                .map(|(at, _)| *at)
+                .map(|(task, _)| *task)
                 .collect();
             for index in earlier {
                 self.outputs.remove(&index);
@@ -106,7 +106,7 @@ impl History {
     pub(super) fn add_success(&mut self, tasks: Tasks, node: NodeId) {
         self.pasts.set(tasks, None);
         let saved: Vec<u32> =
-            self.checkpoints.range(tasks.first..=tasks.last()).map(|(at, _)| *at).collect();
+            self.checkpoints.range(tasks.first..=tasks.last()).map(|(task, _)| *task).collect();
         for index in saved {
             self.checkpoints.remove(&index);
         }
@@ -116,8 +116,9 @@ impl History {
 
     /// Note that tasks have failed on a node; return whether the node may be to blame.
     pub(super) fn add_failure(&mut self, tasks: Tasks, node: NodeId, end: &TaskEnd) -> bool {
-        let known = self.troubles.remove(&node).map(|known| known.tasks).unwrap_or_default();
-        let mut trouble = Trouble { tasks: known, end: end.clone(), is_excused: false };
+        let previous =
+            self.troubles.remove(&node).map(|previous| previous.tasks).unwrap_or_default();
+        let mut trouble = Trouble { tasks: previous, end: end.clone(), is_excused: false };
         if self.succeeded_on.contains(&node) && !trouble.is_unstarted() {
             return false;
         }
@@ -160,7 +161,11 @@ impl History {
                 may_search && trouble.tasks.iter().any(|task| self.pasts.get(*task).is_some())
             }
         };
-        self.troubles.iter().filter(|(_, one)| is_broken(one)).map(|(node, _)| *node).collect()
+        self.troubles
+            .iter()
+            .filter(|(_, trouble)| is_broken(trouble))
+            .map(|(node, _)| *node)
+            .collect()
     }
 
     /// Reset the failure counts, and return the highest number of excused failures of any task.

@@ -38,7 +38,8 @@ impl IndexSet {
         let from = self.0.partition_point(|(_, end)| end.saturating_add(1) < first);
         let to = self.0.partition_point(|(begin, _)| *begin <= last.saturating_add(1));
         let touched = self.0.drain(from..to);
-        let joined = touched.fold((first, last), |all, one| (all.0.min(one.0), all.1.max(one.1)));
+        let joined = touched
+            .fold((first, last), |joined, range| (joined.0.min(range.0), joined.1.max(range.1)));
         self.0.insert(from, joined);
     }
 
@@ -47,15 +48,16 @@ impl IndexSet {
         let from = self.0.partition_point(|(_, end)| *end < first);
         let to = self.0.partition_point(|(begin, _)| *begin <= last);
         let touched = &self.0[from..to];
-        let before = touched.first().filter(|one| one.0 < first).map(|one| (one.0, first - 1));
-        let after = touched.last().filter(|one| one.1 > last).map(|one| (last + 1, one.1));
+        let before =
+            touched.first().filter(|range| range.0 < first).map(|range| (range.0, first - 1));
+        let after = touched.last().filter(|range| range.1 > last).map(|range| (last + 1, range.1));
         self.0.splice(from..to, before.into_iter().chain(after));
     }
 
     /// Whether it has this index.
     pub fn contains(&self, index: u32) -> bool {
-        let at = self.0.partition_point(|(_, last)| *last < index);
-        self.0.get(at).is_some_and(|(first, _)| *first <= index)
+        let position = self.0.partition_point(|(_, last)| *last < index);
+        self.0.get(position).is_some_and(|(first, _)| *first <= index)
     }
 
     /// Return the parts of its ranges that lie within `first..=last`.
@@ -106,22 +108,22 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_holds_what_a_set_holds_in_the_fewest_ranges(
+        fn matches_a_model_set_and_uses_the_fewest_ranges(
             added in prop::collection::vec((0..60u32, 0..5u32), 0..30),
             removed in prop::collection::vec((0..60u32, 0..5u32), 0..5),
         ) {
             let (mut set, mut model) = (IndexSet::default(), BTreeSet::new());
-            for (first, more) in added {
-                set.insert(first, first + more);
-                model.extend(first..=first + more);
+            for (first, extra) in added {
+                set.insert(first, first + extra);
+                model.extend(first..=first + extra);
             }
-            for (first, more) in removed {
-                set.remove(first, first + more);
-                model.retain(|index| !(first..=first + more).contains(index));
+            for (first, extra) in removed {
+                set.remove(first, first + extra);
+                model.retain(|index| !(first..=first + extra).contains(index));
             }
             prop_assert_eq!(set.count() as usize, model.len());
             prop_assert!((0..70).all(|index| set.contains(index) == model.contains(&index)));
-            prop_assert!(set.ranges().is_sorted_by(|one, next| one.1 + 1 < next.0));
+            prop_assert!(set.ranges().is_sorted_by(|range, next| range.1 + 1 < next.0));
         }
     }
 }

@@ -117,13 +117,13 @@ impl Lane {
     }
 
     /// Whether it has any of these tasks.
-    pub fn has_any(&self, chosen: &IndexSet) -> bool {
-        self.tasks.iter().any(|range| chosen.overlaps(range.first, range.tasks().last()))
+    pub fn has_any(&self, indexes: &IndexSet) -> bool {
+        self.tasks.iter().any(|range| indexes.overlaps(range.first, range.tasks().last()))
     }
 
     /// Whether the task that it is running is one of these.
-    pub fn runs_any(&self, chosen: &IndexSet) -> bool {
-        self.tasks.first().is_some_and(|range| chosen.contains(range.first))
+    pub fn runs_any(&self, indexes: &IndexSet) -> bool {
+        self.tasks.first().is_some_and(|range| indexes.contains(range.first))
     }
 
     /// Append tasks that were restarted this often.

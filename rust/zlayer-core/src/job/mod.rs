@@ -4,8 +4,8 @@
 //! handed one after another. Tasks are kept as ranges, so a run of a million takes as much room as a run of one.
 //!
 //! ```text
-//!             hand out            outcome
-//!  not begun ──────────> a lane ──────────> succeeded, or failed for good
+//!              assign              outcome
+//!      fresh ──────────> a lane ──────────> succeeded, or failed permanently
 //!                         ^  │ returned, lost, or failed with retries left
 //!                         │  v
 //!                        waiting

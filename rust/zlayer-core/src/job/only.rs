@@ -68,9 +68,9 @@ impl RunRecord {
                 group.tasks.remove(first, last);
             }
         }
-        let none = Pasts::default();
+        let no_attempts = Pasts::default();
         let history = earlier.history.as_ref();
-        failures::tidy(&mut self.failures, history.map_or(&none, |history| &history.pasts));
+        failures::tidy(&mut self.failures, history.map_or(&no_attempts, |history| &history.pasts));
         self.succeeded = self.count - chosen.count() - self.failed();
         let mut outputs = history.map(|history| history.outputs.clone()).unwrap_or_default();
         outputs.retain(|index, _| !chosen.contains(*index));

@@ -33,8 +33,8 @@ impl Past {
     }
 
     pub(super) fn add_failure(&mut self, node: NodeId, is_excusable: bool) {
-        let known = self.nodes().position(|other| other == node);
-        let earlier = known.map_or(0, |at| self.failed_on.remove(at).1);
+        let position = self.nodes().position(|other| other == node);
+        let earlier = position.map_or(0, |index| self.failed_on.remove(index).1);
         self.failed_on.push((node, earlier + u32::from(is_excusable)));
         self.failed_on.drain(..self.failed_on.len().saturating_sub(FAILED_ON_MAX));
     }
@@ -86,24 +86,25 @@ impl Pasts {
         let (first, last) = (tasks.first, tasks.last());
         let span = self.overlap(first, last);
         let old = &self.0[span.clone()];
-        let before = old.first().filter(|one| one.0 < first);
-        let before = before.map(|one| (one.0, first - 1, one.2.clone()));
-        let after = old.last().filter(|one| one.1 > last);
-        let after = after.map(|one| (last + 1, one.1, one.2.clone()));
+        let before = old.first().filter(|(start, _, _)| *start < first);
+        let before = before.map(|(start, _, past)| (*start, first - 1, past.clone()));
+        let after = old.last().filter(|(_, end, _)| *end > last);
+        let after = after.map(|(_, end, past)| (last + 1, *end, past.clone()));
         let new = past.map(|past| (first, last, past));
         self.0.splice(span.clone(), [before, new, after].into_iter().flatten());
-        for at in (span.start.saturating_sub(1)..span.start + 2).rev() {
-            if let Some([one, next, ..]) = self.0.get_mut(at..)
-                && (one.1 + 1, &one.2) == (next.0, &next.2)
+        for index in (span.start.saturating_sub(1)..span.start + 2).rev() {
+            if let Some([range, next, ..]) = self.0.get_mut(index..)
+                && (range.1 + 1, &range.2) == (next.0, &next.2)
             {
-                one.1 = next.1;
-                self.0.remove(at + 1);
+                range.1 = next.1;
+                self.0.remove(index + 1);
             }
         }
     }
 
     fn overlap(&self, first: u32, last: u32) -> Range<usize> {
-        self.0.partition_point(|one| one.1 < first)..self.0.partition_point(|one| one.0 <= last)
+        self.0.partition_point(|(_, end, _)| *end < first)
+            ..self.0.partition_point(|(start, _, _)| *start <= last)
     }
 }
 
@@ -115,7 +116,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_holds_what_a_list_holds_in_the_fewest_ranges(
+        fn matches_a_model_list_and_uses_the_fewest_ranges(
             changes in prop::collection::vec((0..30u32, 1..9u32, prop::option::of(0..3u64)), 0..30),
         ) {
             let (mut pasts, mut model) = (Pasts::default(), vec![None; 40]);
@@ -125,10 +126,10 @@ mod tests {
                 model[first as usize..][..count as usize].fill(fence);
             }
             let parts = pasts.split(Tasks { first: 3, count: 30, attempt: 1 });
-            let each = parts.iter().flat_map(|(part, past)| {
+            let fences = parts.iter().flat_map(|(part, past)| {
                 (0..part.count).map(move |_| past.map(|past| past.fence))
             });
-            prop_assert_eq!(each.collect::<Vec<_>>(), &model[3..33]);
+            prop_assert_eq!(fences.collect::<Vec<_>>(), &model[3..33]);
             let ranges = model.chunk_by(PartialEq::eq).filter(|same| same[0].is_some());
             prop_assert_eq!(pasts.all().count(), ranges.count());
         }

@@ -34,8 +34,8 @@ impl Tasks {
 
     /// Remove up to `most` tasks from the front, and return them. The count may fall to 0.
     #[must_use]
-    pub fn take(&mut self, most: u32) -> Self {
-        let taken = Self { count: self.count.min(most), ..*self };
+    pub fn take(&mut self, max: u32) -> Self {
+        let taken = Self { count: self.count.min(max), ..*self };
         self.first += taken.count;
         self.count -= taken.count;
         taken
@@ -66,33 +66,33 @@ impl Pending {
     }
 
     /// Return the tasks that may be assigned at this time, by index.
-    pub fn ready_tasks(&self, at: UnixMs) -> impl Iterator<Item = Tasks> {
-        let again = self.waiting.iter().filter(move |(_, not_before)| *not_before <= at);
+    pub fn ready_tasks(&self, now: UnixMs) -> impl Iterator<Item = Tasks> {
+        let retries = self.waiting.iter().filter(move |(_, not_before)| *not_before <= now);
         let fresh = self.fresh.filter(|_| self.waiting.len() < WAITING_MAX);
-        again.map(|(tasks, _)| *tasks).chain(fresh)
+        retries.map(|(tasks, _)| *tasks).chain(fresh)
     }
 
     /// Return the number of tasks that may be assigned at this time.
-    pub fn ready(&self, at: UnixMs) -> u32 {
-        self.ready_tasks(at).map(|tasks| tasks.count).sum()
+    pub fn ready(&self, now: UnixMs) -> u32 {
+        self.ready_tasks(now).map(|tasks| tasks.count).sum()
     }
 
     /// Return the next time at which a back-off ends.
     pub fn next_ready(&self, after: UnixMs) -> Option<UnixMs> {
-        self.waiting.iter().map(|(_, not_before)| *not_before).filter(|at| *at > after).min()
+        self.waiting.iter().map(|(_, not_before)| *not_before).filter(|time| *time > after).min()
     }
 
     /// Take up to `most` consecutive tasks that are ready, the lowest indexes first.
-    pub fn take(&mut self, most: u32, at: UnixMs) -> Option<Tasks> {
-        let again = self.waiting.iter().position(|(_, not_before)| *not_before <= at);
-        let from = match again {
-            Some(again) => &mut self.waiting[again].0,
+    pub fn take(&mut self, max: u32, now: UnixMs) -> Option<Tasks> {
+        let retry_index = self.waiting.iter().position(|(_, not_before)| *not_before <= now);
+        let from = match retry_index {
+            Some(retry_index) => &mut self.waiting[retry_index].0,
             None => self.fresh.as_mut()?,
         };
-        let taken = from.take(most);
-        match again {
+        let taken = from.take(max);
+        match retry_index {
             _ if from.count > 0 => {}
-            Some(again) => drop(self.waiting.remove(again)),
+            Some(retry_index) => drop(self.waiting.remove(retry_index)),
             None => self.fresh = None,
         }
         (taken.count > 0).then_some(taken)
@@ -101,18 +101,20 @@ impl Pending {
     /// Take these consecutive tasks; none unless they wait in one range, or are the next that were never handed out.
     pub fn take_exactly(&mut self, first: u32, count: u32) -> Option<Tasks> {
         let end = first.checked_add(count).filter(|_| count > 0)?;
-        if let Some(mut fresh) = self.fresh.take_if(|one| one.first == first && one.count >= count)
+        if let Some(mut fresh) =
+            self.fresh.take_if(|tasks| tasks.first == first && tasks.count >= count)
         {
             let taken = fresh.take(count);
             self.fresh = Some(fresh).filter(|rest| rest.count > 0);
             return Some(taken);
         }
-        let at = self.waiting.partition_point(|(tasks, _)| tasks.last() < first);
-        let (mut rest, not_before) = *self.waiting.get(at).filter(|one| end - 1 <= one.0.last())?;
+        let index = self.waiting.partition_point(|(tasks, _)| tasks.last() < first);
+        let (mut rest, not_before) =
+            *self.waiting.get(index).filter(|(tasks, _)| end - 1 <= tasks.last())?;
         let before = rest.take(first.checked_sub(rest.first)?);
         let taken = rest.take(count);
-        let left = [before, rest].into_iter().filter(|tasks| tasks.count > 0);
-        self.waiting.splice(at..=at, left.map(|tasks| (tasks, not_before)));
+        let remaining = [before, rest].into_iter().filter(|tasks| tasks.count > 0);
+        self.waiting.splice(index..=index, remaining.map(|tasks| (tasks, not_before)));
         Some(taken)
     }
 
@@ -139,20 +141,20 @@ impl Pending {
 
     /// Put tasks back, to be handed out again from this time on.
     pub fn put_back(&mut self, tasks: Tasks, not_before: UnixMs) {
-        let at = self.waiting.partition_point(|(other, _)| other.first < tasks.first);
-        self.waiting.insert(at, (tasks, not_before));
-        self.join_with_next(at);
-        if let Some(before) = at.checked_sub(1) {
+        let index = self.waiting.partition_point(|(other, _)| other.first < tasks.first);
+        self.waiting.insert(index, (tasks, not_before));
+        self.join_with_next(index);
+        if let Some(before) = index.checked_sub(1) {
             self.join_with_next(before);
         }
     }
 
-    fn join_with_next(&mut self, at: usize) {
-        if let [(one, time), (next, next_time), ..] = &mut self.waiting[at..]
-            && (one.last() + 1, one.attempt, *time) == (next.first, next.attempt, *next_time)
+    fn join_with_next(&mut self, index: usize) {
+        if let [(tasks, time), (next, next_time), ..] = &mut self.waiting[index..]
+            && (tasks.last() + 1, tasks.attempt, *time) == (next.first, next.attempt, *next_time)
         {
-            one.count += next.count;
-            self.waiting.remove(at + 1);
+            tasks.count += next.count;
+            self.waiting.remove(index + 1);
         }
     }
 

@@ -72,11 +72,11 @@ impl JobRecord {
     /// that has started, or the oldest. A run that waits for its dependencies is excluded.
     pub fn current(&self, spec: &JobSpec) -> Vec<u64> {
         let has_begun = self.unfinished().any(|(_, run)| run.started_ms.is_some());
-        let has_turn = |(at, (_, run)): &(usize, (u64, &RunRecord))| {
-            spec.allows_overlap() || run.started_ms.is_some() || !has_begun && *at == 0
+        let may_execute = |(position, (_, run)): &(usize, (u64, &RunRecord))| {
+            spec.allows_overlap() || run.started_ms.is_some() || !has_begun && *position == 0
         };
-        let free = self.unfinished().filter(|(_, run)| !run.waits_for_needs());
-        free.enumerate().filter(has_turn).map(|(_, (number, _))| number).collect()
+        let unblocked = self.unfinished().filter(|(_, run)| !run.waits_for_needs());
+        unblocked.enumerate().filter(may_execute).map(|(_, (number, _))| number).collect()
     }
 
     /// Return a run in order to change it.
@@ -87,7 +87,7 @@ impl JobRecord {
     /// Say that the job with this name has no such run, and which it has.
     pub fn describe_missing(&self, name: &str, number: u64) -> String {
         let kept: Vec<u64> = self.runs.keys().copied().collect();
-        let ranges = kept.chunk_by(|one, next| one + 1 == *next).map(|range| match range {
+        let ranges = kept.chunk_by(|number, next| number + 1 == *next).map(|range| match range {
             [first, .., last] => format!("{first} to {last}"),
             _ => range[0].to_string(),
         });
@@ -118,9 +118,9 @@ impl JobRecord {
     }
 
     /// Cancel the unfinished runs that `is_meant` selects.
-    pub fn cancel(&mut self, is_meant: impl Fn(u64, &RunRecord) -> bool) {
+    pub fn cancel(&mut self, is_selected: impl Fn(u64, &RunRecord) -> bool) {
         for (number, run) in &mut self.runs {
-            if run.ended_ms.is_none() && is_meant(*number, run) {
+            if run.ended_ms.is_none() && is_selected(*number, run) {
                 Arc::make_mut(run).halt = Some(Halt::Cancelled);
             }
         }
@@ -130,7 +130,7 @@ impl JobRecord {
     pub fn take_back(&mut self, lane: &Lane, fence: u64) {
         for range in &lane.tasks {
             if let Some(run) = self.run_mut(lane.run) {
-                run.note_loss(range.tasks());
+                run.record_loss(range.tasks());
                 run.lose(range.tasks(), fence);
             }
         }
@@ -183,8 +183,8 @@ impl JobRecord {
             self.last_missed_ms = Some(at_ms);
         }
         let (Some(instant), Some(schedule)) = (firing.instant, &spec.schedule) else { return };
-        let is_in_the_way = schedule.overlap == Overlap::Skip && self.unfinished().next().is_some();
-        if is_in_the_way || !self.has_room() {
+        let is_skipped = schedule.overlap == Overlap::Skip && self.unfinished().next().is_some();
+        if is_skipped || !self.has_room() {
             self.totals.skipped += 1;
             self.last_missed_ms = Some(at_ms);
             return;

@@ -19,14 +19,14 @@ impl RunRecord {
     }
 
     /// Note the times of tasks that have ended, and count a restart for one that was interrupted.
-    pub(crate) fn note_end(
+    pub(crate) fn record_end_times(
         &mut self,
         tasks: Tasks,
         outcome: &TaskOutcome,
         node: NodeId,
         at_ms: UnixMs,
     ) {
-        if outcome.end == TaskEnd::Succeeded && !self.keeps_ends() {
+        if outcome.end == TaskEnd::Succeeded && !self.keeps_finished_times() {
             return;
         }
         let busy_ms = outcome.busy_ms / u64::from(outcome.count);
@@ -44,7 +44,7 @@ impl RunRecord {
 
     /// Record that the lane of these tasks was lost. Only the task that was running counts as
     /// restarted.
-    pub(super) fn note_loss(&mut self, tasks: Tasks) {
+    pub(super) fn record_loss(&mut self, tasks: Tasks) {
         if self.timeline.as_mut().is_some_and(|timeline| timeline.end(tasks.first, None, 0)) {
             self.count_restart(tasks.first);
             self.trim_timeline(tasks, &TaskEnd::Interrupted);
@@ -53,7 +53,8 @@ impl RunRecord {
 
     /// Drop the times of tasks that have ended like this, unless the run keeps them.
     pub(crate) fn trim_timeline(&mut self, tasks: Tasks, end: &TaskEnd) {
-        let is_kept = self.gang.is_some() || self.keeps_ends() && *end != TaskEnd::Returned;
+        let is_kept =
+            self.gang.is_some() || self.keeps_finished_times() && *end != TaskEnd::Returned;
         if let Some(timeline) = self.timeline.as_mut().filter(|_| !is_kept) {
             timeline.forget(tasks, *end == TaskEnd::Succeeded);
         }
@@ -77,7 +78,8 @@ impl RunRecord {
         let requeues = RetryPolicy { retries: REQUEUES_MAX, ..*policy };
         for index in tasks.first..=tasks.last() {
             let task = Tasks { first: index, count: 1, ..tasks };
-            let is_counted = self.timeline.as_ref().is_none_or(|all| all.can_count(index));
+            let is_counted =
+                self.timeline.as_ref().is_none_or(|timeline| timeline.can_count(index));
             let delay_ms = requeues.delay_after(self.restarts_of(index).saturating_add(1));
             let Some(delay_ms) = delay_ms.filter(|_| is_counted) else {
                 self.record(task, end, place, policy, at_ms);
@@ -96,14 +98,15 @@ impl RunRecord {
         }
     }
 
-    fn keeps_ends(&self) -> bool {
+    fn keeps_finished_times(&self) -> bool {
         self.count <= TIMED_TASKS_MAX || self.gang.is_some()
     }
 
     /// The restart of a gang is counted once all its members have ended.
     fn count_restart(&mut self, index: u32) {
-        let goes_on = self.gang.is_none() && self.halt.is_none() && !self.cancelled.contains(index);
-        if let Some(timeline) = self.timeline.as_mut().filter(|_| goes_on) {
+        let is_restarted =
+            self.gang.is_none() && self.halt.is_none() && !self.cancelled.contains(index);
+        if let Some(timeline) = self.timeline.as_mut().filter(|_| is_restarted) {
             timeline.count_restart(index);
         }
     }

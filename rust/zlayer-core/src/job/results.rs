@@ -74,7 +74,7 @@ pub struct Results {
 }
 
 impl LeftFiles {
-    pub(super) fn figures(&self) -> LaneFiles {
+    pub(super) fn totals(&self) -> LaneFiles {
         LaneFiles { files: self.files, bytes: self.bytes, deleted: self.deleted }
     }
 }

@@ -16,8 +16,8 @@ pub struct RetryPolicy {
 impl RetryPolicy {
     /// Return the time to wait after this number of failures, milliseconds; none if no retry is left.
     pub(super) fn delay_after(&self, failures: u32) -> Option<u64> {
-        let longer = |delay: u64, _| delay.saturating_mul(self.factor_thousandths.into()) / 1_000;
+        let grow = |delay: u64, _| delay.saturating_mul(self.factor_thousandths.into()) / 1_000;
         (failures <= self.retries)
-            .then(|| (1..failures).fold(self.delay_ms, longer).min(self.max_delay_ms))
+            .then(|| (1..failures).fold(self.delay_ms, grow).min(self.max_delay_ms))
     }
 }

@@ -111,7 +111,7 @@ pub struct LanePlace {
     /// Fence of the lane.
     pub fence: u64,
     /// The lane was told to stop.
-    pub was_told: bool,
+    pub is_stopping: bool,
 }
 
 /// Why a run hands out no further task.
@@ -184,8 +184,11 @@ impl fmt::Display for Halt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Cancelled => f.write_str("cancelled"),
-            Self::CannotStart(why) => {
-                write!(f, "gave up after {UNSTARTED_MAX} attempts in a row could not start: {why}")
+            Self::CannotStart(reason) => {
+                write!(
+                    f,
+                    "gave up after {UNSTARTED_MAX} attempts in a row could not start: {reason}"
+                )
             }
             Self::TooManyFailures => {
                 write!(f, "gave up after {FAILED_RANGES_MAX} separate ranges of tasks had failed")
@@ -251,7 +254,8 @@ impl RunRecord {
 
     /// Whether the run is waiting for its dependencies.
     pub fn waits_for_needs(&self) -> bool {
-        self.halt.is_none() && self.needs.as_ref().is_some_and(|one| one.state != NeedsState::Met)
+        self.halt.is_none()
+            && self.needs.as_ref().is_some_and(|needs| needs.state != NeedsState::Met)
     }
 
     /// Say which need has failed, if that is why it was cancelled.
@@ -282,7 +286,7 @@ impl RunRecord {
         &mut self,
         tasks: Tasks,
         end: &TaskEnd,
-        LanePlace { node, fence, was_told }: LanePlace,
+        LanePlace { node, fence, is_stopping }: LanePlace,
         policy: &RetryPolicy,
         at_ms: UnixMs,
     ) {
@@ -302,7 +306,7 @@ impl RunRecord {
                 self.fail_member(tasks, failure);
             }
             // A member that is being stopped fails because the others are gone.
-            (Some(_), _) if was_told => {}
+            (Some(_), _) if is_stopping => {}
             (Some(_), Some(failure)) => self.fail_member(tasks, failure),
             (None, Some(failure)) => self.fail_tasks(tasks, &failure, fence, policy, at_ms),
             (None, None) if *end == TaskEnd::Succeeded => {
@@ -329,8 +333,8 @@ impl RunRecord {
     /// Note the failure of a gang's member. Later ones usually follow from the first, unless they could not start.
     fn fail_member(&mut self, member: Tasks, failure: FailedAttempt) {
         let Some(gang) = &mut self.gang else { return };
-        let is_own = gang.failure.is_none() || !failure.end.has_run();
-        if let Some(history) = self.history.as_mut().filter(|_| is_own) {
+        let is_root_cause = gang.failure.is_none() || !failure.end.has_run();
+        if let Some(history) = self.history.as_mut().filter(|_| is_root_cause) {
             history.add_failure(member, failure.node, &failure.end);
             let mut past = history.pasts.get(0).cloned().unwrap_or_default();
             past.add_failure(failure.node, false);
@@ -345,23 +349,23 @@ impl RunRecord {
         failure: &FailedAttempt,
         fence: u64,
         policy: &RetryPolicy,
-        at: UnixMs,
+        at_ms: UnixMs,
     ) {
         let Some(mut history) = self.history.take() else {
-            self.fail(tasks, 0, failure, policy, at);
+            self.fail(tasks, 0, failure, policy, at_ms);
             return;
         };
         let has_run = failure.end.has_run();
         // With no retries, a task that has run must never run again.
         let is_excusable = history.add_failure(tasks, failure.node, &failure.end)
             && (policy.retries > 0 || !has_run);
-        let most = if is_excusable { PASTS_MAX.0 } else { PASTS_MAX.1 };
+        let ranges_max = if is_excusable { PASTS_MAX.0 } else { PASTS_MAX.1 };
         for (part, mut past) in history.pasts.copies(tasks) {
             let failure = FailedAttempt { task: part.first, ..failure.clone() };
-            let next = self.fail(part, past.excused, &failure, policy, at);
+            let next = self.fail(part, past.excused, &failure, policy, at_ms);
             past.add_failure(failure.node, is_excusable);
             (past.fence, past.ready_ms) = next.map_or((0, UnixMs(0)), |ready| (fence, ready));
-            let is_kept = next.is_some() || history.pasts.0.len() < most;
+            let is_kept = next.is_some() || history.pasts.0.len() < ranges_max;
             history.pasts.set(part, is_kept.then_some(past));
         }
         self.history = Some(history);
@@ -403,16 +407,16 @@ impl RunRecord {
         excused: u32,
         failure: &FailedAttempt,
         policy: &RetryPolicy,
-        at: UnixMs,
+        at_ms: UnixMs,
     ) -> Option<UnixMs> {
         let is_gang = self.gang.is_some();
         let attempts = if is_gang { 1 } else { tasks.count };
         let counted = tasks.attempt.saturating_sub(self.earlier_attempts).saturating_sub(excused);
-        let next = policy.delay_after(counted).map(|ms| UnixMs(at.0.saturating_add(ms)));
+        let next = policy.delay_after(counted).map(|ms| UnixMs(at_ms.0.saturating_add(ms)));
         if let Some(next) = next {
             self.retried += u64::from(attempts);
-            let again = Tasks { attempt: tasks.attempt.saturating_add(1), ..tasks };
-            self.pending.put_back(again, next);
+            let retry = Tasks { attempt: tasks.attempt.saturating_add(1), ..tasks };
+            self.pending.put_back(retry, next);
         } else {
             failures::add(&mut self.failures, tasks, failure);
             let ranges = self.failures.iter().map(|group| group.tasks.ranges().len());
@@ -420,13 +424,13 @@ impl RunRecord {
                 self.halt.get_or_insert(Halt::TooManyFailures);
             }
         }
-        let TaskEnd::NotStarted(why) = &failure.end else {
+        let TaskEnd::NotStarted(reason) = &failure.end else {
             self.unstarted = 0;
             return next;
         };
         self.unstarted = self.unstarted.saturating_add(attempts);
         if self.unstarted >= UNSTARTED_MAX {
-            self.halt.get_or_insert_with(|| Halt::CannotStart(why.clone()));
+            self.halt.get_or_insert_with(|| Halt::CannotStart(reason.clone()));
         }
         next
     }
@@ -437,12 +441,12 @@ impl RunRecord {
         if let Some(GangAttempt { attempt, finished, failure, is_lost, ready_ms }) =
             self.gang.clone()
         {
-            let all = Tasks { first: 0, count: self.count, attempt };
+            let all_tasks = Tasks { first: 0, count: self.count, attempt };
             match failure.filter(|_| !is_lost) {
                 _ if finished == self.count => self.succeeded = self.count,
-                Some(failure) => _ = self.fail(all, 0, &failure, policy, at_ms),
+                Some(failure) => _ = self.fail(all_tasks, 0, &failure, policy, at_ms),
                 None => {
-                    self.pending.put_back(all, ready_ms.unwrap_or_default());
+                    self.pending.put_back(all_tasks, ready_ms.unwrap_or_default());
                     if let (Some(timeline), None) = (&mut self.timeline, &self.halt) {
                         timeline.count_gang_restart();
                     }
@@ -503,12 +507,12 @@ impl RunRecord {
 
     /// Remember that a lane was handed tasks.
     pub fn trace(&mut self, new: LaneTrace) {
-        match self.traces.binary_search_by_key(&new.fence, |known| known.fence) {
-            Ok(at) => {
-                let span = &mut self.traces[at].span;
+        match self.traces.binary_search_by_key(&new.fence, |trace| trace.fence) {
+            Ok(index) => {
+                let span = &mut self.traces[index].span;
                 *span = (span.0.min(new.span.0), span.1.max(new.span.1));
             }
-            Err(at) => self.traces.insert(at, new),
+            Err(index) => self.traces.insert(index, new),
         }
         let surplus = self.traces.len().saturating_sub(TRACES_MAX);
         self.traces.drain(..surplus);
@@ -516,9 +520,9 @@ impl RunRecord {
 
     /// Whether the lane with this fence had tasks of the run, or may be one of those that the run has forgotten.
     pub fn may_have_lane(&self, fence: u64) -> bool {
-        match self.traces.binary_search_by_key(&fence, |known| known.fence) {
+        match self.traces.binary_search_by_key(&fence, |trace| trace.fence) {
             Ok(_) => true,
-            Err(at) => at == 0 && self.traces.len() == TRACES_MAX,
+            Err(index) => index == 0 && self.traces.len() == TRACES_MAX,
         }
     }
 
@@ -526,21 +530,21 @@ impl RunRecord {
     ///
     /// # Errors
     /// A description of the violated invariant.
-    pub fn check_invariants(&self, handed: impl Iterator<Item = Tasks>) -> Result<(), String> {
-        let of_gang = self.gang.as_ref().map(|_| (0, u64::from(self.count)));
-        let unfinished = self.pending.all().chain(handed.filter(|_| of_gang.is_none()));
-        let unfinished = unfinished.map(|one| (one.first.into(), u64::from(one.count)));
+    pub fn check_invariants(&self, assigned: impl Iterator<Item = Tasks>) -> Result<(), String> {
+        let gang_range = self.gang.as_ref().map(|_| (0, u64::from(self.count)));
+        let unfinished = self.pending.all().chain(assigned.filter(|_| gang_range.is_none()));
+        let unfinished = unfinished.map(|tasks| (tasks.first.into(), u64::from(tasks.count)));
         let failed = self.failures.iter().flat_map(|group| group.tasks.ranges());
         let failed = failed.map(|&(first, last)| {
             (first.into(), (u64::from(last) + 1).saturating_sub(first.into()))
         });
-        let mut ranges: Vec<(u64, u64)> = unfinished.chain(failed).chain(of_gang).collect();
+        let mut ranges: Vec<(u64, u64)> = unfinished.chain(failed).chain(gang_range).collect();
         ranges.sort_unstable();
         let counted = ranges.iter().map(|(_, count)| count).sum::<u64>();
         let is_within =
             |(first, count): &(u64, u64)| *count > 0 && first + count <= self.count.into();
         if ranges.iter().all(is_within)
-            && ranges.is_sorted_by(|one, next| one.0 + one.1 <= next.0)
+            && ranges.is_sorted_by(|range, next| range.0 + range.1 <= next.0)
             && counted + u64::from(self.succeeded) == u64::from(self.count)
         {
             return Ok(());

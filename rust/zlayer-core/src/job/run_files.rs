@@ -7,13 +7,16 @@ use crate::record::NodeId;
 impl RunRecord {
     /// Return the node of a lane that the run remembers.
     pub fn node_of_lane(&self, fence: u64) -> Option<NodeId> {
-        let at = self.traces.binary_search_by_key(&fence, |known| known.fence).ok()?;
-        Some(self.traces[at].node)
+        let index = self.traces.binary_search_by_key(&fence, |trace| trace.fence).ok()?;
+        Some(self.traces[index].node)
     }
 
     /// Return the lanes that have left files, by fence.
     pub fn left(&self) -> impl Iterator<Item = (u64, LaneFiles)> {
-        self.results.iter().flat_map(|results| &results.lanes).map(|(fence, one)| (*fence, *one))
+        self.results
+            .iter()
+            .flat_map(|results| &results.lanes)
+            .map(|(fence, files)| (*fence, *files))
     }
 
     /// Whether some of its files are still on a node.
@@ -22,10 +25,10 @@ impl RunRecord {
     }
 
     /// Whether a report is about one of its lanes, and differs from what is recorded.
-    pub fn is_news(&self, left: &LeftFiles) -> bool {
-        let known = self.results.as_ref().and_then(|results| results.lanes.get(&left.fence));
+    pub fn is_changed_by(&self, left: &LeftFiles) -> bool {
+        let recorded = self.results.as_ref().and_then(|results| results.lanes.get(&left.fence));
         self.node_of_lane(left.fence).is_some()
-            && known.copied().unwrap_or_default() != left.figures()
+            && recorded.copied().unwrap_or_default() != left.totals()
     }
 
     /// Record a report about one of its lanes.
@@ -33,10 +36,12 @@ impl RunRecord {
         let (fence, task) = (left.fence, left.task);
         let oldest = self.traces.first().map_or(0, |trace| trace.fence);
         let results = self.results.get_or_insert_default();
-        results.lanes.insert(fence, left.figures());
+        results.lanes.insert(fence, left.totals());
         results.lanes = results.lanes.split_off(&oldest);
         results.sample.take_if(|sample| sample.fence == fence && (left.files == 0 || left.deleted));
-        if !left.names.is_empty() && results.sample.as_ref().is_none_or(|one| one.fence <= fence) {
+        if !left.names.is_empty()
+            && results.sample.as_ref().is_none_or(|sample| sample.fence <= fence)
+        {
             results.sample = Some(FileSample { fence, task, names: left.names.clone() });
         }
     }

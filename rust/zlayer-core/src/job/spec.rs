@@ -152,14 +152,14 @@ impl Default for JobSpec {
 impl JobSpec {
     /// Return each key that is a whole number, with its value and its limits.
     pub fn numbers(&self) -> Vec<(&'static str, i64, RangeInclusive<i64>)> {
-        let most = match self {
+        let count_max = match self {
             Self { interactive: true, .. } => 1,
             Self { gang: true, .. } => PARALLEL_MAX,
             _ if self.archives_per_task() > 0 => OUTPUT_TASKS_MAX,
             _ => COUNT_MAX,
         };
         vec![
-            ("count", self.count.into(), 1..=most.into()),
+            ("count", self.count.into(), 1..=count_max.into()),
             ("parallel", self.parallel.into(), 0..=PARALLEL_MAX.into()),
             ("retries", self.retries.into(), 0..=1_000),
             ("priority", self.priority.into(), i32::MIN.into()..=i32::MAX.into()),
@@ -217,11 +217,11 @@ impl JobSpec {
     pub fn check(&self) -> Result<(), (String, String)> {
         for (field, value, range) in self.numbers() {
             if !range.contains(&value) {
-                let why = format!("{} to {}, got {value}", range.start(), range.end());
-                return Err((field.to_owned(), why));
+                let reason = format!("{} to {}, got {value}", range.start(), range.end());
+                return Err((field.to_owned(), reason));
             }
         }
-        let invalid = |field: &str, why: &str| Err((field.to_owned(), why.to_owned()));
+        let invalid = |field: &str, reason: &str| Err((field.to_owned(), reason.to_owned()));
         if self.gang && self.parallel != 0 && self.parallel != self.count {
             return invalid("parallel", "all tasks of a gang run at once: leave it out");
         }
@@ -231,8 +231,8 @@ impl JobSpec {
         if self.keep_results_for_ms.is_some() && !self.temporary {
             return invalid("keep_results_for_ms", "only for a temporary job: use keep_for");
         }
-        check_paths(&self.outputs).or_else(|why| invalid("outputs", &why))?;
-        check_paths(&self.checkpoint).or_else(|why| invalid("checkpoint", &why))?;
+        check_paths(&self.outputs).or_else(|reason| invalid("outputs", &reason))?;
+        check_paths(&self.checkpoint).or_else(|reason| invalid("checkpoint", &reason))?;
         if self.interactive && !self.checkpoint.is_empty() {
             return invalid(
                 "checkpoint",
@@ -246,12 +246,12 @@ impl JobSpec {
                     "the tasks of a gang can only run together: run all of them",
                 );
             }
-            only.check(self.count).or_else(|why| invalid("only", &why))?;
+            only.check(self.count).or_else(|reason| invalid("only", &reason))?;
         }
         let codes = &self.requeue_on;
         if codes.len() > REQUEUE_CODES_MAX || !codes.iter().all(|code| (1..=255).contains(code)) {
-            let why = format!("at most {REQUEUE_CODES_MAX} exit codes from 1 to 255");
-            return invalid("requeue_on", &why);
+            let reason = format!("at most {REQUEUE_CODES_MAX} exit codes from 1 to 255");
+            return invalid("requeue_on", &reason);
         }
         if self.interactive && !codes.is_empty() {
             return invalid("requeue_on", "an interactive task is never started again");
@@ -260,8 +260,8 @@ impl JobSpec {
             return invalid("needs_tasks", &format!("at most {JOB_NEEDS_MAX} ranges in all"));
         }
         for ranges in self.needs_tasks.values() {
-            if let Err(why) = IndexSet::checked(ranges, COUNT_MAX) {
-                return invalid("needs_tasks", &why);
+            if let Err(reason) = IndexSet::checked(ranges, COUNT_MAX) {
+                return invalid("needs_tasks", &reason);
             }
         }
         match &self.schedule {
@@ -291,15 +291,15 @@ impl JobSpec {
 }
 
 fn check_paths(paths: &[String]) -> Result<(), String> {
-    let (most, bytes_max) = OUTPUTS_MAX;
-    if paths.len() > most {
-        return Err(format!("at most {most} paths or patterns"));
+    let (paths_max, bytes_max) = OUTPUTS_MAX;
+    if paths.len() > paths_max {
+        return Err(format!("at most {paths_max} paths or patterns"));
     }
-    let leaves = |path: &&String| {
+    let is_invalid = |path: &&String| {
         let is_outside = path.starts_with('/') || path.split('/').any(|part| part == "..");
         is_outside || path.is_empty() || path.len() > bytes_max || path.contains('\0')
     };
-    paths.iter().find(leaves).map_or(Ok(()), |path| {
+    paths.iter().find(is_invalid).map_or(Ok(()), |path| {
         let rule = "a path below the folder in which the task starts, without `..`";
         Err(format!("{rule}, of 1 to {bytes_max} bytes; got {path:.80?}"))
     })

@@ -79,12 +79,14 @@ impl JobStep {
         if !self.left.is_empty() {
             return RESULTS_LEVEL;
         }
-        if self.outcomes.iter().any(|(_, one)| one.checkpoint.is_some()) {
+        if self.outcomes.iter().any(|(_, outcome)| outcome.checkpoint.is_some()) {
             return RESUME_LEVEL;
         }
-        let is_old = !self.keeps_history && self.excuse.is_empty() && self.assign.is_empty();
-        let is_old = is_old && self.outcomes.iter().all(|(_, one)| one.usage.is_none());
-        if is_old { 4 } else { HISTORY_LEVEL }
+        let predates_history =
+            !self.keeps_history && self.excuse.is_empty() && self.assign.is_empty();
+        let predates_history =
+            predates_history && self.outcomes.iter().all(|(_, outcome)| outcome.usage.is_none());
+        if predates_history { 4 } else { HISTORY_LEVEL }
     }
 }
 

@@ -58,16 +58,16 @@ impl Timeline {
         let restarts = self.restarts_of(index);
         let new = TaskTimes { index, node, started_ms: at_ms, ended_ms: None, restarts };
         match self.position(index) {
-            Ok(at) if self.tasks[at].ended_ms.is_none() => {}
-            Ok(at) => self.tasks[at] = new,
-            Err(at) => self.tasks.insert(at, new),
+            Ok(position) if self.tasks[position].ended_ms.is_none() => {}
+            Ok(position) => self.tasks[position] = new,
+            Err(position) => self.tasks.insert(position, new),
         }
     }
 
     /// Note the end of a task; return whether it was running. `at_ms` is none if it was lost, and `busy_ms` is 0 if unknown.
     pub(super) fn end(&mut self, index: u32, at_ms: Option<UnixMs>, busy_ms: u64) -> bool {
-        let Ok(at) = self.position(index) else { return false };
-        let task = &mut self.tasks[at];
+        let Ok(position) = self.position(index) else { return false };
+        let task = &mut self.tasks[position];
         if task.ended_ms.is_some() {
             return false;
         }
@@ -87,10 +87,10 @@ impl Timeline {
     /// Count a restart of a task that has just ended.
     pub(super) fn count_restart(&mut self, index: u32) {
         self.restarts += 1;
-        if let Ok(at) = self.position(index)
+        if let Ok(position) = self.position(index)
             && self.can_count(index)
         {
-            self.tasks[at].restarts = self.tasks[at].restarts.saturating_add(1);
+            self.tasks[position].restarts = self.tasks[position].restarts.saturating_add(1);
         }
     }
 

@@ -84,7 +84,7 @@ pub(super) struct LastBeat {
 /// Sentinel for an unset time.
 const NONE: u64 = u64::MAX;
 
-fn time_in(word: u64) -> Option<MonoMs> {
+fn decode_time(word: u64) -> Option<MonoMs> {
     (word != NONE).then_some(MonoMs(word))
 }
 
@@ -100,7 +100,7 @@ impl LastBeat {
     }
 
     pub(super) fn beat_at(&self) -> Option<MonoMs> {
-        time_in(self.beat_at.load(Ordering::Relaxed))
+        decode_time(self.beat_at.load(Ordering::Relaxed))
     }
 
     pub(super) fn ttl_ms(&self) -> u64 {
@@ -108,11 +108,11 @@ impl LastBeat {
     }
 
     pub(super) fn next_beat(&self) -> Option<MonoMs> {
-        time_in(self.slot.load(Ordering::Relaxed))
+        decode_time(self.slot.load(Ordering::Relaxed))
     }
 
     pub(super) fn take_slot(&self) -> Option<MonoMs> {
-        time_in(self.slot.swap(NONE, Ordering::Relaxed))
+        decode_time(self.slot.swap(NONE, Ordering::Relaxed))
     }
 }
 
@@ -122,8 +122,8 @@ struct Pace(AtomicU64);
 
 impl Pace {
     fn store(&self, ttl_secs: u32, n_workers: u64) {
-        let n = u32::try_from(n_workers).unwrap_or(u32::MAX);
-        self.0.store(u64::from(ttl_secs) << 32 | u64::from(n), Ordering::Relaxed);
+        let workers = u32::try_from(n_workers).unwrap_or(u32::MAX);
+        self.0.store(u64::from(ttl_secs) << 32 | u64::from(workers), Ordering::Relaxed);
     }
 
     /// Return the TTL in milliseconds and the number of workers.
@@ -227,12 +227,12 @@ impl BeatPath {
             pacer.next_beat(now, previous, ttl_ms, n_workers, fresh)
         };
         last_beat.slot.store(slot.0, Ordering::Relaxed);
-        let share = n_workers / self.servers.load(Ordering::Relaxed);
+        let workers_per_server = n_workers / self.servers.load(Ordering::Relaxed);
         Ack {
             ttl_ms,
             grace_ms: self.config.grace_ms(),
             next_beat_in_ms: slot.since(now).clamp(1, ttl_ms.max(1)),
-            reconnect_spread_ms: self.limits.reconnect_spread_ms(share, ttl_ms),
+            reconnect_spread_ms: self.limits.reconnect_spread_ms(workers_per_server, ttl_ms),
         }
     }
 

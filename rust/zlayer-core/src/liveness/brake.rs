@@ -30,11 +30,11 @@ pub(super) enum BrakeDecision {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum BrakeState {
     Armed,
-    NodeLease {
+    Holding {
         until: MonoMs,
     },
     /// Opened after the hold. Armed again once a window passes below the limit, so that an incident raises one alarm.
-    Opened,
+    Released,
 }
 
 /// The mass-expiry brake.
@@ -53,39 +53,39 @@ impl Brake {
 
     /// Decide whether `due` leases may expire now. `turns`: leases that would come due in one window, besides those
     /// that expired in it already.
-    pub(super) fn ask(
+    pub(super) fn decide(
         &mut self,
         now: MonoMs,
         due: u64,
-        turns: u64,
+        expected: u64,
         limits: &BrakeLimits,
     ) -> BrakeDecision {
-        self.forget(now, limits);
-        let share = (turns + self.sum).saturating_mul(limits.share_percent) / 100;
-        let most = limits.leases_min.max(share);
+        self.trim_window(now, limits);
+        let share = (expected + self.sum).saturating_mul(limits.share_percent) / 100;
+        let allowed = limits.leases_min.max(share);
         let in_window = self.sum + due;
         match self.state {
-            BrakeState::NodeLease { until } if now < until => return BrakeDecision::Hold,
-            BrakeState::NodeLease { .. } if in_window > most => self.state = BrakeState::Opened,
-            BrakeState::NodeLease { .. } => self.state = BrakeState::Armed,
-            BrakeState::Armed if due > 0 && in_window > most => {
+            BrakeState::Holding { until } if now < until => return BrakeDecision::Hold,
+            BrakeState::Holding { .. } if in_window > allowed => self.state = BrakeState::Released,
+            BrakeState::Holding { .. } => self.state = BrakeState::Armed,
+            BrakeState::Armed if due > 0 && in_window > allowed => {
                 let until = now.plus(limits.hold_ms);
-                self.state = BrakeState::NodeLease { until };
+                self.state = BrakeState::Holding { until };
                 return BrakeDecision::Raise { due: in_window, until };
             }
-            BrakeState::Opened if in_window <= most => self.state = BrakeState::Armed,
-            BrakeState::Armed | BrakeState::Opened => {}
+            BrakeState::Released if in_window <= allowed => self.state = BrakeState::Armed,
+            BrakeState::Armed | BrakeState::Released => {}
         }
         BrakeDecision::Pass
     }
 
     /// Return whether the brake holds at `now`, so that due leases need not be counted.
     pub(super) fn is_holding(&self, now: MonoMs) -> bool {
-        matches!(self.state, BrakeState::NodeLease { until } if now < until)
+        matches!(self.state, BrakeState::Holding { until } if now < until)
     }
 
     /// Count leases that were expired.
-    pub(super) fn passed(&mut self, now: MonoMs, expired: u64) {
+    pub(super) fn record_expired(&mut self, now: MonoMs, expired: u64) {
         if expired > 0 {
             self.recent.push_back((now, expired));
             self.sum += expired;
@@ -94,12 +94,12 @@ impl Brake {
 
     /// Return whether the brake is raised.
     pub(super) fn is_held(&self) -> bool {
-        matches!(self.state, BrakeState::NodeLease { .. })
+        matches!(self.state, BrakeState::Holding { .. })
     }
 
-    fn forget(&mut self, now: MonoMs, limits: &BrakeLimits) {
-        while let Some(&(at, expired)) = self.recent.front()
-            && now.since(at) >= limits.window_ms
+    fn trim_window(&mut self, now: MonoMs, limits: &BrakeLimits) {
+        while let Some(&(expired_at, expired)) = self.recent.front()
+            && now.since(expired_at) >= limits.window_ms
         {
             self.recent.pop_front();
             self.sum -= expired;
@@ -115,16 +115,16 @@ mod tests {
         BrakeLimits { leases_min: 10, share_percent: 30, window_ms: 5_000, hold_ms: 60_000 };
 
     /// Ask the brake, and count the leases as expired if they may expire.
-    fn step(brake: &mut Brake, at: u64, due: u64, turns: u64) -> BrakeDecision {
-        let decision = brake.ask(MonoMs(at), due, turns, &LIMITS);
+    fn step(brake: &mut Brake, now_ms: u64, due: u64, expected: u64) -> BrakeDecision {
+        let decision = brake.decide(MonoMs(now_ms), due, expected, &LIMITS);
         if decision == BrakeDecision::Pass {
-            brake.passed(MonoMs(at), due);
+            brake.record_expired(MonoMs(now_ms), due);
         }
         decision
     }
 
     #[test]
-    fn up_to_ten_are_always_believed() {
+    fn up_to_ten_leases_may_always_expire() {
         let mut brake = Brake::new();
         for second in 0..10 {
             assert_eq!(step(&mut brake, second * 500, 1, 4), BrakeDecision::Pass);
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn up_to_the_share_is_believed_and_more_is_held() {
+    fn leases_expire_up_to_the_share_and_are_held_beyond_it() {
         let mut brake = Brake::new();
         assert_eq!(step(&mut brake, 0, 75, 250), BrakeDecision::Pass);
         // Expired leases no longer come due; they are counted all the same.
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn it_opens_by_itself_and_raises_no_second_alarm_for_the_same_incident() {
+    fn the_brake_releases_automatically_and_raises_one_alarm_per_incident() {
         let mut brake = Brake::new();
         assert!(matches!(step(&mut brake, 0, 80, 250), BrakeDecision::Raise { .. }));
         assert_eq!(step(&mut brake, 59_999, 80, 250), BrakeDecision::Hold);
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn when_the_silent_ones_came_back_in_time_it_is_armed_again() {
+    fn the_brake_is_armed_again_if_the_workers_return_during_the_hold() {
         let mut brake = Brake::new();
         assert!(matches!(step(&mut brake, 0, 80, 250), BrakeDecision::Raise { .. }));
         assert_eq!(step(&mut brake, 60_000, 3, 250), BrakeDecision::Pass);

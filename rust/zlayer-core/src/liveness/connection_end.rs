@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_lead_back() {
+    fn variants_round_trip_through_their_numbers() {
         for end in ConnectionEnd::ALL {
             assert_eq!(ConnectionEnd::numbered(end.number()), end);
         }

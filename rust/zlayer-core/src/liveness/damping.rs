@@ -26,7 +26,7 @@ pub(super) struct Damping {
 
 impl Damping {
     /// Count a change of the observed state.
-    pub(super) fn note(&mut self) {
+    pub(super) fn count_change(&mut self) {
         self.seen = self.seen.saturating_add(1);
     }
 
@@ -45,7 +45,7 @@ impl Damping {
     }
 
     /// Undo the accounting for a proposal that was not committed.
-    pub(super) fn refuse(&mut self, limits: &LivenessLimits) {
+    pub(super) fn undo_proposal(&mut self, limits: &LivenessLimits) {
         self.full_at = MonoMs(self.full_at.0.saturating_sub(limits.change_interval_ms));
         self.seen = self.seen.saturating_add(std::mem::take(&mut self.proposed));
     }

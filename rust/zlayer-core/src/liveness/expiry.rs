@@ -56,10 +56,10 @@ impl LivenessEngine {
     pub(super) fn tick(&mut self, now: MonoMs, out: &mut Vec<Effect>) {
         self.promote(now);
         let horizon = if self.bug.is(LivenessBug::NoDrainHold) {
-            self.watch.look(now, &self.limits);
+            self.watch.record_tick(now, &self.limits);
             Some(now)
         } else {
-            self.watch.look(now, &self.limits)
+            self.watch.record_tick(now, &self.limits)
         };
         let mut budget = self.limits.decisions_max;
         self.propose_unsettled(now, &mut budget, out);
@@ -96,16 +96,17 @@ impl LivenessEngine {
             && now >= self.awaited_until
             && let Some(node) = self.awaited.pop_front()
         {
-            *budget -= usize::from(self.miss(now, node, out));
+            *budget -= usize::from(self.mark_missed(now, node, out));
         }
     }
 
     /// Mark a loaded node that has not reconnected as missed. Returns whether the node was awaited.
-    pub(super) fn miss(&mut self, now: MonoMs, node: NodeId, out: &mut Vec<Effect>) -> bool {
-        let awaited = self.nodes.get(&node).is_some_and(|m| m.phase == NodePhase::Awaited);
+    pub(super) fn mark_missed(&mut self, now: MonoMs, node: NodeId, out: &mut Vec<Effect>) -> bool {
+        let awaited =
+            self.nodes.get(&node).is_some_and(|node_state| node_state.phase == NodePhase::Awaited);
         if awaited {
             self.stats.not_reconnected += 1;
-            self.note_change(node);
+            self.count_change(node);
             self.set_phase(node, NodePhase::Missed);
             self.propose_if_changed(now, node, out);
         }
@@ -136,13 +137,13 @@ impl LivenessEngine {
             return;
         }
         let mut due = self.live.count_due(horizon, usize::MAX) as u64;
-        let mut turns = self.turns_in_window();
-        if let Some(loaded) = self.returning(now) {
+        let mut expected = self.due_per_window();
+        if let Some(loaded) = self.loaded_leases_coming_due(now) {
             // Their leases end one after the other, but they count together: either all of them are gone or none.
-            turns += loaded.leases;
+            expected += loaded.leases;
             due = if due > 0 { due.max(self.awaited_leases) } else { 0 };
         }
-        match self.brake.ask(now, due, turns, &self.limits.brake) {
+        match self.brake.decide(now, due, expected, &self.limits.brake) {
             BrakeDecision::Pass => {}
             BrakeDecision::Hold => return,
             BrakeDecision::Raise { due, until } => {
@@ -153,20 +154,20 @@ impl LivenessEngine {
         }
         let mut expired = std::mem::take(&mut self.expired);
         self.live.expire(horizon, *budget, &mut expired);
-        self.brake.passed(now, expired.len() as u64);
+        self.brake.record_expired(now, expired.len() as u64);
         self.end_leases(now, &mut expired, budget, out);
         self.expired = expired;
     }
 
     /// Return how many of the renewed leases would come due in one window of the brake without renewals.
-    fn turns_in_window(&self) -> u64 {
+    fn due_per_window(&self) -> u64 {
         let beating = self.live.len() - self.awaited_leases;
         let ttl_ms = self.beats.ttl_ms().max(1);
         beating.saturating_mul(self.limits.brake.window_ms.min(ttl_ms)) / ttl_ms
     }
 
     /// Return the loaded leases while they come due.
-    fn returning(&mut self, now: MonoMs) -> Option<LoadedLeases> {
+    fn loaded_leases_coming_due(&mut self, now: MonoMs) -> Option<LoadedLeases> {
         let loaded = self.loaded.filter(|loaded| now >= loaded.from)?;
         let BrakeLimits { hold_ms, window_ms, .. } = self.limits.brake;
         // Include one hold period, after which the leases that the brake delayed expire.
@@ -196,10 +197,10 @@ impl LivenessEngine {
                 self.beats.release(last_beat);
             }
             self.stats.expiries += 1;
-            node_state.damping.note();
+            node_state.damping.count_change();
             self.set_phase(node, NodePhase::Expired);
             self.propose_if_changed(now, node, out);
         }
-        self.publish();
+        self.update_ttl();
     }
 }

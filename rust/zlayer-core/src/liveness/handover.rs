@@ -22,11 +22,11 @@ impl Handover {
     /// Return the time after which a worker that has not returned is Suspect, milliseconds. Its lease is not extended.
     pub(super) fn return_ms(self, spread_ms: u64) -> u64 {
         // Allow 1.5 times the spread, because the last workers to dial need time to connect.
-        let all_ms = spread_ms + spread_ms / 2;
+        let dials_ms = spread_ms + spread_ms / 2;
         match self {
             Self::Asked => DIAL_MS,
-            Self::ServerEnded => DIAL_MS + all_ms,
-            Self::ServerSilent => DIAL_MS + all_ms + NOTICE_MS,
+            Self::ServerEnded => DIAL_MS + dials_ms,
+            Self::ServerSilent => DIAL_MS + dials_ms + NOTICE_MS,
         }
     }
 }

@@ -20,7 +20,7 @@ const QUICK_PROBES: u64 = 15;
 
 /// Minimum number of silent hosts at which a silent majority suggests a fault in the server's own
 /// network.
-const MANY: usize = 4;
+const MASS_SILENCE_HOSTS_MIN: usize = 4;
 
 /// Seconds of silence after which the kernel probes a host, in a fleet of `nodes`.
 pub fn keepalive_secs(nodes: usize) -> u64 {
@@ -29,7 +29,7 @@ pub fn keepalive_secs(nodes: usize) -> u64 {
 
 /// Whether so many of the `watched` hosts are `silent` that this server may be the one that is cut off.
 pub fn is_mass_silence(silent: usize, watched: usize) -> bool {
-    silent >= MANY && 2 * silent > watched
+    silent >= MASS_SILENCE_HOSTS_MIN && 2 * silent > watched
 }
 
 /// What the kernel knows of a connection.
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_host_is_known_in_3_s_in_a_small_fleet_and_in_10_s_in_any() {
+    fn a_dead_host_is_declared_gone_within_3_s_in_a_small_fleet_and_10_s_in_any() {
         for nodes in [0, 1, 1_007] {
             assert!((2_500..=3_000).contains(&given_up_after(nodes, 1, 0)), "{nodes}");
         }
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_majority_is_waited_for() {
+    fn a_silent_majority_is_recognised_and_hosts_get_more_time() {
         assert!(is_mass_silence(4, 7));
         assert!(!is_mass_silence(4, 8));
         assert!(!is_mass_silence(3, 3));

@@ -185,9 +185,11 @@ impl LivenessEngine {
             }
             Event::HandedOver { node, session } => self.hand_over(node, session),
             Event::Leaving { node, session } => self.leave(now, node, session, out),
-            Event::ClosedLately { node, lease_ms } => self.note_grant(now, node, lease_ms),
+            Event::ClosedLately { node, lease_ms } => {
+                self.record_earlier_grant(now, node, lease_ms)
+            }
             Event::Unheard { node } => {
-                self.miss(now, node, out);
+                self.mark_missed(now, node, out);
             }
             Event::Removed { node } => self.remove(node, out),
             Event::Committed { node, epoch } => self.commit(now, node, epoch, out),
@@ -266,7 +268,7 @@ impl LivenessEngine {
     }
 
     /// Update the TTL for the current number of leases.
-    fn publish(&self) {
+    fn update_ttl(&self) {
         self.beats.set_workers(self.leases());
     }
 

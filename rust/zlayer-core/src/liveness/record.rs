@@ -29,7 +29,7 @@ impl LivenessEngine {
             node_state.lease = NodeLease::Live(handle);
             self.set_phase(node, NodePhase::Awaited);
             self.awaited.push_back(node);
-            self.publish();
+            self.update_ttl();
         }
     }
 
@@ -51,14 +51,14 @@ impl LivenessEngine {
         if let Ok(handle) = granted {
             node_state.lease = NodeLease::Lost(handle);
             self.set_phase(node, NodePhase::Enrolled);
-            self.publish();
+            self.update_ttl();
         }
     }
 
     /// Count a change in a node's observed state.
-    pub(super) fn note_change(&mut self, node: NodeId) {
+    pub(super) fn count_change(&mut self, node: NodeId) {
         if let Some(node_state) = self.nodes.get_mut(&node) {
-            node_state.damping.note();
+            node_state.damping.count_change();
         }
     }
 
@@ -76,7 +76,7 @@ impl LivenessEngine {
         self.set_pending(node, PendingChange::None);
         self.forget_replaced(node);
         let Some(node_state) = self.nodes.remove(&node) else { return };
-        self.publish();
+        self.update_ttl();
         if !node_state.session_ended {
             let session = node_state.session;
             out.push(Effect::CloseSession { node, session, why: CloseReason::Removed });
@@ -99,14 +99,14 @@ impl LivenessEngine {
         };
         let Some(epoch) = epoch else {
             self.stats.refreshes += 1;
-            node_state.damping.refuse(&self.limits);
+            node_state.damping.undo_proposal(&self.limits);
             self.set_pending(node, PendingChange::Refreshing);
             out.push(Effect::Refresh { node });
             return;
         };
         node_state.recorded = to;
         node_state.epoch = epoch;
-        node_state.goodbye_waits &= to != State::Left;
+        node_state.is_leave_pending &= to != State::Left;
         if incarnation != 0 {
             node_state.incarnation_recorded = incarnation;
         }

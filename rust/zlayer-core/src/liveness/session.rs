@@ -59,7 +59,7 @@ impl LivenessEngine {
         let window_ms = self.beats.window_ms(ttl_ms).max(self.granted_ms(now, node_state));
         let handle = self.lease_for_session(now, node, window_ms)?;
         let held_slot = self.take_announced_slot(node, session);
-        self.note_replaced(node, session, incarnation, out);
+        self.record_replacement(node, session, incarnation, out);
         self.drop_lease(node, Some(handle));
 
         let last_beat = Arc::new(LastBeat::new(held_slot));
@@ -67,7 +67,7 @@ impl LivenessEngine {
             return Err(LivenessError::UnknownNode { node });
         };
         if !node_state.is_connected() || node_state.incarnation != incarnation {
-            node_state.damping.note();
+            node_state.damping.count_change();
         }
         node_state.lease = NodeLease::Live(handle);
         node_state.session = session;
@@ -78,7 +78,7 @@ impl LivenessEngine {
         node_state.last_beat = Some(Arc::clone(&last_beat));
         self.stats.sessions_opened += 1;
         self.set_phase(node, NodePhase::Connected);
-        self.publish();
+        self.update_ttl();
         let ack = self.beats.first_beat(&last_beat, now);
         self.propose_if_changed(now, node, out);
         Ok((SessionLease::new(node, session, handle, last_beat), ack))
@@ -106,7 +106,7 @@ impl LivenessEngine {
     ) -> Result<(), LivenessError> {
         self.observe(now);
         if let Some(lease_ms) = lease_ms {
-            self.note_grant(now, node, lease_ms);
+            self.record_earlier_grant(now, node, lease_ms);
         }
         let node_state = self.nodes.get(&node).ok_or(LivenessError::UnknownNode { node })?;
         if !node_state.is_awaited() {
@@ -123,7 +123,7 @@ impl LivenessEngine {
         };
         node_state.last_beat = next_beat.map(|slot| Arc::new(LastBeat::new(Some(slot))));
         if node_state.incarnation != incarnation || node_state.recorded != Liveness::Ready {
-            node_state.damping.note();
+            node_state.damping.count_change();
         }
         node_state.session = session;
         node_state.session_ended = false;
@@ -137,11 +137,11 @@ impl LivenessEngine {
 
     /// Record how long a worker may rely on an earlier leader's response. A worker that is still
     /// awaited gets the longer of that and the current TTL + grace, instead of the failover window.
-    pub(super) fn note_grant(&mut self, now: MonoMs, node: NodeId, lease_ms: u64) {
+    pub(super) fn record_earlier_grant(&mut self, now: MonoMs, node: NodeId, lease_ms: u64) {
         let Some(node_state) = self.nodes.get_mut(&node) else { return };
-        node_state.owed_until = node_state.owed_until.max(now.plus(lease_ms));
+        node_state.granted_until = node_state.granted_until.max(now.plus(lease_ms));
         let window_ms = self.beats.window_ms(self.beats.ttl_ms());
-        let window_ms = window_ms.max(node_state.owed_until.since(now));
+        let window_ms = window_ms.max(node_state.granted_until.since(now));
         // A renewal can't shorten a lease. The table has room for one that replaces another.
         if node_state.is_awaited()
             && let NodeLease::Live(loaded) = node_state.lease
@@ -161,8 +161,8 @@ impl LivenessEngine {
         by_ms: u64,
     ) {
         for (node, session) in sessions {
-            let node_state = self.nodes.get(&node).filter(|known| known.session == session);
-            if let Some(NodeLease::Live(handle)) = node_state.map(|known| known.lease)
+            let node_state = self.nodes.get(&node).filter(|tracked| tracked.session == session);
+            if let Some(NodeLease::Live(handle)) = node_state.map(|tracked| tracked.lease)
                 && let Some(deadline) = self.live.deadline(handle)
             {
                 let window_ms = deadline.since(now).saturating_add(by_ms);
@@ -175,8 +175,8 @@ impl LivenessEngine {
     /// Take the slot that this session holds from an earlier leader.
     fn take_announced_slot(&self, node: NodeId, session: SessionId) -> Option<MonoMs> {
         let node_state = self.nodes.get(&node)?;
-        let goes_on = node_state.is_announced && node_state.session == session;
-        node_state.last_beat.as_ref().filter(|_| goes_on)?.take_slot()
+        let is_continued = node_state.is_announced && node_state.session == session;
+        node_state.last_beat.as_ref().filter(|_| is_continued)?.take_slot()
     }
 
     /// Return the remaining time of the lease granted to the node's earlier session. If the
@@ -192,7 +192,7 @@ impl LivenessEngine {
             NodeLease::Live(handle) => self.live.deadline(handle),
             NodeLease::Lost(handle) => self.lost.deadline(handle),
         };
-        deadline.unwrap_or_default().max(node_state.owed_until).since(now)
+        deadline.unwrap_or_default().max(node_state.granted_until).since(now)
     }
 
     /// Grant the lease of a new session: a new one, so that the old session's handle is stale.
@@ -214,14 +214,14 @@ impl LivenessEngine {
 
     /// Record that an open session is replaced. A session of another process is closed as a
     /// duplicate.
-    pub(super) fn note_replaced(
+    pub(super) fn record_replacement(
         &mut self,
         node: NodeId,
         new: SessionId,
         incarnation: u64,
         out: &mut Vec<Effect>,
     ) {
-        if self.nodes.get(&node).is_some_and(|known| known.incarnation != incarnation) {
+        if self.nodes.get(&node).is_some_and(|tracked| tracked.incarnation != incarnation) {
             self.forget_replaced(node);
         }
         let Some(node_state) = self.nodes.get(&node) else { return };
@@ -245,15 +245,17 @@ impl LivenessEngine {
     /// to it.
     pub(super) fn hand_over(&mut self, node: NodeId, session: SessionId) {
         self.replaced.remove(&(node, session));
-        if let Some(known) = self.nodes.get_mut(&node).filter(|known| known.session == session) {
-            known.is_handed_over = true;
+        if let Some(tracked) =
+            self.nodes.get_mut(&node).filter(|tracked| tracked.session == session)
+        {
+            tracked.is_handed_over = true;
         }
     }
 
     /// Take the newest of a node's replaced sessions.
     fn take_replaced(&mut self, node: NodeId) -> Option<SessionId> {
-        let of_node = (node, SessionId(0))..=(node, SessionId(u64::MAX));
-        let newest = *self.replaced.range(of_node).next_back()?;
+        let node_sessions = (node, SessionId(0))..=(node, SessionId(u64::MAX));
+        let newest = *self.replaced.range(node_sessions).next_back()?;
         self.replaced.take(&newest).map(|(_, session)| session)
     }
 
@@ -272,16 +274,18 @@ impl LivenessEngine {
         out: &mut Vec<Effect>,
     ) {
         self.replaced.remove(&(node, session));
-        let is_current = |known: &TrackedNode| known.session == session && known.is_connected();
-        let other = self.nodes.get(&node).is_some_and(is_current).then(|| self.take_replaced(node));
+        let is_current =
+            |tracked: &TrackedNode| tracked.session == session && tracked.is_connected();
+        let fallback =
+            self.nodes.get(&node).is_some_and(is_current).then(|| self.take_replaced(node));
         let Some(node_state) = self.nodes.get_mut(&node) else { return };
-        if let Some(other) = other.flatten() {
-            (node_state.session, node_state.is_handed_over) = (other, false);
+        if let Some(fallback) = fallback.flatten() {
+            (node_state.session, node_state.is_handed_over) = (fallback, false);
             return;
         }
-        let present =
+        let is_newest =
             session == node_state.session || self.bug.is(LivenessBug::OldDisconnectHonoured);
-        if !present || node_state.session_ended {
+        if !is_newest || node_state.session_ended {
             return;
         }
         node_state.session_ended = true;
@@ -300,7 +304,7 @@ impl LivenessEngine {
             node_state.lease = NodeLease::Lost(moved);
         }
         self.stats.suspects += 1;
-        self.note_change(node);
+        self.count_change(node);
         self.set_phase(node, NodePhase::Lost);
         self.propose_if_changed(now, node, out);
     }
@@ -321,13 +325,13 @@ impl LivenessEngine {
         }
         self.stats.leaves += 1;
         if let Some(node_state) = self.nodes.get_mut(&node) {
-            node_state.damping.note();
-            node_state.goodbye_waits = true;
-            node_state.owed_until = MonoMs::default();
+            node_state.damping.count_change();
+            node_state.is_leave_pending = true;
+            node_state.granted_until = MonoMs::default();
         }
         self.drop_lease(node, None);
         self.set_phase(node, NodePhase::Left);
-        self.publish();
+        self.update_ttl();
         self.propose_if_changed(now, node, out);
     }
 }

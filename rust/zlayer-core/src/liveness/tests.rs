@@ -185,8 +185,8 @@ impl Server {
 
     /// Return time and reason of the node's last proposal of `to`.
     fn when(&self, node: NodeId, to: State) -> Option<(u64, Reason)> {
-        let found = self.log.iter().rev().find(|&&(_, id, state, _)| (id, state) == (node, to));
-        found.map(|&(at, _, _, reason)| (at, reason))
+        let proposal = self.log.iter().rev().find(|&&(_, id, state, _)| (id, state) == (node, to));
+        proposal.map(|&(at_ms, _, _, reason)| (at_ms, reason))
     }
 
     fn alarms(&self) -> usize {

@@ -17,7 +17,7 @@ pub(super) struct TickWatch {
     hold_until: MonoMs,
     /// Times of ticks at which due leases were checked. The first is the newest that is at least `confirm_ms` old, if
     /// there is one.
-    looks: VecDeque<MonoMs>,
+    checks: VecDeque<MonoMs>,
     /// Longest delay of a tick, milliseconds.
     pub(super) lag_ms_max: u64,
 }
@@ -38,26 +38,26 @@ impl TickWatch {
         }
         self.last = Some(now);
         self.hold_until = now.plus(limits.drain_hold_ms);
-        self.looks.clear();
+        self.checks.clear();
         gap_ms
     }
 
     /// Note a tick at `now`. Returns the time up to which due leases may be expired now; `None` while sockets are
     /// drained.
-    pub(super) fn look(&mut self, now: MonoMs, limits: &LivenessLimits) -> Option<MonoMs> {
+    pub(super) fn record_tick(&mut self, now: MonoMs, limits: &LivenessLimits) -> Option<MonoMs> {
         self.last = Some(self.last.map_or(now, |last| last.max(now)));
         // Half a tick apart is dense enough, and bounds the queue while a backlog is worked off tick by tick.
-        if self.looks.back().is_none_or(|&newest| now.since(newest) * 2 >= limits.tick_ms) {
-            self.looks.push_back(now);
+        if self.checks.back().is_none_or(|&newest| now.since(newest) * 2 >= limits.tick_ms) {
+            self.checks.push_back(now);
         }
-        let old_enough = |look: MonoMs| now.since(look) >= limits.confirm_ms;
-        while self.looks.get(1).is_some_and(|&second| old_enough(second)) {
-            self.looks.pop_front();
+        let old_enough = |check: MonoMs| now.since(check) >= limits.confirm_ms;
+        while self.checks.get(1).is_some_and(|&second| old_enough(second)) {
+            self.checks.pop_front();
         }
         if now < self.hold_until {
             return None;
         }
-        self.looks.front().copied().filter(|&look| old_enough(look))
+        self.checks.front().copied().filter(|&check| old_enough(check))
     }
 
     /// Return when the next tick is planned; `None` before the first event.
@@ -77,14 +77,14 @@ mod tests {
 
     fn ticks(watch: &mut TickWatch, times: impl IntoIterator<Item = u64>) -> Option<MonoMs> {
         let limits = LivenessLimits::default();
-        times.into_iter().fold(None, |_, at| {
-            watch.observe(MonoMs(at), &limits);
-            watch.look(MonoMs(at), &limits)
+        times.into_iter().fold(None, |_, now_ms| {
+            watch.observe(MonoMs(now_ms), &limits);
+            watch.record_tick(MonoMs(now_ms), &limits)
         })
     }
 
     #[test]
-    fn a_lease_is_looked_at_twice_before_it_expires() {
+    fn a_lease_is_checked_twice_before_it_expires() {
         let mut watch = TickWatch::default();
         assert_eq!(ticks(&mut watch, [1_000, 1_100, 1_200]), None);
         assert_eq!(ticks(&mut watch, [1_300]), Some(MonoMs(1_000)));
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn the_second_look_comes_soon_enough_for_the_promise_of_one_second() {
+    fn the_second_check_is_at_most_one_late_tick_after_the_first() {
         // The worst case that is no pause: each tick late by just less than the limit.
         let limits = LivenessLimits::default();
         let step = limits.tick_ms + limits.late_tick_ms;
@@ -100,7 +100,7 @@ mod tests {
         for tick in 0..100 {
             let now = MonoMs(1_000 + tick * step);
             assert_eq!(watch.observe(now, &limits), 0);
-            if let Some(horizon) = watch.look(now, &limits) {
+            if let Some(horizon) = watch.record_tick(now, &limits) {
                 // A lease that ended right after the horizon is expired by the next tick.
                 assert!(now.since(horizon) <= step, "{}", now.since(horizon));
             }
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_beyond_the_limit_is_returned_whole_and_once() {
+    fn a_gap_beyond_the_limit_is_reported_once_in_full() {
         let limits = LivenessLimits::default();
         let mut watch = TickWatch::default();
         ticks(&mut watch, [1_000]);
@@ -127,9 +127,9 @@ mod tests {
     }
 
     #[test]
-    fn a_backlog_that_ticks_at_once_keeps_the_queue_short() {
+    fn rapid_ticks_keep_the_queue_of_checks_short() {
         let mut watch = TickWatch::default();
-        ticks(&mut watch, (1_000..3_000).map(|t| t / 10 * 10));
-        assert!(watch.looks.len() <= 8, "{}", watch.looks.len());
+        ticks(&mut watch, (1_000..3_000).map(|ms| ms / 10 * 10));
+        assert!(watch.checks.len() <= 8, "{}", watch.checks.len());
     }
 }

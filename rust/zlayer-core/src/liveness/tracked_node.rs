@@ -77,13 +77,13 @@ pub(super) struct TrackedNode {
     /// engine.
     pub(super) is_announced: bool,
     /// Until when its worker may rely on an earlier leader's answer, as far as that was announced.
-    pub(super) owed_until: MonoMs,
+    pub(super) granted_until: MonoMs,
     pub(super) phase: NodePhase,
     pub(super) lease: NodeLease,
     pub(super) pending: PendingChange,
     pub(super) damping: Damping,
     /// The node has reported that it is leaving, and waits for that to be committed.
-    pub(super) goodbye_waits: bool,
+    pub(super) is_leave_pending: bool,
     /// Last beat of the newest session.
     pub(super) last_beat: Option<Arc<LastBeat>>,
 }
@@ -104,18 +104,18 @@ impl TrackedNode {
             is_handed_over: false,
             end: ConnectionEnd::default(),
             is_announced: false,
-            owed_until: MonoMs::default(),
+            granted_until: MonoMs::default(),
             phase,
             lease: NodeLease::None,
             pending: PendingChange::None,
             damping: Damping::default(),
-            goodbye_waits: false,
+            is_leave_pending: false,
             last_beat: None,
         }
     }
 
     /// Return what should be recorded, and why; `None` if the record may stay as it is.
-    fn wanted(&self) -> Option<(Liveness, Reason)> {
+    fn observed_liveness(&self) -> Option<(Liveness, Reason)> {
         match self.phase {
             NodePhase::Unseen | NodePhase::Enrolled | NodePhase::Awaited => None,
             NodePhase::Connected => Some((Liveness::Ready, Reason::SessionOpened)),
@@ -130,10 +130,10 @@ impl TrackedNode {
     /// change, too, and so is a `leaving` report after a session that was too short to be recorded:
     /// the worker waits for its commit.
     pub(super) fn change_due(&self) -> Option<(Liveness, Reason)> {
-        let (to, reason) = self.wanted()?;
+        let (to, reason) = self.observed_liveness()?;
         let new_process = to == Liveness::Ready && self.incarnation != self.incarnation_recorded;
-        let new_goodbye = to == Liveness::Left && self.goodbye_waits;
-        let is_change = to != self.recorded || new_process || new_goodbye;
+        let new_departure = to == Liveness::Left && self.is_leave_pending;
+        let is_change = to != self.recorded || new_process || new_departure;
         (self.pending == PendingChange::None && is_change).then_some((to, reason))
     }
 
@@ -157,7 +157,7 @@ impl TrackedNode {
 
     /// Return whether its lease is the one that it was loaded with: this engine knows nothing of what its worker was granted.
     pub(super) fn has_loaded_lease(&self) -> bool {
-        (self.is_awaited() || self.is_announced) && self.owed_until == MonoMs::default()
+        (self.is_awaited() || self.is_announced) && self.granted_until == MonoMs::default()
     }
 
     pub(super) fn is_connected(&self) -> bool {

@@ -23,9 +23,9 @@ pub struct NodeAddress {
 impl Origin {
     /// Whether the worker is on the server's machine, and connects over loopback. A tunnel's two ends have different ports.
     pub fn is_local(&self) -> bool {
-        let plain = |end: SocketAddr| (end.ip().to_canonical(), end.port());
-        let source = plain(self.source);
-        source.0.is_loopback() && self.own.is_none_or(|own| plain(own) == source)
+        let canonical = |address: SocketAddr| (address.ip().to_canonical(), address.port());
+        let source = canonical(self.source);
+        source.0.is_loopback() && self.own.is_none_or(|local| canonical(local) == source)
     }
 
     /// Choose the address.
@@ -46,19 +46,25 @@ impl Origin {
             let is_in_doubt = outward.is_some() && (ip.is_loopback() || self.own.is_none());
             return NodeAddress { ip, is_in_doubt };
         }
-        let own = self.own.map_or(source, |own| own.ip().to_canonical());
-        if own.is_loopback() || in_use == Some(source) {
-            return NodeAddress { ip: source, is_in_doubt: own != source && !source.is_loopback() };
+        let local = self.own.map_or(source, |local| local.ip().to_canonical());
+        if local.is_loopback() || in_use == Some(source) {
+            return NodeAddress {
+                ip: source,
+                is_in_doubt: local != source && !source.is_loopback(),
+            };
         }
-        NodeAddress { ip: own, is_in_doubt: !source.is_loopback() && !are_neighbours(own, source) }
+        NodeAddress {
+            ip: local,
+            is_in_doubt: !source.is_loopback() && !are_neighbours(local, source),
+        }
     }
 }
 
 /// Whether two addresses are in one /24, or one /64 of IPv6. The two sides of a NAT are not.
-fn are_neighbours(one: IpAddr, other: IpAddr) -> bool {
-    match (one, other) {
-        (IpAddr::V4(one), IpAddr::V4(other)) => (one.to_bits() ^ other.to_bits()) >> 8 == 0,
-        (IpAddr::V6(one), IpAddr::V6(other)) => (one.to_bits() ^ other.to_bits()) >> 64 == 0,
+fn are_neighbours(left: IpAddr, right: IpAddr) -> bool {
+    match (left, right) {
+        (IpAddr::V4(left), IpAddr::V4(right)) => (left.to_bits() ^ right.to_bits()) >> 8 == 0,
+        (IpAddr::V6(left), IpAddr::V6(right)) => (left.to_bits() ^ right.to_bits()) >> 64 == 0,
         _ => false,
     }
 }
@@ -68,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_worker_gets_an_address_that_others_reach_or_one_that_is_in_doubt() {
+    fn the_chosen_address_is_reachable_or_marked_as_in_doubt() {
         const LO: &str = "127.0.0.1:5";
         // Own end, source, outward, in use; then the address, with `?` if it is in doubt.
         for (case, own, source, outward, in_use, expected) in [

@@ -33,7 +33,7 @@ impl ContainerSupport {
     /// Return the value with this position in the list; the default for one that is not known.
     pub fn of_number(number: u32) -> Self {
         let all = [Self::Failed, Self::NoOverlay, Self::NoPodman, Self::Images];
-        all.into_iter().find(|one| *one as u32 == number).unwrap_or_default()
+        all.into_iter().find(|support| *support as u32 == number).unwrap_or_default()
     }
 
     /// Describe what a node at this level is missing for `wanted`, and how to fix that.

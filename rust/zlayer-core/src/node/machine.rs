@@ -48,7 +48,7 @@ impl Machine {
     }
 
     /// Whether this is more like `other` than like `holder`, also after a reboot.
-    fn is_rather(self, other: Self, holder: Self) -> bool {
+    fn is_closer_to(self, other: Self, holder: Self) -> bool {
         let is_like = |known: Self| self.shares_host(known) && self.folder == known.folder;
         self.is_same(other)
             || (self.id == other.id && self.id != holder.id)
@@ -132,12 +132,13 @@ pub fn judge_claim(
         return ClaimStep::Admit;
     }
     if let Some(refused) = other.filter(|other| other.standing != Standing::Former) {
-        if claimant.is_rather(refused.machine, holder) {
+        if claimant.is_closer_to(refused.machine, holder) {
             return ClaimStep::Refuse;
         }
         // There may be further clones, so the node stays with its current machine until an
         // administrator chooses.
-        let is_holder = claimant.shares_host(holder) || claimant.is_rather(holder, refused.machine);
+        let is_holder =
+            claimant.shares_host(holder) || claimant.is_closer_to(holder, refused.machine);
         if refused.standing == Standing::Disputed && !is_holder {
             return ClaimStep::Dispute;
         }
@@ -168,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_restart_or_a_reboot_gets_past_a_worker_that_may_still_run() {
+    fn only_a_restart_or_a_reboot_is_admitted_while_the_holder_may_still_run() {
         for (claimant, steps) in [
             (Machine { address: 7, ..HOLDER }, [Admit; 4]),
             (rebooted(HOLDER), [Record, Ask, Record, Dispute]),
@@ -185,7 +186,7 @@ mod tests {
     #[test]
     fn a_refused_machine_stays_out_while_the_holder_reboots() {
         for machine in [COPY, CLONE, CLONE_WITH_OWN_ID] {
-            for (standing, of_third) in
+            for (standing, step_for_third) in
                 [(Standing::Disputed, Dispute), (Standing::Rejected, Record)]
             {
                 let refused = OtherMachine { machine, address: String::new(), standing };
@@ -193,7 +194,7 @@ mod tests {
                 assert_eq!([machine, rebooted(machine)].map(judge), [Refuse; 2], "{machine:?}");
                 assert_eq!([HOLDER, rebooted(HOLDER)].map(judge), [Admit, Record], "{machine:?}");
                 let third = Machine { id: 3, boot: 3, folder: 1, address: 3 };
-                assert_eq!(judge(third), of_third);
+                assert_eq!(judge(third), step_for_third);
             }
         }
     }

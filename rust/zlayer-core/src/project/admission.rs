@@ -23,8 +23,8 @@ impl ProjectRecord {
         }
         // This is not in `restrict`, where it would suspend the schedules of versions that earlier
         // releases admitted.
-        if let Some(most) = self.max_time_ms.filter(|_| spec.is_job()) {
-            spec.update.stop_within_ms = spec.update.stop_within_ms.min(most);
+        if let Some(max_time_ms) = self.max_time_ms.filter(|_| spec.is_job()) {
+            spec.update.stop_within_ms = spec.update.stop_within_ms.min(max_time_ms);
         }
         spec.complete_job();
         if let Some(job) = &mut spec.job {
@@ -50,48 +50,56 @@ impl ProjectRecord {
         let user = author.user.or(self.user.as_deref());
         if spec.user.is_some() && spec.user.as_deref() != user {
             let account = user.unwrap_or("the worker's account");
-            let whose = match author.user {
+            let subject = match author.user {
                 Some(_) => format!("the work of token {}", author.name),
                 None => format!("project {name}"),
             };
-            return refuse("user", format!("{whose} runs as {account}: leave it out"));
+            return refuse("user", format!("{subject} runs as {account}: leave it out"));
         }
         spec.user = user.map(str::to_owned);
         author.user.map_or("", |_| author.name).clone_into(&mut spec.owner);
-        if let (Some(job), Some(most)) = (&mut spec.job, self.max_time_ms) {
-            let asked = *job.timeout_ms.get_or_insert(most);
-            if asked > most {
-                let (most, asked) = (duration(most), duration(asked));
-                return refuse("timeout", format!("at most {most} in project {name}, got {asked}"));
+        if let (Some(job), Some(limit)) = (&mut spec.job, self.max_time_ms) {
+            let timeout = *job.timeout_ms.get_or_insert(limit);
+            if timeout > limit {
+                let (limit, timeout) = (format_duration(limit), format_duration(timeout));
+                return refuse(
+                    "timeout",
+                    format!("at most {limit} in project {name}, got {timeout}"),
+                );
             }
         }
         if self.sandbox && !spec.is_contained() {
-            let why = format!("project {name} requires an image or a sandbox: set sandbox: true");
-            return refuse("sandbox", format!("{why}, or use `run --sandbox`"));
+            let reason =
+                format!("project {name} requires an image or a sandbox: set sandbox: true");
+            return refuse("sandbox", format!("{reason}, or use `run --sandbox`"));
         }
-        if let Some(low) = spec.published().iter().find(|port| port.port < 1024 && user.is_some()) {
-            let why = format!("{low} is privileged, and project {name} runs under an account");
-            return refuse("publish", format!("{why}: use a port from 1024 up, or a route"));
+        if let Some(privileged) =
+            spec.published().iter().find(|port| port.port < 1024 && user.is_some())
+        {
+            let reason =
+                format!("{privileged} is privileged, and project {name} runs under an account");
+            return refuse("publish", format!("{reason}: use a port from 1024 up, or a route"));
         }
         // With an image, `workdir` is not a host path.
         let workdir = spec.workdir.as_ref().filter(|_| spec.image.is_none());
         workdir.into_iter().try_for_each(|path| self.check_path("workdir", path))?;
         for (volume, host) in
-            spec.volumes.iter().filter_map(|(name, one)| Some((name, one.host.as_ref()?)))
+            spec.volumes.iter().filter_map(|(name, declared)| Some((name, declared.host.as_ref()?)))
         {
             self.check_path(&format!("volumes.{volume}.host"), host)?;
         }
-        check_grants(name, &spec.allow).or_else(|why| refuse("allow", why))?;
-        if let (Some(job), Some(most)) = (&mut spec.job, self.max_priority) {
+        check_grants(name, &spec.allow).or_else(|reason| refuse("allow", reason))?;
+        if let (Some(job), Some(max_priority)) = (&mut spec.job, self.max_priority) {
             // A job that names no priority has 0, which must not be refused.
-            if job.priority != 0 && job.priority > most {
-                let why = format!("at most {most} in project {name}, got {}", job.priority);
-                return refuse("job.priority", why);
+            if job.priority != 0 && job.priority > max_priority {
+                let reason =
+                    format!("at most {max_priority} in project {name}, got {}", job.priority);
+                return refuse("job.priority", reason);
             }
-            job.priority = job.priority.min(most);
+            job.priority = job.priority.min(max_priority);
         }
         match spec.place.selector.and(&self.select) {
-            Ok(both) => spec.place.selector = both,
+            Ok(combined) => spec.place.selector = combined,
             Err(error) => return refuse("select", format!("with that of project {name}: {error}")),
         }
         Ok(())
@@ -99,8 +107,8 @@ impl ProjectRecord {
 
     /// Whether a stored declaration meets the present settings.
     pub(crate) fn has_admitted(&self, spec: &Spec) -> bool {
-        let mut again = spec.clone();
-        self.restrict(&mut again, Member::behind(spec)).is_ok() && again == *spec
+        let mut readmitted = spec.clone();
+        self.restrict(&mut readmitted, Member::owning(spec)).is_ok() && readmitted == *spec
     }
 
     fn check_path(&self, field: &str, path: &str) -> Result<(), ServiceError> {
@@ -109,16 +117,16 @@ impl ProjectRecord {
         }
         let (name, allowed) = (&self.name, self.allow_paths.join(", "));
         let allowed = if allowed.is_empty() { "none" } else { &allowed };
-        let why = format!(
+        let reason = format!(
             "{path} is outside the paths of project {name} ({allowed}); an admin sets them with {}",
             Advice::new(AdviceVerb::ProjectAllowPath, name)
         );
-        refuse(field, why)
+        refuse(field, reason)
     }
 }
 
 /// Write milliseconds as in a job file, such as `1h30m`.
-fn duration(mut ms: u64) -> String {
+fn format_duration(mut ms: u64) -> String {
     let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s"), (1, "ms")];
     let parts = units.into_iter().filter_map(|(size, unit)| {
         let count = ms / size;
@@ -128,8 +136,8 @@ fn duration(mut ms: u64) -> String {
     parts.collect()
 }
 
-fn refuse(field: &str, why: String) -> Result<(), ServiceError> {
-    Err(ServiceError::Invalid { field: field.to_owned(), why })
+fn refuse(field: &str, reason: String) -> Result<(), ServiceError> {
+    Err(ServiceError::Invalid { field: field.to_owned(), why: reason })
 }
 
 /// Check that grants cover only values, locks and elections below `PROJECT/`.
@@ -137,16 +145,18 @@ fn refuse(field: &str, why: String) -> Result<(), ServiceError> {
 /// # Errors
 /// A message that names the grant that reaches outside the project.
 pub fn check_grants(project: &str, grants: &[Grant]) -> Result<(), String> {
-    let own = format!("{project}/");
+    let project_prefix = format!("{project}/");
     let is_outside = |grant: &&Grant| match grant {
         Grant::ReadValues(prefix)
         | Grant::WriteValues(prefix)
         | Grant::Lock(prefix)
-        | Grant::Elect(prefix) => project != DEFAULT && !prefix.starts_with(&own),
+        | Grant::Elect(prefix) => project != DEFAULT && !prefix.starts_with(&project_prefix),
         // Responses to these requests are filtered by project.
         Grant::ReadNodes | Grant::ReadServices | Grant::ReadEvents => false,
     };
     grants.iter().find(is_outside).map_or(Ok(()), |grant| {
-        Err(format!("{grant} is outside project {project}: its prefix must begin with {own}"))
+        Err(format!(
+            "{grant} is outside project {project}: its prefix must begin with {project_prefix}"
+        ))
     })
 }

@@ -15,7 +15,7 @@ pub struct Member<'a> {
 
 impl<'a> Member<'a> {
     /// Return the member whose account a stored version runs as; one without an account if it runs as its project's.
-    pub(super) fn behind(spec: &'a Spec) -> Self {
+    pub(super) fn owning(spec: &'a Spec) -> Self {
         Self { name: &spec.owner, user: spec.user.as_deref().filter(|_| !spec.owner.is_empty()) }
     }
 
@@ -24,15 +24,15 @@ impl<'a> Member<'a> {
     ///
     /// # Errors
     /// A human-readable refusal that ends with the attempted action.
-    pub fn check_use(self, service: &str, spec: &Spec, deed: &str) -> Result<(), String> {
-        let Member { name: owner, user: Some(user) } = Member::behind(spec) else { return Ok(()) };
+    pub fn check_use(self, service: &str, spec: &Spec, action: &str) -> Result<(), String> {
+        let Member { name: owner, user: Some(user) } = Member::owning(spec) else { return Ok(()) };
         if (self.name, self.user) == (owner, Some(user)) {
             return Ok(());
         }
         let name = local_name(service);
-        let who = if self.name == owner { "a token with that account" } else { owner };
+        let permitted = if self.name == owner { "a token with that account" } else { owner };
         Err(format!(
-            "{name} runs as the account {user} of token {owner}: only {who} or an admin may {deed}"
+            "{name} runs as the account {user} of token {owner}: only {permitted} or an admin may {action}"
         ))
     }
 
@@ -51,10 +51,12 @@ impl<'a> Member<'a> {
         let run = runs.find(|run| run.node_of_lane(fence).is_some());
         let version =
             run.map(|run| run.version).or_else(|| Some(service.replica(fence)?.1.version));
-        let meant =
-            service.versions.iter().filter(|(number, _)| version.is_none_or(|one| one == **number));
-        for (_, one) in meant {
-            self.check_use(&service.name, &one.spec, "enter it or copy its files")?;
+        let candidates = service
+            .versions
+            .iter()
+            .filter(|(number, _)| version.is_none_or(|version| version == **number));
+        for (_, record) in candidates {
+            self.check_use(&service.name, &record.spec, "enter it or copy its files")?;
         }
         let lanes = run.into_iter().flat_map(|run| &run.traces).map(|trace| trace.fence);
         Ok(version.map(|_| lanes.collect()))
@@ -64,9 +66,9 @@ impl<'a> Member<'a> {
     ///
     /// # Errors
     /// A human-readable refusal.
-    pub fn check_volumes(self, service: &ServiceRecord, deed: &str) -> Result<(), String> {
+    pub fn check_volumes(self, service: &ServiceRecord, action: &str) -> Result<(), String> {
         let mut specs = service.current_specs().filter(|spec| spec.has_named_volumes());
-        specs.try_for_each(|spec| self.check_use(&service.name, spec, deed))
+        specs.try_for_each(|spec| self.check_use(&service.name, spec, action))
     }
 
     /// Check that this member may use recorded volumes, whatever their service declares now, and also once it is removed.
@@ -77,15 +79,17 @@ impl<'a> Member<'a> {
         self,
         key: &str,
         slots: impl Iterator<Item = (u32, &'v SlotVolumes)>,
-        is_meant: impl Fn(&str) -> bool,
+        is_selected: impl Fn(&str) -> bool,
     ) -> Result<(), String> {
-        for (slot, own) in slots {
-            for (name, VolumeOwner { token, user }) in &own.owners {
-                if is_meant(name) && (self.name, self.user) != (token.as_str(), Some(user.as_str()))
+        for (slot, volumes) in slots {
+            for (name, VolumeOwner { token, user }) in &volumes.owners {
+                if is_selected(name)
+                    && (self.name, self.user) != (token.as_str(), Some(user.as_str()))
                 {
-                    let who = if self.name == token { "a token with that account" } else { token };
+                    let permitted =
+                        if self.name == token { "a token with that account" } else { token };
                     return Err(format!(
-                        "volume {} belongs to the account {user} of token {token}: only {who} or an admin may use it",
+                        "volume {} belongs to the account {user} of token {token}: only {permitted} or an admin may use it",
                         local_name(&volume_name(key, slot, name))
                     ));
                 }

@@ -154,9 +154,9 @@ impl ProjectRecord {
         let is_below_defaults = |(_, quota): &&(&str, &Quota)| {
             let Defaults { cpu_millicores: cpu, memory_bytes: memory } = self.defaults;
             // A quota of zero deliberately closes a project.
-            let is_below = |most: u64, default| most > 0 && Some(most) < default;
-            quota.cpu_millicores.is_some_and(|most| is_below(most, cpu.map(u64::from)))
-                || quota.memory_bytes.is_some_and(|most| is_below(most, memory))
+            let is_below = |limit: u64, default| limit > 0 && Some(limit) < default;
+            quota.cpu_millicores.is_some_and(|limit| is_below(limit, cpu.map(u64::from)))
+                || quota.memory_bytes.is_some_and(|limit| is_below(limit, memory))
         };
         Err(if !is_project_name(&self.name) {
             ("name", PROJECT_RULE.into())

@@ -269,7 +269,9 @@ impl NodeRecord {
     /// Return the labels that selectors see: the stored ones, and those that follow from its inventory.
     pub fn all_labels(&self) -> Cow<'_, Labels> {
         let mut labels = Cow::Borrowed(&self.labels);
-        if let Some(inventory) = self.inventory.as_ref().filter(|one| !one.gpu_model.is_empty()) {
+        if let Some(inventory) =
+            self.inventory.as_ref().filter(|inventory| !inventory.gpu_model.is_empty())
+        {
             labels
                 .to_mut()
                 .insert(crate::names::labels::GPU_MODEL.to_owned(), inventory.gpu_model.clone());

@@ -27,7 +27,9 @@ impl Amounts {
         Self {
             cpu_millicores: times(demand.cpu_millicores.into()),
             memory_bytes: times(demand.memory_bytes),
-            devices: devices.map(|one| (one.kind.clone(), times(one.thousandths.into()))).collect(),
+            devices: devices
+                .map(|device| (device.kind.clone(), times(device.thousandths.into())))
+                .collect(),
         }
     }
 
@@ -59,11 +61,11 @@ impl Amounts {
         scaled
     }
 
-    fn combine(&mut self, other: &Self, with: impl Fn(u64, u64) -> u64) {
-        self.cpu_millicores = with(self.cpu_millicores, other.cpu_millicores);
-        self.memory_bytes = with(self.memory_bytes, other.memory_bytes);
+    fn combine(&mut self, other: &Self, operation: impl Fn(u64, u64) -> u64) {
+        self.cpu_millicores = operation(self.cpu_millicores, other.cpu_millicores);
+        self.memory_bytes = operation(self.memory_bytes, other.memory_bytes);
         for (kind, amount) in &other.devices {
-            match with(self.device(kind), *amount) {
+            match operation(self.device(kind), *amount) {
                 0 => self.devices.remove(kind),
                 sum => self.devices.insert(kind.clone(), sum),
             };

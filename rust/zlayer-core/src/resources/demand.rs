@@ -186,20 +186,20 @@ impl Demand {
             return error("devices", format!("at most {DEVICES_MAX} kinds"));
         }
         let mut kinds = BTreeSet::new();
-        for (at, device) in self.devices.iter().enumerate() {
+        for (index, device) in self.devices.iter().enumerate() {
             if !is_name(&device.kind) || !kinds.insert(&device.kind) {
-                let why = format!("a kind that is given once, {NAME_RULE}");
-                return error(format!("devices[{at}].kind"), why);
+                let reason = format!("a kind that is given once, {NAME_RULE}");
+                return error(format!("devices[{index}].kind"), reason);
             }
             let amount = device.thousandths;
             let is_share = (1..WHOLE_DEVICE).contains(&amount);
             let is_whole = amount.is_multiple_of(WHOLE_DEVICE)
                 && (1..=WHOLE_DEVICES_MAX).contains(&device.whole());
             if !is_share && !is_whole {
-                let why = format!(
+                let reason = format!(
                     "1 to 999 thousandths of one device, or 1 to {WHOLE_DEVICES_MAX} whole ones; got {amount} thousandths"
                 );
-                return error(format!("devices[{at}].thousandths"), why);
+                return error(format!("devices[{index}].thousandths"), reason);
             }
         }
         Ok(())
@@ -210,13 +210,16 @@ impl Demand {
             return error("ports", format!("at most {PORTS_MAX}"));
         }
         let (mut names, mut numbers) = (BTreeSet::new(), BTreeSet::new());
-        for (at, port) in self.ports.iter().enumerate() {
+        for (index, port) in self.ports.iter().enumerate() {
             if !is_name(&port.name) || !names.insert(&port.name) {
-                let why = format!("a name that is given once, {NAME_RULE}");
-                return error(format!("ports[{at}].name"), why);
+                let reason = format!("a name that is given once, {NAME_RULE}");
+                return error(format!("ports[{index}].name"), reason);
             }
             if port.port != 0 && !numbers.insert(port.port) {
-                return error(format!("ports[{at}].port"), format!("{} is given twice", port.port));
+                return error(
+                    format!("ports[{index}].port"),
+                    format!("{} is given twice", port.port),
+                );
             }
         }
         Ok(())
@@ -234,14 +237,17 @@ impl Demand {
 
     /// Return the thousandths of devices of a kind.
     pub fn device(&self, kind: &str) -> u32 {
-        self.devices.iter().find(|one| one.kind == kind).map_or(0, |one| one.thousandths)
+        self.devices
+            .iter()
+            .find(|device| device.kind == kind)
+            .map_or(0, |device| device.thousandths)
     }
 
     /// Whether it asks for at least as much CPU, memory and devices as another.
     pub fn covers(&self, other: &Self) -> bool {
         self.cpu_millicores >= other.cpu_millicores
             && self.memory_bytes >= other.memory_bytes
-            && other.devices.iter().all(|one| self.device(&one.kind) >= one.thousandths)
+            && other.devices.iter().all(|device| self.device(&device.kind) >= device.thousandths)
     }
 
     /// Whether `other`, which may belong to any service, fits wherever this demand fits.
@@ -288,6 +294,6 @@ impl Demand {
     }
 }
 
-fn error<T>(field: impl Into<String>, why: impl Into<String>) -> Result<T, DemandError> {
-    Err(DemandError { field: field.into(), why: why.into() })
+fn error<T>(field: impl Into<String>, reason: impl Into<String>) -> Result<T, DemandError> {
+    Err(DemandError { field: field.into(), why: reason.into() })
 }

@@ -75,7 +75,7 @@ impl Schedule {
     }
 
     /// Whether another schedule has the same cron line and zone.
-    pub fn has_instants_of(&self, other: &Self) -> bool {
+    pub fn has_same_instants(&self, other: &Self) -> bool {
         (&self.cron, &self.zone) == (&other.cron, &other.zone)
     }
 

@@ -16,8 +16,8 @@ fn ms(time: &str) -> u64 {
 fn assert_runs(cron: &str, zone: &str, after: &str, expected: &[&str]) {
     let schedule = schedule(cron, zone);
     schedule.check().unwrap();
-    let found: Vec<u64> = schedule.instants_after(ms(after)).take(expected.len()).collect();
-    assert_eq!(found, expected.iter().map(|time| ms(time)).collect::<Vec<_>>());
+    let instants: Vec<u64> = schedule.instants_after(ms(after)).take(expected.len()).collect();
+    assert_eq!(instants, expected.iter().map(|time| ms(time)).collect::<Vec<_>>());
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn a_repeated_fixed_time_runs_the_first_time_only() {
 }
 
 #[test]
-fn a_field_for_the_second_changes_neither() {
+fn a_seconds_field_does_not_change_how_clock_changes_are_handled() {
     let expected = ["2027-03-28T03:00+02:00", "2027-03-29T02:30:15+02:00"];
     assert_runs("15 30 2 * * *", "Europe/Berlin", "2027-03-27T12:00Z", &expected);
     let expected =
@@ -95,10 +95,10 @@ fn errors_name_the_field_and_the_fault() {
         ("@daily", "Etc/Unknown", "zone", "is not a time zone"),
         ("@daily", "", "zone", "is not a time zone"),
     ];
-    for (cron, zone, field, why) in cases {
+    for (cron, zone, field, reason) in cases {
         let error = schedule(cron, zone).check().unwrap_err();
         assert_eq!(error.field, field, "{error}");
-        assert!(error.why.contains(why), "{error}");
+        assert!(error.why.contains(reason), "{error}");
         assert_eq!(schedule(cron, zone).next_after(0), None);
     }
     let late = Schedule { catch_up_ms: u64::MAX, ..Schedule::new("@daily") };
@@ -106,8 +106,8 @@ fn errors_name_the_field_and_the_fault() {
 }
 
 #[test]
-fn only_the_line_is_required() {
-    let read: Schedule = serde_json::from_str(r#"{"cron": "@daily"}"#).unwrap();
-    assert_eq!(read, Schedule::new("@daily"));
-    assert_eq!((read.zone.as_str(), read.overlap), ("UTC", Overlap::Skip));
+fn only_the_cron_expression_is_required() {
+    let parsed: Schedule = serde_json::from_str(r#"{"cron": "@daily"}"#).unwrap();
+    assert_eq!(parsed, Schedule::new("@daily"));
+    assert_eq!((parsed.zone.as_str(), parsed.overlap), ("UTC", Overlap::Skip));
 }

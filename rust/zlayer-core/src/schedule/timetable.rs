@@ -19,7 +19,7 @@ use super::error::ScheduleError;
 const CRON_BYTES_MAX: usize = 256;
 const ZONE_BYTES_MAX: usize = 64;
 
-const CRON_FORM: &str =
+const CRON_HINT: &str =
     "write minute, hour, day of month, month and day of week, such as \"30 2 * * *\"";
 
 /// A cron line in a zone.
@@ -31,16 +31,18 @@ pub(super) struct Timetable {
 
 impl Timetable {
     pub(super) fn parse(line: &str, zone: &str) -> Result<Self, ScheduleError> {
-        let wrong = |why| ScheduleError { field: "cron", why };
+        let invalid = |reason| ScheduleError { field: "cron", why: reason };
         if line.len() > CRON_BYTES_MAX {
-            return Err(wrong(format!(
+            return Err(invalid(format!(
                 "the cron expression must be at most {CRON_BYTES_MAX} bytes"
             )));
         }
         let parse = |both_days| {
             let parser = CronParser::builder().year(Year::Disallowed).sloppy_ranges(true);
             let parsed = parser.dom_and_dow(both_days).build().parse(line);
-            parsed.map_err(|error| wrong(format!("{line:?}: {}; {CRON_FORM}", fault(line, &error))))
+            parsed.map_err(|error| {
+                invalid(format!("{line:?}: {}; {CRON_HINT}", describe_error(line, &error)))
+            })
         };
         // Names such as `@daily` have their fields only once they are parsed.
         let plain = parse(false)?;
@@ -57,8 +59,8 @@ impl Timetable {
         if self.next_match(TimeZone::UTC.to_datetime(Timestamp::UNIX_EPOCH), false).is_some() {
             return Ok(());
         }
-        let why = "no date matches it, so the job would never run; check the day and the month";
-        Err(ScheduleError { field: "cron", why: why.to_owned() })
+        let reason = "no date matches it, so the job would never run; check the day and the month";
+        Err(ScheduleError { field: "cron", why: reason.to_owned() })
     }
 
     /// Return the first instant after this one, in Unix milliseconds.
@@ -107,19 +109,19 @@ impl Timetable {
 }
 
 fn find_zone(name: &str) -> Result<TimeZone, ScheduleError> {
-    let wrong = |why| ScheduleError { field: "zone", why };
+    let invalid = |reason| ScheduleError { field: "zone", why: reason };
     if name.len() > ZONE_BYTES_MAX {
-        return Err(wrong(format!("the time zone name must be at most {ZONE_BYTES_MAX} bytes")));
+        return Err(invalid(format!("the time zone name must be at most {ZONE_BYTES_MAX} bytes")));
     }
     TimeZoneDatabase::bundled().get(name).ok().filter(|zone| !zone.is_unknown()).ok_or_else(|| {
-        wrong(format!(
+        invalid(format!(
             "{name:?} is not a time zone; use an IANA name, such as Europe/Berlin or UTC"
         ))
     })
 }
 
 /// Say what is wrong with a line, and in which field.
-fn fault(line: &str, error: &CronError) -> String {
+fn describe_error(line: &str, error: &CronError) -> String {
     const NAMES: [&str; 6] = [
         "second (0-59)",
         "minute (0-59)",
@@ -136,16 +138,16 @@ fn fault(line: &str, error: &CronError) -> String {
         return format!("it needs 5 fields and has {}", fields.len());
     }
     let parser = CronParser::builder().sloppy_ranges(true).build();
-    let is_wrong = |&place: &usize| {
+    let is_wrong = |&position: &usize| {
         let mut alone = vec!["*"; fields.len()];
-        alone[place] = fields[place];
+        alone[position] = fields[position];
         parser.parse(&alone.join(" ")).is_err()
     };
     (0..fields.len()).find(is_wrong).map_or_else(
         || error.to_string(),
-        |place| {
-            let name = NAMES[NAMES.len() - fields.len() + place];
-            format!("{:?} is not a valid {name}", fields[place])
+        |position| {
+            let name = NAMES[NAMES.len() - fields.len() + position];
+            format!("{:?} is not a valid {name}", fields[position])
         },
     )
 }

@@ -13,11 +13,15 @@ pub struct SelectorError {
     pub why: String,
 }
 
-const FORMS: &str = "a selector is key, !key, key=value, key!=value, key in (a,b) or key notin (a,b), joined by commas";
+const ACCEPTED_FORMATS: &str = "a selector is key, !key, key=value, key!=value, key in (a,b) or key notin (a,b), joined by commas";
 
 impl fmt::Display for SelectorError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { text, character, why } = self;
-        write!(f, "selector '{}': character {character}: {why}; {FORMS}", text.escape_debug())
+        write!(
+            f,
+            "selector '{}': character {character}: {why}; {ACCEPTED_FORMATS}",
+            text.escape_debug()
+        )
     }
 }

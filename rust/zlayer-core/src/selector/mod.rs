@@ -39,8 +39,11 @@ impl Selector {
     /// # Errors
     /// Its text would be too long to be read again.
     pub fn and(&self, other: &Self) -> Result<Self, SelectorError> {
-        let further = other.requirements.iter().filter(|one| !self.requirements.contains(one));
-        let requirements = self.requirements.iter().chain(further).cloned().collect();
+        let additional = other
+            .requirements
+            .iter()
+            .filter(|requirement| !self.requirements.contains(requirement));
+        let requirements = self.requirements.iter().chain(additional).cloned().collect();
         Self { requirements }.to_string().parse()
     }
 
@@ -54,8 +57,8 @@ impl Selector {
     pub fn excludes(&self, other: &Self) -> bool {
         let both = || self.requirements.iter().chain(&other.requirements);
         self.keys().any(|key| {
-            let rules = || both().filter(|one| one.key == key);
-            let named = rules().flat_map(|one| match &one.condition {
+            let rules = || both().filter(|requirement| requirement.key == key);
+            let named = rules().flat_map(|requirement| match &requirement.condition {
                 ValueRule::In(values) => values.iter().cloned().collect(),
                 _ => Vec::new(),
             });
@@ -63,7 +66,9 @@ impl Selector {
             // mention.
             let values = named.chain(["?".to_owned()]);
             let labels = values.map(|value| [(key.to_owned(), value)].into_iter().collect());
-            !labels.chain([Labels::new()]).any(|labels| rules().all(|one| one.matches(&labels)))
+            !labels
+                .chain([Labels::new()])
+                .any(|labels| rules().all(|requirement| requirement.matches(&labels)))
         })
     }
 
@@ -104,8 +109,8 @@ impl FromStr for Selector {
 impl fmt::Display for Selector {
     /// Write the selector in its one normal spelling, which reads back as the same.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (at, requirement) in self.requirements.iter().enumerate() {
-            if at > 0 {
+        for (index, requirement) in self.requirements.iter().enumerate() {
+            if index > 0 {
                 f.write_str(",")?;
             }
             requirement.fmt(f)?;

@@ -19,17 +19,17 @@ const ECHO_MAX: usize = 80;
 pub(super) fn requirements(text: &str) -> Result<Vec<Requirement>, SelectorError> {
     let mut reader = Reader { text, at: 0 };
     if text.len() > SELECTOR_BYTES_MAX {
-        let why = format!("it has {} bytes; at most {SELECTOR_BYTES_MAX} are read", text.len());
-        return Err(reader.error(0, why));
+        let reason = format!("it has {} bytes; at most {SELECTOR_BYTES_MAX} are read", text.len());
+        return Err(reader.error(0, reason));
     }
-    let mut found = Vec::new();
+    let mut requirements = Vec::new();
     if reader.peek().is_none() {
-        return Ok(found);
+        return Ok(requirements);
     }
     loop {
-        found.push(reader.requirement()?);
+        requirements.push(reader.requirement()?);
         match reader.peek() {
-            None => return Ok(found),
+            None => return Ok(requirements),
             Some(',') => reader.take(1),
             Some(_) => return Err(reader.unexpected("expected ',' or the end")),
         }
@@ -116,14 +116,14 @@ impl<'a> Reader<'a> {
         if self.peek() == Some(')') {
             return Err(self.unexpected("expected at least one value"));
         }
-        let mut found = BTreeSet::new();
+        let mut values = BTreeSet::new();
         loop {
-            found.insert(self.value()?);
+            values.insert(self.value()?);
             match self.peek() {
                 Some(',') => self.take(1),
                 Some(')') => {
                     self.take(1);
-                    return Ok(found);
+                    return Ok(values);
                 }
                 _ => return Err(self.unexpected("expected ',' or ')'")),
             }
@@ -160,7 +160,7 @@ impl<'a> Reader<'a> {
         let end = rest.find(ends_word).unwrap_or(rest.len());
         let found: String = match rest.chars().next() {
             None => "the end".to_owned(),
-            Some(sign) if end == 0 => format!("'{}'", sign.escape_debug()),
+            Some(character) if end == 0 => format!("'{}'", character.escape_debug()),
             Some(_) => {
                 let word: String = rest[..end].chars().take(ECHO_MAX).collect();
                 format!("'{}'", word.escape_debug())
@@ -169,11 +169,11 @@ impl<'a> Reader<'a> {
         self.error(self.at, format!("{expected}; found {found}"))
     }
 
-    fn error(&self, at: usize, why: String) -> SelectorError {
+    fn error(&self, offset: usize, reason: String) -> SelectorError {
         SelectorError {
             text: self.text.chars().take(ECHO_MAX).collect(),
-            character: self.text[..at].chars().count() + 1,
-            why,
+            character: self.text[..offset].chars().count() + 1,
+            why: reason,
         }
     }
 }

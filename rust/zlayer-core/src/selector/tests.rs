@@ -8,12 +8,13 @@ use super::{Requirement, SELECTOR_BYTES_MAX, Selector, ValueRule};
 use crate::record::Labels;
 
 fn selects(text: &str, labels: &[(&str, &str)]) -> bool {
-    let labels: Labels = labels.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
+    let labels: Labels =
+        labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
     text.parse::<Selector>().unwrap().matches(&labels)
 }
 
 #[test]
-fn each_form_selects_what_it_says() {
+fn each_kind_of_requirement_matches_the_right_labels() {
     let labels = [("gpu", "a100"), ("zone", "eu-1"), ("empty", "")];
     for text in [
         "",
@@ -46,7 +47,7 @@ fn a_key_may_be_named_as_an_operator() {
 }
 
 #[test]
-fn an_error_names_the_place_and_what_belongs_there() {
+fn an_error_names_the_position_and_what_was_expected() {
     for (text, character, part) in [
         ("=", 1, "expected a key"),
         ("gpu,", 5, "found the end"),
@@ -75,7 +76,7 @@ fn an_error_names_the_place_and_what_belongs_there() {
 }
 
 #[test]
-fn a_long_text_is_refused_and_not_repeated() {
+fn a_long_selector_is_rejected_and_truncated_in_the_error() {
     let error = "a,".repeat(SELECTOR_BYTES_MAX).parse::<Selector>().unwrap_err();
     assert!(error.to_string().contains("4096 bytes; at most 2048"));
     assert!(error.to_string().len() < 400);
@@ -104,7 +105,7 @@ fn condition() -> impl Strategy<Value = ValueRule> {
 
 proptest! {
     #[test]
-    fn the_normal_spelling_reads_back(
+    fn the_canonical_form_round_trips(
         requirements in proptest::collection::vec((word(), condition()), 0..5),
     ) {
         let requirements =
@@ -116,7 +117,7 @@ proptest! {
     }
 
     #[test]
-    fn any_text_is_read_or_refused_at_a_place_within_it(text in "[ab=!,() é\u{7}]{0,12}|\\PC{0,20}") {
+    fn any_text_parses_or_fails_at_a_position_within_it(text in "[ab=!,() é\u{7}]{0,12}|\\PC{0,20}") {
         match text.parse::<Selector>() {
             Ok(selector) => {
                 let keys: BTreeSet<_> = selector.keys().collect();

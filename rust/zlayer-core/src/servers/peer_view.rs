@@ -17,7 +17,7 @@ const ANSWER_LIMIT_MIN_MS: u64 = 1_000;
 
 /// Minimum spacing of two regular probes, in percent of the interval. It is below 100 because
 /// timers fire late by varying amounts.
-const APART_PERCENT: u64 = 95;
+const PROBE_SPACING_PERCENT: u64 = 95;
 
 /// The settings that all nodes in mode `static` share, from one node's point of view.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -77,15 +77,17 @@ impl PeerView {
 
     /// Record a healthy response, and the leader that it names.
     pub fn good(&mut self, id: NodeId, at: MonoMs, leader: NodeId) {
-        let known = self.last.entry(id).or_default();
-        (known.good_at, known.refused, known.leader) = (Some(at), None, Some(leader));
+        let observation = self.last.entry(id).or_default();
+        (observation.good_at, observation.refused, observation.leader) =
+            (Some(at), None, Some(leader));
     }
 
     /// Record why a probe failed. Return whether the reason has changed.
-    pub fn bad(&mut self, id: NodeId, why: &str) -> bool {
-        let known = self.last.entry(id).or_default();
-        let is_new = known.refused.as_deref() != Some(why);
-        (known.refused, known.leader, known.returned_at) = (Some(why.to_owned()), None, None);
+    pub fn bad(&mut self, id: NodeId, reason: &str) -> bool {
+        let observation = self.last.entry(id).or_default();
+        let is_new = observation.refused.as_deref() != Some(reason);
+        (observation.refused, observation.leader, observation.returned_at) =
+            (Some(reason.to_owned()), None, None);
         is_new
     }
 
@@ -96,7 +98,8 @@ impl PeerView {
     /// The answers themselves are usually closer together, because the first one needs a new connection.
     pub fn returned(&mut self, id: NodeId, sent: MonoMs) -> bool {
         let returned_at = *self.last.entry(id).or_default().returned_at.get_or_insert(sent);
-        sent.since(returned_at) >= self.rules.interval_ms.saturating_mul(APART_PERCENT) / 100
+        sent.since(returned_at)
+            >= self.rules.interval_ms.saturating_mul(PROBE_SPACING_PERCENT) / 100
     }
 
     /// Whether a returning node may count as healthy before the second probe interval, because a
@@ -115,20 +118,21 @@ impl PeerView {
     /// Record that this node has received all of a peer's desired state, and whether that peer was
     /// ready. Return whether this is new information.
     pub fn caught_up(&mut self, id: NodeId, is_ready: bool) -> bool {
-        let known = self.last.entry(id).or_default();
-        let is_new = known.caught_up < Some(is_ready);
-        known.caught_up = known.caught_up.max(Some(is_ready));
+        let observation = self.last.entry(id).or_default();
+        let is_new = observation.caught_up < Some(is_ready);
+        observation.caught_up = observation.caught_up.max(Some(is_ready));
         is_new
     }
 
     /// Return the leader that a node named with its last answer, if that was good.
     pub fn named_by(&self, id: NodeId) -> Option<NodeId> {
-        self.last.get(&id).and_then(|known| known.leader)
+        self.last.get(&id).and_then(|observation| observation.leader)
     }
 
     /// Return the leaders that healthy nodes name, except `leader`.
     pub fn other_leaders(&self, leader: NodeId) -> Vec<NodeId> {
-        let mut others: Vec<NodeId> = self.last.values().filter_map(|known| known.leader).collect();
+        let mut others: Vec<NodeId> =
+            self.last.values().filter_map(|observation| observation.leader).collect();
         others.sort_unstable();
         others.dedup();
         others.retain(|other| *other != leader);
@@ -137,25 +141,26 @@ impl PeerView {
 
     /// Return how long a node has been silent, milliseconds, and why. 0 while it answers its probes; nothing if it never did.
     pub fn silence(&self, id: NodeId, now: MonoMs) -> (Option<u64>, Option<String>) {
-        let Some(known) = self.last.get(&id) else { return (None, None) };
-        let silent =
-            known.good_at.map(|at| if known.refused.is_none() { 0 } else { now.since(at) });
-        (silent, known.refused.clone())
+        let Some(observation) = self.last.get(&id) else { return (None, None) };
+        let silent = observation
+            .good_at
+            .map(|at| if observation.refused.is_none() { 0 } else { now.since(at) });
+        (silent, observation.refused.clone())
     }
 
     /// Whether a node has answered well within this time, milliseconds.
-    pub fn is_heard(&self, id: NodeId, now: MonoMs, within: u64) -> bool {
-        let good_at = self.last.get(&id).and_then(|known| known.good_at);
-        good_at.is_some_and(|at| now.since(at) <= within)
+    pub fn is_heard(&self, id: NodeId, now: MonoMs, within_ms: u64) -> bool {
+        let good_at = self.last.get(&id).and_then(|observation| observation.good_at);
+        good_at.is_some_and(|at| now.since(at) <= within_ms)
     }
 
     /// Whether this node has caught up with all peers, or with one peer that is itself ready. After
     /// the failure threshold, it counts as ready regardless.
     pub fn is_ready(&self, now: MonoMs) -> bool {
-        let with = || self.last.values().filter_map(|known| known.caught_up);
+        let peers_ready = || self.last.values().filter_map(|observation| observation.caught_up);
         now.0 >= self.rules.threshold_ms
-            || with().any(|is_ready| is_ready)
-            || with().count() == self.rules.others.len()
+            || peers_ready().any(|is_ready| is_ready)
+            || peers_ready().count() == self.rules.others.len()
     }
 
     /// Whether this node may make changes, given the current `leader`. It must be that leader, be
@@ -174,14 +179,16 @@ impl PeerView {
     /// This uses a shorter window than the failure threshold. Otherwise a partitioned leader would
     /// outweigh its successor for that long.
     pub fn is_backed(&self, now: MonoMs) -> bool {
-        let within = self.rules.interval_ms + self.rules.answer_limit_ms();
-        2 * (1 + self.answering(now, within)) > 1 + self.rules.others.len()
+        let within_ms = self.rules.interval_ms + self.rules.answer_limit_ms();
+        2 * (1 + self.answering(now, within_ms)) > 1 + self.rules.others.len()
     }
 
     /// Number of the other nodes whose last probe found them healthy, within this time, milliseconds.
-    fn answering(&self, now: MonoMs, within: u64) -> usize {
-        let good = self.last.values().filter(|known| known.refused.is_none());
-        good.filter_map(|known| known.good_at).filter(|at| now.since(*at) <= within).count()
+    fn answering(&self, now: MonoMs, within_ms: u64) -> usize {
+        let good = self.last.values().filter(|observation| observation.refused.is_none());
+        good.filter_map(|observation| observation.good_at)
+            .filter(|at| now.since(*at) <= within_ms)
+            .count()
     }
 
     /// Whether a healthy peer follows a leader with a lower id than this node, or another leader
@@ -189,11 +196,11 @@ impl PeerView {
     fn is_disputed(&self) -> bool {
         let own = self.rules.own;
         let mut followers = BTreeMap::from([(own, 1)]);
-        for leader in self.last.values().filter_map(|known| known.leader) {
+        for leader in self.last.values().filter_map(|observation| observation.leader) {
             *followers.entry(leader).or_insert(0) += 1;
         }
-        let mine = followers[&own];
-        followers.iter().any(|(id, count)| *id < own || *id > own && *count > mine)
+        let own_followers = followers[&own];
+        followers.iter().any(|(id, count)| *id < own || *id > own && *count > own_followers)
     }
 }
 
@@ -228,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn most_nodes_have_to_be_there_for_a_change_to_be_backed() {
+    fn a_leader_is_backed_only_by_a_responding_majority() {
         let mut view = view(1);
         view.good(2, MonoMs(0), 1);
         assert!(!view.is_backed(SOON), "two of four");
@@ -238,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_fewer_follow_does_not_act() {
+    fn a_leader_with_fewer_followers_than_a_rival_does_not_act() {
         let mut view = view(2);
         assert!(!view.is_disputed(), "nobody is heard");
         view.good(3, MonoMs(0), 3);
@@ -287,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_comes_and_goes_does_not_count() {
+    fn a_flapping_node_does_not_count_as_healthy() {
         let mut view = view(1);
         assert!(!view.returned(2, MonoMs(0)) && !view.returned(2, MonoMs(750)));
         view.bad(2, "closed");

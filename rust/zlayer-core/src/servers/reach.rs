@@ -85,11 +85,11 @@ impl ServerReach {
     pub fn settle(&mut self, others: &[NodeId]) -> bool {
         self.calls.retain(|id, _| others.contains(id));
         // The other server needs as long to find that its own calls fail.
-        let is_well = |calls: &Calls| {
-            let is_old = calls.last.since(calls.first) >= 3 * STEADY_MS;
-            is_old && calls.failures == 0 && calls.unreached().is_empty()
+        let is_healthy = |calls: &Calls| {
+            let is_steady = calls.last.since(calls.first) >= 3 * STEADY_MS;
+            is_steady && calls.failures == 0 && calls.unreached().is_empty()
         };
-        self.calls.len() == others.len() && self.calls.values().all(is_well)
+        self.calls.len() == others.len() && self.calls.values().all(is_healthy)
     }
 
     /// Note a call that failed. Return whether the server counts as unreached from now on.
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_that_is_closed_one_way_is_known_while_it_lasts() {
+    fn a_one_way_partition_is_reported_while_it_lasts() {
         for (from, to) in [(2, 1), (2, 3)] {
             let mut servers = Servers::new();
             servers.run(2, &[(from, to)]);
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_machines_with_one_id_the_newcomer_yields() {
+    fn only_the_younger_of_two_processes_with_one_id_is_a_copy() {
         let mut servers = Servers::new();
         servers.run(60, &[]);
         servers.0.push(ServerReach::new(3, 33, servers.1));

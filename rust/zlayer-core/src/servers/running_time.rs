@@ -63,9 +63,9 @@ mod tests {
     fn the_clock_of_a_punctual_server_shows_real_time() {
         let mut clock = RunningClock::START;
         assert_eq!(clock.now(ms(5_000)), ms(5_000));
-        for at in (5_000..9_000).step_by(60) {
-            assert_eq!(clock.check_in(ms(at), ms(50)), Duration::ZERO);
-            assert_eq!(clock.now(ms(at + 55)), ms(at + 55));
+        for real_ms in (5_000..9_000).step_by(60) {
+            assert_eq!(clock.check_in(ms(real_ms), ms(50)), Duration::ZERO);
+            assert_eq!(clock.now(ms(real_ms + 55)), ms(real_ms + 55));
         }
     }
 

@@ -12,11 +12,11 @@ const SLACK_MIN: u64 = 10;
 
 /// Tolerated difference as a divisor of the even share: a tenth. This exceeds the imbalance from
 /// workers choosing servers at random.
-const SLACK_PART: u64 = 10;
+const SLACK_DIVISOR: u64 = 10;
 
 /// Divisor for the sessions moved per second: a hundredth of all, and at least one. A returning
 /// server gets its share within a minute.
-const MOVED_PART: u64 = 100;
+const MOVED_DIVISOR: u64 = 100;
 
 /// Maximum number of sessions moved per second, a fifth of the handshake rate after a failover.
 const MOVED_MAX: u64 = 100;
@@ -38,12 +38,12 @@ pub struct SessionMoves {
 #[must_use]
 pub fn session_moves(sessions: &BTreeMap<NodeId, u64>) -> Option<SessionMoves> {
     let (&to, &fewest) = sessions.iter().min_by_key(|(_, count)| **count)?;
-    let all: u64 = sessions.values().sum();
-    let share = all / sessions.len() as u64;
-    let slack = (share / SLACK_PART).max(SLACK_MIN);
+    let total: u64 = sessions.values().sum();
+    let share = total / sessions.len() as u64;
+    let slack = (share / SLACK_DIVISOR).max(SLACK_MIN);
     let too_full = sessions.iter().filter(|(_, count)| **count > share.max(fewest + slack));
     let from: Vec<_> = too_full.map(|(server, _)| *server).collect();
-    let count = (all / MOVED_PART).clamp(1, MOVED_MAX);
+    let count = (total / MOVED_DIVISOR).clamp(1, MOVED_MAX);
     (!from.is_empty()).then_some(SessionMoves { from, to, count })
 }
 
@@ -60,8 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_is_back_is_given_a_hundredth_a_second_by_all_that_have_more_than_their_share()
-    {
+    fn overloaded_servers_move_one_percent_of_all_sessions_per_second() {
         let moves = session_moves(&servers(&[900, 1_100, 0]));
         assert_eq!(moves, Some(SessionMoves { from: vec![1, 2], to: 3, count: 20 }));
         let from = session_moves(&servers(&[600, 1_400, 0])).map(|moves| moves.from);
@@ -71,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn small_differences_and_single_servers_stay() {
+    fn small_imbalances_and_single_servers_cause_no_moves() {
         for even in [&[][..], &[500], &[0, 0, 0], &[10, 0, 5], &[1_000, 1_050, 960]] {
             assert_eq!(session_moves(&servers(even)), None, "{even:?}");
         }
@@ -79,20 +78,20 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_servers_become_even_and_stay_so(counts in proptest::collection::vec(0..20_000_u64, 1..8)) {
-            let mut now = servers(&counts);
-            let all: u64 = counts.iter().sum();
+        fn rebalancing_terminates_without_overshooting(counts in proptest::collection::vec(0..20_000_u64, 1..8)) {
+            let mut sessions = servers(&counts);
+            let total: u64 = counts.iter().sum();
             let mut seconds = 0;
-            while let Some(SessionMoves { from, to, count }) = session_moves(&now) {
-                prop_assert!((1..=(all / 100).max(1)).contains(&count));
+            while let Some(SessionMoves { from, to, count }) = session_moves(&sessions) {
+                prop_assert!((1..=(total / 100).max(1)).contains(&count));
                 // The worst case: one server gives all.
-                let from = *from.iter().min_by_key(|server| now[server]).unwrap();
-                let before = (now[&from], now[&to]);
-                *now.get_mut(&from).unwrap() -= count;
-                *now.get_mut(&to).unwrap() += count;
-                prop_assert!(now[&from] + count > now[&to], "they changed places: {before:?}");
+                let from = *from.iter().min_by_key(|server| sessions[server]).unwrap();
+                let before = (sessions[&from], sessions[&to]);
+                *sessions.get_mut(&from).unwrap() -= count;
+                *sessions.get_mut(&to).unwrap() += count;
+                prop_assert!(sessions[&from] + count > sessions[&to], "they changed places: {before:?}");
                 seconds += 1;
-                prop_assert!(seconds < 2_000, "it does not end: {now:?}");
+                prop_assert!(seconds < 2_000, "it does not end: {sessions:?}");
             }
         }
     }

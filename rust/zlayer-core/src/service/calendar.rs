@@ -24,7 +24,7 @@ pub fn firing(job: &JobRecord, schedule: &Schedule, now: UnixMs) -> Option<Firin
         return Some(Firing { instant: None, missed: 0, next: next() });
     }
     let due = job.next_run_ms.filter(|due| *due <= now)?.0;
-    let passed_after = |from| schedule.instants_after(from).take_while(|at| *at <= now.0);
+    let passed_after = |from| schedule.instants_after(from).take_while(|instant| *instant <= now.0);
     let later: Vec<u64> = passed_after(due).take(COUNTED_MAX).collect();
     let last = if later.len() < COUNTED_MAX {
         later.last().copied()
@@ -75,12 +75,12 @@ mod tests {
     }
 
     #[test]
-    fn a_small_step_back_of_the_clock_repeats_nothing_and_a_large_one_plans_anew() {
+    fn a_small_backward_clock_step_repeats_nothing_and_a_large_one_replans() {
         let (schedule, planned) = (Schedule::new("*/10 * * * *"), 1_000 * MINUTE);
         let (next_run_ms, planned_ms) = (Some(UnixMs(1_010 * MINUTE)), Some(UnixMs(planned)));
         let job = JobRecord { next_run_ms, planned_ms, ..JobRecord::default() };
         assert_eq!(firing(&job, &schedule, UnixMs(planned - 60 * MINUTE)), None);
-        let anew = Firing { instant: None, missed: 0, next: Some(UnixMs(10 * MINUTE)) };
-        assert_eq!(firing(&job, &schedule, UnixMs(MINUTE)), Some(anew));
+        let replanned = Firing { instant: None, missed: 0, next: Some(UnixMs(10 * MINUTE)) };
+        assert_eq!(firing(&job, &schedule, UnixMs(MINUTE)), Some(replanned));
     }
 }

@@ -14,14 +14,14 @@ impl Spec {
         }
         for (name, volume) in self.volumes.iter().filter(|(_, volume)| volume.seed) {
             if self.image.is_none() || volume.host.is_some() || volume.at.is_none() {
-                let why =
+                let reason =
                     "it fills a named volume from an image: it needs image and at, and no host";
-                return invalid(&format!("volumes.{name}.seed"), why);
+                return invalid(&format!("volumes.{name}.seed"), reason);
             }
         }
         let volumes = self.volumes.values().filter_map(|volume| volume.at.as_deref());
-        let mut places: BTreeSet<&Path> = volumes.map(Path::new).collect();
-        for (name, at) in &self.files_at {
+        let mut mount_points: BTreeSet<&Path> = volumes.map(Path::new).collect();
+        for (name, path) in &self.files_at {
             if !self.files.contains_key(name) {
                 return invalid("files_at", format!("{name:.80?} is not among its files"));
             }
@@ -32,20 +32,20 @@ impl Spec {
                     "only an image or a sandbox can have a file at another path",
                 );
             }
-            if !is_plain_path(at) || at.ends_with('/') {
-                let why = format!(
+            if !is_plain_path(path) || path.ends_with('/') {
+                let reason = format!(
                     "the absolute path of a file, of at most {PATH_MAX} bytes, without '.' and '..'"
                 );
-                return invalid(&field, why);
+                return invalid(&field, reason);
             }
             // A file may lie in a volume, but nothing can lie in a file.
             let mut files = self.files_at.iter().filter(|(other, _)| *other < name);
-            if places.iter().any(|other| other.starts_with(at))
-                || files.any(|(_, other)| Path::new(at).starts_with(other))
+            if mount_points.iter().any(|other| other.starts_with(path))
+                || files.any(|(_, other)| Path::new(path).starts_with(other))
             {
-                return invalid(&field, format!("{at} collides with another file or a volume"));
+                return invalid(&field, format!("{path} collides with another file or a volume"));
             }
-            places.insert(Path::new(at));
+            mount_points.insert(Path::new(path));
         }
         Ok(())
     }
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_could_not_be_honoured_is_refused() {
+    fn container_keys_that_cannot_take_effect_are_rejected() {
         for (keys, field) in [
             (json!({"init": false, "files_at": {"a": "/var/data/a", "b": "/var/d"}}), None),
             (json!({"init": false, "image": null, "sandbox": true}), Some("init")),

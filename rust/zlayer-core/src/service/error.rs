@@ -49,6 +49,6 @@ pub enum ServiceError {
     },
 }
 
-pub(super) fn invalid<T>(field: &str, why: impl Into<String>) -> Result<T, ServiceError> {
-    Err(ServiceError::Invalid { field: field.to_owned(), why: why.into() })
+pub(super) fn invalid<T>(field: &str, reason: impl Into<String>) -> Result<T, ServiceError> {
+    Err(ServiceError::Invalid { field: field.to_owned(), why: reason.into() })
 }

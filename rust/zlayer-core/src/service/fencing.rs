@@ -17,10 +17,18 @@ impl Fencing {
     /// The replica must be gone before the cluster may start its successor. Where that leaves no time after
     /// `stop_on_worker_after`, the stop begins earlier, by half of that time at most.
     pub fn new(policy: &Disconnect, is_singleton: bool, stop_timeout_ms: u64) -> Option<Self> {
-        let (after, lost) = (policy.stop_on_worker_after_ms?, policy.lost_after_ms);
-        let latest = if is_singleton || lost >= after { after.max(lost) } else { u64::MAX };
-        let kill_ms = after.saturating_add(stop_timeout_ms).min(latest);
-        Some(Self { stop_ms: after.min(kill_ms - stop_timeout_ms.min(after / 2)), kill_ms })
+        let (stop_after_ms, lost_after_ms) =
+            (policy.stop_on_worker_after_ms?, policy.lost_after_ms);
+        let latest = if is_singleton || lost_after_ms >= stop_after_ms {
+            stop_after_ms.max(lost_after_ms)
+        } else {
+            u64::MAX
+        };
+        let kill_ms = stop_after_ms.saturating_add(stop_timeout_ms).min(latest);
+        Some(Self {
+            stop_ms: stop_after_ms.min(kill_ms - stop_timeout_ms.min(stop_after_ms / 2)),
+            kill_ms,
+        })
     }
 }
 
@@ -41,7 +49,8 @@ mod tests {
         const TIMES: [u64; 6] = [0, 1, 5_000, 10_000, 120_000, u64::MAX];
         let mut spec = Spec { singleton: true, ..Spec::new(Run::Attached) };
         assert_eq!(spec.fencing(), None);
-        for (after, lost) in TIMES.into_iter().flat_map(|one| TIMES.map(|other| (one, other))) {
+        for (after, lost) in TIMES.into_iter().flat_map(|first| TIMES.map(|second| (first, second)))
+        {
             for timeout in TIMES {
                 spec.disconnect.stop_on_worker_after_ms = Some(after);
                 (spec.disconnect.lost_after_ms, spec.update.stop_within_ms) = (lost, timeout);

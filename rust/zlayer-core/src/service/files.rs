@@ -92,10 +92,10 @@ pub(super) fn check(
     };
     let bytes: usize = files.values().map(size).sum();
     if bytes > CONTENT_BYTES_MAX {
-        let why = format!(
+        let reason = format!(
             "at most {CONTENT_BYTES_MAX} bytes in all, got {bytes}: put large files in the artifact"
         );
-        return invalid("files", why);
+        return invalid("files", reason);
     }
     match secret_uses(variables, files).find(|used| !is_name(used.secret)) {
         Some(used) => invalid(&used.field(), format!("the name of a secret: {NAME_RULE}")),
@@ -114,7 +114,7 @@ pub(super) fn check_certificates(
     }
 }
 
-fn is_word(text: &str, signs: &[u8]) -> bool {
+fn is_word(text: &str, punctuation: &[u8]) -> bool {
     (1..=NAME_BYTES_MAX).contains(&text.len())
-        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || signs.contains(&byte))
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || punctuation.contains(&byte))
 }

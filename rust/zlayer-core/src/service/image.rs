@@ -43,7 +43,7 @@ impl Image {
         }
         let is_digest = |text: &str| text.strip_prefix("sha256:").is_some_and(is_sha256);
         let is_pinned =
-            text.split_once('@').map_or(!self.digests.is_empty(), |(_, own)| is_digest(own));
+            text.split_once('@').map_or(!self.digests.is_empty(), |(_, digest)| is_digest(digest));
         if !is_pinned
             || self.digests.len() > ARCHES_MAX
             || !self.digests.iter().all(|(arch, digest)| is_name(arch) && is_digest(digest))

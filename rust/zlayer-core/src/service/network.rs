@@ -87,14 +87,18 @@ impl Network {
 
     /// Map a node's address and a replica's internal ports to the published address and ports.
     pub fn seen_from_outside(&self, Address { host, ports }: Address) -> Address {
-        let only_at = self.publish.iter().map(|port| port.address.map(|at| at.0)).min().flatten();
-        let open = self.publish.iter().filter(|port| port.address.map(|at| at.0) == only_at);
+        let bind_address =
+            self.publish.iter().map(|port| port.address.map(|address| address.0)).min().flatten();
+        let open = self
+            .publish
+            .iter()
+            .filter(|port| port.address.map(|address| address.0) == bind_address);
         let published = |(name, inner)| {
-            let all = open.clone().filter(|port| port.target == inner);
-            Some((name, all.min_by_key(|port| port.udp)?.port))
+            let matching = open.clone().filter(|port| port.target == inner);
+            Some((name, matching.min_by_key(|port| port.udp)?.port))
         };
         let ports = ports.into_iter().filter_map(published).collect();
-        Address { host: only_at.map_or(host, |at| at.to_string()), ports }
+        Address { host: bind_address.map_or(host, |address| address.to_string()), ports }
     }
 
     pub(super) fn check(&self) -> Result<(), ServiceError> {
@@ -126,11 +130,11 @@ impl Network {
     }
 }
 
-fn check_names(field: &str, names: &[String], most: usize) -> Result<(), ServiceError> {
-    if names.len() > most || !names.iter().all(|name| is_name(name)) {
-        return invalid(field, format!("at most {most} names: {NAME_RULE}"));
+fn check_names(field: &str, names: &[String], count_max: usize) -> Result<(), ServiceError> {
+    if names.len() > count_max || !names.iter().all(|name| is_name(name)) {
+        return invalid(field, format!("at most {count_max} names: {NAME_RULE}"));
     }
     let mut seen = BTreeSet::new();
-    let twice = names.iter().find(|name| !seen.insert(name.to_ascii_lowercase()));
-    twice.map_or(Ok(()), |name| invalid(field, format!("{name} is given twice: remove one")))
+    let duplicate = names.iter().find(|name| !seen.insert(name.to_ascii_lowercase()));
+    duplicate.map_or(Ok(()), |name| invalid(field, format!("{name} is given twice: remove one")))
 }

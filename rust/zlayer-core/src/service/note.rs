@@ -35,9 +35,9 @@ impl VersionNote {
 
     /// Return the note without its request-only fields; none if it had only those.
     pub fn kept(mut self: Box<Self>) -> Option<Box<Self>> {
-        let had_more = self.has_request_keys();
+        let had_request_keys = self.has_request_keys();
         (self.source, self.application) = (String::new(), String::new());
-        (!had_more || *self != Self::default()).then_some(self)
+        (!had_request_keys || *self != Self::default()).then_some(self)
     }
 
     pub(crate) fn check(&self) -> Result<(), ServiceError> {
@@ -46,9 +46,9 @@ impl VersionNote {
             ("commit", &self.commit, CHARS_MAX.1),
             ("source", &self.source, CHARS_MAX.0),
         ];
-        for (field, text, most) in texts {
-            if text.chars().count() > most || text.contains(char::is_control) {
-                return invalid(field, format!("one line of at most {most} characters"));
+        for (field, text, chars_max) in texts {
+            if text.chars().count() > chars_max || text.contains(char::is_control) {
+                return invalid(field, format!("one line of at most {chars_max} characters"));
             }
         }
         Ok(())

@@ -202,8 +202,8 @@ impl Health {
         };
         let bytes: usize = self.headers.iter().map(|(name, text)| name.len() + text.len()).sum();
         if bytes > HEADERS_MAX || !self.headers.iter().all(is_header) {
-            let why = format!("at most {HEADERS_MAX} bytes of printable ASCII");
-            return invalid("health.headers", why);
+            let reason = format!("at most {HEADERS_MAX} bytes of printable ASCII");
+            return invalid("health.headers", reason);
         }
         if bytes > 0 && !self.is_http() {
             return invalid("health.headers", "only with an http or https probe");
@@ -238,9 +238,9 @@ impl Health {
             Probe::Http { port, .. } | Probe::Tcp { port } | Probe::Endpoint { port, .. }
                 if !ports.contains(&port.as_str()) =>
             {
-                let why =
+                let reason =
                     format!("one of the service's ports ({}), got {port:?}", ports.join(", "));
-                invalid("health.probe.port", why)
+                invalid("health.probe.port", reason)
             }
             _ => Ok(()),
         }

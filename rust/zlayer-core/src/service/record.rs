@@ -197,7 +197,7 @@ impl ServiceRecord {
     /// # Errors
     /// [`ServiceError::NoVersion`].
     pub fn spec(&self, version: u64) -> Result<&Spec, ServiceError> {
-        self.versions.get(&version).map(|known| &known.spec).ok_or_else(|| {
+        self.versions.get(&version).map(|record| &record.spec).ok_or_else(|| {
             let known: Vec<String> = self.versions.keys().map(u64::to_string).collect();
             ServiceError::NoVersion { version, known: known.join(", ") }
         })
@@ -216,12 +216,12 @@ impl ServiceRecord {
 
     /// Return the declarations that may get replicas without a further request to a job: a finished one has none.
     pub fn pending_specs(&self) -> impl Iterator<Item = &Spec> {
-        let is_open =
+        let is_ongoing =
             self.job.is_none() || self.job_spec().is_some_and(|job| job.schedule.is_some());
         let runs = self.job.iter().flat_map(JobRecord::unfinished).map(|(_, run)| run.version);
-        let of_runs = runs.collect::<BTreeSet<u64>>().into_iter();
-        let current = self.current_specs().filter(move |_| is_open);
-        current.chain(of_runs.filter_map(|version| self.spec(version).ok()))
+        let run_versions = runs.collect::<BTreeSet<u64>>().into_iter();
+        let current = self.current_specs().filter(move |_| is_ongoing);
+        current.chain(run_versions.filter_map(|version| self.spec(version).ok()))
     }
 
     /// Return the keys of the shared volumes that any kept version names.
@@ -253,8 +253,8 @@ impl ServiceRecord {
         if !is_replaced || self.intent != Intent::Run || self.rollout.is_held() {
             return None;
         }
-        let (next, own) = (self.versions.get(&target)?, self.versions.get(&replica.version)?);
-        next.spec.needs_preparation_after(&own.spec).then_some(target)
+        let (next, current) = (self.versions.get(&target)?, self.versions.get(&replica.version)?);
+        next.spec.needs_preparation_after(&current.spec).then_some(target)
     }
 
     /// The node of a slot's newest replica, or of its last one as far as that is remembered.
@@ -286,15 +286,24 @@ impl ServiceRecord {
             Some(version) == self.rollout.from
                 || version == self.rollout.to
                 || version == self.declared()
-                || self.job.iter().flat_map(|job| job.runs.values()).any(|r| r.version == version)
-                || self.slots.values().flat_map(|slot| &slot.replicas).any(|r| r.version == version)
+                || self
+                    .job
+                    .iter()
+                    .flat_map(|job| job.runs.values())
+                    .any(|run| run.version == version)
+                || self
+                    .slots
+                    .values()
+                    .flat_map(|slot| &slot.replicas)
+                    .any(|replica| replica.version == version)
         };
-        let spare: Vec<u64> =
+        let unused: Vec<u64> =
             self.versions.keys().copied().filter(|version| !in_use(*version)).collect();
-        let surplus = spare.len().saturating_sub(VERSIONS_KEPT);
+        let surplus = unused.len().saturating_sub(VERSIONS_KEPT);
         // Restarts must not push out the version that a rollback returns to.
         let earlier = (surplus > 0).then(|| self.earlier_version()).flatten();
-        for version in spare.into_iter().filter(|one| Some(*one) != earlier).take(surplus) {
+        for version in unused.into_iter().filter(|version| Some(*version) != earlier).take(surplus)
+        {
             self.versions.remove(&version);
         }
     }

@@ -25,7 +25,7 @@ impl Requirements {
         let is_line = |text: &String| {
             (1..=BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control)
         };
-        let why = match self {
+        let reason = match self {
             Self::File(_) if !has_artifact => "a list: a file needs an artifact".to_owned(),
             Self::File(path)
                 if !is_line(path)
@@ -39,6 +39,6 @@ impl Requirements {
             }
             Self::File(_) | Self::List(_) => return Ok(()),
         };
-        invalid("requirements", why)
+        invalid("requirements", reason)
     }
 }

@@ -14,12 +14,14 @@ impl ServiceRecord {
     pub fn results_kept_until(&self, run: &RunRecord) -> Option<UnixMs> {
         let spec = self.spec(run.version).ok()?.job.as_deref()?;
         let latest = run.ended_ms?.0.saturating_add(spec.keep_results_for_ms?);
-        if run.has_left_files() || run.history.iter().any(|one| !one.checkpoints.is_empty()) {
+        if run.has_left_files() || run.history.iter().any(|history| !history.checkpoints.is_empty())
+        {
             return Some(UnixMs(latest));
         }
         run.history.as_ref().filter(|history| !history.outputs.is_empty())?;
         let fetched = run.results.as_ref().and_then(|results| results.fetched_ms);
-        let after_fetch = fetched.map_or(latest, |at| at.0.saturating_add(spec.keep_for_ms));
+        let after_fetch =
+            fetched.map_or(latest, |fetched_at| fetched_at.0.saturating_add(spec.keep_for_ms));
         Some(UnixMs(latest.min(after_fetch)))
     }
 
@@ -27,11 +29,11 @@ impl ServiceRecord {
     /// other jobs.
     pub fn kept_until(&self, run: &RunRecord) -> Option<UnixMs> {
         let spec = self.job_spec().filter(|spec| spec.temporary)?;
-        let own = self.spec(run.version).ok().filter(|_| project_of(&self.name) != DEFAULT);
-        let spec = own.and_then(|own| own.job.as_deref()).unwrap_or(spec);
+        let run_spec = self.spec(run.version).ok().filter(|_| project_of(&self.name) != DEFAULT);
+        let spec = run_spec.and_then(|run_spec| run_spec.job.as_deref()).unwrap_or(spec);
         let ended = run.ended_ms.filter(|_| spec.temporary)?;
-        let plain = UnixMs(ended.0.saturating_add(spec.keep_for_ms));
-        Some(plain).max(self.results_kept_until(run))
+        let after_keep_for = UnixMs(ended.0.saturating_add(spec.keep_for_ms));
+        Some(after_keep_for).max(self.results_kept_until(run))
     }
 
     /// Whether this is a temporary job that is retained only for its results. Its name may then be
@@ -47,7 +49,7 @@ impl ServiceRecord {
     /// Return the number of the run whose record a worker's report would change.
     pub fn run_with_news(&self, left: &LeftFiles) -> Option<u64> {
         let mut runs = self.job.as_ref()?.runs.iter().rev();
-        runs.find(|(_, run)| run.is_news(left)).map(|(number, _)| *number)
+        runs.find(|(_, run)| run.is_changed_by(left)).map(|(number, _)| *number)
     }
 
     /// Record what workers have reported of the files of lanes.

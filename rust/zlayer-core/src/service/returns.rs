@@ -44,8 +44,9 @@ impl ServiceRecord {
         }
         let target = self.spec(self.rollout.target())?;
         if target.kind != spec.kind {
-            let why = format!("{} is of another kind now; remove it first", local_name(&self.name));
-            return invalid("kind", why);
+            let reason =
+                format!("{} is of another kind now; remove it first", local_name(&self.name));
+            return invalid("kind", reason);
         }
         if target == spec {
             self.waiting = None;
@@ -70,9 +71,9 @@ impl ServiceRecord {
     /// Cancel the runs from this number on, as far as none of their tasks has started.
     pub(crate) fn cancel_unbegun(&mut self, first: u64, at_ms: UnixMs) -> Result<(), ServiceError> {
         let runs = self.job.iter().flat_map(|job| job.runs.range(first..));
-        let unbegun = runs.filter(|(_, run)| run.started_ms.is_none() && run.ended_ms.is_none());
-        let numbers: Vec<u64> = unbegun.map(|(number, _)| *number).collect();
+        let unstarted = runs.filter(|(_, run)| run.started_ms.is_none() && run.ended_ms.is_none());
+        let numbers: Vec<u64> = unstarted.map(|(number, _)| *number).collect();
         let mut cancels = numbers.into_iter().map(|number| JobVerb::Cancel { run: Some(number) });
-        cancels.try_for_each(|verb| self.carry_out_on_job(&verb, at_ms, ""))
+        cancels.try_for_each(|verb| self.apply_job_verb(&verb, at_ms, ""))
     }
 }

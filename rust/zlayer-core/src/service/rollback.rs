@@ -61,7 +61,7 @@ impl ServiceRecord {
         let is_halted = rollout.is_held() || rollout.paused && rollout.phase != Phase::Done;
         if !is_halted && !history.contains(&from) {
             Rollback::MadeAlready
-        } else if rollout.phase != Phase::Done || !self.is_same(from, target) {
+        } else if rollout.phase != Phase::Done || !self.have_same_spec(from, target) {
             // Until a restart is done, the previous version still has the earlier secret values.
             Rollback::Reverses(from)
         } else {
@@ -100,7 +100,9 @@ impl ServiceRecord {
     /// Return the last version that was rolled out in full before the target, and has other settings.
     pub fn earlier_version(&self) -> Option<u64> {
         let target = self.rollout.target();
-        self.history_until(target).into_iter().rfind(|one| !self.is_same(*one, target))
+        self.history_until(target)
+            .into_iter()
+            .rfind(|version| !self.have_same_spec(*version, target))
     }
 
     /// Return the kept versions that were rolled out in full and not undone, oldest first.
@@ -111,22 +113,26 @@ impl ServiceRecord {
     /// Return the history as it is once `version` has been rolled out: a return undoes the versions after it.
     fn history_until(&self, version: u64) -> Vec<u64> {
         let mut history = self.history.clone();
-        history.retain(|one| self.versions.contains_key(one));
+        history.retain(|past| self.versions.contains_key(past));
         if history.is_empty() {
             history.extend(self.rollout.from);
         }
-        if let Some(at) = history.iter().position(|one| *one == version) {
-            history.truncate(at);
+        if let Some(position) = history.iter().position(|past| *past == version) {
+            history.truncate(position);
         } else {
             // A restart gets a higher number than a version that waits meanwhile.
-            let is_earlier = |one| self.versions.range(..version).any(|v| self.is_same(*v.0, one));
-            history.retain(|one| *one < version || is_earlier(*one));
+            let is_earlier = |past| {
+                self.versions
+                    .range(..version)
+                    .any(|(earlier, _)| self.have_same_spec(*earlier, past))
+            };
+            history.retain(|past| *past < version || is_earlier(*past));
         }
         history.push(version);
         history
     }
 
-    fn is_same(&self, one: u64, other: u64) -> bool {
-        self.spec(one).ok() == self.spec(other).ok()
+    fn have_same_spec(&self, version: u64, other: u64) -> bool {
+        self.spec(version).ok() == self.spec(other).ok()
     }
 }

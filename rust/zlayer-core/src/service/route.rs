@@ -42,14 +42,14 @@ impl Route {
     /// Whether it matches a request for this host and path.
     pub(crate) fn matches(&self, host: &str, path: &str) -> bool {
         let rest = path.strip_prefix(self.path.trim_end_matches('/'));
-        self.hosts.iter().any(|own| own == host)
+        self.hosts.iter().any(|declared| declared == host)
             && rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 
     /// Whether its requests pass this middleware. `NAME` is short for `NAME@file`.
     pub(crate) fn passes(&self, middleware: &str) -> bool {
         let name = middleware.trim_end_matches("@file");
-        self.middlewares.iter().any(|own| own.trim_end_matches("@file") == name)
+        self.middlewares.iter().any(|declared| declared.trim_end_matches("@file") == name)
     }
 
     /// Check the route. `ports` are the names of the ports that a replica has.
@@ -62,15 +62,16 @@ impl Route {
             return invalid("route.path", "a path of letters, digits and -._~, such as /api");
         }
         if !ports.contains(&port.as_str()) {
-            let why = format!("one of the service's ports ({})", ports.join(", "));
-            return invalid("route.port", why);
+            let reason = format!("one of the service's ports ({})", ports.join(", "));
+            return invalid("route.port", reason);
         }
-        if middlewares.len() > MIDDLEWARES_MAX || !middlewares.iter().all(|one| is_middleware(one))
+        if middlewares.len() > MIDDLEWARES_MAX
+            || !middlewares.iter().all(|middleware| is_middleware(middleware))
         {
-            let why = format!(
+            let reason = format!(
                 "at most {MIDDLEWARES_MAX}, each NAME or NAME@PROVIDER, and none of the provider internal"
             );
-            return invalid("route.middlewares", why);
+            return invalid("route.middlewares", reason);
         }
         Ok(())
     }
@@ -109,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_text_can_leave_a_rule_or_have_two_spellings() {
+    fn hosts_and_paths_reject_injection_and_non_canonical_forms() {
         assert!(is_host("shop.example.com") && is_path("/.well-known/a_b"));
         for host in ["", "a`) || Host(`b", "a.", "A", "a:80", "*.a", "a\r\nX: y", "é"] {
             assert!(!is_host(host), "{host:?}");

@@ -57,21 +57,21 @@ impl ServiceRecord {
     pub fn stored(&self) -> impl Iterator<Item = (&str, u64)> {
         let named = self.versions.values().flat_map(|version| version.spec.stored());
         let outputs = self.outputs().chain(self.needed_outputs());
-        named.chain(outputs.map(|one| (&*one.sha256, one.size)))
+        named.chain(outputs.map(|output| (&*output.sha256, output.size)))
     }
 
     /// Return the outputs of other jobs that its runs read.
     pub fn needed_outputs(&self) -> impl Iterator<Item = &Output> {
         let runs = self.job.iter().flat_map(|job| job.runs.values());
-        let of_jobs = runs.flat_map(|run| run.needed_outputs.values());
-        of_jobs.flat_map(|outputs| outputs.values().map(AsRef::as_ref))
+        let by_job = runs.flat_map(|run| run.needed_outputs.values());
+        by_job.flat_map(|outputs| outputs.values().map(AsRef::as_ref))
     }
 
     /// Have a run that was just added wait for the needs of its version.
     fn hold_new_run(&mut self) {
         if let Some(run) = self.job.as_mut().and_then(|job| job.runs.values_mut().next_back())
             && run.needs.is_none()
-            && self.versions.get(&run.version).is_some_and(|one| !one.spec.needs.is_empty())
+            && self.versions.get(&run.version).is_some_and(|version| !version.spec.needs.is_empty())
         {
             Arc::make_mut(run).needs = Some(Box::default());
         }
@@ -89,7 +89,9 @@ impl ServiceRecord {
         history.into_iter().flat_map(|history| {
             lane.tasks.iter().flat_map(|range| {
                 let saved = history.checkpoints.range(range.first..range.first + range.count);
-                saved.map(|(index, one)| (range.seq + u64::from(index - range.first), one.as_ref()))
+                saved.map(|(index, checkpoint)| {
+                    (range.seq + u64::from(index - range.first), checkpoint.as_ref())
+                })
             })
         })
     }
@@ -104,8 +106,8 @@ impl ServiceRecord {
             // A retry would bind to the newest runs of its dependencies; a revived run keeps
             // waiting for the same runs.
             let mut bound = run.needs.as_ref().map(|needs| needs.bound.clone()).unwrap_or_default();
-            for (name, one) in &mut bound {
-                one.is_met &= run.needed_outputs.contains_key(name);
+            for (name, need) in &mut bound {
+                need.is_met &= run.needed_outputs.contains_key(name);
             }
             let spec = self.versions.get(&run.version).map(|version| &version.spec);
             // Nobody has retried this run, so the tasks that were cancelled individually stay
@@ -137,17 +139,17 @@ impl ServiceRecord {
         job.cancel(|_, run| run.started_ms.is_none());
         // Planning anew would drop an instant that is due, or repeat one if the clock has gone back.
         let former = former.and_then(|former| former.schedule.as_ref());
-        if former.zip(schedule.as_ref()).is_none_or(|(old, new)| !old.has_instants_of(new)) {
+        if former.zip(schedule.as_ref()).is_none_or(|(old, new)| !old.has_same_instants(new)) {
             (job.next_run_ms, job.planned_ms) = (None, None);
         }
         if schedule.is_some() {
             return Ok(());
         }
         self.conclude_runs(at_ms);
-        self.carry_out_on_job(&JobVerb::Trigger, at_ms, by)
+        self.apply_job_verb(&JobVerb::Trigger, at_ms, by)
     }
 
-    pub(super) fn carry_out_on_job(
+    pub(super) fn apply_job_verb(
         &mut self,
         verb: &JobVerb,
         at_ms: UnixMs,
@@ -160,9 +162,9 @@ impl ServiceRecord {
             return invalid("name", format!("{name} is a service: see {show}"));
         };
         if matches!(verb, JobVerb::Trigger | JobVerb::Retry { .. }) && !job.has_room() {
-            let why =
+            let reason =
                 format!("{name} has {UNFINISHED_RUNS_MAX} unfinished runs: wait, or cancel some");
-            return invalid("run", why);
+            return invalid("run", reason);
         }
         match *verb {
             JobVerb::Trigger => job.add(RunRecord::new(version, count, at_ms, by)),
@@ -172,7 +174,7 @@ impl ServiceRecord {
                 job.cancel(|other, _| other == number);
             }
             JobVerb::Kill { run } => {
-                self.carry_out_on_job(&JobVerb::Cancel { run }, at_ms, by)?;
+                self.apply_job_verb(&JobVerb::Cancel { run }, at_ms, by)?;
                 let replicas = self.slots.values_mut().flat_map(|slot| &mut slot.replicas);
                 for lane in replicas.filter_map(|replica| replica.lane.as_mut()) {
                     lane.kill |= run.is_none_or(|number| number == lane.run);
@@ -197,14 +199,15 @@ impl ServiceRecord {
                     return Ok(());
                 }
                 if run.ended_ms.is_none() {
-                    let why = format!("run {number} of {name} has not ended: wait, or cancel it");
-                    return invalid("run", why);
+                    let reason =
+                        format!("run {number} of {name} has not ended: wait, or cancel it");
+                    return invalid("run", reason);
                 }
                 if run.succeeded == run.count {
-                    let why = format!(
+                    let reason = format!(
                         "all tasks of run {number} of {name} succeeded: trigger a new run instead"
                     );
-                    return invalid("run", why);
+                    return invalid("run", reason);
                 }
                 let spec = self.versions.get(&run.version).map(|version| &version.spec);
                 let retries = spec.map_or(0, |spec| spec.retry_policy().retries);
@@ -239,15 +242,15 @@ impl ServiceRecord {
         else {
             return;
         };
-        let (node, was_told) = (replica.grant.node, replica.stopping);
-        let place = LanePlace { node, fence: outcome.fence, was_told };
+        let (node, is_stopping) = (replica.grant.node, replica.stopping);
+        let place = LanePlace { node, fence: outcome.fence, is_stopping };
         let policy = version.spec.retry_policy();
         let mut codes = version.spec.job.iter().flat_map(|job| &job.requeue_on);
         let is_requeued = codes.any(|code| outcome.end == TaskEnd::Exit(*code));
         for tasks in lane.take(outcome) {
             if outcome.end.has_run() {
-                let (count, all) = (u64::from(tasks.count), u64::from(outcome.count));
-                let share = outcome.busy_ms.saturating_mul(count) / all;
+                let (count, total) = (u64::from(tasks.count), u64::from(outcome.count));
+                let share = outcome.busy_ms.saturating_mul(count) / total;
                 run.measured = (run.measured.0 + count, run.measured.1.saturating_add(share));
             }
             if outcome.end.has_run() || outcome.output.is_some() {
@@ -257,7 +260,7 @@ impl ServiceRecord {
             if let (Some(history), Some(checkpoint)) = (&mut run.history, &outcome.checkpoint) {
                 history.checkpoints.insert(tasks.first, Arc::new(checkpoint.clone()));
             }
-            run.note_end(tasks, outcome, node, at_ms);
+            run.record_end_times(tasks, outcome, node, at_ms);
             if is_requeued {
                 run.requeue(tasks, &outcome.end, place, &policy, at_ms);
             } else {
@@ -266,7 +269,7 @@ impl ServiceRecord {
             run.trim_timeline(tasks, &outcome.end);
         }
         if let (Some(timeline), Some(next)) = (&mut run.timeline, lane.tasks.first())
-            && !was_told
+            && !is_stopping
             && outcome.end != TaskEnd::Interrupted
         {
             timeline.begin(next.first, node, at_ms);
@@ -351,7 +354,7 @@ impl ServiceRecord {
     }
 
     /// Apply the part of a step that comes after its replicas were started.
-    pub(super) fn hand_out(&mut self, step: &JobStep) -> Result<(), ServiceError> {
+    pub(super) fn apply_assignments(&mut self, step: &JobStep) -> Result<(), ServiceError> {
         // For a run that the schedule has just added.
         self.begin_histories(step);
         for NewLane { slot, run, gang } in &step.lanes {
@@ -369,9 +372,10 @@ impl ServiceRecord {
             }
         }
         let assigned = step.assign.iter().map(|&(slot, first, count)| (slot, Some(first), count));
-        for (slot, first, count) in assigned.chain(step.hand.iter().map(|one| (one.0, None, one.1)))
+        for (slot, first, count) in
+            assigned.chain(step.hand.iter().map(|&(slot, count)| (slot, None, count)))
         {
-            if self.hand(slot, first, count, step).is_none() {
+            if self.assign_tasks(slot, first, count, step).is_none() {
                 return invalid("step", format!("slot {slot} can't get {count} more tasks"));
             }
         }
@@ -389,7 +393,7 @@ impl ServiceRecord {
     }
 
     /// Give the lane in a slot the tasks from `first` on, or else the lowest that are ready.
-    fn hand(
+    fn assign_tasks(
         &mut self,
         slot: u32,
         first: Option<u32>,
@@ -457,8 +461,8 @@ impl ServiceRecord {
             if !self.versions.contains_key(&run.version) {
                 return Err(format!("run {number} refers to unknown job version {}", run.version));
             }
-            let handed = self.lanes_of(*number).flat_map(|(_, _, lane)| &lane.tasks);
-            run.check_invariants(handed.map(|range| range.tasks()))?;
+            let assigned = self.lanes_of(*number).flat_map(|(_, _, lane)| &lane.tasks);
+            run.check_invariants(assigned.map(|range| range.tasks()))?;
         }
         Ok(())
     }

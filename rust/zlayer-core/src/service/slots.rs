@@ -37,7 +37,8 @@ impl ServiceRecord {
         }
         let named =
             self.replicas_among([&step.forget, &step.stop, &step.leave].into_iter().flatten());
-        let slots: BTreeMap<u64, u32> = named.map(|(slot, one)| (one.fence, slot)).collect();
+        let slots: BTreeMap<u64, u32> =
+            named.map(|(slot, replica)| (replica.fence, slot)).collect();
         let slot_of = |fence| slots.get(&fence).copied().ok_or(ServiceError::NoReplica { fence });
         for (fence, cause) in step.caused() {
             self.note_cause(slot_of(fence)?, fence, cause);
@@ -68,7 +69,7 @@ impl ServiceRecord {
             started.push(*highest_fence);
         }
         if let Some(job) = &step.job {
-            self.hand_out(job)?;
+            self.apply_assignments(job)?;
         }
         Ok(started)
     }
@@ -115,9 +116,10 @@ impl ServiceRecord {
 
     /// Whether a slot may get one more replica once those with the fences `gone` are forgotten.
     pub fn has_room(&self, slot: u32, spec: &Spec, gone: &BTreeSet<u64>) -> bool {
-        let most = if spec.singleton || spec.has_named_volumes() { 1 } else { REPLICAS_PER_SLOT };
+        let replicas_max =
+            if spec.singleton || spec.has_named_volumes() { 1 } else { REPLICAS_PER_SLOT };
         let replicas = self.slots.get(&slot).map_or(&[][..], |slot| &slot.replicas);
-        replicas.iter().filter(|replica| !gone.contains(&replica.fence)).count() < most
+        replicas.iter().filter(|replica| !gone.contains(&replica.fence)).count() < replicas_max
     }
 
     /// Record that a replica is to be stopped.
@@ -141,9 +143,9 @@ impl ServiceRecord {
             replica.lane.as_ref().map(|lane| lane.run).filter(|_| cause != StopCause::Idle);
         if let Some(run) =
             self.job.as_mut().zip(number).and_then(|(job, number)| job.run_mut(number))
-            && let Ok(at) = run.traces.binary_search_by_key(&fence, |trace| trace.fence)
+            && let Ok(index) = run.traces.binary_search_by_key(&fence, |trace| trace.fence)
         {
-            run.traces[at].stop_cause = Some(cause);
+            run.traces[index].stop_cause = Some(cause);
         }
     }
 
@@ -204,9 +206,9 @@ impl ServiceRecord {
     /// non-member nodes are dropped, as are those of a gang, which must start together.
     pub fn restore(&mut self, highest_fence: &mut u64, is_member: impl Fn(NodeId) -> bool) {
         let is_singleton = self.current_specs().any(|spec| spec.singleton);
-        let gone = self.replicas().filter(|(_, one)| {
-            let is_of_gang = one.lane.as_ref().is_some_and(|lane| lane.gang.is_some());
-            is_singleton || is_of_gang || !is_member(one.grant.node)
+        let gone = self.replicas().filter(|(_, replica)| {
+            let is_gang_member = replica.lane.as_ref().is_some_and(|lane| lane.gang.is_some());
+            is_singleton || is_gang_member || !is_member(replica.grant.node)
         });
         for (slot, fence) in gone.map(|(slot, replica)| (slot, replica.fence)).collect::<Vec<_>>() {
             self.note_cause(slot, fence, StopCause::Restore);
@@ -246,19 +248,21 @@ impl ServiceRecord {
     fn remove(&mut self, slot: u32, fence: u64) -> Result<ReplicaRecord, ServiceError> {
         let unknown = || ServiceError::NoReplica { fence };
         let replicas = &mut self.slots.get_mut(&slot).ok_or_else(unknown)?.replicas;
-        let at = replicas.iter().position(|replica| replica.fence == fence).ok_or_else(unknown)?;
-        let replica = replicas.remove(at);
+        let index =
+            replicas.iter().position(|replica| replica.fence == fence).ok_or_else(unknown)?;
+        let replica = replicas.remove(index);
         if replicas.is_empty() {
             self.slots.remove(&slot);
         }
         if self.slots.is_empty() {
             self.slots.clear(); // Frees the map's last node: finished jobs are kept by the thousand.
         }
-        self.remember(slot, &replica);
+        self.record_former(slot, &replica);
         if let (Some(job), Some(lane)) = (&mut self.job, &replica.lane) {
             job.take_back(lane, fence);
             // Another start of an interactive task would have no caller.
-            let spec = self.versions.get(&replica.version).and_then(|one| one.spec.job.as_ref());
+            let spec =
+                self.versions.get(&replica.version).and_then(|version| version.spec.job.as_ref());
             if spec.is_some_and(|spec| spec.interactive) && !lane.tasks.is_empty() {
                 job.cancel(|number, _| number == lane.run);
             }
@@ -266,7 +270,7 @@ impl ServiceRecord {
         Ok(replica)
     }
 
-    fn remember(&mut self, slot: u32, replica: &ReplicaRecord) {
+    fn record_former(&mut self, slot: u32, replica: &ReplicaRecord) {
         let ReplicaRecord { fence, version, ref grant, stop_cause, .. } = *replica;
         self.former.retain(|former| former.slot != slot);
         self.former.push(FormerReplica { slot, fence, version, node: grant.node, stop_cause });

@@ -261,7 +261,8 @@ impl Spec {
         }
         self.kind = Kind::Job;
         let ports = &mut self.place.ports;
-        if self.job.get_or_insert_default().gang && ports.iter().all(|one| one.name != MASTER_PORT)
+        if self.job.get_or_insert_default().gang
+            && ports.iter().all(|port| port.name != MASTER_PORT)
         {
             ports.push(PortDemand { name: MASTER_PORT.to_owned(), port: 0 });
         }
@@ -286,22 +287,23 @@ impl Spec {
 
     /// Return the hash and the size of each file that the servers store for it: its artifact, and the inputs of a job.
     pub fn stored(&self) -> impl Iterator<Item = (&str, u64)> {
-        let artifact = self.artifact.iter().filter(|one| one.is_stored());
-        let inputs = self.job.iter().flat_map(|job| &job.each).map(|one| (&*one.sha256, one.size));
-        artifact.map(|one| (&*one.sha256, one.size)).chain(inputs)
+        let artifact = self.artifact.iter().filter(|artifact| artifact.is_stored());
+        let inputs =
+            self.job.iter().flat_map(|job| &job.each).map(|file| (&*file.sha256, file.size));
+        artifact.map(|artifact| (&*artifact.sha256, artifact.size)).chain(inputs)
     }
 
     /// Return the names of the volumes that belong to a slot.
     pub fn named_volumes(&self) -> impl Iterator<Item = &str> {
         self.volumes
             .iter()
-            .filter(|(_, one)| one.host.is_none() && !one.shared)
+            .filter(|(_, volume)| volume.host.is_none() && !volume.shared)
             .map(|(name, _)| name.as_str())
     }
 
     /// Return the names of the volumes that belong to its project.
     pub fn shared_volumes(&self) -> impl Iterator<Item = &str> {
-        self.volumes.iter().filter(|(_, one)| one.shared).map(|(name, _)| name.as_str())
+        self.volumes.iter().filter(|(_, volume)| volume.shared).map(|(name, _)| name.as_str())
     }
 
     /// Whether the spec uses any shared volume.
@@ -311,7 +313,7 @@ impl Spec {
 
     /// Whether the spec uses the shared volume with this name.
     pub fn shares(&self, name: &str) -> bool {
-        self.volumes.get(name).is_some_and(|one| one.shared)
+        self.volumes.get(name).is_some_and(|volume| volume.shared)
     }
 
     /// Return the member whose account owns the replicas' volumes.
@@ -373,7 +375,10 @@ impl Spec {
     /// Whether a worker installs Python packages for it: requirements, or an artifact that is a wheel.
     pub fn installs_packages(&self) -> bool {
         let is_wheel = |artifact: &Artifact| {
-            artifact.name.rsplit_once('.').is_some_and(|(_, end)| end.eq_ignore_ascii_case("whl"))
+            artifact
+                .name
+                .rsplit_once('.')
+                .is_some_and(|(_, extension)| extension.eq_ignore_ascii_case("whl"))
         };
         self.requirements.is_some() || self.artifact.as_ref().is_some_and(is_wheel)
     }
@@ -389,7 +394,7 @@ impl Spec {
     pub(crate) fn is_checked_secret(&self, secret: &str) -> bool {
         let mut names = self.certificates.iter().flat_map(|(certificate, key)| [certificate, key]);
         names.any(
-            |name| matches!(self.files.get(name), Some(ReplicaFile::Secret(own)) if own == secret),
+            |name| matches!(self.files.get(name), Some(ReplicaFile::Secret(used)) if used == secret),
         )
     }
 
@@ -409,7 +414,7 @@ impl Spec {
             None
         };
         match (self.update.order, collision) {
-            (Order::StartFirst, Some(why)) => (Order::StopFirst, Some(why)),
+            (Order::StartFirst, Some(reason)) => (Order::StopFirst, Some(reason)),
             (order, _) => (order, None),
         }
     }

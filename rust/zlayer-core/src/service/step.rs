@@ -95,10 +95,10 @@ impl fmt::Display for ServiceStep {
             ("ended", self.forget.len()),
             ("to move", self.leave.len()),
         ];
-        let mut gap = "";
-        for (what, count) in counts.into_iter().filter(|(_, count)| *count > 0) {
-            write!(f, "{gap}{count} {what}")?;
-            gap = ", ";
+        let mut separator = "";
+        for (action, count) in counts.into_iter().filter(|(_, count)| *count > 0) {
+            write!(f, "{separator}{count} {action}")?;
+            separator = ", ";
         }
         Ok(())
     }

@@ -26,10 +26,10 @@ impl ServiceRecord {
             run.cancelled.insert(first, last);
         }
         if run.cancelled.ranges().len() > RANGES_MAX {
-            let why = format!(
+            let reason = format!(
                 "a run can have {RANGES_MAX} separate ranges of cancelled tasks: cancel the whole run"
             );
-            return invalid("tasks", why);
+            return invalid("tasks", reason);
         }
         run.end_cancelled();
         let replicas = self.slots.values_mut().flat_map(|slot| &mut slot.replicas);
@@ -54,16 +54,17 @@ impl ServiceRecord {
             return invalid("run", "an interactive task is never started again: cancel it");
         }
         if run.ended_ms.is_some() || run.halt.is_some() {
-            let why = format!("run {number} of {name} starts no more tasks: retry or trigger it");
-            return invalid("run", why);
+            let reason =
+                format!("run {number} of {name} starts no more tasks: retry or trigger it");
+            return invalid("run", reason);
         }
         let running = self
             .lanes_of(number)
             .filter(|(_, _, lane)| lane.runs_any(&chosen) && !lane.runs_any(&run.cancelled));
         let fences: BTreeSet<u64> = running.map(|(_, replica, _)| replica.fence).collect();
         if fences.is_empty() {
-            let which = if ranges.is_some() { "none of these tasks" } else { "no task" };
-            return invalid("tasks", format!("{which} of run {number} of {name} is running"));
+            let subject = if ranges.is_some() { "none of these tasks" } else { "no task" };
+            return invalid("tasks", format!("{subject} of run {number} of {name} is running"));
         }
         // Overwriting is safe: the log entry of an earlier request has already stopped its lanes.
         if let Some(run) = self.job.as_mut().and_then(|job| job.run_mut(number)) {
@@ -83,7 +84,7 @@ impl ServiceRecord {
         let all = [[0, run.count - 1]];
         match IndexSet::checked(ranges.unwrap_or(&all), run.count) {
             Ok(chosen) => Ok((run.as_ref(), chosen)),
-            Err(why) => invalid("tasks", why),
+            Err(reason) => invalid("tasks", reason),
         }
     }
 }

@@ -31,7 +31,7 @@ fn grant() -> Allocation {
 }
 
 #[test]
-fn a_spec_that_can_not_be_run_is_refused_by_field() {
+fn an_invalid_spec_is_rejected_with_the_name_of_its_field() {
     let fixed = Demand {
         ports: vec![
             PortDemand { name: "a".to_owned(), port: 80 },
@@ -80,7 +80,7 @@ fn an_attached_service_is_placed_by_its_name() {
 }
 
 #[test]
-fn documents_take_known_keys_and_kinds_only() {
+fn unknown_keys_and_kinds_are_rejected() {
     let read = |json: &str| serde_json::from_str::<Spec>(json);
     let spec =
         read(r#"{"run": {"python": "shop.mail:main"}, "place": {"selector": "gpu"}}"#).unwrap();
@@ -104,8 +104,8 @@ fn start_first_becomes_stop_first_where_two_replicas_would_collide() {
     let ports = vec![PortDemand { name: "http".to_owned(), port: 80 }];
     let fixed = Spec { place: Demand { ports, ..Demand::default() }, ..spec() };
     assert_eq!(fixed.order(), (Order::StopFirst, Some("a fixed port can't be used twice")));
-    let one = Spec { singleton: true, ..spec() };
-    assert_eq!(one.order(), (Order::StopFirst, Some("a singleton never runs twice")));
+    let singleton = Spec { singleton: true, ..spec() };
+    assert_eq!(singleton.order(), (Order::StopFirst, Some("a singleton never runs twice")));
     assert_eq!(spec().order(), (Order::StartFirst, None));
 }
 
@@ -131,9 +131,9 @@ fn fences_grow_and_slots_are_bounded() {
 
 #[test]
 fn a_singleton_has_one_replica_at_a_time() {
-    let one = version(Spec { singleton: true, ..spec() });
-    assert!(ServiceRecord::new(1, "db", 2, one.clone()).is_err());
-    let mut db = ServiceRecord::new(1, "db", 1, one).unwrap();
+    let singleton = version(Spec { singleton: true, ..spec() });
+    assert!(ServiceRecord::new(1, "db", 2, singleton.clone()).is_err());
+    let mut db = ServiceRecord::new(1, "db", 1, singleton).unwrap();
     db.start(0, 1, 5, grant()).unwrap();
     db.stop(5).unwrap();
     assert_eq!(db.start(0, 1, 6, grant()), Err(ServiceError::SlotFull { slot: 0 }));
@@ -142,7 +142,7 @@ fn a_singleton_has_one_replica_at_a_time() {
 }
 
 #[test]
-fn the_way_back_leads_to_the_version_that_ran_everywhere_last() {
+fn a_rollout_falls_back_to_the_last_fully_rolled_out_version() {
     let mut web = service(1);
     assert_eq!(web.update(version(spec())), Ok(1), "nothing new");
     assert_eq!(web.update(numbered(2)), Ok(2));
@@ -197,7 +197,7 @@ fn an_op() -> impl Strategy<Value = Op> {
 
 proptest! {
     #[test]
-    fn promises_hold_over_any_history(ops in vec(an_op(), 0..120)) {
+    fn invariants_hold_over_any_history(ops in vec(an_op(), 0..120)) {
         let mut web = service(3);
         for op in ops {
             let before = web.clone();
@@ -221,9 +221,9 @@ proptest! {
             prop_assert!(web.highest_fence >= before.highest_fence);
             prop_assert_eq!(web.check_invariants(), Ok(()));
             prop_assert!(web.versions.len() <= VERSIONS_KEPT + 2 + 2 * web.slots.len());
-            let kept = serde_json::to_string(&web).unwrap();
-            let again: ServiceRecord = serde_json::from_str(&kept).unwrap();
-            prop_assert_eq!(again, web.clone());
+            let json = serde_json::to_string(&web).unwrap();
+            let parsed: ServiceRecord = serde_json::from_str(&json).unwrap();
+            prop_assert_eq!(parsed, web.clone());
         }
     }
 }

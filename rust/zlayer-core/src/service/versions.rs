@@ -20,7 +20,7 @@ use super::verb::ServiceVerb;
 impl VersionRecord {
     /// Validate the spec and, for an attached service, record the name that a node's program must
     /// have registered.
-    fn of(mut self, service: &str) -> Result<Self, ServiceError> {
+    fn validated(mut self, service: &str) -> Result<Self, ServiceError> {
         self.spec.complete_job();
         self.spec.check()?;
         self.note.as_deref().map_or(Ok(()), VersionNote::check)?;
@@ -46,7 +46,7 @@ impl ServiceRecord {
         if !is_qualified(name) {
             return invalid("name", NAME_RULE);
         }
-        let version = version.of(name)?;
+        let version = version.validated(name)?;
         let (at_ms, by) = (version.at_ms, version.by.clone());
         let mut service = Self {
             id,
@@ -84,14 +84,14 @@ impl ServiceRecord {
         at_ms: UnixMs,
         by: &str,
     ) -> Result<(), ServiceError> {
-        let ends_it = matches!(
+        let is_removal = matches!(
             verb,
             ServiceVerb::Remove | ServiceVerb::Job(JobVerb::Remove | JobVerb::Kill { .. })
         );
-        if self.intent == Intent::Remove && !ends_it {
-            let why =
+        if self.intent == Intent::Remove && !is_removal {
+            let reason =
                 format!("{} is being removed; try again once it is gone", local_name(&self.name));
-            return invalid("name", why);
+            return invalid("name", reason);
         }
         match verb {
             ServiceVerb::Apply { replicas, spec } => {
@@ -101,11 +101,13 @@ impl ServiceRecord {
                 self.intent = Intent::Run;
                 self.note_source(spec)?;
                 let (before, former) = (self.rollout.target(), self.job_spec().cloned());
-                let is_anew = self.is_only_kept(at_ms);
-                if is_anew && self.spec(before) == Ok(&version.clone().of(&self.name)?.spec) {
+                let reuses_name = self.is_only_kept(at_ms);
+                if reuses_name
+                    && self.spec(before) == Ok(&version.clone().validated(&self.name)?.spec)
+                {
                     // A new version tells workers that this run shares no directory with the
                     // retained run.
-                    let number = self.add_version(version.of(&self.name)?);
+                    let number = self.add_version(version.validated(&self.name)?);
                     self.roll_out(number);
                 } else {
                     self.update(version)?;
@@ -121,17 +123,20 @@ impl ServiceRecord {
             ServiceVerb::Scale { replicas } => return self.scale(*replicas),
             ServiceVerb::ScaleBy { by } => {
                 let Some(wanted) = self.wanted.checked_add_signed(*by) else {
-                    let why = format!("can't scale by {by}: the replica count is {}", self.wanted);
-                    return invalid("by", why);
+                    let reason =
+                        format!("can't scale by {by}: the replica count is {}", self.wanted);
+                    return invalid("by", reason);
                 };
                 return self.scale(wanted);
             }
             ServiceVerb::Restart => {
                 let target = self.rollout.target();
                 let version = VersionRecord::new(self.spec(target)?.clone(), at_ms, by);
-                let note = self.versions.get(&target).and_then(|same| same.note.clone());
+                let note = self.versions.get(&target).and_then(|record| record.note.clone());
                 let number = self.add_version(VersionRecord { note, ..version });
-                if let Some(first) = self.waiting.as_mut().filter(|one| one.version == target) {
+                if let Some(first) =
+                    self.waiting.as_mut().filter(|waiting| waiting.version == target)
+                {
                     first.version = number;
                 }
                 self.roll_out(number);
@@ -152,7 +157,7 @@ impl ServiceRecord {
             // The accompanying step says which replicas move.
             ServiceVerb::Rebalance { .. } => {}
             ServiceVerb::Remove => self.intent = Intent::Remove,
-            ServiceVerb::Job(verb) => return self.carry_out_on_job(verb, at_ms, by),
+            ServiceVerb::Job(verb) => return self.apply_job_verb(verb, at_ms, by),
         }
         Ok(())
     }
@@ -162,7 +167,7 @@ impl ServiceRecord {
     /// # Errors
     /// [`ServiceError::Invalid`] that names the field.
     pub fn update(&mut self, version: VersionRecord) -> Result<u64, ServiceError> {
-        let version = version.of(&self.name)?;
+        let version = version.validated(&self.name)?;
         let (target, declared) = (self.rollout.target(), self.declared());
         if self.waiting.is_some() && self.spec(declared) == Ok(&version.spec) {
             // The waiting version now waits for the newest runs of its dependencies.
@@ -179,8 +184,8 @@ impl ServiceRecord {
                 return Ok(target);
             }
             if current.spec.kind != version.spec.kind {
-                let why = "can't change for an existing service or job; remove it first";
-                return invalid("kind", why);
+                let reason = "can't change for an existing service or job; remove it first";
+                return invalid("kind", reason);
             }
         }
         let (is_first, number) = (self.waits_to_begin(), self.add_version(version));
@@ -261,9 +266,9 @@ impl ServiceRecord {
             return invalid("replicas", format!("must be at most {REPLICAS_MAX}, got {wanted}"));
         }
         let spec = self.versions.values().next_back().map(|version| &version.spec);
-        let is_one_waiting =
-            self.waiting.is_some() && self.current_specs().any(|one| one.singleton);
-        if (is_one_waiting || spec.is_some_and(|spec| spec.singleton)) && wanted > 1 {
+        let is_waiting_singleton =
+            self.waiting.is_some() && self.current_specs().any(|spec| spec.singleton);
+        if (is_waiting_singleton || spec.is_some_and(|spec| spec.singleton)) && wanted > 1 {
             return invalid("replicas", format!("must be 0 or 1 for a singleton, got {wanted}"));
         }
         if spec.is_some_and(|spec| spec.kind == Kind::PerNode) && wanted != 0 {

@@ -170,40 +170,46 @@ impl Volumes {
 
     /// Return a copy of the volumes of one service.
     pub fn of_service(&self, service: &str) -> ServiceVolumes {
-        self.0.get(service).map(|own| ServiceVolumes::clone(own)).unwrap_or_default()
+        self.0.get(service).map(|volumes| ServiceVolumes::clone(volumes)).unwrap_or_default()
     }
 
     /// Return the slots of one service that have volumes.
     pub fn slots_of(&self, service: &str) -> impl Iterator<Item = (u32, &SlotVolumes)> + use<'_> {
-        self.0.get(service).into_iter().flat_map(|all| all.iter().map(|(slot, own)| (*slot, own)))
+        self.0
+            .get(service)
+            .into_iter()
+            .flat_map(|slots| slots.iter().map(|(slot, volumes)| (*slot, volumes)))
     }
 
     /// Whether a copy on this node is a volume's own data.
     pub fn names(&self, node: NodeId, copy: &DiskVolume) -> bool {
-        let Some(own) = self.of_slot(&copy.service, copy.slot) else { return false };
-        let id = own.id_of(&copy.name);
-        let is_moving = own.hold.is_some_and(|hold| hold.is_handed_over);
-        own.node == node
-            && own.names.contains_key(&copy.name)
+        let Some(volumes) = self.of_slot(&copy.service, copy.slot) else { return false };
+        let id = volumes.id_of(&copy.name);
+        let is_moving = volumes.hold.is_some_and(|hold| hold.is_handed_over);
+        volumes.node == node
+            && volumes.names.contains_key(&copy.name)
             && (id == copy.id || id == 0 && !copy.is_staged)
-            && copy.superseded_at.is_none_or(|at| at < own.failed_moves || is_moving)
+            && copy.superseded_at.is_none_or(|mark| mark < volumes.failed_moves || is_moving)
     }
 
     /// Adjust the records after a restore from backup. Any volume may have been created since, and
     /// any move may have been completed.
     pub(crate) fn restore(&mut self) {
-        for own in
-            Arc::make_mut(&mut self.0).values_mut().flat_map(|all| Arc::make_mut(all).values_mut())
+        for volumes in Arc::make_mut(&mut self.0)
+            .values_mut()
+            .flat_map(|slots| Arc::make_mut(slots).values_mut())
         {
-            own.hold = None;
-            own.identities.values_mut().for_each(|identity| identity.made = true);
+            volumes.hold = None;
+            volumes.identities.values_mut().for_each(|identity| identity.made = true);
         }
     }
 
     /// Return the slots that have volumes, in order of service and slot.
     pub fn slots(&self) -> impl Iterator<Item = (&str, u32, &SlotVolumes)> {
         let services = self.0.iter();
-        services.flat_map(|(name, all)| all.iter().map(move |(slot, own)| (&**name, *slot, own)))
+        services.flat_map(|(name, slots)| {
+            slots.iter().map(move |(slot, volumes)| (&**name, *slot, volumes))
+        })
     }
 
     /// Replace the volumes of one service.
@@ -241,8 +247,9 @@ pub(super) fn check(volumes: &BTreeMap<String, Volume>, is_job: bool) -> Result<
             return invalid(&field, "a job can't have a named volume: use host, or outputs");
         }
         if !host.iter().chain(at).all(|path| is_plain_path(path)) {
-            let why = format!("absolute paths of at most {PATH_MAX} bytes, without '.' and '..'");
-            return invalid(&field, why);
+            let reason =
+                format!("absolute paths of at most {PATH_MAX} bytes, without '.' and '..'");
+            return invalid(&field, reason);
         }
         if at.as_ref().is_some_and(|at| at == "/" || !targets.insert(at)) {
             return invalid(&format!("{field}.at"), "a path below / that no other volume has");

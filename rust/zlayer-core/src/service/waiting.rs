@@ -30,8 +30,13 @@ impl ServiceRecord {
 
     /// Whether a declaration that leads to `after` changes nothing, and leaves nothing to try again.
     pub fn is_up_to_date(&self, after: &Self) -> bool {
-        let outline = |one: &Self| {
-            (one.declared(), one.intent, one.wanted, one.job.as_ref().map(|job| job.last_run))
+        let outline = |service: &Self| {
+            (
+                service.declared(),
+                service.intent,
+                service.wanted,
+                service.job.as_ref().map(|job| job.last_run),
+            )
         };
         let last = self.job.as_ref().and_then(|job| job.runs.get(&job.last_run));
         let has_failed = self.job_spec().is_some_and(|job| job.schedule.is_none())
@@ -57,7 +62,7 @@ impl ServiceRecord {
 
     /// Return the names that a version needs.
     pub fn needs_of(&self, version: u64) -> &[String] {
-        self.versions.get(&version).map_or(&[], |known| &known.spec.needs)
+        self.versions.get(&version).map_or(&[], |record| &record.spec.needs)
     }
 
     /// Return how the run of a job that a version needs has to end; none if it has to succeed.
@@ -79,11 +84,11 @@ impl ServiceRecord {
     /// Return the addresses that a version gets as variables, without those that it sets itself.
     pub fn address_variables(&self, version: u64) -> BTreeMap<String, String> {
         let Ok(spec) = self.spec(version) else { return BTreeMap::new() };
-        let known = spec.needs.iter().filter_map(|name| self.addresses.get_key_value(name));
-        let is_own =
+        let addresses = spec.needs.iter().filter_map(|name| self.addresses.get_key_value(name));
+        let is_set_by_spec =
             |name: &str| spec.env.contains_key(name) || spec.env_from_secret.contains_key(name);
-        let all = known.flat_map(|(name, address)| address.variables(name));
-        all.filter(|(name, _)| !is_own(name)).collect()
+        let variables = addresses.flat_map(|(name, address)| address.variables(name));
+        variables.filter(|(name, _)| !is_set_by_spec(name)).collect()
     }
 
     /// Return the IP address of each needed service by its name, for the file `hosts` of a version in a container.
@@ -107,7 +112,7 @@ impl ServiceRecord {
         by: &str,
     ) -> Result<(), ServiceError> {
         match step {
-            NeedsStep::RunAgain => self.carry_out_on_job(&JobVerb::Trigger, at_ms, by)?,
+            NeedsStep::RunAgain => self.apply_job_verb(&JobVerb::Trigger, at_ms, by)?,
             NeedsStep::Revive(number) => self.revive(*number, at_ms)?,
             NeedsStep::Run(number, needs) => {
                 let Some(run) = self.job.as_mut().and_then(|job| job.run_mut(*number)) else {
@@ -126,8 +131,9 @@ impl ServiceRecord {
             }
             NeedsStep::Address(name, address) => {
                 let versions = &self.versions;
-                self.addresses
-                    .retain(|name, _| versions.values().any(|v| v.spec.needs.contains(name)));
+                self.addresses.retain(|name, _| {
+                    versions.values().any(|version| version.spec.needs.contains(name))
+                });
                 self.addresses.insert(name.clone(), address.clone());
             }
             NeedsStep::Restart(name) => {
@@ -147,6 +153,9 @@ impl ServiceRecord {
 
     /// Return the owner of the version that is rolled out.
     pub fn target_owner(&self) -> String {
-        self.versions.get(&self.rollout.target()).map(|one| one.by.clone()).unwrap_or_default()
+        self.versions
+            .get(&self.rollout.target())
+            .map(|version| version.by.clone())
+            .unwrap_or_default()
     }
 }

@@ -59,7 +59,7 @@ pub struct ResourceTime(pub Amounts);
 
 impl ResourceTime {
     /// Return the resource time of holding these amounts for `ms` milliseconds.
-    pub fn of(held: &Amounts, ms: f64) -> Self {
+    pub fn holding(held: &Amounts, ms: f64) -> Self {
         let memory_bytes = (held.memory_bytes as f64 / MEMORY_UNIT as f64 * ms).round() as u64;
         Self(Amounts { memory_bytes, ..held.times(ms) })
     }

@@ -81,7 +81,7 @@ impl AccountRecord {
         let lives = now.0.saturating_sub(self.at_ms.0) as f64 / MEAN_LIFE_MS;
         // Approximate `exp` by repeated squaring, because its results differ between platforms.
         let kept = (0..10).fold(1.0 / (1.0 + lives / 1_024.0), |root, _| root * root);
-        let mut recent = ResourceTime::of(&self.held_by_jobs, (1.0 - kept) * MEAN_LIFE_MS);
+        let mut recent = ResourceTime::holding(&self.held_by_jobs, (1.0 - kept) * MEAN_LIFE_MS);
         recent.0.add(&self.recent.0.times(kept));
         recent
     }
@@ -89,7 +89,7 @@ impl AccountRecord {
     fn open_period(&self, now: UnixMs) -> Option<Period> {
         let ms = now.0.saturating_sub(self.at_ms.0);
         (ms > 0 && !self.held.is_empty())
-            .then(|| Period(self.at_ms.0, now.0, ResourceTime::of(&self.held, ms as f64)))
+            .then(|| Period(self.at_ms.0, now.0, ResourceTime::holding(&self.held, ms as f64)))
     }
 
     fn advance(&mut self, now: UnixMs) {
@@ -107,10 +107,15 @@ impl AccountRecord {
         self.periods.drain(..self.periods.len().saturating_sub(PERIODS_MAX));
     }
 
-    fn change(&mut self, service: &ServiceRecord, by: &Amounts, how: fn(&mut Amounts, &Amounts)) {
-        how(&mut self.held, by);
+    fn change(
+        &mut self,
+        service: &ServiceRecord,
+        amounts: &Amounts,
+        operation: fn(&mut Amounts, &Amounts),
+    ) {
+        operation(&mut self.held, amounts);
         if service.job.is_some() {
-            how(&mut self.held_by_jobs, by);
+            operation(&mut self.held_by_jobs, amounts);
         }
     }
 }
@@ -179,14 +184,15 @@ impl Ledger {
         after: Option<&ServiceRecord>,
         now: UnixMs,
     ) {
-        let mut change = |service: Option<&ServiceRecord>, how: fn(&mut Amounts, &Amounts)| {
+        let mut change = |service: Option<&ServiceRecord>,
+                          operation: fn(&mut Amounts, &Amounts)| {
             let Some(service) = service else { return };
             for (account, held) in holdings(service) {
                 let record = self.record(account, now);
                 if record.at_ms < now {
                     record.advance(now);
                 }
-                record.change(service, &held, how);
+                record.change(service, &held, operation);
             }
         };
         change(before, Amounts::subtract);
@@ -256,7 +262,7 @@ mod tests {
     }
 
     fn used_ms(ledger: &Ledger, since: u64, now: u64) -> u64 {
-        ledger.used(UnixMs(since), UnixMs(now)).map(|(_, one)| one.0.cpu_millicores / 1_000).sum()
+        ledger.used(UnixMs(since), UnixMs(now)).map(|(_, used)| used.0.cpu_millicores / 1_000).sum()
     }
 
     #[test]
@@ -270,11 +276,12 @@ mod tests {
     }
 
     #[test]
-    fn recent_usage_halves_in_an_hour_however_often_it_is_brought_up_to_date() {
+    fn recent_usage_halves_in_an_hour_regardless_of_the_update_rate() {
         for step in [1_000, 3_600_000] {
             let ledger = one_core((0..HOUR_MS).step_by(step));
-            let at = |ms| ledger.recent(UnixMs(ms)).map(|(_, one)| one.cpu_seconds()).sum::<f64>();
-            assert!((at(HOUR_MS) / at(DAY_MS) - 0.5).abs() < 0.001);
+            let recent_at =
+                |ms| ledger.recent(UnixMs(ms)).map(|(_, used)| used.cpu_seconds()).sum::<f64>();
+            assert!((recent_at(HOUR_MS) / recent_at(DAY_MS) - 0.5).abs() < 0.001);
         }
     }
 

@@ -73,7 +73,7 @@ impl Needs {
 
     /// Return the number of the run or version of each need that may be the reason; none once all are met.
     pub fn awaited(&self) -> BTreeMap<String, u64> {
-        let open = self.bound.iter().filter(|(_, one)| !one.is_met && self.reason().is_some());
+        let open = self.bound.iter().filter(|(_, bound)| !bound.is_met && self.reason().is_some());
         open.map(|(name, bound)| (name.clone(), bound.number)).collect()
     }
 
@@ -113,9 +113,12 @@ pub struct Address {
 impl Address {
     /// Return `<SERVICE>_HOST` and each `<SERVICE>_PORT_<NAME>`.
     pub fn variables(&self, service: &str) -> Vec<(String, String)> {
-        let ports = self.ports.iter().map(|(name, at)| (format!("PORT_{name}"), at.to_string()));
-        let all = ports.chain([("HOST".to_owned(), self.host.clone())]);
-        all.map(|(name, value)| (variable_name(&format!("{service}_{name}")), value)).collect()
+        let ports =
+            self.ports.iter().map(|(name, port)| (format!("PORT_{name}"), port.to_string()));
+        let variables = ports.chain([("HOST".to_owned(), self.host.clone())]);
+        variables
+            .map(|(name, value)| (variable_name(&format!("{service}_{name}")), value))
+            .collect()
     }
 }
 

@@ -290,8 +290,8 @@ mod tests {
     #[test]
     fn slots_map_to_consecutive_chunks() {
         let cases = [(0, (0, 0)), (4_095, (0, 4_095)), (4_096, (1, 0)), (12_287, (1, 8_191))];
-        for (slot, place) in cases {
-            assert_eq!(chunk_and_offset(slot), place, "slot {slot}");
+        for (slot, expected) in cases {
+            assert_eq!(chunk_and_offset(slot), expected, "slot {slot}");
         }
         assert_eq!(chunk_and_offset(12_288), (2, 0));
         assert_eq!(chunk_and_offset(crate::lease::LEASES_MAX - 1).0, CHUNKS - 1);
@@ -330,14 +330,14 @@ mod tests {
     #[test]
     fn a_handle_that_was_never_granted_is_stale() {
         let (slots, handle) = one_lease(50);
-        let other = |slot, generation| LeaseHandle::new(slot, generation);
+        let handle_at = |slot, generation| LeaseHandle::new(slot, generation);
         let forged = [
             LeaseHandle::from_u64(0),
             LeaseHandle::from_u64(u64::MAX),
-            other(0, handle.generation() + 1),
-            other(0, handle.generation() + (1 << 24)),
-            other(1, 1),
-            other(9_999, 1),
+            handle_at(0, handle.generation() + 1),
+            handle_at(0, handle.generation() + (1 << 24)),
+            handle_at(1, 1),
+            handle_at(9_999, 1),
         ];
         for forged in forged {
             assert_eq!(slots.renew(forged, MonoMs(1), 9), Err(LeaseError::Stale(forged)));
@@ -345,7 +345,7 @@ mod tests {
             assert!(!slots.vacate(forged));
         }
         assert!(slots.vacate(handle));
-        let next = other(0, handle.generation() + 1);
+        let next = handle_at(0, handle.generation() + 1);
         assert_eq!(
             slots.renew(next, MonoMs(1), 9),
             Err(LeaseError::Stale(next)),

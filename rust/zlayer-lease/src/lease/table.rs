@@ -180,15 +180,16 @@ impl LeaseTable {
         let slots = &self.slots;
         let (reached, rearmed) = self.wheel.take_until(key_due, |slot| slots.key(slot));
         self.stats.rearmed += rearmed;
-        let mut ended = 0;
+        let mut expired = 0;
         for &(key, slot) in &reached {
-            if ended == remaining || key > key_due || !self.try_expire(slot, key, now, on_expired) {
+            if expired == remaining || key > key_due || !self.try_expire(slot, key, now, on_expired)
+            {
                 break;
             }
-            ended += 1;
+            expired += 1;
         }
-        remaining -= ended;
-        for &(key, slot) in &reached[ended..] {
+        remaining -= expired;
+        for &(key, slot) in &reached[expired..] {
             self.wheel.arm(slot, key);
         }
         self.expire_reached(now, remaining, on_expired);
@@ -203,16 +204,16 @@ impl LeaseTable {
         on_expired: &mut dyn FnMut(Expired),
     ) -> usize {
         let key_due = self.slots.key_due(now);
-        let mut ended = 0;
-        while ended < max
+        let mut expired = 0;
+        while expired < max
             && let Some((key, slot)) = self.next_due(key_due)
         {
             if self.try_expire(slot, key, now, on_expired) {
                 self.wheel.disarm(slot);
-                ended += 1;
+                expired += 1;
             }
         }
-        ended
+        expired
     }
 
     /// Expires the lease in `slot`, without updating the wheel. Returns false if a concurrent renewal won.
@@ -284,9 +285,9 @@ impl LeaseTable {
         let mut rank = 0_u64;
         for slot in 0..self.used {
             let Some(handle) = self.slots.handle(slot) else { continue };
-            let share = (u128::from(spread_ms) * u128::from(rank) / u128::from(live)) as u64;
+            let offset_ms = (u128::from(spread_ms) * u128::from(rank) / u128::from(live)) as u64;
             // Only the owner ends leases, so this one is still held.
-            let _ = self.slots.renew(handle, now, window(handle).saturating_add(share));
+            let _ = self.slots.renew(handle, now, window(handle).saturating_add(offset_ms));
             rank += 1;
         }
     }
@@ -352,7 +353,7 @@ impl LeaseTable {
     /// Returns the (key, slot) of the next lease up to `key_due`. Re-arms the renewed slots that it passes.
     fn next_due(&mut self, key_due: u64) -> Option<(u64, u32)> {
         loop {
-            let (armed, slot) = self.wheel.first_due().filter(|due| due.0 <= key_due)?;
+            let (armed, slot) = self.wheel.first_due().filter(|&(key, _)| key <= key_due)?;
             let key = self.slots.key(slot);
             if key == armed {
                 return Some((key, slot));

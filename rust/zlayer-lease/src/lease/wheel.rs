@@ -171,12 +171,12 @@ impl Wheel {
         let mut best: Option<u64> = None;
         let mut inspected = 0;
         let (mut level, mut bucket) = (0, 0);
-        while let Some((found_level, found_bucket, start)) = self.first_bucket_from(level, bucket) {
+        while let Some((next_level, next_bucket, start)) = self.first_bucket_from(level, bucket) {
             let start_key = u64::from(start) << TICK_BITS;
             if best.is_some_and(|best| best <= start_key) {
                 break;
             }
-            let mut slot = self.heads[found_level * BUCKETS + found_bucket];
+            let mut slot = self.heads[next_level * BUCKETS + next_bucket];
             while slot != NIL {
                 if inspected == inspected_max {
                     return Some(best.map_or(start_key, |best| best.min(start_key)));
@@ -186,17 +186,17 @@ impl Wheel {
                 best = Some(best.map_or(key, |best| best.min(key)));
                 slot = self.links[slot as usize].next;
             }
-            (level, bucket) = (found_level, found_bucket + 1);
+            (level, bucket) = (next_level, next_bucket + 1);
         }
         best
     }
 
     /// Panics unless every list, bit and link agrees, and no slot is armed later than `key_of`.
     pub(super) fn check_invariants(&self, key_of: impl Fn(u32) -> u64) {
-        let mut seen = 0;
+        let mut bucketed = 0;
         for level in 0..LEVELS {
             for bucket in 0..BUCKETS {
-                seen += self.check_bucket(level, bucket, &key_of);
+                bucketed += self.check_bucket(level, bucket, &key_of);
             }
         }
         for &(key, slot) in &self.due {
@@ -210,7 +210,7 @@ impl Wheel {
             );
             assert!(key <= key_of(slot), "slot {slot} would be looked at too late");
         }
-        assert_eq!(seen + self.due.len(), self.len, "slots in the wheel");
+        assert_eq!(bucketed + self.due.len(), self.len, "slots in the wheel");
         let armed = self.links.iter().filter(|link| link.prev != IDLE).count();
         assert_eq!(armed, self.len, "slots that think they are armed");
     }
@@ -220,7 +220,7 @@ impl Wheel {
         let marked = self.occupied[level][bucket / 64] >> (bucket % 64) & 1 == 1;
         assert_eq!(marked, head != NIL, "bit of bucket {level}/{bucket}");
         let start = self.start_of(level, bucket);
-        let (mut seen, mut slot) = (0, head);
+        let (mut length, mut slot) = (0, head);
         let mut expected_prev = FIRST | (level * BUCKETS + bucket) as u32;
         while slot != NIL {
             assert!(start > self.current_tick, "bucket {level}/{bucket} was passed over");
@@ -228,9 +228,9 @@ impl Wheel {
             assert_eq!(self.links[slot as usize].prev, expected_prev, "slot {slot}: backward link");
             expected_prev = slot;
             slot = self.links[slot as usize].next;
-            seen += 1;
+            length += 1;
         }
-        seen
+        length
     }
 
     /// Inserts an unlinked slot into the bucket for its key, or into `due`.
@@ -275,8 +275,8 @@ impl Wheel {
     /// First tick of a bucket.
     fn start_of(&self, level: usize, bucket: usize) -> u32 {
         let shift = level as u32 * DIGIT_BITS;
-        let above = u32::MAX.checked_shl(shift + DIGIT_BITS).unwrap_or(0);
-        self.current_tick & above | (bucket as u32) << shift
+        let higher_digits = u32::MAX.checked_shl(shift + DIGIT_BITS).unwrap_or(0);
+        self.current_tick & higher_digits | (bucket as u32) << shift
     }
 }
 
@@ -371,10 +371,10 @@ mod tests {
 
     #[test]
     fn slots_can_be_disarmed_from_any_list_position() {
-        for leaving in [[0, 1, 2], [2, 1, 0], [1, 2, 0], [1, 0, 2]] {
+        for disarm_order in [[0, 1, 2], [2, 1, 0], [1, 2, 0], [1, 0, 2]] {
             let keys = [70_000; 3];
             let mut wheel = armed(&keys);
-            for slot in leaving {
+            for slot in disarm_order {
                 wheel.disarm(slot);
                 wheel.check_invariants(key_lookup(&keys));
                 wheel.disarm(slot);

@@ -42,8 +42,8 @@ impl FreeCells {
     pub(super) fn last_in(&self, low: usize, high: usize) -> Option<usize> {
         let word = high / 64;
         let bits = self.words[word] & (u64::MAX >> (63 - high % 64));
-        let found = if bits == 0 { self.last_word_before(word) } else { Some((word, bits)) };
-        let (word, bits) = found?;
+        let nearest = if bits == 0 { self.last_word_before(word) } else { Some((word, bits)) };
+        let (word, bits) = nearest?;
         let position = word * 64 + bits.ilog2() as usize;
         (position >= low).then_some(position)
     }
@@ -52,8 +52,8 @@ impl FreeCells {
     pub(super) fn first_in(&self, low: usize, high: usize) -> Option<usize> {
         let word = low / 64;
         let bits = self.words[word] & (u64::MAX << (low % 64));
-        let found = if bits == 0 { self.first_word_after(word) } else { Some((word, bits)) };
-        let (word, bits) = found?;
+        let nearest = if bits == 0 { self.first_word_after(word) } else { Some((word, bits)) };
+        let (word, bits) = nearest?;
         let position = word * 64 + bits.trailing_zeros() as usize;
         (position <= high).then_some(position)
     }
@@ -107,8 +107,8 @@ mod tests {
             map.set(b, true);
             plain[b] = true;
             let (from, to) = (low / 2, usize::midpoint(high, LEN));
-            assert_eq!(map.last_in(from, to), (from..=to).rev().find(|&at| plain[at]));
-            assert_eq!(map.first_in(from, to), (from..=to).find(|&at| plain[at]));
+            assert_eq!(map.last_in(from, to), (from..=to).rev().find(|&position| plain[position]));
+            assert_eq!(map.first_in(from, to), (from..=to).find(|&position| plain[position]));
             assert_eq!(map.get(a), plain[a]);
         }
     }

@@ -61,9 +61,9 @@ enum TargetKind {
 impl Pacer {
     /// Make a pacer with an empty schedule over `max_ttl_secs`.
     #[must_use]
-    pub fn new(cfg: AdaptiveTtlConfig) -> Self {
-        let horizon_ms = u64::from(cfg.max_ttl_secs.max(cfg.min_ttl_secs).max(1)) * 1000;
-        let cap = u64::from(cfg.max_heartbeats_per_second);
+    pub fn new(config: AdaptiveTtlConfig) -> Self {
+        let horizon_ms = u64::from(config.max_ttl_secs.max(config.min_ttl_secs).max(1)) * 1000;
+        let cap = u64::from(config.max_heartbeats_per_second);
         Self { schedule: BeatSchedule::new(horizon_ms, cap), horizon_ms, sessions_opened: 0 }
     }
 

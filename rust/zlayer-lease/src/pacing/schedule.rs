@@ -189,8 +189,8 @@ impl BeatSchedule {
     pub(super) fn release(&mut self, slot: MonoMs) {
         let cell = self.cell_of(slot);
         let position = self.position(cell);
-        let ahead = cell >= self.base && cell - self.base < self.counts.len() as u64;
-        if ahead && self.counts[position] > 0 {
+        let is_upcoming = cell >= self.base && cell - self.base < self.counts.len() as u64;
+        if is_upcoming && self.counts[position] > 0 {
             self.counts[position] -= 1;
             self.groups[position / CELLS_PER_GROUP as usize] -= 1;
             self.reserved -= 1;
@@ -250,13 +250,13 @@ impl BeatSchedule {
     }
 
     fn last_free(&self, low: u64, high: u64) -> Option<u64> {
-        let found = self.free.last_in(self.position(low), self.position(high))?;
-        Some(low + (found - self.position(low)) as u64)
+        let position = self.free.last_in(self.position(low), self.position(high))?;
+        Some(low + (position - self.position(low)) as u64)
     }
 
     fn first_free(&self, low: u64, high: u64) -> Option<u64> {
-        let found = self.free.first_in(self.position(low), self.position(high))?;
-        Some(low + (found - self.position(low)) as u64)
+        let position = self.free.first_in(self.position(low), self.position(high))?;
+        Some(low + (position - self.position(low)) as u64)
     }
 
     fn position(&self, cell: u64) -> usize {
@@ -335,13 +335,14 @@ mod tests {
             let target = low + 250;
             fill(&mut schedule, low..=high);
             assert_eq!(schedule.free_near(target, &span), None);
-            let hole = |schedule: &mut BeatSchedule, cell| schedule.release(schedule.time_of(cell));
+            let free_cell =
+                |schedule: &mut BeatSchedule, cell| schedule.release(schedule.time_of(cell));
             for later in [high, low + 300] {
-                hole(&mut schedule, later);
+                free_cell(&mut schedule, later);
                 assert_eq!(schedule.free_near(target, &span), Some(later), "start {start}");
             }
             for earlier in [low, low + 100, target] {
-                hole(&mut schedule, earlier);
+                free_cell(&mut schedule, earlier);
                 assert_eq!(schedule.free_near(target, &span), Some(earlier), "start {start}");
             }
             schedule.check_invariants();

@@ -51,7 +51,7 @@ struct Survey {
 }
 
 impl Survey {
-    fn of<T: DeserializeOwned>(lines: &[String]) -> Self {
+    fn new<T: DeserializeOwned>(lines: &[String]) -> Self {
         let mut survey = Self::default();
         for line in lines {
             survey.visit::<T>(&serde_json::from_str(line).unwrap(), "", "");
@@ -59,15 +59,15 @@ impl Survey {
         survey
     }
 
-    fn visit<T: DeserializeOwned>(&mut self, whole: &Value, pointer: &str, path: &str) {
+    fn visit<T: DeserializeOwned>(&mut self, document: &Value, pointer: &str, path: &str) {
         // The reader answers an unknown name with the list of those that it knows.
-        let mut probe = whole.clone();
+        let mut probe = document.clone();
         *probe.pointer_mut(pointer).unwrap() = json!({"?": null});
         let error = T::deserialize(probe).err().map(|error| error.to_string()).unwrap_or_default();
         let known = error.split_once("`?`, expected").map(|(_, known)| known);
         let names = known.into_iter().flat_map(|known| known.split('`').skip(1).step_by(2));
         self.accepted.extend(names.map(|name| format!("{path}/{name}")));
-        match whole.pointer(pointer).unwrap() {
+        match document.pointer(pointer).unwrap() {
             Value::String(value) if known.is_some() => {
                 self.used.insert(format!("{path}/{value}"));
             }
@@ -75,12 +75,16 @@ impl Survey {
                 assert!(known.is_some(), "{path} needs #[serde(deny_unknown_fields)]");
                 for key in fields.keys() {
                     self.used.insert(format!("{path}/{key}"));
-                    self.visit::<T>(whole, &format!("{pointer}/{key}"), &format!("{path}/{key}"));
+                    self.visit::<T>(
+                        document,
+                        &format!("{pointer}/{key}"),
+                        &format!("{path}/{key}"),
+                    );
                 }
             }
             Value::Array(items) => {
-                for at in 0..items.len() {
-                    self.visit::<T>(whole, &format!("{pointer}/{at}"), &format!("{path}/*"));
+                for index in 0..items.len() {
+                    self.visit::<T>(document, &format!("{pointer}/{index}"), &format!("{path}/*"));
                 }
             }
             _ => {}
@@ -93,12 +97,12 @@ impl Survey {
 }
 
 fn up_to(level: FeatureLevel) -> Survey {
-    Survey::of::<Spec>(&(FIRST..=level).flat_map(golden).collect::<Vec<_>>())
+    Survey::new::<Spec>(&(FIRST..=level).flat_map(golden).collect::<Vec<_>>())
 }
 
 /// Return the names of these lines that no lower level has, without those below another new name.
 fn new_names(lines: &[String], older: &Names) -> Names {
-    let new: Names = Survey::of::<Spec>(lines).used.difference(older).cloned().collect();
+    let new: Names = Survey::new::<Spec>(lines).used.difference(older).cloned().collect();
     let is_below = |name: &String| new.iter().any(|above| name.starts_with(&format!("{above}/")));
     new.iter().filter(|name| !is_below(name)).cloned().collect()
 }
@@ -111,7 +115,7 @@ fn every_key_and_value_is_in_a_golden_spec() {
 }
 
 #[test]
-fn a_golden_spec_has_its_level_and_is_written_as_it_was() {
+fn a_golden_spec_has_its_level_and_round_trips_unchanged() {
     for level in FIRST..=MAX {
         for line in golden(level) {
             let spec: Spec = serde_json::from_str(&line).unwrap();
@@ -126,8 +130,8 @@ fn a_golden_spec_has_its_level_and_is_written_as_it_was() {
 #[test]
 fn a_released_level_gets_no_further_keys() {
     for (level, count) in RELEASED {
-        let brought = up_to(level).used.len() - up_to(level - 1).used.len();
-        assert_eq!(brought, count, "level {level} is released: a new key needs a new level");
+        let introduced = up_to(level).used.len() - up_to(level - 1).used.len();
+        assert_eq!(introduced, count, "level {level} is released: a new key needs a new level");
     }
 }
 
@@ -202,6 +206,6 @@ fn the_survey_finds_a_planted_key_and_a_planted_value() {
         #[serde(default)]
         public: bool,
     }
-    let survey = Survey::of::<Vec<Port>>(&[r#"[{"protocol":"tcp"}]"#.to_owned()]);
+    let survey = Survey::new::<Vec<Port>>(&[r#"[{"protocol":"tcp"}]"#.to_owned()]);
     assert_eq!(survey.unused(), ["/*/protocol/udp", "/*/public"]);
 }

@@ -22,7 +22,7 @@ fn settled() -> Server {
 }
 
 #[test]
-fn a_node_that_comes_and_goes_has_one_change_a_second() {
+fn a_flapping_node_is_limited_to_one_change_per_second() {
     let mut server = settled();
     for _ in 0..500 {
         // 20 ms each, for 10 s.
@@ -42,7 +42,7 @@ fn a_node_that_comes_and_goes_has_one_change_a_second() {
 }
 
 #[test]
-fn two_changes_after_a_rest_are_recorded_at_once() {
+fn a_burst_of_changes_after_a_quiet_period_is_recorded_immediately() {
     let mut server = settled();
     let lease = server.open_process(NODE, 2).0;
     server.disconnect(&lease);
@@ -55,7 +55,7 @@ fn two_changes_after_a_rest_are_recorded_at_once() {
 }
 
 #[test]
-fn a_worker_that_is_restarted_at_once_has_all_of_its_events() {
+fn a_worker_that_restarts_quickly_gets_all_its_events() {
     let mut server = Server::new();
     server.enrol(NODE);
     for process in [1, 2] {
@@ -85,7 +85,7 @@ fn a_change_that_was_undone_while_it_waited_is_not_recorded() {
 }
 
 #[test]
-fn an_expiry_waits_for_nothing() {
+fn an_expiry_is_never_rate_limited() {
     let limits = LivenessLimits {
         change_interval_ms: 3_600_000,
         changes_burst: 2,
@@ -95,15 +95,15 @@ fn an_expiry_waits_for_nothing() {
     server.enrol(NODE);
     let lease = server.open(NODE).0;
     server.disconnect(&lease);
-    let back = server.open(NODE).0;
-    server.disconnect(&back);
+    let reopened = server.open(NODE).0;
+    server.disconnect(&reopened);
     server.pass(21_000);
     assert_eq!(server.log.last().map(|change| change.2), Some(State::Unreachable));
     assert_eq!(server.folded.last(), Some(&2), "back and lost were not recorded");
 }
 
 #[test]
-fn a_refused_change_is_not_held_back_and_not_forgotten() {
+fn a_rejected_change_is_retried_without_using_the_rate_limit() {
     let mut server = settled();
     server.commits = false;
     let lease = server.open_process(NODE, 2).0;
@@ -158,7 +158,7 @@ fn a_node_that_connects_in_time_is_ready() {
 }
 
 #[test]
-fn the_first_session_has_a_lease_of_its_own() {
+fn the_first_session_replaces_the_enrolment_lease() {
     let mut server = Server::new();
     server.epochs.insert(NODE, 0);
     server.handle(Event::Enrolled { node: NODE, liveness: State::Suspect, epoch: 0 });
@@ -169,7 +169,7 @@ fn the_first_session_has_a_lease_of_its_own() {
 }
 
 #[test]
-fn a_goodbye_is_recorded_also_after_a_session_that_was_not() {
+fn a_departure_is_recorded_even_if_its_session_was_too_short_to_be() {
     let mut server = settled();
     let leave = |server: &mut Server| {
         let lease = server.open_process(NODE, server.next_session).0;
@@ -178,15 +178,18 @@ fn a_goodbye_is_recorded_also_after_a_session_that_was_not() {
     };
     leave(&mut server);
     assert_eq!(server.log.last().map(|change| change.2), Some(State::Left));
-    let told = server.log.len();
+    let proposals = server.log.len();
     // It comes and leaves within the second: the worker waits until its goodbye is recorded.
     leave(&mut server);
-    assert_eq!(server.log.len(), told);
+    assert_eq!(server.log.len(), proposals);
     server.pass(1_100);
-    assert_eq!((server.log.len(), server.log.last().map(|c| c.2)), (told + 1, Some(State::Left)));
+    assert_eq!(
+        (server.log.len(), server.log.last().map(|change| change.2)),
+        (proposals + 1, Some(State::Left))
+    );
     assert_eq!(server.folded.last(), Some(&1), "its return");
     server.pass(5_000);
-    assert_eq!(server.log.len(), told + 1, "once");
+    assert_eq!(server.log.len(), proposals + 1, "once");
 }
 
 #[test]
@@ -196,9 +199,9 @@ fn a_node_that_is_removed_while_a_change_waits_is_forgotten() {
         let lease = server.open(NODE).0;
         server.disconnect(&lease);
     }
-    let told = server.log.len();
+    let proposals = server.log.len();
     server.handle(Event::Removed { node: NODE });
     server.pass(5_000);
-    assert_eq!(server.log.len(), told);
+    assert_eq!(server.log.len(), proposals);
     server.engine.check_invariants();
 }

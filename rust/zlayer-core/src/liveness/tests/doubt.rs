@@ -4,7 +4,7 @@ use super::super::ExpiryHeld;
 use super::*;
 
 #[test]
-fn a_server_that_slept_for_a_minute_expires_nobody_whose_beat_waits_in_the_socket() {
+fn a_server_pause_expires_no_worker_whose_heartbeat_waits_in_the_socket() {
     let (mut server, leases) = Server::with_workers(100);
     server.pass_beating(30_000, &leases);
     server.sleep(60_000);
@@ -45,7 +45,7 @@ fn a_tick_that_is_late_within_the_limit_moves_nothing() {
 }
 
 #[test]
-fn a_gap_is_noticed_by_whatever_comes_first() {
+fn any_event_detects_a_pause_of_the_server() {
     let events = [
         Event::Tick,
         Event::Disconnected { node: 1_001, session: SessionId(2), end: ConnectionEnd::Closed },
@@ -69,7 +69,7 @@ fn a_gap_is_noticed_by_whatever_comes_first() {
 }
 
 #[test]
-fn after_a_sleep_longer_than_the_grace_a_broken_connection_has_time_to_come_back() {
+fn a_pause_longer_than_the_grace_gives_workers_the_reconnect_window() {
     let (mut server, leases) = Server::with_workers(2);
     server.pass_beating(1_000, &leases);
     // Both are due to beat when the server falls asleep, and one connection breaks in that time.
@@ -93,7 +93,7 @@ fn after_a_sleep_longer_than_the_grace_a_broken_connection_has_time_to_come_back
 }
 
 #[test]
-fn a_sleep_within_the_grace_adds_itself_and_no_more() {
+fn a_pause_within_the_grace_extends_leases_by_exactly_its_length() {
     let (mut server, _leases) = Server::with_workers(1);
     let deadline = server.engine.view(1_000).unwrap().deadline.unwrap();
     server.sleep(10_000);
@@ -117,7 +117,7 @@ fn after_a_late_tick_nothing_expires_until_the_sockets_are_drained() {
 }
 
 #[test]
-fn worst_jitter_below_the_limit_neither_shifts_nor_breaks_the_promise() {
+fn tick_jitter_below_the_limit_shifts_no_deadline_and_barely_delays_expiry() {
     let (mut server, _leases) = Server::with_workers(1);
     let deadline = server.engine.view(1_000).unwrap().deadline.unwrap();
     while server.log.is_empty() {
@@ -141,10 +141,11 @@ fn more_than_a_share_of_silent_workers_is_held_and_reported_once() {
     silence(&mut server, &leases, 16, 60_000);
     assert_eq!(server.log, []);
     assert_eq!(server.alarms(), 1);
-    let Some(&Effect::Alarm(ExpiryHeld { due, leases: all, until })) = server.other.first() else {
+    let Some(&Effect::Alarm(ExpiryHeld { due, leases: total, until })) = server.other.first()
+    else {
         panic!("{:?}", server.other)
     };
-    assert_eq!((due, all), (16, 100));
+    assert_eq!((due, total), (16, 100));
     assert!(server.engine.counts().expiry_held);
     // It opens by itself.
     silence(&mut server, &leases, 16, 30_000);
@@ -204,7 +205,7 @@ fn nodes_whose_connection_was_lost_do_not_count_for_the_brake_and_expire_while_i
 }
 
 #[test]
-fn a_large_fleet_with_a_long_ttl_is_judged_by_whose_turn_it_is() {
+fn the_brake_of_a_large_fleet_counts_only_the_leases_due_in_its_window() {
     // 5,000 workers at 50 a second: TTL 100 s. Without the turns, 30 % of all would be 1,500.
     let (mut server, leases) = Server::with_workers(5_000);
     let mut due: Vec<_> = leases.iter().map(|lease| (server.now.0, lease)).collect();

@@ -57,8 +57,9 @@ fn a_loaded_server_that_does_not_answer_is_suspect_at_once_and_keeps_its_lease()
         // Again, and of one that is here or unknown, it changes nothing.
         server.handle(Event::Unheard { node });
     }
-    let said: Vec<_> = server.log.iter().map(|(_, node, to, why)| (*node, *to, *why)).collect();
-    assert_eq!(said, [(2, State::Suspect, Reason::NotReconnected)]);
+    let proposals: Vec<_> =
+        server.log.iter().map(|(_, node, to, reason)| (*node, *to, *reason)).collect();
+    assert_eq!(proposals, [(2, State::Suspect, Reason::NotReconnected)]);
     assert_eq!(deadline(&server, 2), before);
     server.open(2);
     assert_eq!(server.log.last().map(|(_, node, to, _)| (*node, *to)), Some((2, State::Ready)));
@@ -75,7 +76,7 @@ fn nodes_that_were_gone_stay_as_recorded_and_hold_no_lease() {
 }
 
 #[test]
-fn a_loaded_node_that_comes_back_in_time_was_never_away() {
+fn a_loaded_node_that_reconnects_in_time_causes_no_transition() {
     let mut server = loaded(20, 10_000);
     server.pass(29_000);
     let leases: Vec<_> = (1_000..1_020).map(|node| server.open(node).0).collect();
@@ -164,7 +165,7 @@ fn many_loaded_nodes_that_stay_away_are_held_by_the_brake_once() {
 }
 
 #[test]
-fn a_few_loaded_nodes_that_stay_away_are_believed() {
+fn a_few_loaded_nodes_that_stay_away_expire_without_an_alarm() {
     let mut server = loaded(1_000, 20_000);
     let leases: Vec<_> = (1_200..2_000).map(|node| server.open(node).0).collect();
     server.pass_beating(310_000, &leases);
@@ -173,14 +174,14 @@ fn a_few_loaded_nodes_that_stay_away_are_believed() {
 }
 
 #[test]
-fn a_record_that_is_told_twice_is_loaded_once() {
+fn a_second_load_of_the_same_node_is_ignored() {
     let mut server = loaded(1, 10_000);
     server.load(1_000, State::Left, 10_000);
     assert_eq!(server.engine.counts().leases, 1);
 }
 
 #[test]
-fn loading_more_than_fits_keeps_the_rest_as_recorded() {
+fn nodes_loaded_beyond_the_lease_limit_get_no_lease() {
     let limits = LivenessLimits {
         leases_max: 3,
         brake: BrakeLimits::default(),
@@ -196,7 +197,7 @@ fn loading_more_than_fits_keeps_the_rest_as_recorded() {
 }
 
 #[test]
-fn a_session_that_goes_on_by_another_server_keeps_the_loaded_lease_until_its_next_report() {
+fn an_announced_session_keeps_the_loaded_lease_until_its_next_report() {
     let mut server = loaded(1, 10_000);
     let mut out = Vec::new();
     let session = SessionId(5);
@@ -213,7 +214,7 @@ fn a_session_that_goes_on_by_another_server_keeps_the_loaded_lease_until_its_nex
 }
 
 #[test]
-fn an_announced_session_has_the_whole_time_from_its_announcement() {
+fn the_failover_window_of_an_announced_session_starts_at_the_announcement() {
     let mut server = loaded(1, 10_000);
     server.pass(5_000);
     let mut out = Vec::new();
@@ -245,7 +246,7 @@ fn an_announced_session_whose_connection_breaks_is_suspect_at_once() {
 }
 
 #[test]
-fn sessions_that_go_on_keep_their_slots_and_the_others_get_what_is_left() {
+fn announced_sessions_keep_their_slots_and_new_sessions_get_the_free_ones() {
     // A fleet that fills the cap: 50 beats a second for 10 s.
     let mut server = loaded(500, 10_000);
     let start = server.now;

@@ -22,22 +22,31 @@ fn a_silent_worker_expires_no_earlier_than_its_window_and_within_one_second_afte
 }
 
 #[test]
-fn a_lease_that_is_extended_ends_so_much_later_and_not_another_one() {
+fn extending_a_lease_delays_only_its_own_expiry() {
     let (mut server, leases) = Server::with_workers(2);
     let began = server.now.0;
     server.pass(15_000);
     let sessions: Vec<_> = leases.iter().map(|lease| (lease.node(), lease.session())).collect();
     server.engine.extend(server.now, [sessions[0]], 10_000);
     server.pass(60_000);
-    let at = |server: &Server, node| server.when(node, State::Unreachable).unwrap().0 - began;
-    assert!((20_000..=21_000).contains(&at(&server, 1_001)), "{}", at(&server, 1_001));
-    assert!((30_000..=31_000).contains(&at(&server, 1_000)), "{}", at(&server, 1_000));
+    let expired_after =
+        |server: &Server, node| server.when(node, State::Unreachable).unwrap().0 - began;
+    assert!(
+        (20_000..=21_000).contains(&expired_after(&server, 1_001)),
+        "{}",
+        expired_after(&server, 1_001)
+    );
+    assert!(
+        (30_000..=31_000).contains(&expired_after(&server, 1_000)),
+        "{}",
+        expired_after(&server, 1_000)
+    );
     server.engine.extend(server.now, sessions, 10_000);
     assert_eq!(server.engine.counts().leases, 0, "what has ended stays ended");
 }
 
 #[test]
-fn a_worker_that_beats_is_never_touched() {
+fn a_worker_that_sends_heartbeats_causes_no_transition() {
     let (mut server, leases) = Server::with_workers(3);
     server.pass_beating(600_000, &leases);
     assert_eq!(server.log, []);
@@ -55,7 +64,7 @@ fn a_single_lost_beat_never_expires_a_lease() {
 }
 
 #[test]
-fn a_beat_between_the_two_looks_saves_the_lease() {
+fn a_beat_between_the_two_expiry_checks_saves_the_lease() {
     let (mut server, leases) = Server::with_workers(1);
     let ended = server.engine.view(1_000).unwrap().deadline.unwrap();
     server.pass(ended.plus(200).since(server.now));
@@ -65,7 +74,7 @@ fn a_beat_between_the_two_looks_saves_the_lease() {
 }
 
 #[test]
-fn a_promise_is_never_shortened_when_the_ttl_falls() {
+fn a_granted_lease_is_not_shortened_when_the_ttl_falls() {
     let mut server = Server::with(
         AdaptiveTtlConfig { max_heartbeats_per_second: 1, ..AdaptiveTtlConfig::default() },
         LivenessLimits::default(),
@@ -138,7 +147,7 @@ fn the_ttl_follows_the_nodes_that_hold_a_lease() {
     assert_eq!(server.engine.counts().ttl_ms, 20_000);
     server.pass(40_000);
     assert_eq!(
-        server.when(1_000, State::Unreachable).map(|(_, why)| why),
+        server.when(1_000, State::Unreachable).map(|(_, reason)| reason),
         Some(Reason::LeaseExpired)
     );
     server.engine.check_invariants();
@@ -174,7 +183,7 @@ fn a_beat_on_an_ended_lease_is_stale_and_the_same_session_reopens_as_recovered()
 }
 
 #[test]
-fn a_beat_right_before_the_expiry_and_one_right_after_have_one_verdict_each() {
+fn a_beat_around_the_deadline_succeeds_only_if_the_node_does_not_expire() {
     for late_ms in [0, 100, 200, 300, 400, 500, 600, 1_000] {
         let (mut server, leases) = Server::with_workers(1);
         let ended = server.engine.view(1_000).unwrap().deadline.unwrap();
@@ -186,7 +195,7 @@ fn a_beat_right_before_the_expiry_and_one_right_after_have_one_verdict_each() {
 }
 
 #[test]
-fn over_the_limit_is_a_named_error_and_changes_nothing() {
+fn a_session_beyond_the_lease_limit_is_rejected_and_changes_nothing() {
     let limits = LivenessLimits { leases_max: 2, ..LivenessLimits::default() };
     let mut server = Server::with(AdaptiveTtlConfig::default(), limits);
     for node in 1_000..1_003 {
@@ -207,14 +216,14 @@ fn over_the_limit_is_a_named_error_and_changes_nothing() {
 }
 
 #[test]
-fn the_reconnect_spread_is_the_time_that_all_need_at_the_rate_and_at_most_the_ttl() {
+fn the_reconnect_spread_follows_the_dial_rate_and_is_capped_at_the_ttl() {
     let limits = LivenessLimits::default();
     assert_eq!(limits.reconnect_spread_ms(0, 10_000), 0);
     assert_eq!(limits.reconnect_spread_ms(20, 10_000), 40);
     assert_eq!(limits.reconnect_spread_ms(10_000, 200_000), 20_000);
     assert_eq!(limits.reconnect_spread_ms(10_000, 10_000), 10_000);
-    let none = LivenessLimits { reconnects_per_second: 0, ..limits };
-    assert_eq!(none.reconnect_spread_ms(10_000, 10_000), 10_000);
+    let zero_rate = LivenessLimits { reconnects_per_second: 0, ..limits };
+    assert_eq!(zero_rate.reconnect_spread_ms(10_000, 10_000), 10_000);
     let (server, leases) = Server::with_workers(20);
     assert_eq!(server.beat(&leases[0]).reconnect_spread_ms, 40);
 }
@@ -228,7 +237,7 @@ fn a_node_costs_little_memory() {
 }
 
 #[test]
-fn more_servers_take_workers_back_sooner_and_all_have_the_time_that_they_were_given() {
+fn more_servers_shorten_the_reconnect_spread_but_not_the_time_to_return() {
     let (server, leases) = Server::with_workers(3_000);
     assert_eq!(server.beat(&leases[0]).reconnect_spread_ms, 6_000);
     server.beats.set_servers(3);

@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn to(server: &Server) -> Vec<State> {
+fn proposed_states(server: &Server) -> Vec<State> {
     server.log.iter().map(|&(_, _, to, _)| to).collect()
 }
 
@@ -11,17 +11,17 @@ fn while_a_transition_is_in_flight_the_next_decision_waits_for_its_commit() {
     let (mut server, leases) = Server::with_workers(1);
     server.commits = false;
     server.disconnect(&leases[0]);
-    assert_eq!(to(&server), [State::Suspect]);
+    assert_eq!(proposed_states(&server), [State::Suspect]);
     let (lease, _) = server.open(1_000);
     server.disconnect(&lease);
     let (lease, _) = server.open(1_000);
     server.beat(&lease);
-    assert_eq!(to(&server), [State::Suspect]);
+    assert_eq!(proposed_states(&server), [State::Suspect]);
     assert_eq!(server.engine.counts().in_flight, 1);
     server.commit(1_000);
-    assert_eq!(to(&server), [State::Suspect, State::Ready]);
+    assert_eq!(proposed_states(&server), [State::Suspect, State::Ready]);
     server.commit(1_000);
-    assert_eq!(to(&server), [State::Suspect, State::Ready]);
+    assert_eq!(proposed_states(&server), [State::Suspect, State::Ready]);
     assert_eq!(server.engine.counts().in_flight, 0);
 }
 
@@ -32,13 +32,13 @@ fn a_disconnect_while_ready_is_in_flight_is_decided_after_the_commit() {
     server.commits = false;
     let (lease, _) = server.open(1_000);
     server.disconnect(&lease);
-    assert_eq!(to(&server), [State::Ready]);
+    assert_eq!(proposed_states(&server), [State::Ready]);
     server.commit(1_000);
-    assert_eq!(to(&server), [State::Ready, State::Suspect]);
+    assert_eq!(proposed_states(&server), [State::Ready, State::Suspect]);
 }
 
 #[test]
-fn what_came_true_again_before_the_commit_is_not_proposed() {
+fn a_state_that_holds_again_at_the_commit_is_not_proposed_again() {
     let (mut server, leases) = Server::with_workers(1);
     server.commits = false;
     server.disconnect(&leases[0]);
@@ -47,11 +47,11 @@ fn what_came_true_again_before_the_commit_is_not_proposed() {
     let (lease, _) = server.open(1_000);
     server.disconnect(&lease);
     server.commit(1_000);
-    assert_eq!(to(&server), [State::Suspect], "Suspect is what is true");
+    assert_eq!(proposed_states(&server), [State::Suspect], "Suspect is what is true");
 }
 
 #[test]
-fn a_refused_condition_is_answered_by_reading_the_record_and_deciding_at_the_next_tick() {
+fn a_failed_condition_rereads_the_record_and_retries_at_the_next_tick() {
     let (mut server, leases) = Server::with_workers(1);
     server.commits = false;
     server.disconnect(&leases[0]);
@@ -66,13 +66,13 @@ fn a_refused_condition_is_answered_by_reading_the_record_and_deciding_at_the_nex
     server.handle(refreshed);
     assert_eq!(server.log.len(), 1, "not before the tick");
     server.pass(100);
-    assert_eq!(to(&server), [State::Suspect, State::Suspect]);
+    assert_eq!(proposed_states(&server), [State::Suspect, State::Suspect]);
     server.commit(1_000);
     assert_eq!(server.engine.counts().in_flight, 0);
 }
 
 #[test]
-fn a_proposal_that_was_committed_although_nobody_heard_of_it_is_not_repeated() {
+fn a_committed_proposal_whose_result_was_lost_is_not_repeated() {
     let (mut server, leases) = Server::with_workers(1);
     server.commits = false;
     server.disconnect(&leases[0]);
@@ -86,7 +86,7 @@ fn a_proposal_that_was_committed_although_nobody_heard_of_it_is_not_repeated() {
 }
 
 #[test]
-fn a_lost_connection_is_told_with_how_it_ended_and_how_long_nothing_had_come() {
+fn the_detail_of_a_lost_connection_has_its_cause_and_the_time_since_the_last_beat() {
     let (mut server, leases) = Server::with_workers(1);
     server.beat(&leases[0]);
     server.now = server.now.plus(1_260);
@@ -96,7 +96,7 @@ fn a_lost_connection_is_told_with_how_it_ended_and_how_long_nothing_had_come() {
 }
 
 #[test]
-fn answers_that_nobody_asked_for_change_nothing() {
+fn unexpected_events_change_nothing() {
     let (mut server, _leases) = Server::with_workers(1);
     server.handle(Event::Committed { node: 1_000, epoch: Some(77) });
     server.handle(Event::Committed { node: 1_000, epoch: None });
@@ -136,7 +136,7 @@ fn an_enrolled_node_without_a_session_holds_no_lease_and_is_left_as_recorded() {
 }
 
 #[test]
-fn ready_carries_the_process_and_the_ttl_that_it_was_handed() {
+fn a_ready_transition_carries_the_incarnation_and_the_ttl() {
     let mut server = Server::new();
     server.enrol(1_000);
     let mut out = Vec::new();
@@ -146,7 +146,7 @@ fn ready_carries_the_process_and_the_ttl_that_it_was_handed() {
 }
 
 #[test]
-fn a_tick_decides_about_a_bounded_number_of_nodes_and_asks_to_be_called_again_at_once() {
+fn a_tick_processes_a_bounded_number_of_nodes_and_requests_an_immediate_wakeup() {
     let limits = LivenessLimits { decisions_max: 7, ..LivenessLimits::default() };
     let mut server = Server::with(AdaptiveTtlConfig::default(), limits);
     let leases: Vec<_> = (1_000..1_050)

@@ -47,7 +47,7 @@ fn an_old_session_renews_nothing_and_cannot_reopen() {
 }
 
 #[test]
-fn an_older_session_of_the_same_process_goes_on_once_the_newer_one_is_gone() {
+fn an_older_session_of_the_same_process_resumes_once_the_newer_one_is_gone() {
     // The worker abandoned its second hello while the server was slow to read it, and keeps the first session.
     let (mut server, leases) = Server::with_workers(1);
     let (newer, _) = server.open(1_000);
@@ -71,9 +71,9 @@ fn a_node_is_suspect_when_the_last_session_of_its_process_ends() {
     for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
         let (mut server, mut leases) = Server::with_workers(1);
         leases.extend([server.open(1_000).0, server.open(1_000).0]);
-        for at in order {
+        for index in order {
             assert_eq!(server.when(1_000, State::Suspect), None, "{order:?}");
-            server.disconnect(&leases[at]);
+            server.disconnect(&leases[index]);
         }
         assert!(server.when(1_000, State::Suspect).is_some(), "{order:?}");
     }
@@ -92,7 +92,7 @@ fn a_worker_that_dies_just_after_its_return_from_a_lost_server_is_suspect_at_onc
 }
 
 #[test]
-fn a_session_that_was_refused_or_is_of_an_earlier_process_keeps_no_node_connected() {
+fn a_rejected_session_or_one_of_an_earlier_process_keeps_no_node_connected() {
     let (mut server, leases) = Server::with_workers(2);
     let (newer, _) = server.open(1_000);
     assert!(server.open_session(1_000, leases[0].session(), 1).is_err());
@@ -105,7 +105,7 @@ fn a_session_that_was_refused_or_is_of_an_earlier_process_keeps_no_node_connecte
 }
 
 #[test]
-fn no_older_session_goes_on_after_another_process_or_a_goodbye() {
+fn no_older_session_resumes_after_another_process_connects_or_the_worker_leaves() {
     let (mut server, leases) = Server::with_workers(2);
     let (twin, _) = server.open_process(1_000, 2);
     server.disconnect(&twin);
@@ -141,7 +141,7 @@ fn a_session_after_suspect_unreachable_or_left_is_ready_again() {
 }
 
 #[test]
-fn a_second_process_with_the_same_identity_closes_the_first_loudly() {
+fn a_second_process_with_the_same_identity_closes_the_first_with_a_warning() {
     let (mut server, leases) = Server::with_workers(1);
     let (newer, _) = server.open_process(1_000, 2);
     let (node, old, new) = (1_000, leases[0].session(), newer.session());
@@ -160,7 +160,7 @@ fn a_second_process_with_the_same_identity_closes_the_first_loudly() {
 }
 
 #[test]
-fn a_second_session_of_the_same_process_just_replaces() {
+fn a_second_session_of_the_same_process_silently_replaces_the_first() {
     let (mut server, leases) = Server::with_workers(1);
     server.open(1_000);
     assert_eq!(server.other, []);
@@ -170,7 +170,7 @@ fn a_second_session_of_the_same_process_just_replaces() {
 }
 
 #[test]
-fn leaving_is_at_once_ends_the_lease_and_the_disconnect_after_it_is_nothing() {
+fn leaving_ends_the_lease_immediately_and_the_later_disconnect_is_ignored() {
     let (mut server, leases) = Server::with_workers(2);
     let (node, session) = (1_000, leases[0].session());
     server.handle(Event::Leaving { node, session });
@@ -244,7 +244,7 @@ fn a_node_whose_lease_has_ended_with_an_open_session_is_closed_when_removed() {
 }
 
 #[test]
-fn a_view_tells_what_the_session_was_told() {
+fn a_node_view_matches_the_last_ack() {
     let (mut server, leases) = Server::with_workers(1);
     server.pass(1_000);
     let ack = server.beat(&leases[0]);

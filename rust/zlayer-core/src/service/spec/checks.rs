@@ -71,9 +71,9 @@ impl Spec {
             return invalid("update.parallel", "at least 1");
         }
         if let Some(name) = self.shared_volumes().next().filter(|_| self.kind == Kind::PerNode) {
-            let why =
+            let reason =
                 "a shared volume is on one node, so a per_node service can't have it: use host";
-            return invalid(&format!("volumes.{name}"), why);
+            return invalid(&format!("volumes.{name}"), reason);
         }
         if self.singleton && self.kind == Kind::PerNode {
             return invalid("singleton", "a per_node service can't be a singleton");
@@ -92,22 +92,23 @@ impl Spec {
     fn check_image(&self) -> Result<(), ServiceError> {
         let Some(image) = &self.image else { return Ok(()) };
         if self.installs_packages() || !matches!(self.run, Run::Exec(_)) {
-            let why = "the worker's Python can't run in an image: put the packages into the image, or use sandbox: true";
-            return invalid("image", why);
+            let reason = "the worker's Python can't run in an image: put the packages into the image, or use sandbox: true";
+            return invalid("image", reason);
         }
         image.check()
     }
 
     fn check_needs(&self) -> Result<(), ServiceError> {
-        let most = if self.is_job() { JOB_NEEDS_MAX } else { NEEDS_MAX };
-        if self.needs.len() > most || !self.needs.iter().all(|name| is_name(name)) {
-            return invalid("needs", format!("at most {most} names: {NAME_RULE}"));
+        let needs_max = if self.is_job() { JOB_NEEDS_MAX } else { NEEDS_MAX };
+        if self.needs.len() > needs_max || !self.needs.iter().all(|name| is_name(name)) {
+            return invalid("needs", format!("at most {needs_max} names: {NAME_RULE}"));
         }
         let mut seen = BTreeMap::new();
         for name in &self.needs {
             if let Some(other) = seen.insert(variable_name(name), name) {
-                let why = format!("{other} and {name} would have the same variables: rename one");
-                return invalid("needs", why);
+                let reason =
+                    format!("{other} and {name} would have the same variables: rename one");
+                return invalid("needs", reason);
             }
         }
         let mut ends = self.job.iter().flat_map(|job| job.needs_end.keys());
@@ -127,7 +128,7 @@ impl Spec {
 
     /// Reject settings that do not apply to jobs.
     fn check_job(&self) -> Result<(), ServiceError> {
-        let of_services = [
+        let service_only = [
             ("kind", self.kind == Kind::PerNode, "per_node"),
             ("singleton", self.singleton, "a singleton"),
             ("health", self.health.is_some(), "probed"),
@@ -135,24 +136,26 @@ impl Spec {
             ("run", self.run == Run::Attached, "attached"),
             ("place.affinity", self.place.affinity == Affinity::Pin, "pinned"),
         ];
-        if let Some((field, _, what)) = of_services.iter().find(|one| one.1 && self.is_job()) {
-            return invalid(field, format!("a job can't be {what}"));
+        if let Some((field, _, description)) =
+            service_only.iter().find(|(_, is_set, _)| *is_set && self.is_job())
+        {
+            return invalid(field, format!("a job can't be {description}"));
         }
         if self.place.affinity == Affinity::Auto && !self.is_job() {
             return invalid("place.affinity", "auto is only for jobs: use spread or pack");
         }
         if self.workdir.is_some() && self.job.iter().any(|job| !job.checkpoint.is_empty()) {
-            let why =
+            let reason =
                 "can't be used with workdir, whose files it would overwrite: remove one of the two";
-            return invalid("job.checkpoint", why);
+            return invalid("job.checkpoint", reason);
         }
         let checked = self.job.as_deref().map_or(Ok(()), JobSpec::check);
-        checked.or_else(|(field, why)| invalid(&format!("job.{field}"), why))
+        checked.or_else(|(field, reason)| invalid(&format!("job.{field}"), reason))
     }
 
     /// Reject settings that apply only to processes, which an attached service does not have.
     fn check_attached(&self) -> Result<(), ServiceError> {
-        let of_processes = [
+        let process_only = [
             ("sandbox", self.sandbox),
             ("artifact", self.artifact.is_some()),
             ("requirements", self.requirements.is_some()),
@@ -170,7 +173,7 @@ impl Spec {
             ("stop_signal", self.stop_signal != sigterm()),
             ("logs", self.logs != Logs::default()),
         ];
-        match of_processes.into_iter().find(|(_, is_set)| *is_set) {
+        match process_only.into_iter().find(|(_, is_set)| *is_set) {
             Some((field, _)) => invalid(field, "not set: an attached service has no processes"),
             None => Ok(()),
         }
@@ -218,8 +221,8 @@ impl Spec {
         } else if self.artifact.is_none() && self.files.is_empty() {
             invalid("build", "it runs in the artifact or among the files, and there are none")
         } else if !is_command(&self.build) || self.build.len() > WORDS_MAX || bytes > BUILD_MAX {
-            let why = format!("a command of at most {WORDS_MAX} words and {BUILD_MAX} bytes");
-            invalid("build", why)
+            let reason = format!("a command of at most {WORDS_MAX} words and {BUILD_MAX} bytes");
+            invalid("build", reason)
         } else {
             Ok(())
         }

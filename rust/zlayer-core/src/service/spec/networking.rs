@@ -19,9 +19,9 @@ impl Spec {
 
     /// Return the number of each named port of a replica that was granted these ports of its node.
     pub fn ports_by_name(&self, granted: &[u16]) -> BTreeMap<String, u16> {
-        let own = self.network.as_ref().map(|network| network.port_numbers());
+        let in_namespace = self.network.as_ref().map(|network| network.port_numbers());
         let names = self.declared_ports().iter().map(|port| port.name.clone());
-        names.zip(own.as_deref().unwrap_or(granted).iter().copied()).collect()
+        names.zip(in_namespace.as_deref().unwrap_or(granted).iter().copied()).collect()
     }
 
     /// Return its published ports.

@@ -38,7 +38,7 @@ fn an_overdue_lease_can_be_renewed() {
 }
 
 #[test]
-fn order_is_by_deadline_then_slot_in_bounded_batches() {
+fn batches_of_expired_leases_are_ordered_by_deadline_then_slot() {
     let mut table = LeaseTable::new(100);
     for slot in 0..100_u64 {
         table.grant(MonoMs(0), 50 + slot % 3).unwrap();
@@ -85,7 +85,7 @@ fn vacated_slots_are_reused_in_the_order_in_which_they_were_vacated() {
 }
 
 #[test]
-fn a_shift_moves_all_deadlines_also_ahead_of_the_clock() {
+fn a_shift_postpones_existing_leases_but_not_later_grants() {
     let mut table = LeaseTable::new(8);
     table.grant(MonoMs(0), 0).unwrap();
     table.shift_by(163);
