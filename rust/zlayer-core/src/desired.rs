@@ -30,7 +30,8 @@ pub struct LineageChange {
     pub generation: u64,
 }
 
-/// The changes that an item has seen: the last one of each node that changed it as the leader.
+/// The change history of an item, like a version vector: the last change that each node made as the
+/// leader.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Lineage(BTreeMap<NodeId, LineageChange>);
@@ -74,13 +75,13 @@ impl Lineage {
     }
 }
 
-/// What an item is about.
+/// Identifies an item of the desired state.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ItemKey {
     /// The service with this name.
     Service(String),
-    /// What operators set for the node with this id.
+    /// The operator's settings for the node with this id.
     Node(NodeId),
     /// The API token with this name.
     ApiToken(String),
@@ -88,7 +89,7 @@ pub enum ItemKey {
     Secret(String),
 }
 
-/// An item as a leader has decided it.
+/// An item of the desired state, as a leader has written it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum DesiredItem {
@@ -98,17 +99,17 @@ pub enum DesiredItem {
         name: String,
         /// The service. Its id and revision are those of the node that sends it.
         record: Option<Box<ServiceRecord>>,
-        /// Its named volumes, which outlive it.
+        /// The service's named volumes, which outlive it.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         volumes: ServiceVolumes,
     },
-    /// What operators set for a node.
+    /// The operator's settings for a node.
     Node {
         /// Id of the node.
         id: NodeId,
         /// Whether the node is closed to new replicas.
         cordoned: bool,
-        /// What runs there is moved to other nodes, if this is set.
+        /// The node's drain, if it is being drained.
         drain: Option<DrainRecord>,
     },
     /// An API token; without a record once it was revoked.
@@ -128,7 +129,7 @@ pub enum DesiredItem {
 }
 
 impl DesiredItem {
-    /// Return what the item is about.
+    /// Return the key that identifies the item.
     pub fn key(&self) -> ItemKey {
         match self {
             Self::Service { name, .. } => ItemKey::Service(name.clone()),
@@ -161,19 +162,19 @@ impl Superseded {
         Self { leader, at_ms, wanted: record.map(|record| record.wanted), spec }
     }
 
-    /// Whether both are the same declaration of the same leader, whenever a node came across it.
+    /// Whether both are the same declaration by the same leader, ignoring `at_ms`.
     pub fn is_same(&self, other: &Self) -> bool {
         (self.leader, self.wanted, &self.spec) == (other.leader, other.wanted, &other.spec)
     }
 }
 
-/// An item with the changes that it has seen.
+/// An item with its change history.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DesiredState {
     /// The item.
     pub item: DesiredItem,
-    /// Its changes.
+    /// The item's change history.
     pub lineage: Lineage,
     /// The service's declaration that lost a conflict. It is replicated too, because any node may
     /// be the one that merges two partitions.
@@ -220,7 +221,7 @@ mod tests {
         majority.advance(1, true);
         (0..9).for_each(|_| minority.advance(3, false));
         assert!(majority.last() > minority.last());
-        // What comes after the two have met is newer than both.
+        // A change after the merge is newer than both copies.
         majority.merge(&minority);
         let before = majority.last();
         majority.advance(2, false);

@@ -1,7 +1,8 @@
 //! The replicated control state, the commands that change it, and the liveness engine.
 //!
-//! Start with [`state`] and [`command`]. Every result is a function of the arguments: time is passed as `now`, randomness as
-//! a seed, and actions are returned as effects. The crate has no clock, I/O, async runtime, Python or `unsafe`.
+//! Start with [`state`] and [`command`]. Every result is a function of the arguments: time is
+//! passed as `now`, randomness as a seed, and actions are returned as effects. The crate has no
+//! clock, I/O, async runtime, Python or `unsafe`.
 
 pub mod access;
 pub mod advice;

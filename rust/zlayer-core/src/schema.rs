@@ -1,4 +1,5 @@
-//! JSON schemas that can't be derived: of types that are a number or a text in JSON, and of those that Python never reads.
+//! JSON schemas that can't be derived: of types that are a number or a text in JSON, and of those
+//! that Python never reads.
 
 use std::borrow::Cow;
 

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 pub use zlayer_lease::time::MonoMs;
 
-/// Milliseconds since the Unix epoch, by the cluster's clock at the leader. For people
-/// and for token and certificate validity; no lease is decided by it.
+/// Milliseconds since the Unix epoch, by the cluster's clock at the leader. Used for display and
+/// for the validity of tokens and certificates, but never for leases.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]

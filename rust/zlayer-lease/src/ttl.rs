@@ -1,15 +1,15 @@
 //! The adaptive TTL: how long a worker may stay silent, as a function of the number of workers.
 //!
-//! The TTL grows with the fleet, so that all workers together send about `max_heartbeats_per_second`. Compare Nomad's
-//! `RateScaledInterval` in `nomad/heartbeat.go`.
+//! The TTL grows with the fleet, so that all workers together send about
+//! `max_heartbeats_per_second`. Compare Nomad's `RateScaledInterval` in `nomad/heartbeat.go`.
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 /// Bounds of the TTL. All durations in whole seconds.
 ///
-/// The fields are public, so a value can violate the rules of [`AdaptiveTtlConfig::new`]. Even then no method panics,
-/// and the TTL is never 0.
+/// The fields are public, so a value can violate the rules of [`AdaptiveTtlConfig::new`]. Even then
+/// no method panics, and the TTL is never 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "TtlOptions"))]
 #[serde(try_from = "UncheckedConfig")]
@@ -83,8 +83,8 @@ impl AdaptiveTtlConfig {
 
     /// TTL for a fleet of `n_workers`, in seconds.
     ///
-    /// This is `clamp(ceil(n_workers / max_heartbeats_per_second), min_ttl_secs, max_ttl_secs)`, or `max_ttl_secs` if
-    /// the rate is 0. It never decreases as `n_workers` grows.
+    /// This is `clamp(ceil(n_workers / max_heartbeats_per_second), min_ttl_secs,
+    /// max_ttl_secs)`, or `max_ttl_secs` if the rate is 0. It never decreases as `n_workers` grows.
     #[must_use]
     pub fn compute_ttl(&self, n_workers: u64) -> u32 {
         let cap = u64::from(self.max_heartbeats_per_second);
@@ -106,8 +106,8 @@ impl AdaptiveTtlConfig {
         self.grace_secs as u64 * 1000
     }
 
-    /// Returns the lease window in milliseconds that a new leader grants to a worker: the failover TTL, or the worker's
-    /// last TTL plus grace if that is longer.
+    /// Returns the lease window in milliseconds that a new leader grants to a worker: the failover
+    /// TTL, or the worker's last TTL plus grace if that is longer.
     #[must_use]
     pub fn failover_window_ms(&self, last_ttl_ms: u64) -> u64 {
         let failover = u64::from(self.failover_ttl_secs) * 1000;
@@ -116,8 +116,8 @@ impl AdaptiveTtlConfig {
 }
 
 impl Default for AdaptiveTtlConfig {
-    /// A TTL of 10 s to 600 s, 10 s of grace, 50 heartbeats per second, and 300 s after a failover. Except for the
-    /// upper bound, these are Nomad's defaults.
+    /// A TTL of 10 s to 600 s, 10 s of grace, 50 heartbeats per second, and 300 s after a failover.
+    /// Except for the upper bound, these are Nomad's defaults.
     fn default() -> Self {
         Self {
             min_ttl_secs: 10,

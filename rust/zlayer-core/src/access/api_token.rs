@@ -19,7 +19,7 @@ pub enum ApiScope {
     Read,
     /// Change services and nodes, values and locks.
     Operate,
-    /// Change who belongs to the cluster, and who may do what.
+    /// Change the cluster's membership and permissions.
     Admin,
 }
 
@@ -28,7 +28,8 @@ pub enum ApiScope {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ApiSecret {
-    /// SHA-256 of the secret, 64 lower-case hex digits. The secret has 256 random bits, so it needs no salt.
+    /// SHA-256 of the secret, 64 lower-case hex digits. The secret has 256 random bits, so it needs
+    /// no salt.
     pub hash: String,
     /// Expiry time; none means valid until revoked.
     pub expires_ms: Option<UnixMs>,
@@ -45,15 +46,15 @@ pub struct ApiTokenRecord {
     /// Additional permissions for values, locks and elections.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub grants: Vec<Grant>,
-    /// The project that it is limited to; none for the whole cluster.
+    /// The project that the token is limited to; none for the whole cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// The account that its work runs as, in place of its project's.
+    /// The account that the token's workloads run as, instead of the project's account.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
-    /// When it was made.
+    /// When the token was created.
     pub created_ms: UnixMs,
-    /// The secret.
+    /// The current secret.
     pub secret: ApiSecret,
     /// Secrets from before the latest rotations that are still valid, the newest last.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -1,7 +1,7 @@
-//! Grants: what an identity may ask the cluster for beyond its own session.
+//! Grants: the permissions that a worker or client has in addition to running its own session.
 //!
-//! A grant comes from the token that the identity was enrolled with, and can be changed later. Whatever no grant covers is
-//! refused.
+//! A grant comes from the token that the identity was enrolled with, and can be changed later. A
+//! request that no grant covers is rejected.
 
 use std::fmt;
 use std::str::FromStr;
@@ -20,7 +20,8 @@ pub const ELECTION_PREFIX: &str = "elect/";
 /// The accepted grant formats, for error messages.
 pub const ACCEPTED_FORMATS: &str = "kv:r:PREFIX, kv:rw:PREFIX, lock:PREFIX, elect:PREFIX, nodes:read, services:read or events:read";
 
-/// One grant, or what an operation needs. Written as text, such as `kv:rw:app/`.
+/// A permission that an identity has, or that an operation requires. Its text form is like
+/// `kv:rw:app/`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum Grant {

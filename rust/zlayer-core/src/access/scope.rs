@@ -6,23 +6,23 @@
 
 use crate::names::qualified::{DEFAULT, QualifiedName, SEPARATOR};
 
-/// What a request is limited to.
+/// The projects that a request can access.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Scope {
-    /// The whole cluster. Names are qualified, in requests and in answers.
+    /// The whole cluster. Names are qualified, in requests and in responses.
     #[default]
     All,
-    /// One project. Names are local, and the other projects' things do not exist.
+    /// One project. Names are local, and the objects of other projects are invisible.
     Project(String),
 }
 
 impl Scope {
-    /// Return the scope of a project, or without one that of the whole cluster.
+    /// Return the scope of a project, or of the whole cluster for `None`.
     pub fn of(project: Option<&str>) -> Self {
         project.map_or(Self::All, |project| Self::Project(project.to_owned()))
     }
 
-    /// Return the project; none for all.
+    /// Return the scope's project; none for the whole cluster.
     pub fn project(&self) -> Option<&str> {
         match self {
             Self::All => None,
@@ -30,12 +30,13 @@ impl Scope {
         }
     }
 
-    /// Whether the thing with this qualified name is within the scope.
+    /// Whether the object with this qualified name is within the scope.
     pub fn contains(&self, qualified: &str) -> bool {
         self.project().is_none_or(|project| QualifiedName::of(qualified).project == project)
     }
 
-    /// Return the qualified form of a name in a request. Whatever the text, the result is within the scope.
+    /// Return the qualified form of a name in a request. Whatever the text, the result is within
+    /// the scope.
     pub fn qualify(&self, name: &str) -> String {
         match self.project() {
             // Unchanged, the name would refer to another project. With this prefix it matches
@@ -53,7 +54,7 @@ impl Scope {
         if self.project() == Some(project) { name } else { qualified }
     }
 
-    /// Return a qualified name as people read it: `web` within its project, and otherwise `vision/web`.
+    /// Return a qualified name for display: `web` within its project, and otherwise `vision/web`.
     pub fn show(&self, qualified: &str) -> String {
         QualifiedName::of(qualified).seen_from(self.project().unwrap_or(DEFAULT))
     }

@@ -19,7 +19,7 @@ impl Explanation {
         Self { text: text.into(), advice: Vec::new() }
     }
 
-    /// Add advice that the text gives.
+    /// Attach the structured form of a command that the text suggests.
     #[must_use]
     pub fn advising(mut self, advice: Advice) -> Self {
         self.advice.push(advice);

@@ -13,7 +13,8 @@ const PROJECT_OPTION: &str = " --project ";
 const SUBJECT: &str = "{subject}";
 const ARGUMENT: &str = "{argument}";
 
-/// A command that may help. It is a suggestion for a person: some, such as `volume_discard`, lose data.
+/// A command that may help. Do not run it automatically: some commands, such as `volume_discard`,
+/// lose data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Advice {
@@ -23,7 +24,7 @@ pub struct Advice {
     pub subject: String,
     /// A further value that the verb takes, such as the number of a run; may be empty.
     pub argument: String,
-    /// The project that it acts in; null if it concerns the cluster.
+    /// The project that the command acts in; null if it concerns the cluster.
     pub project: Option<String>,
     /// Whether the command requires a token that is not limited to a project.
     pub needs_admin: bool,
@@ -32,8 +33,8 @@ pub struct Advice {
 }
 
 impl Advice {
-    /// Make a piece of advice. The subject of a verb within a project is a qualified name; a verb that lists things takes only
-    /// the project from it.
+    /// Create advice. For a verb within a project, `subject` is a qualified name; a verb that lists
+    /// objects uses only its project.
     pub fn new(verb: AdviceVerb, subject: impl fmt::Display) -> Self {
         let ((kind, audience, template), subject) = (verb.row(), subject.to_string());
         let (project, name) = match kind {
@@ -104,7 +105,7 @@ impl Advice {
     }
 }
 
-/// The command in backticks, as messages have it.
+/// Formats the command in backticks, as it appears in messages.
 impl fmt::Display for Advice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "`{}`", self.command)

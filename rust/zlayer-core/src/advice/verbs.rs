@@ -1,8 +1,9 @@
-//! Every command that the core suggests. `tests/cluster/projects/test_advice.py` reads this table, and runs each row.
+//! Every command that the core suggests. `tests/cluster/projects/test_advice.py` reads this table,
+//! and runs each row.
 
 use serde::Serialize;
 
-/// What the subject of a piece of advice is.
+/// The kind of object that a suggested command acts on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SubjectKind {
     Service,
@@ -16,7 +17,7 @@ pub(super) enum SubjectKind {
     Cluster,
 }
 
-/// Who may follow a piece of advice.
+/// The tokens that may run a suggested command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Audience {
     /// Any token, including one that is limited to a project.
@@ -38,7 +39,8 @@ macro_rules! verbs {
         impl AdviceVerb {
             pub(super) const ALL: &[Self] = &[$(Self::$verb,)*];
 
-            /// Return its subject's kind, who may run it, and its words on the command line.
+            /// Return the verb's subject kind, the tokens that may run it, and its command-line
+            /// template.
             pub(super) const fn row(self) -> (SubjectKind, Audience, &'static str) {
                 match self {
                     $(Self::$verb => (SubjectKind::$kind, Audience::$audience, $template),)*

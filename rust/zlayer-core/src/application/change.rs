@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 use crate::job::JobVerb;
 use crate::service::{Spec, VersionNote};
 
-/// A change of an application. The leader has checked it, and services and jobs have their names within the project.
+/// A change to an application, already validated by the leader. Names of services and jobs are
+/// local to the project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum ApplicationChange {
@@ -15,19 +16,19 @@ pub enum ApplicationChange {
         parts: Vec<NewPart>,
         /// Message and commit of the release.
         note: VersionNote,
-        /// Members to remove once it has succeeded.
+        /// Members to remove once the release has succeeded.
         prune: Vec<String>,
     },
     /// Begin a release that has the declarations of an earlier one. No job runs for it.
     RollBack {
         /// Number of the earlier release.
         to: u64,
-        /// Members to remove once it has succeeded.
+        /// Members to remove once the release has succeeded.
         prune: Vec<String>,
     },
     /// End the newest release as a success, and prune.
     Succeed,
-    /// End the newest release as a failure, and undo it unless none has succeeded before.
+    /// Mark the newest release as failed, and roll it back if an earlier release has succeeded.
     Fail {
         /// The service that has failed.
         service: String,
@@ -46,8 +47,9 @@ pub struct NewPart {
     pub name: String,
     /// Desired number of replicas; none keeps the current number.
     pub replicas: Option<u32>,
-    /// What is declared, with the project's settings.
+    /// The declaration, with the project's settings applied.
     pub spec: Box<Spec>,
-    /// What an unchanged job does: it retries a run that has failed, or runs again after a job that it needs.
+    /// The action for an unchanged job: retry a failed run, or run again after a job that it
+    /// depends on.
     pub then: Option<JobVerb>,
 }

@@ -24,7 +24,8 @@ pub const PARTS_MAX: usize = 100;
 /// no longer declare.
 pub const MEMBERS_MAX: usize = 2 * PARTS_MAX;
 
-/// Releases that are kept. The newest success, and the release that a rollback goes to, are always among them.
+/// Number of releases that are retained. They always include the newest successful release and the
+/// target of a rollback.
 pub const RELEASES_KEPT: usize = 10;
 
 /// Maximum size of the declarations of one release, as JSON: its entry stays below the log's limit
@@ -35,7 +36,7 @@ pub const RELEASE_BYTES_MAX: usize = 768 << 10;
 /// The leader checks it.
 pub const APPLICATIONS_BYTES_MAX: usize = 64 << 20;
 
-/// An application. Its services and jobs have their names within the project.
+/// An application. The names of its services and jobs are local to the project.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ApplicationRecord {
@@ -62,39 +63,40 @@ fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-/// What a service or job was before a release.
+/// The state of a service or job before a release changed it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Before {
     /// The declaration that ran.
     pub spec: Arc<Spec>,
-    /// Its number of replicas, if the release has changed that.
+    /// The previous number of replicas, if the release has changed that number.
     pub replicas: Option<u32>,
-    /// An operator had stopped it.
+    /// Whether an operator had stopped the service.
     pub was_stopped: bool,
 }
 
-/// One release. It has its own copy of each declaration, and so outlives the versions and the removal of a service.
+/// A release of an application. It has its own copy of each declaration, so it outlives a service's
+/// versions and the service itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Release {
-    /// Its number, from 1.
+    /// Number of the release, starting at 1.
     pub number: u64,
     /// Whether the release is rolling out, or how it has ended.
     pub state: ReleaseState,
     /// Message and commit of the release.
     pub note: VersionNote,
-    /// Name of the token that made it.
+    /// Name of the token that created the release.
     pub owner: String,
     /// Time at which the release began.
     pub at_ms: UnixMs,
     /// Time at which the release ended.
     pub ended_ms: Option<UnixMs>,
-    /// If it is a rollback: the release that first had these declarations.
+    /// For a rollback: the release that first had these declarations.
     pub rollback_of: Option<u64>,
     /// Its services and jobs, in dependency order.
     pub parts: Vec<Part>,
-    /// Members that are removed once it has succeeded.
+    /// Members that are removed once the release has succeeded.
     pub prune: Vec<String>,
 }
 
@@ -104,7 +106,7 @@ pub struct Release {
 pub struct Part {
     /// Name of the service or job, within the project.
     pub name: String,
-    /// What was declared.
+    /// The declaration.
     pub spec: Arc<Spec>,
     /// Replicas that were declared, if any.
     pub replicas: Option<u32>,
@@ -113,9 +115,9 @@ pub struct Part {
     pub version: u64,
     /// For a job without a schedule: its newest run at the time of the release.
     pub run: Option<u64>,
-    /// The release has changed it. Only such a service can fail the release.
+    /// Whether the release changed this part. Only a changed service can fail the release.
     pub is_changed: bool,
-    /// The release has created it.
+    /// Whether the release created this part.
     pub is_new: bool,
 }
 
@@ -148,7 +150,7 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// Say why the release failed, and which members did not return.
+    /// Describe why the release failed, and which members were not rolled back.
     pub fn reason(&self) -> String {
         let stayed =
             self.stayed.iter().map(|(name, reason)| format!("{name} did not return: {reason}"));
@@ -204,7 +206,8 @@ impl ApplicationRecord {
         self.open().or_else(|| self.current())
     }
 
-    /// Return the release that may still succeed. A failed one that was not undone does so if its services recover.
+    /// Return the release that may still succeed. A failed release that was not rolled back
+    /// succeeds if its services recover.
     pub fn open(&self) -> Option<&Release> {
         self.newest().filter(|release| match &release.state {
             ReleaseState::Rolling => true,
@@ -231,8 +234,8 @@ impl ApplicationRecord {
             .find(|release| release.number < origin(current) && !release.is_equivalent_to(current))
     }
 
-    /// Return the release that a rollback goes to: the one that is named, or else the one before. Repeated rollbacks go further
-    /// back, and never forward.
+    /// Return the target of a rollback: release `to` if given, or else the previous release.
+    /// Repeated rollbacks go further back, and never forward.
     ///
     /// # Errors
     /// A human-readable reason why there is no such release.

@@ -7,14 +7,14 @@ use crate::resources::DeviceGrant;
 use super::item::Assignment;
 use super::update::{Update, UpdateError};
 
-/// What a worker has to run.
+/// The replicas that a worker has to run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Desired {
     items: BTreeMap<u64, Assignment>,
     revision: u64,
 }
 
-/// What a worker does next: all stops before any start.
+/// The replicas that a worker stops and starts next. All stops come before any start.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Plan {
     /// Fences of replicas to stop.
@@ -60,7 +60,8 @@ impl Desired {
         Plan { stop, start: self.items.values().filter(missing).cloned().collect() }
     }
 
-    /// Return the devices of the other members that the gang of `member` has on this node, in order of their ranks.
+    /// Return the devices that the other members of `member`'s gang hold on this node, ordered by
+    /// rank.
     pub fn gang_devices(&self, member: &Assignment) -> Vec<&DeviceGrant> {
         let gang_and_rank = |item: &Assignment| {
             let lane = item.lane.as_ref()?;

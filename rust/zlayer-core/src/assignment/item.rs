@@ -16,16 +16,17 @@ pub struct Assignment {
     pub service: ServiceId,
     /// Number of the slot within the service that the replica fills.
     pub slot: u32,
-    /// Version of the service that it runs.
+    /// Version of the service that the replica runs.
     pub version: u64,
-    /// Ports and devices that it was given.
+    /// Ports and devices that are allocated to the replica.
     pub grant: Allocation,
-    /// Whether it is to be stopped: it stays assigned until the worker reports its end.
+    /// Whether the replica has to stop. It stays assigned until the worker reports its exit.
     pub stopping: bool,
-    /// Why it is to be stopped, if that is recorded.
+    /// Why the replica has to stop, if that is recorded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_cause: Option<StopCause>,
-    /// Version that will replace it, which its worker fetches and installs meanwhile.
+    /// Version that will replace the replica. The worker fetches and installs that version in
+    /// advance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub successor: Option<u64>,
     /// The replica's tasks, if it belongs to a job.

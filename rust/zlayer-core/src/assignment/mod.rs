@@ -1,4 +1,5 @@
-//! What each node has to run, and how it learns of it.
+//! Assignments: the replicas that each node has to run, and the updates that deliver them to its
+//! worker.
 //!
 //! [`NodeAssignments`] is the server's side: the replicas of one node, each change under a
 //! revision, with enough history to send a resuming worker a delta, or a snapshot if its revision

@@ -16,7 +16,8 @@ const GROWTH_SHARE: usize = 8;
 /// Replicas that one node has to run, with their history.
 #[derive(Debug, Clone, Default)]
 pub struct NodeAssignments {
-    /// In order of their fences. A new replica has the highest, so a vector does as well as a tree, in half the memory.
+    /// Sorted by fence. A new replica has the highest fence, so a vector is as fast as a tree, in
+    /// half the memory.
     items: Vec<Assignment>,
     /// The fences of `items`: each report is compared with them.
     fences: Vec<u64>,
@@ -40,7 +41,8 @@ impl NodeAssignments {
         Self { items, fences, lanes, revision, history: VecDeque::new(), compacted: revision }
     }
 
-    /// Assign a replica, or change one. Revisions grow; several changes may share one.
+    /// Add or replace an assignment. `revision` must not decrease; several changes may share a
+    /// revision.
     pub fn set(&mut self, revision: u64, item: Assignment) {
         self.record_change(revision, item.fence);
         self.lanes += usize::from(item.lane.is_some());
@@ -120,7 +122,7 @@ impl NodeAssignments {
         self.items.iter()
     }
 
-    /// Return their fences, in order.
+    /// Return the fences of all replicas, in order.
     pub fn fences(&self) -> &[u64] {
         &self.fences
     }

@@ -95,7 +95,7 @@ proptest! {
             }
             prop_assert!(node.items().count().abs_diff(before) <= 1);
             match delivery {
-                // An update that arrives late, or twice, changes nothing or everything.
+                // An update that arrives late, or twice, is applied completely or not at all.
                 0 => late = node.since(worker.revision()),
                 1 => if let Some(update) = late.clone() {
                     let before = worker.clone();

@@ -7,9 +7,9 @@ use super::item::Assignment;
 pub enum Update {
     /// What changed since a revision.
     Delta {
-        /// Revision that the worker has to have.
+        /// Revision that the worker must have before the update.
         from: u64,
-        /// Revision that it has afterwards.
+        /// Revision that the worker has afterwards.
         to: u64,
         /// Replicas that are new or changed, in order of their fences.
         set: Vec<Assignment>,

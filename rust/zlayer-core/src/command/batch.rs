@@ -4,7 +4,7 @@ use crate::command::{Command, Write};
 use crate::level_range::FeatureLevel;
 use crate::record::Binding;
 
-/// Feature level from which the log takes a [`Command::Batch`].
+/// Feature level from which the log accepts a [`Command::Batch`].
 pub const BATCH_LEVEL: FeatureLevel = 4;
 
 /// Maximum number of writes per batch. Beyond this, the per-entry overhead is negligible.
@@ -43,8 +43,8 @@ fn size_in_log(Write { key, value, binding }: &Write) -> usize {
     FIELDS_BYTES + key.len() + value.as_ref().map_or(0, |value| value.0.len()) + lock
 }
 
-/// Split commands into runs that each fit into one entry, keeping their order. A command that can't be in a batch is a run of
-/// its own.
+/// Split commands into groups that each fit into one entry, preserving their order. A command that
+/// can't be batched forms a group of its own.
 pub fn batches(commands: Vec<Command>) -> Vec<Vec<Command>> {
     let (mut groups, mut bytes) = (Vec::<Vec<Command>>::new(), 0);
     for command in commands {

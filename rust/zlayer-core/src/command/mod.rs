@@ -32,7 +32,8 @@ pub use refusal::Refusal;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Entry {
-    /// The cluster's time at the leader; apply clamps it to be non-decreasing between two [`Command::CorrectClock`].
+    /// The leader's timestamp, in cluster time. Applying the entry clamps it, so that time
+    /// decreases only through [`Command::CorrectClock`].
     pub stamp_ms: UnixMs,
     /// The command.
     pub command: Command,
@@ -43,7 +44,7 @@ pub struct Entry {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct DeclaredNode {
-    /// 1..=999.
+    /// Id of the node, from 1 to 999.
     pub id: NodeId,
     /// Labels of the node, for placement.
     pub labels: Labels,
@@ -63,15 +64,15 @@ pub enum Command {
         name: String,
         /// Expiry time.
         expires_ms: UnixMs,
-        /// Role of the machines that it admits.
+        /// Role of the machines that the token admits.
         #[serde(default)]
         role: TokenRole,
-        /// Distinct keys that it admits, at least 1.
+        /// Maximum number of distinct keys that the token admits, at least 1.
         uses_max: u32,
-        /// Labels of every node that it admits, as [`crate::record::TokenRecord::labels`].
+        /// Labels of every node that the token admits; see [`crate::record::TokenRecord::labels`].
         #[serde(default)]
         labels: Labels,
-        /// Keys that a worker may set, as [`crate::record::TokenRecord::labels_allowed`].
+        /// Label keys that a worker may set; see [`crate::record::TokenRecord::labels_allowed`].
         #[serde(default)]
         labels_allowed: Vec<String>,
         /// Grants of every identity of this token. Requires feature level 3.
@@ -84,7 +85,7 @@ pub enum Command {
         jti: String,
     },
     /// Counts one use of a token, once for each (token, key), and allots a node id.
-    /// Returns`Redeemed`.
+    /// Returns `Redeemed`.
     Redeem {
         /// Token id.
         jti: String,
@@ -100,12 +101,12 @@ pub enum Command {
         /// The certificate that will be signed once this is committed.
         certificate: CertificateRecord,
     },
-    /// Records the successor of a certificate. Returns`Done`, or `IdentityCopied` if it has one
-    /// with another key. Idempotent for the same pair of keys.
+    /// Records a renewed certificate. Returns `Done`, or `IdentityCopied` if the old certificate
+    /// was already renewed with another key. Idempotent for the same pair of keys.
     RenewCertificate {
         /// Id of the node.
         node_id: NodeId,
-        /// Key hash that the proof was made with; must be one of the node's.
+        /// Hash of the key that signed the renewal request; must be one of the node's keys.
         old_key_hash: String,
         /// The certificate that will be signed once this is committed.
         certificate: CertificateRecord,
@@ -118,9 +119,9 @@ pub enum Command {
         /// The certificate. It has to expire later than those that are recorded.
         certificate: CertificateRecord,
     },
-    /// Liveness changes that the leader decided, in order. Returns`Transitioned`.
+    /// Applies liveness changes that the leader has decided, in order. Returns `Transitioned`.
     Transition {
-        /// Each is applied only where `epoch` still holds.
+        /// The changes. Each is applied only if its node still has the given `epoch`.
         items: Vec<Transition>,
     },
     /// Starts or stops draining a node. Returns `Done`.
@@ -129,8 +130,8 @@ pub enum Command {
         node_id: NodeId,
         /// Whether the node is to drain.
         draining: bool,
-        /// Stop its replicas at once, before their successors run elsewhere. Requires feature
-        /// level 2.
+        /// Stop the node's replicas immediately, before their successors run elsewhere. Requires
+        /// feature level 2.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         force: bool,
         /// Wait for replicas that have no other place, instead of stopping them. Requires feature
@@ -142,18 +143,18 @@ pub enum Command {
         reason: String,
     },
     /// Removes a node permanently: the id is not reused and its certificates are refused.
-    /// Returns`Done`.
+    /// Returns `Done`.
     RemoveNode {
         /// Id of the node.
         node_id: NodeId,
-        /// Remove it even if it has named volumes, or has a lease and runs a singleton. Requires
-        /// feature level 4.
+        /// Remove the node even if it has named volumes, or has a lease and runs a singleton.
+        /// Requires feature level 4.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         force: bool,
     },
     /// Records that the mass-expiry brake is delaying lease expiry. Returns `Done`.
     HoldExpiry {
-        /// Leases that came due.
+        /// Number of leases that are due.
         due: u64,
         /// Total number of leases.
         leases: u64,
@@ -165,11 +166,11 @@ pub enum Command {
         leaders: Vec<NodeId>,
     },
     /// Counts one use of a token for servers, once for each (token, key), and records a server.
-    /// Returns`Redeemed`.
+    /// Returns `Redeemed`.
     RedeemServer {
         /// Token id.
         jti: String,
-        /// 1..=999, never given before; 0: the next one.
+        /// Id from 1 to 999 that has never been used; 0 selects the next free id.
         id: NodeId,
         /// Display name; empty: `server-<id>`.
         #[serde(default)]
@@ -210,10 +211,10 @@ pub enum Command {
         node_id: NodeId,
         /// Version of zlayer-native.
         version: String,
-        /// Commit that it was built from; may be empty.
+        /// Commit that the software was built from; may be empty.
         commit: String,
     },
-    /// Records at which address workers reach a server. Returns`Done`.
+    /// Records at which address workers reach a server. Returns `Done`.
     NoteWorkerAddress {
         /// Id of the server.
         id: NodeId,
@@ -226,9 +227,9 @@ pub enum Command {
         /// Id of the server.
         id: NodeId,
     },
-    /// Adds the node of a server that is a node itself, or changes its name. Returns`Done`.
+    /// Adds the node record of a server that is also a node, or changes its name. Returns `Done`.
     JoinPeer {
-        /// 1..=999.
+        /// Id of the server, from 1 to 999.
         id: NodeId,
         /// Display name.
         name: String,
@@ -257,7 +258,7 @@ pub enum Command {
         /// The items.
         items: Vec<DesiredState>,
     },
-    /// Puts a value. Returns`Written`.
+    /// Puts a value. Returns `Written`.
     Put {
         /// The key.
         key: String,
@@ -267,7 +268,8 @@ pub enum Command {
         #[serde(default)]
         if_revision: Option<u64>,
     },
-    /// Deletes a key. Returns`Written` with the revision that it had, 0 where there was none.
+    /// Deletes a key. Returns `Written` with the key's last revision, or 0 if the key did not
+    /// exist.
     Delete {
         /// The key.
         key: String,
@@ -275,12 +277,12 @@ pub enum Command {
         #[serde(default)]
         if_revision: Option<u64>,
     },
-    /// Writes several keys, or none, if all conditions hold. Returns`Written`.
+    /// Writes several keys atomically, if all conditions hold. Returns `Written`.
     Transact {
         /// Revisions that keys must have.
         #[serde(default)]
         conditions: Vec<Condition>,
-        /// What to write, each key once.
+        /// The writes; at most one for each key.
         writes: Vec<Write>,
     },
     /// Applies writes of values in order, each as if it had an entry of its own: with its own index
@@ -290,8 +292,8 @@ pub enum Command {
         /// `Put`, `Delete` and `Transact`; 1 to [`crate::command::batch::BATCH_WRITES_MAX`].
         writes: Vec<Command>,
     },
-    /// Acquires a lock that is free, or waits in its queue. Returns`Locked` or `Queued`; idempotent
-    /// for the same holder.
+    /// Acquires a lock that is free, or waits in its queue. Returns `Locked` or `Queued`;
+    /// idempotent for the same holder.
     AcquireLock {
         /// Name of the lock.
         name: String,
@@ -307,33 +309,34 @@ pub enum Command {
         queue: bool,
     },
     /// Releases locks that are still held under these fences, and takes waiters with these fences
-    /// out of their queues. Returns`Released`.
+    /// out of their queues. Returns `Released`.
     ReleaseLocks {
         /// The locks.
         items: Vec<HeldLock>,
     },
     /// Sets the cluster's time back, after entries were stamped by a clock that was ahead. Times
-    /// that were recorded meanwhile are clamped to the new time. Returns`Done`; does nothing where
+    /// that were recorded meanwhile are clamped to the new time. Returns `Done`; does nothing where
     /// the cluster's time is not ahead of `to_ms`.
     CorrectClock {
-        /// The right time, by the clocks of a majority of the servers.
+        /// The correct time, according to the clocks of a majority of the servers.
         to_ms: UnixMs,
     },
     /// Applies a command on behalf of an actor, whose name is recorded in the resulting events.
     /// Returns the inner command's outcome.
     By {
-        /// Name of the API token that the command came with, or of the program: 1 to 128 bytes, no control characters.
+        /// Name of the API token that the command came with, or of the program: 1 to 128 bytes, no
+        /// control characters.
         actor: String,
         /// The command; not another `By`.
         command: Box<Command>,
     },
-    /// Raises the active feature level, once every server has announced support for it.
-    /// Returns`Done`; does nothing where the level is as high already.
+    /// Raises the active feature level, once every server has announced support for it. Returns
+    /// `Done`; does nothing if the level is already that high.
     RaiseFeatureLevel {
         /// The new level.
         to: FeatureLevel,
     },
-    /// Holds the active feature level where it is, or releases it. Returns`Done`.
+    /// Holds the active feature level where it is, or releases it. Returns `Done`.
     HoldFeatureLevel {
         /// Whether the level is held.
         held: bool,
@@ -346,7 +349,7 @@ pub enum Command {
         /// Whether the node is cordoned.
         cordoned: bool,
     },
-    /// Changes labels of a node. Returns`Done`.
+    /// Changes labels of a node. Returns `Done`.
     SetLabels {
         /// Id of the node.
         node_id: NodeId,
@@ -357,14 +360,14 @@ pub enum Command {
         #[serde(default)]
         unset: Vec<String>,
     },
-    /// Changes the name of a worker or a client. Returns`Done`.
+    /// Changes the name of a worker or a client. Returns `Done`.
     SetName {
         /// Id of the worker or client.
         node_id: NodeId,
         /// The new display name, which need not be unique.
         name: String,
     },
-    /// Changes what a worker or a client may ask the cluster for. Returns`Done`.
+    /// Changes what a worker or a client may ask the cluster for. Returns `Done`.
     SetGrants {
         /// Id of the worker or client.
         node_id: NodeId,
@@ -375,7 +378,7 @@ pub enum Command {
         #[serde(default)]
         remove: Vec<Grant>,
     },
-    /// Creates a project, or replaces its settings. Returns`Done`.
+    /// Creates a project, or replaces its settings. Returns `Done`.
     PutProject {
         /// The settings.
         project: Box<ProjectRecord>,
@@ -383,19 +386,19 @@ pub enum Command {
         #[serde(default)]
         if_revision: Option<u64>,
     },
-    /// Removes a project that has nothing in it. Returns`Done`.
+    /// Removes an empty project. Returns `Done`.
     RemoveProject {
         /// Name of the project.
         name: String,
     },
-    /// Records that a project has uploaded an artifact, and so may use it. Returns`Done`.
+    /// Records that a project has uploaded an artifact, and so may use it. Returns `Done`.
     NoteUpload {
         /// Name of the project.
         project: String,
         /// SHA-256 of the artifact.
         sha256: String,
     },
-    /// Makes an API token. Returns `Done`, also for a retry.
+    /// Creates an API token. Returns `Done`, also for a retry.
     CreateApiToken {
         /// Name; must be new.
         name: String,
@@ -404,10 +407,11 @@ pub enum Command {
         /// Additional permissions.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         grants: Vec<Grant>,
-        /// The project that it is limited to. Requires feature level 5.
+        /// The project that the token is limited to. Requires feature level 5.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         project: Option<String>,
-        /// The account that its work runs as, in place of its project's. Requires feature level 6.
+        /// The account that the token's workloads run as, instead of the project's account.
+        /// Requires feature level 6.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         user: Option<String>,
         /// Hash and expiry time of the token's secret.
@@ -423,26 +427,26 @@ pub enum Command {
         keep_until_ms: UnixMs,
     },
     /// Revokes an API token: its secret is refused from then on, and its name is free.
-    /// Returns`Done`.
+    /// Returns `Done`.
     RevokeApiToken {
         /// Name of the token.
         name: String,
     },
     /// Sets a secret, and restarts the services that use another value of it.
-    /// Returns`SecretWritten`.
+    /// Returns `SecretWritten`.
     PutSecret {
         /// Name of the secret.
         name: String,
         /// Its value, encrypted.
         value: SealedSecret,
     },
-    /// Sets several secrets of one project, or none of them. Each service that uses other values
-    /// gets one new version. Returns `SecretsWritten`. Requires feature level 6.
+    /// Sets several secrets of one project atomically. Each service that uses a changed secret gets
+    /// one new version. Returns `SecretsWritten`. Requires feature level 6.
     PutSecrets {
-        /// Their values, encrypted, by name.
+        /// The encrypted values, by name of the secret.
         values: std::collections::BTreeMap<String, SealedSecret>,
     },
-    /// Switches the volumes of several held slots to copies on one node, or none of them. Returns
+    /// Atomically switches the volumes of several held slots to their copies on one node. Returns
     /// `Done`, also for a retry. Requires feature level 6.
     SwitchVolumes {
         /// The node that has the copies.
@@ -453,19 +457,19 @@ pub enum Command {
     /// Removes the record of a named volume that no replica uses. The caller deletes its directory.
     /// Returns `Done`.
     RemoveVolume {
-        /// Qualified name of its service.
+        /// Qualified name of the volume's service.
         service: String,
         /// The slot that has the volume.
         slot: u32,
-        /// Its name in the declaration.
+        /// Name of the volume in the declaration.
         name: String,
     },
     /// Takes a step of a move, an import or an adoption of a slot's volumes. Returns `Done`, also
     /// for a retry. Requires feature level 6.
     ChangeVolumes {
-        /// Qualified name of their service.
+        /// Qualified name of the volumes' service.
         service: String,
-        /// Their slot.
+        /// The slot that has the volumes.
         slot: u32,
         /// Random number of the operation; 0 to switch a slot that has no volumes yet.
         token: u64,
@@ -475,15 +479,15 @@ pub enum Command {
     /// Records the data on workers' disks that belongs to no volume. Returns `Done`. Requires
     /// feature level 7.
     NoteDisks {
-        /// What each of these nodes has.
+        /// The data that was found on each node.
         disks: Vec<DiskNote>,
     },
-    /// Removes a secret that no service uses. Returns`Done`.
+    /// Removes a secret that no service uses. Returns `Done`.
     RemoveSecret {
         /// Name of the secret.
         name: String,
     },
-    /// Records that a caller has entered a replica, as an event. Returns`Done`.
+    /// Records an event for a caller's access to a replica, such as `exec`. Returns `Done`.
     NoteAccess {
         /// Id of the replica's node.
         node_id: NodeId,
@@ -491,23 +495,23 @@ pub enum Command {
         detail: String,
     },
     /// Records an incident of a worker as an event, unless that would repeat the last one.
-    /// Returns`Done`.
+    /// Returns `Done`.
     NoteIncident {
         /// Id of the worker's node.
         node_id: NodeId,
         /// What has happened.
         incident: Incident,
     },
-    /// Records which machine is a node, unless the node has changed since that was decided.
-    /// Returns`Done` in both cases.
+    /// Records the machine that holds a node's identity, unless the node has changed since the
+    /// leader decided that. Returns `Done` in both cases.
     ClaimNode {
         /// Id of the node.
         node_id: NodeId,
-        /// Its epoch at the decision.
+        /// The node's epoch at the time of the decision.
         epoch: u64,
-        /// Its machine at the decision.
+        /// The node's machine at the time of the decision.
         holder: Option<Machine>,
-        /// Its machine from now on.
+        /// The node's new machine.
         machine: Machine,
     },
     /// Records that a second machine claimed a node and was rejected. Returns `Done`.
@@ -519,11 +523,11 @@ pub enum Command {
         /// Its IP address.
         address: String,
     },
-    /// Settles which of two machines is a node. Returns`Done`.
+    /// Chooses which of two machines keeps a node's identity. Returns `Done`.
     ChooseMachine {
         /// Id of the node.
         node_id: NodeId,
-        /// The machine that is the node from now on.
+        /// The machine that keeps the identity.
         choice: MachineChoice,
     },
     /// Renews a certificate that expired long ago, for one use of a token. Returns the same outcome
@@ -538,11 +542,11 @@ pub enum Command {
         /// The new certificate.
         certificate: CertificateRecord,
     },
-    /// Records the admin secret of a server's machine, which every server accepts. Returns`Done`.
+    /// Records the admin secret of a server's machine, which every server accepts. Returns `Done`.
     NoteServerSecret {
         /// Id of the server.
         id: NodeId,
-        /// Its hash, as in [`ApiSecret`]; empty for none.
+        /// Hash of the secret, as in [`ApiSecret`]; empty for none.
         hash: String,
     },
     /// Begins a rotation of the CA. Returns `Done`, also for a retry.
@@ -557,14 +561,14 @@ pub enum Command {
         spread_ms: u64,
     },
     /// Ends a stage of a rotation of the CA: the next one begins, or the rotation ends.
-    /// Returns`Done`.
+    /// Returns `Done`.
     AdvanceCaRotation {
         /// The stage that ends.
         stage: CaStage,
     },
-    /// Ends a rotation of the CA whose next CA has signed nothing yet. Returns`Done`.
+    /// Cancels a CA rotation, if the new CA has not signed anything yet. Returns `Done`.
     CancelCaRotation {},
-    /// Records that a server has applied a stage of a rotation of the CA. Returns`Done`.
+    /// Records that a server has applied a stage of a rotation of the CA. Returns `Done`.
     NoteServerCa {
         /// Id of the server.
         id: NodeId,
@@ -572,9 +576,9 @@ pub enum Command {
         stage: CaStage,
     },
     /// Records that nodes and clients have connected with their newest certificates, for a rotation
-    /// of the CA. Returns`Done`.
+    /// of the CA. Returns `Done`.
     ConfirmCertificates {
-        /// Their ids.
+        /// Ids of the nodes and clients.
         node_ids: Vec<NodeId>,
     },
     /// Records the resources that a worker offers to replicas. Returns `Done`.
@@ -590,12 +594,13 @@ pub enum Command {
     ChangeApplication {
         /// Qualified name of the application.
         name: String,
-        /// Revision of the application on which the change was decided; 0: there is no such application.
+        /// Revision of the application on which the change was decided; 0: there is no such
+        /// application.
         if_revision: u64,
         /// The change.
         change: Box<ApplicationChange>,
     },
-    /// Changes a service: a user's request, and the resulting replica changes. Returns`Written`
+    /// Changes a service: a user's request, and the resulting replica changes. Returns `Written`
     /// with the service's new revision.
     ChangeService {
         /// Name of the service.
@@ -618,7 +623,7 @@ pub enum Command {
 pub struct Condition {
     /// The key.
     pub key: String,
-    /// Its revision; 0: there is no such key.
+    /// The revision that the key must have; 0 if the key must not exist.
     pub revision: u64,
 }
 
@@ -636,7 +641,7 @@ pub struct Write {
     pub binding: Option<Binding>,
 }
 
-/// A lock under the fence with which it was granted, or will be.
+/// A lock's name, and the fence with which it was or will be granted.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -663,16 +668,17 @@ pub struct Transition {
     /// Incarnation of the worker process; 0 keeps the recorded one.
     #[serde(default)]
     pub incarnation: u64,
-    /// TTL handed out with it, milliseconds; 0 keeps the recorded one.
+    /// TTL that the worker was given with this change, milliseconds; 0 keeps the recorded TTL.
     #[serde(default)]
     pub ttl_ms: u64,
     /// Human-readable details.
     #[serde(default)]
     pub detail: String,
-    /// Changes since the last one of this node that were not proposed, because they came too fast.
+    /// Number of this node's earlier changes that were coalesced into this one, because they came
+    /// too fast.
     #[serde(default)]
     pub folded: u32,
-    /// The node's own end has closed or reset its connection. Requires feature level 6.
+    /// Whether the node closed or reset the connection. Requires feature level 6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub closed_by_peer: bool,
 }

@@ -1,4 +1,4 @@
-//! What applying a command results in.
+//! The results of applying commands.
 
 use std::collections::BTreeMap;
 
@@ -22,14 +22,14 @@ pub enum Outcome {
         name: String,
         /// The recorded labels.
         labels: Labels,
-        /// False for a repeat.
+        /// Whether this was the key's first use of the token; false for a retry.
         first: bool,
     },
     /// Outcome of `RenewCertificate` for a certificate that was renewed before, with another key:
     /// its identity was copied. No certificate is recorded. An event is recorded at most once an
     /// hour for each node.
     IdentityCopied,
-    /// Outcome of `Transition`: one answer for each item, in order.
+    /// Outcome of `Transition`: one result for each item, in order.
     Transitioned {
         /// `Some(new epoch)`, or `None` where the condition did not hold and nothing was done.
         epochs: Vec<Option<u64>>,
@@ -49,11 +49,12 @@ pub enum Outcome {
     SecretWritten {
         /// Number of values that the secret has had.
         version: u64,
-        /// False if it had this value already.
+        /// False if the secret already had this value.
         changed: bool,
         /// Names of the services that got a new version.
         restarted: Vec<String>,
-        /// Names of those that keep the old value, because their project no longer allows them as they are.
+        /// Names of the services that keep the old value, because their project no longer allows
+        /// their declarations.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         outdated: Vec<String>,
     },
@@ -65,7 +66,8 @@ pub enum Outcome {
         changed: Vec<String>,
         /// Names of the services that got a new version.
         restarted: Vec<String>,
-        /// Names of those that keep the old values, because their project no longer allows them as they are.
+        /// Names of the services that keep the old values, because their project no longer allows
+        /// their declarations.
         outdated: Vec<String>,
     },
     /// Outcome of `AcquireLock`.
@@ -78,7 +80,7 @@ pub enum Outcome {
     Queued {
         /// Fence under which the lock will be held.
         fence: u64,
-        /// Number of waiters that come before.
+        /// Number of waiters ahead in the queue.
         ahead: u64,
     },
     /// Outcome of `ReleaseLocks`.

@@ -1,4 +1,4 @@
-//! Refusals of commands.
+//! The reasons for which the control state rejects a command.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +10,8 @@ use crate::record::NodeId;
 
 /// Why a command was refused. `snake_case` names are stable: Python maps each to one exception.
 ///
-/// Its fields have qualified names. Its text has local ones, because the caller has named the project.
+/// The fields have qualified names. The message has project-local names, because the caller has
+/// selected the project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(tag = "code", rename_all = "snake_case")]
 pub enum Refusal {
@@ -18,12 +19,12 @@ pub enum Refusal {
     /// probing.
     #[error("the token is not valid")]
     TokenInvalid,
-    /// The token is genuine and used up.
+    /// The token is valid, but has no uses left.
     #[error("token {jti} has no uses left ({uses_max} of {uses_max})")]
     TokenUsedUp {
         /// Token id.
         jti: String,
-        /// Its limit of uses.
+        /// The token's maximum number of uses.
         uses_max: u32,
     },
     /// A token with this id exists.
@@ -32,18 +33,18 @@ pub enum Refusal {
         /// Token id.
         jti: String,
     },
-    /// No such token, as an answer to an operator.
+    /// There is no such token. Only operators get this response.
     #[error("there is no token {jti}")]
     TokenNotFound {
         /// Token id.
         jti: String,
     },
-    /// A label outside the token's bounds.
+    /// The token does not permit this label.
     #[error("label {key}: {why}")]
     LabelNotPermitted {
         /// The key.
         key: String,
-        /// What is wrong with it.
+        /// What is wrong with the label.
         why: String,
     },
     /// A field of the command is out of its range.
@@ -51,7 +52,7 @@ pub enum Refusal {
     Invalid {
         /// Name of the field.
         field: String,
-        /// What is wrong with it.
+        /// What is wrong with the field.
         why: String,
     },
     /// The key belongs to another node, or was used before by a removed one.
@@ -87,12 +88,12 @@ pub enum Refusal {
         /// Id of the server.
         id: NodeId,
     },
-    /// The key has another revision than the command was meant for.
+    /// The key does not have the revision that the command expects.
     #[error("{key} is at revision {revision}, not at the expected one")]
     RevisionMismatch {
         /// The key.
         key: String,
-        /// Revision that it has; 0 if there is no such key.
+        /// The key's current revision; 0 if there is no such key.
         revision: u64,
     },
     /// The identity lacks a grant.
@@ -124,7 +125,7 @@ pub enum Refusal {
         /// Fence under which it is held.
         fence: u64,
     },
-    /// The command is of a higher feature level than the active one.
+    /// The command requires a feature level above the active level.
     #[error(
         "{command} needs feature level {needed}, and the cluster is at {level}: the level rises \
          once every server supports it, unless it is held ({})",
@@ -138,17 +139,17 @@ pub enum Refusal {
         /// The active level.
         level: FeatureLevel,
     },
-    /// A server does not support the active level, or the one to raise it to.
+    /// A server does not support the active level, or the requested new level.
     #[error(
         "server {id} supports feature {levels}, but the cluster needs level {level}: run a \
          version on it that supports that level, or remove the server"
     )]
     FeatureLevelNotSpoken {
-        /// Id of the server; 0 for one that has none yet.
+        /// Id of the server; 0 if it has no id yet.
         id: NodeId,
         /// Levels that the server supports.
         levels: LevelRange,
-        /// The level.
+        /// The required level.
         level: FeatureLevel,
     },
     /// The active feature level is held by an operator.
@@ -171,7 +172,7 @@ pub enum Refusal {
     ProjectInUse {
         /// Name of the project.
         name: String,
-        /// The first few things of each kind.
+        /// The first few objects of each kind that the project contains.
         contents: String,
     },
     /// The change would end another owner's run, or delete its outputs.
@@ -184,7 +185,7 @@ pub enum Refusal {
         name: String,
         /// Number of the run.
         run: u64,
-        /// Its owner.
+        /// Owner of the run.
         owner: String,
     },
     /// No such service.
@@ -212,7 +213,7 @@ pub enum Refusal {
         name: String,
         /// Version that was asked for.
         version: u64,
-        /// Versions that it has, joined by commas.
+        /// The service's versions, separated by commas.
         known: String,
     },
     /// The change kept conflicting with concurrent changes to the service.
@@ -238,7 +239,7 @@ pub enum Refusal {
         /// `SERVICE.SLOT.NAME` that was asked for.
         name: String,
     },
-    /// A replica has the volume.
+    /// A replica uses the volume.
     #[error("volume {} is in use: stop or remove its service first", local_name(name))]
     VolumeInUse {
         /// `SERVICE.SLOT.NAME` of the volume.
@@ -261,14 +262,15 @@ pub enum Refusal {
         /// Names of the first few services, joined by commas.
         services: String,
     },
-    /// The node has no such replica, or the replica's service does not name what was asked for.
+    /// The node has no such replica, or the replica's service does not declare the requested
+    /// resource.
     #[error(
         "node {node_id} has no replica with fence {fence} that is allowed to make this request"
     )]
     NotAssigned {
         /// Id of the worker or client that asked.
         node_id: NodeId,
-        /// Fence that it named.
+        /// Fence that the request named.
         fence: u64,
     },
     /// A limit of the control state was reached.

@@ -1,4 +1,5 @@
-//! What can go wrong with a worker whose machine is alive: it stalls, its guard dies, or a mount keeps it from cleaning up.
+//! Incidents of a worker whose machine is alive: the worker stalls, its guard dies, or a mount
+//! blocks its cleanup.
 
 use std::fmt;
 
@@ -11,7 +12,8 @@ use crate::level_range::FeatureLevel;
 /// incidents.
 pub const INCIDENTS_LEVEL: FeatureLevel = 7;
 
-/// Level from which a leader reads that a daemon's event loop is stalled, and which deletions it has deferred.
+/// Level from which a leader reads that a daemon's event loop is stalled, and which deletions it
+/// has deferred.
 pub const DAEMON_REPORTS_LEVEL: FeatureLevel = 8;
 
 /// Maximum number of deferred deletions per report. Tasks that each leave a mount must not
@@ -51,7 +53,7 @@ pub struct GuardDeath {
     pub count: u32,
     /// Process id of the guard.
     pub pid: u32,
-    /// Number of replicas that died with it.
+    /// Number of replicas that died with the guard.
     pub replicas: u32,
 }
 
@@ -66,7 +68,7 @@ pub struct DeferredDeletion {
     pub mount: String,
 }
 
-/// Something about a worker that is recorded as an event.
+/// A problem of a worker, or its end, that is recorded as an event.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -82,7 +84,7 @@ pub enum Incident {
 }
 
 impl Incident {
-    /// Return the feature level from which the log records it.
+    /// Return the feature level from which the log records the incident.
     pub fn level(&self) -> FeatureLevel {
         match self {
             Self::Stalled(_) | Self::StallEnded | Self::GuardDied(_) => INCIDENTS_LEVEL,
@@ -90,7 +92,7 @@ impl Incident {
         }
     }
 
-    /// Return the kind of its event.
+    /// Return the kind of the incident's event.
     pub fn kind(&self) -> EventKind {
         match self {
             Self::Stalled(_) => EventKind::Stalled,
@@ -100,7 +102,8 @@ impl Incident {
         }
     }
 
-    /// Return the detail of its event. It is part of the control state, so another wording needs a feature level.
+    /// Return the detail text of the incident's event. The text is part of the control state, so
+    /// changing its wording needs a feature level.
     pub fn detail(&self) -> String {
         match self {
             Self::Stalled(stall) => stall.to_string(),

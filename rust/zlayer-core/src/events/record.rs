@@ -13,13 +13,13 @@ use crate::time::UnixMs;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum EventClass {
-    /// What operators did, and alarms about identities.
+    /// Operators' actions, and alerts about identities.
     Audit,
     /// Machines that enrolled.
     Membership,
     /// Changes of nodes' liveness.
     Liveness,
-    /// Replicas that were started and stopped, and how rollouts and the runs of jobs went.
+    /// Starts and stops of replicas, and the progress of rollouts and job runs.
     Services,
 }
 
@@ -66,7 +66,7 @@ pub enum EventKind {
     DrainStarted,
     /// Draining was switched off.
     DrainStopped,
-    /// A token was made. `node_id` is 0.
+    /// A token was created. `node_id` is 0.
     TokenCreated,
     /// A token was revoked. `node_id` is 0.
     TokenRevoked,
@@ -81,11 +81,12 @@ pub enum EventKind {
     FeatureLevelHeld,
     /// The feature level may rise again. `node_id` is 0.
     FeatureLevelReleased,
-    /// A certificate was to be renewed a second time, with another key, or a second machine has claimed the node.
+    /// A certificate was to be renewed a second time, with another key, or a second machine has
+    /// claimed the node.
     IdentityCopied,
     /// An operator closed a node to new replicas.
     Cordoned,
-    /// New replicas may come to a node again.
+    /// An operator opened a node to new replicas again.
     Uncordoned,
     /// An operator changed labels of a node.
     LabelsChanged,
@@ -93,13 +94,13 @@ pub enum EventKind {
     Renamed,
     /// An operator changed what a worker or a client may ask the cluster for.
     GrantsChanged,
-    /// An API token was made. `node_id` is 0.
+    /// An API token was created. `node_id` is 0.
     ApiTokenCreated,
     /// An API token got another secret. `node_id` is 0.
     ApiTokenRotated,
     /// An API token was revoked. `node_id` is 0.
     ApiTokenRevoked,
-    /// A rotation of the CA has begun, come to its next stage or ended. `node_id` is 0.
+    /// A CA rotation has started, advanced to its next stage or ended. `node_id` is 0.
     CaRotation,
     /// A client redeemed a token: it has an id and a certificate.
     ClientEnrolled,
@@ -113,7 +114,7 @@ pub enum EventKind {
     ServiceChanged,
     /// Replicas of a service were started, stopped or have ended.
     ReplicasChanged,
-    /// A service's rollout has come to another phase.
+    /// A service's rollout has entered another phase.
     RolloutChanged,
     /// A secret was created, or got another value. `node_id` is 0.
     SecretChanged,
@@ -140,7 +141,7 @@ pub enum EventKind {
     ProjectChanged,
     /// Tasks of a run were told to stop, for a run with a higher priority.
     RunPreempted,
-    /// A node has deleted files that tasks had left, to make room. `service` names the job.
+    /// A node has deleted files that tasks had left, to free disk space. `service` names the job.
     FilesDeleted,
     /// A release of an application began or ended, or the application was removed. `node_id` is 0.
     ApplicationChanged,
@@ -179,7 +180,7 @@ impl EventKind {
         )
     }
 
-    /// Return the class that this kind is kept in.
+    /// Return the class in which events of this kind are retained.
     pub fn class(self) -> EventClass {
         match self {
             Self::Removed
@@ -245,13 +246,13 @@ impl EventKind {
 pub struct EventRecord {
     /// Position in the event log, from 1, without gaps over all classes.
     pub revision: u64,
-    /// When the leader decided it.
+    /// The leader's timestamp of the event.
     pub at_ms: UnixMs,
     /// Kind of the event.
     pub kind: EventKind,
     /// Id of the node or server; 0 if it concerns none.
     pub node_id: NodeId,
-    /// Its name at that time.
+    /// Name of the node or server at that time.
     pub node_name: String,
     /// Name of the service; empty if it concerns none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -260,7 +261,7 @@ pub struct EventRecord {
     pub reason: Option<Reason>,
     /// Human-readable details; may be empty.
     pub detail: String,
-    /// Who caused it, by the name of the API token; empty for what the cluster did by itself.
+    /// Name of the API token that caused the event; empty for the cluster's automatic actions.
     #[serde(default)]
     pub actor: String,
     /// Number of liveness changes since the node's last event that came too fast to get their own
@@ -273,7 +274,7 @@ pub struct EventRecord {
 }
 
 impl EventRecord {
-    /// Return the project that it belongs to; none if it concerns the cluster.
+    /// Return the project that the event belongs to; none if it concerns the cluster.
     pub fn project(&self) -> Option<&str> {
         let mut words = self.detail.split(' ');
         match self.kind {
@@ -287,10 +288,11 @@ impl EventRecord {
         }
     }
 
-    /// Return the detail with its qualified name rewritten by `form`; none if it contains no such
-    /// name.
+    /// Return the detail with its qualified name rewritten by `format_name`; none if it contains no
+    /// such name.
     ///
-    /// The kind says which word that is. All other words stay, whatever they look like.
+    /// The event's kind determines which word is the name. Other words are unchanged, even if they
+    /// look like names.
     pub fn detail_with(&self, format_name: impl FnOnce(&str) -> String) -> Option<String> {
         let position = match self.kind {
             EventKind::SecretChanged | EventKind::SecretRemoved | EventKind::ApplicationChanged => {

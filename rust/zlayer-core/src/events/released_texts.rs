@@ -41,13 +41,14 @@ pub fn lacks_program(detail: &str) -> bool {
     detail.starts_with("could not start: ") || matches!(detail, "exit code 126" | "exit code 127")
 }
 
-/// Whether the detail of a suspect node says that its own end has closed or reset the connection.
+/// Whether the detail of a suspect node says that the node closed or reset the connection.
 pub fn is_closed_by_peer(detail: &str) -> bool {
     detail.starts_with("connection closed by peer")
         || detail.starts_with("connection reset by peer")
 }
 
-/// Whether the second word of the detail of a service's change, or of a conflict, is the name of a secret.
+/// Whether the second word in the detail of a `ServiceChanged` or `Conflict` event is the name of a
+/// secret.
 pub(crate) fn names_secret(detail: &str) -> bool {
     detail.starts_with("secret ")
 }

@@ -1,4 +1,4 @@
-//! The feature level of each command: from which active level on it may enter the log.
+//! The feature level of each command: the lowest active level at which it may enter the log.
 
 use super::spec_levels::highest;
 use crate::access::api_token::ApiScope;
@@ -27,8 +27,8 @@ impl Command {
         Self::Transition { items }
     }
 
-    /// Return the lowest active level at which the command may enter the log. A new command gets the next version's
-    /// level here; the match has no wildcard, so that none is forgotten.
+    /// Return the lowest active level at which the command may enter the log. A new command gets
+    /// the next version's level here; the match has no wildcard, so that none is forgotten.
     pub fn min_level(&self) -> FeatureLevel {
         self.type_and_level().1
     }
@@ -38,7 +38,7 @@ impl Command {
         self.type_and_level().0
     }
 
-    /// Return the level that the command asks to raise the active one to, if it does.
+    /// Return the target level if the command raises the active feature level.
     pub fn raises_to(&self) -> Option<FeatureLevel> {
         match self {
             Self::RaiseFeatureLevel { to } => Some(*to),

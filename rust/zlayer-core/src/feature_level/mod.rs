@@ -1,7 +1,8 @@
 //! Feature levels: which commands a cluster of servers of several versions may use.
 //!
-//! The log has one active level, which only [`crate::command::Command::RaiseFeatureLevel`] changes, and only upwards. A
-//! command of level n enters the log at an active level of n or more, so that no server meets one that it can't read.
+//! The log has one active level, which only [`crate::command::Command::RaiseFeatureLevel`] changes,
+//! and only upwards. A command of level n enters the log only at an active level of n or more, so
+//! every server can read every entry.
 
 pub mod command_levels;
 pub mod spec_levels;

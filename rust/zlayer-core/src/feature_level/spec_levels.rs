@@ -1,25 +1,29 @@
-//! The feature level of a service's [`Spec`]: the highest level of the keys and values that it uses.
+//! The feature level of a service's [`Spec`]: the highest level of the keys and values that it
+//! uses.
 //!
-//! An older server refuses a spec with a key that it does not know. So a spec that sets a new key waits for that key's
-//! level, and a spec that does not set it is written exactly as before.
+//! An older server refuses a spec with a key that it does not know. So a spec that sets a new key
+//! waits for that key's level, and a spec that does not set it is written exactly as before.
 //!
 //! # Adding a key, or a value of an enum
 //!
 //! 1. Use a level that no release has: raise [`MAX`](super::MAX) if the latest release already
 //!    supports it.
-//! 2. Give the field `#[serde(default, skip_serializing_if = "...")]`, with a default that keeps today's behaviour.
-//!    Never add that to a released field: state digests and older workers rely on its presence.
-//! 3. This file stops compiling, because its patterns have no `..` and its matches no `_`. Bind the field, and add
-//!    `if volumes.is_empty() { FIRST } else { 4 }` to the levels of its type. The condition is that of step 2.
-//! 4. Add a line to `golden/specs-level-8.jsonl`: a spec that uses this key and no other new one. The tests of this
-//!    module name each key and value that no line has.
+//! 2. Give the field `#[serde(default, skip_serializing_if = "...")]`, with a default that keeps
+//!    today's behaviour. Never add that to a released field: state digests and older workers rely
+//!    on its presence.
+//! 3. This file stops compiling, because its patterns have no `..` and its matches no `_`. Bind the
+//!    field, and add `if volumes.is_empty() { FIRST } else { 4 }` to the levels of its type. The
+//!    condition is that of step 2.
+//! 4. Add a line to `golden/specs-level-8.jsonl`: a spec that uses this key and no other new one.
+//!    The tests of this module name each key and value that no line has.
 //!
-//! A value that [`Spec::check`] starts to accept needs a level too, since every server checks when it applies an entry.
+//! A value that [`Spec::check`] starts to accept needs a level too, since every server checks when
+//! it applies an entry.
 //!
 //! Placement skips workers below the spec's level: see [`super::worker_levels`].
 //!
-//! In mode `static` each node has its own level. An older node refuses the copy of a service that uses a new key, and
-//! gets it after its upgrade.
+//! In mode `static` each node has its own level. An older node refuses the copy of a service that
+//! uses a new key, and gets it after its upgrade.
 
 use crate::desired::{DesiredItem, DesiredState};
 use crate::job::{HISTORY_LEVEL, JobSpec, JobVerb, KILL_LEVEL, RESULTS_LEVEL, TASKS_LEVEL};
@@ -58,7 +62,7 @@ impl Spec {
         ])
     }
 
-    /// Whether it has keys of [`TASKS_LEVEL`]. Only servers act on those.
+    /// Whether the spec uses keys of [`TASKS_LEVEL`]. Only servers act on those keys.
     pub(super) fn needs_tasks_level(&self) -> bool {
         let uses_task_keys =
             |job: &JobSpec| !job.requeue_on.is_empty() || !job.needs_tasks.is_empty();
@@ -291,7 +295,8 @@ impl ServiceVerb {
 }
 
 impl DesiredState {
-    /// Return the highest level of what the item carries: all versions, the superseded one, and the runs of a job.
+    /// Return the highest level of the item's contents: all versions, the superseded declaration,
+    /// and the runs of a job.
     pub(super) fn min_level(&self) -> FeatureLevel {
         let Self { item, lineage: _, superseded } = self;
         let (record, volumes) = match item {

@@ -44,9 +44,11 @@ impl Inventory {
 }
 
 impl Spec {
-    /// Return what a node must have to get a new replica: [`Spec::place`], and a worker that knows every key.
+    /// Return what a node must have to get a new replica: [`Spec::place`], and a worker that knows
+    /// every key.
     ///
-    /// Whether a slot stays with its node is decided by `place` alone: a pinned slot waits for the upgrade of its worker.
+    /// Whether a slot stays with its node is decided by `place` alone: a pinned slot waits for the
+    /// upgrade of its worker.
     pub fn demand(&self) -> Cow<'_, Demand> {
         let variables_level = if self.uses_address() { ADDRESS_FROM } else { UNANNOUNCED_WORKER };
         match self.worker_level().max(variables_level) {
@@ -84,12 +86,12 @@ impl Spec {
         spec
     }
 
-    /// Whether its route has middlewares.
+    /// Whether the spec's route has middlewares.
     pub(crate) fn has_middlewares(&self) -> bool {
         self.route.as_ref().is_some_and(|route| !route.middlewares.is_empty())
     }
 
-    /// Whether it has `keep_results_for_ms`.
+    /// Whether the spec sets `keep_results_for_ms`.
     pub fn keeps_results(&self) -> bool {
         self.job.as_ref().is_some_and(|job| job.keep_results_for_ms.is_some())
     }
@@ -104,7 +106,8 @@ impl Spec {
         ContainerDemand { support, arches, network: self.network.is_some() }
     }
 
-    /// Whether the worker has to put the node's address into the command, the probe or the environment.
+    /// Whether the worker has to put the node's address into the command, the probe or the
+    /// environment.
     fn uses_address(&self) -> bool {
         let words = if let Run::Exec(words) = &self.run { words.as_slice() } else { &[] };
         let probe = match self.health.as_ref().map(|health| &health.probe) {

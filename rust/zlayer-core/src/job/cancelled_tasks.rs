@@ -1,4 +1,4 @@
-//! Tasks that are cancelled while the rest of their run goes on.
+//! Tasks that are cancelled while the rest of their run continues.
 
 use super::failures::{self, FailedAttempt};
 use super::outcome::TaskEnd;

@@ -16,13 +16,13 @@ const GROUPS_MAX: usize = 100;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FailedAttempt {
-    /// How it ended.
+    /// How the attempt ended.
     pub end: TaskEnd,
     /// Index of the task.
     pub task: u32,
     /// Number of the attempt.
     pub attempt: u32,
-    /// Node that it ran on.
+    /// Node that the attempt ran on.
     pub node: NodeId,
 }
 

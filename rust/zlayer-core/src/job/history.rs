@@ -14,17 +14,18 @@ use crate::level_range::FeatureLevel;
 use crate::record::NodeId;
 use crate::time::UnixMs;
 
-/// Feature level from which runs have a history, and workers report every task that they stop as interrupted.
+/// Feature level from which runs have a history, and workers report every task that they stop as
+/// interrupted.
 pub const HISTORY_LEVEL: FeatureLevel = 5;
 
-/// Different tasks that have to fail on a node before it is blamed.
+/// Number of distinct tasks that must fail on a node before the node is blamed.
 const BLAMING_TASKS: usize = 3;
 
 /// Maximum number of nodes that a run tries for a program that has not started anywhere. A
 /// misspelt name must not be tried on the whole fleet.
 const SEARCHED_NODES_MAX: usize = 20;
 
-/// What a run remembers of its attempts.
+/// The record of a run's attempts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct History {
@@ -32,7 +33,8 @@ pub struct History {
     pub pasts: Pasts,
     /// Nodes on which a task has succeeded.
     pub succeeded_on: BTreeSet<NodeId>,
-    /// Nodes on which tasks have failed and none has succeeded, or on which the last one could not start.
+    /// Nodes on which tasks have failed and none has succeeded, or on which the latest task could
+    /// not start.
     pub troubles: BTreeMap<NodeId, Trouble>,
     /// Resource usage of the attempts, as reported by their workers.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -40,7 +42,8 @@ pub struct History {
     /// The outputs of each task's latest attempt that ran to completion.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub outputs: BTreeMap<u32, Arc<Output>>,
-    /// The latest checkpoint of each task that has stored one and has not succeeded. This field needs [`super::RESUME_LEVEL`].
+    /// The latest checkpoint of each task that has stored one and has not succeeded. This field
+    /// needs [`super::RESUME_LEVEL`].
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub checkpoints: BTreeMap<u32, Arc<Output>>,
 }
@@ -49,16 +52,16 @@ pub struct History {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Trouble {
-    /// The first different tasks that failed there, up to [`BLAMING_TASKS`].
+    /// The first distinct tasks that failed on the node, up to [`BLAMING_TASKS`].
     tasks: Vec<u32>,
-    /// How the last one ended.
+    /// How the latest failed task ended.
     end: TaskEnd,
     /// The node was avoided after its last failure, so its failures have cost no retry.
     pub is_excused: bool,
 }
 
 impl Trouble {
-    /// Whether the last task could not even start there.
+    /// Whether the latest task could not even start on the node.
     pub fn is_unstarted(&self) -> bool {
         matches!(self.end, TaskEnd::NotStarted(_))
     }
@@ -77,7 +80,7 @@ impl fmt::Display for Trouble {
 }
 
 impl History {
-    /// Return what the servers store for the run: outputs and checkpoints.
+    /// Return the archives that the servers store for the run: outputs and checkpoints.
     pub fn archives(&self) -> impl Iterator<Item = &Output> {
         self.outputs.values().chain(self.checkpoints.values()).map(AsRef::as_ref)
     }
@@ -114,7 +117,7 @@ impl History {
         self.troubles.remove(&node);
     }
 
-    /// Note that tasks have failed on a node; return whether the node may be to blame.
+    /// Record that tasks have failed on a node. Returns whether the node may be to blame.
     pub(super) fn add_failure(&mut self, tasks: Tasks, node: NodeId, end: &TaskEnd) -> bool {
         let previous =
             self.troubles.remove(&node).map(|previous| previous.tasks).unwrap_or_default();
@@ -131,7 +134,7 @@ impl History {
         true
     }
 
-    /// Note that tasks may have started under a fence, without a result.
+    /// Record that tasks may have started under a fence, without a result.
     pub(super) fn add_interruption(&mut self, tasks: Tasks, fence: u64) {
         for (part, mut past) in self.pasts.copies(tasks) {
             past.fence = fence;
@@ -139,7 +142,8 @@ impl History {
         }
     }
 
-    /// Whether one of these tasks has failed on a node that may yet be blamed, which would give it another attempt.
+    /// Whether one of these tasks has failed on a node that may yet be blamed, which would give it
+    /// another attempt.
     pub fn may_excuse(&self, tasks: &IndexSet) -> bool {
         let pasts = self.pasts.0.iter().filter(|(first, last, _)| tasks.overlaps(*first, *last));
         pasts
@@ -147,7 +151,8 @@ impl History {
             .any(|(node, count)| *count > 0 && self.troubles.contains_key(node))
     }
 
-    /// Return the nodes that are to blame for their failures. `runs_elsewhere`: a node without trouble has tasks now.
+    /// Return the nodes that are to blame for their failures. `runs_elsewhere` says whether a node
+    /// without failures is running tasks now.
     pub fn broken_nodes(&self, runs_elsewhere: bool) -> BTreeSet<NodeId> {
         let has_succeeded = !self.succeeded_on.is_empty();
         let unstarted = self.troubles.values().filter(|trouble| trouble.is_unstarted());

@@ -6,13 +6,15 @@ use serde::{Deserialize, Serialize};
 /// tasks.
 pub const RANGES_MAX: usize = 10_000;
 
-/// Indexes of tasks: the first and the last of each range, in order. Ranges neither overlap nor touch.
+/// Indexes of tasks: the first and the last of each range, in order. Ranges neither overlap nor
+/// touch.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct IndexSet(Vec<(u32, u32)>);
 
 impl IndexSet {
-    /// Make the set of the ranges of a request, each with its first and last index, for a run of `count` tasks.
+    /// Build a set from the inclusive ranges of a request, and validate them for a run of `count`
+    /// tasks.
     ///
     /// # Errors
     /// A description of what is wrong with the ranges.
@@ -54,25 +56,25 @@ impl IndexSet {
         self.0.splice(from..to, before.into_iter().chain(after));
     }
 
-    /// Whether it has this index.
+    /// Whether the set contains this index.
     pub fn contains(&self, index: u32) -> bool {
         let position = self.0.partition_point(|(_, last)| *last < index);
         self.0.get(position).is_some_and(|(first, _)| *first <= index)
     }
 
-    /// Return the parts of its ranges that lie within `first..=last`.
+    /// Return the parts of the set's ranges that lie within `first..=last`.
     pub fn within(&self, first: u32, last: u32) -> impl Iterator<Item = (u32, u32)> {
         let from = self.0.partition_point(|(_, end)| *end < first);
         let touched = self.0[from..].iter().take_while(move |range| range.0 <= last);
         touched.map(move |range| (range.0.max(first), range.1.min(last)))
     }
 
-    /// Whether it has any of the indexes `first..=last`.
+    /// Whether the set contains any index in `first..=last`.
     pub fn overlaps(&self, first: u32, last: u32) -> bool {
         self.within(first, last).next().is_some()
     }
 
-    /// Whether it has no index.
+    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

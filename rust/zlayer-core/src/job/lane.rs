@@ -1,4 +1,4 @@
-//! The tasks that one replica of a job was handed.
+//! Lanes. A lane is a replica of a job that runs its assigned tasks one after another.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +10,7 @@ use super::pending::Tasks;
 /// quarter of a second of work for the shortest programs.
 pub const LANE_TASKS_MAX: u32 = 257;
 
-/// What a replica of a job has to run.
+/// The tasks that one replica of a job has to run.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -19,13 +19,14 @@ pub struct Lane {
     pub run: u64,
     /// Tasks without a recorded outcome, in the order in which they run.
     pub tasks: Vec<TaskRange>,
-    /// Sequence number of the next task that is handed to it.
+    /// Sequence number of the next task that is assigned to the lane.
     pub next_seq: u64,
     /// Tasks with a lower sequence number are returned to the run unless they have started.
     pub recall_below: u64,
-    /// Its place in a gang.
+    /// The lane's position in its gang, if the job is a gang.
     pub gang: Option<GangMember>,
-    /// Its task is killed at once, even if it is already stopping. Requires feature level 7.
+    /// Whether the lane's task is killed immediately, even if it is already stopping. Requires
+    /// feature level 7.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub kill: bool,
 }
@@ -35,7 +36,8 @@ pub struct Lane {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct TaskRange {
-    /// Sequence number of the first task. A lane never uses one twice, so an outcome can be reported again and again.
+    /// Sequence number of the first task. A lane never reuses a number, so reporting an outcome is
+    /// idempotent.
     pub seq: u64,
     /// Index of the first task.
     pub first: u32,
@@ -49,20 +51,20 @@ pub struct TaskRange {
     pub restarts: Option<u32>,
 }
 
-/// The place of a task in a gang.
+/// The position of a task in a gang.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct GangMember {
     /// Position among all members; the task's index.
     pub rank: u32,
-    /// Position of its node among those of the gang.
+    /// Position of the member's node among the gang's nodes.
     pub node_rank: u32,
-    /// Number of those nodes.
+    /// Number of nodes that the gang runs on.
     pub node_count: u32,
-    /// Position among the members on its node.
+    /// Position among the members on the same node.
     pub local_rank: u32,
-    /// Number of those members.
+    /// Number of members on the same node.
     pub local_count: u32,
     /// IP address of the node of rank 0.
     pub master_addr: String,
@@ -101,12 +103,12 @@ impl TaskRange {
 }
 
 impl Lane {
-    /// Return the number of its tasks.
+    /// Return the number of tasks in the lane.
     pub fn task_count(&self) -> u32 {
         self.tasks.iter().map(|range| range.count).sum()
     }
 
-    /// Whether some of its tasks are not recalled.
+    /// Whether the lane has tasks that have not been recalled yet.
     pub fn can_recall(&self) -> bool {
         self.tasks.last().is_some_and(|last| last.end() > self.recall_below)
     }
@@ -116,17 +118,17 @@ impl Lane {
         self.tasks.iter().any(|range| range.covered_by(outcome).is_some())
     }
 
-    /// Whether it has any of these tasks.
+    /// Whether the lane has any of these tasks.
     pub fn has_any(&self, indexes: &IndexSet) -> bool {
         self.tasks.iter().any(|range| indexes.overlaps(range.first, range.tasks().last()))
     }
 
-    /// Whether the task that it is running is one of these.
+    /// Whether the lane is running one of these tasks.
     pub fn runs_any(&self, indexes: &IndexSet) -> bool {
         self.tasks.first().is_some_and(|range| indexes.contains(range.first))
     }
 
-    /// Append tasks that were restarted this often.
+    /// Append tasks that have each been restarted `restarts` times.
     pub fn push(&mut self, Tasks { first, count, attempt }: Tasks, restarts: u32) {
         let (seq, restarts) = (self.next_seq, (restarts > 0).then_some(restarts));
         self.next_seq += u64::from(count);

@@ -1,7 +1,8 @@
 //! Work that finishes: jobs, their runs and tasks.
 //!
-//! A job is a service whose replicas are lanes. A [`Lane`] holds the resources of one task, and runs the tasks that it is
-//! handed one after another. Tasks are kept as ranges, so a run of a million takes as much room as a run of one.
+//! A job is a service whose replicas are lanes. A [`Lane`] holds the resources of one task, and
+//! runs its assigned tasks one after another. Tasks are stored as ranges, so a run of a million
+//! tasks needs as little memory as a run of one.
 //!
 //! ```text
 //!              assign              outcome

@@ -1,4 +1,4 @@
-//! A run that repeats only some tasks of an earlier one, and takes over the results of the others.
+//! A run that repeats only some tasks of an earlier run, and reuses the results of the other tasks.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +11,8 @@ use super::pending::{Pending, Tasks};
 use super::run::RunRecord;
 use crate::time::UnixMs;
 
-/// The tasks that a declaration runs. JSON form: `"failed"`, or `{"tasks": [[166, 166], [180, 186]]}`.
+/// The tasks that a declaration runs. JSON form: `"failed"`, or
+/// `{"tasks": [[166, 166], [180, 186]]}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
@@ -29,7 +30,7 @@ impl Only {
         IndexSet::checked(ranges, count).map(drop)
     }
 
-    /// Return the tasks that this selects, given the earlier run, which has ended.
+    /// Return the selected tasks, given the earlier run, which has ended.
     pub fn tasks_after(&self, earlier: &RunRecord) -> IndexSet {
         match self {
             Self::Tasks(ranges) => ranges.iter().map(|&[first, last]| (first, last)).collect(),
@@ -43,8 +44,9 @@ impl Only {
 }
 
 impl RunRecord {
-    /// Limit a new run to the `chosen` tasks. The others have the outcomes and the outputs that they have in `earlier`, which has
-    /// ended and has as many tasks. Those that never finished there count as failed.
+    /// Limit a new run to the `chosen` tasks. The other tasks keep their outcomes and outputs from
+    /// `earlier`, which must have ended and have the same number of tasks. Tasks that never
+    /// finished in `earlier` count as failed.
     ///
     /// Checkpoints are not carried over, because different code wrote them.
     pub fn carry_over(&mut self, earlier: &Self, chosen: &IndexSet) {

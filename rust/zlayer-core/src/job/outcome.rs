@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum TaskEnd {
-    /// With exit code 0.
+    /// The task exited with code 0.
     Succeeded,
     /// The task exited with this non-zero code.
     Exit(i32),
@@ -39,7 +39,7 @@ impl TaskEnd {
         !matches!(self, Self::NotStarted(_) | Self::Interrupted | Self::Returned | Self::Cancelled)
     }
 
-    /// Whether it counts against the task's retries.
+    /// Whether the attempt counts against the task's retries.
     pub fn is_failure(&self) -> bool {
         !matches!(self, Self::Succeeded | Self::Interrupted | Self::Returned)
     }
@@ -62,7 +62,8 @@ impl fmt::Display for TaskEnd {
     }
 }
 
-/// Tasks of one lane that ended in the same way. Their sequence numbers and their indexes are both consecutive.
+/// Tasks of one lane that ended in the same way. Their sequence numbers and their indexes are both
+/// consecutive.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -75,7 +76,7 @@ pub struct TaskOutcome {
     pub first: u32,
     /// Number of tasks.
     pub count: u32,
-    /// How they ended.
+    /// How the tasks ended.
     pub end: TaskEnd,
     /// Sum of their run times, milliseconds.
     #[serde(default)]
@@ -86,7 +87,8 @@ pub struct TaskOutcome {
     /// The outputs of a single task; they are on a majority of the servers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub output: Option<Output>,
-    /// The checkpoint that a single task has left, stored like its outputs. This field needs [`super::RESUME_LEVEL`].
+    /// The checkpoint that a single task has left, stored like its outputs. This field needs
+    /// [`super::RESUME_LEVEL`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checkpoint: Option<Output>,
 }

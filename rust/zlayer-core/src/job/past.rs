@@ -18,9 +18,10 @@ pub struct Past {
     /// Fence of the last attempt; the next one needs a lane with a higher fence. 0 once the task
     /// has failed permanently.
     pub fence: u64,
-    /// When the back-off after its last failure ends.
+    /// When the back-off after the task's last failure ends.
     pub ready_ms: UnixMs,
-    /// Nodes on which it has failed, the latest last, each with the number of failures that can still be excused.
+    /// Nodes on which the task has failed, the latest last. Each has the number of failures that
+    /// can still be excused.
     pub(super) failed_on: Vec<(NodeId, u32)>,
     /// Failures that cost no retry.
     pub(super) excused: u32,
@@ -47,17 +48,17 @@ impl Past {
 pub struct Pasts(pub(super) Vec<(u32, u32, Past)>);
 
 impl Pasts {
-    /// Return the past of each range.
+    /// Return the attempt history of each range.
     pub fn all(&self) -> impl Iterator<Item = &Past> {
         self.0.iter().map(|(_, _, past)| past)
     }
 
-    /// Return the past of a task, if it has one.
+    /// Return the attempt history of a task, if it has one.
     pub fn get(&self, index: u32) -> Option<&Past> {
         self.0[self.overlap(index, index)].first().map(|(_, _, past)| past)
     }
 
-    /// Divide tasks into ranges that have the same past, or none.
+    /// Split `tasks` into ranges that share an attempt history, or have none.
     pub fn split(&self, tasks: Tasks) -> Vec<(Tasks, Option<&Past>)> {
         let (mut parts, mut next) = (Vec::new(), tasks.first);
         let mut push_until = |end: u32, past| {
@@ -81,7 +82,7 @@ impl Pasts {
         parts.map(|(part, past)| (part, past.cloned().unwrap_or_default())).collect()
     }
 
-    /// Replace the past of tasks, or forget it.
+    /// Replace the attempt history of `tasks`; `None` removes it.
     pub(super) fn set(&mut self, tasks: Tasks, past: Option<Past>) {
         let (first, last) = (tasks.first, tasks.last());
         let span = self.overlap(first, last);

@@ -1,4 +1,4 @@
-//! The tasks of a run that no lane has, and that have no final outcome.
+//! The pending tasks of a run: those that are in no lane and have no final outcome.
 
 use serde::{Deserialize, Serialize};
 
@@ -27,12 +27,12 @@ impl Tasks {
         self.first + self.count - 1
     }
 
-    /// Whether this task is one of them.
+    /// Whether the range contains this task.
     pub fn contains(self, index: u32) -> bool {
         (self.first..=self.last()).contains(&index)
     }
 
-    /// Remove up to `most` tasks from the front, and return them. The count may fall to 0.
+    /// Remove up to `max` tasks from the front, and return them. The count may fall to 0.
     #[must_use]
     pub fn take(&mut self, max: u32) -> Self {
         let taken = Self { count: self.count.min(max), ..*self };
@@ -54,7 +54,7 @@ pub struct Pending {
 }
 
 impl Pending {
-    /// Make the tasks of a new run.
+    /// Create the pending tasks of a new run.
     pub fn new(count: u32) -> Self {
         let fresh = (count > 0).then_some(Tasks { first: 0, count, attempt: 1 });
         Self { fresh, waiting: Vec::new() }
@@ -82,7 +82,7 @@ impl Pending {
         self.waiting.iter().map(|(_, not_before)| *not_before).filter(|time| *time > after).min()
     }
 
-    /// Take up to `most` consecutive tasks that are ready, the lowest indexes first.
+    /// Take up to `max` consecutive tasks that are ready, the lowest indexes first.
     pub fn take(&mut self, max: u32, now: UnixMs) -> Option<Tasks> {
         let retry_index = self.waiting.iter().position(|(_, not_before)| *not_before <= now);
         let from = match retry_index {
@@ -98,7 +98,8 @@ impl Pending {
         (taken.count > 0).then_some(taken)
     }
 
-    /// Take these consecutive tasks; none unless they wait in one range, or are the next that were never handed out.
+    /// Take exactly these consecutive tasks. Returns `None` unless they all wait in one range, or
+    /// are the next fresh tasks.
     pub fn take_exactly(&mut self, first: u32, count: u32) -> Option<Tasks> {
         let end = first.checked_add(count).filter(|_| count > 0)?;
         if let Some(mut fresh) =
@@ -139,7 +140,7 @@ impl Pending {
         removed
     }
 
-    /// Put tasks back, to be handed out again from this time on.
+    /// Return tasks to the queue, to be assigned again no earlier than `not_before`.
     pub fn put_back(&mut self, tasks: Tasks, not_before: UnixMs) {
         let index = self.waiting.partition_point(|(other, _)| other.first < tasks.first);
         self.waiting.insert(index, (tasks, not_before));

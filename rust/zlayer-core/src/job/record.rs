@@ -20,11 +20,12 @@ pub const UNFINISHED_RUNS_MAX: usize = 100;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct JobRecord {
-    /// Runs by number. A copy of the record shares those that it does not change.
+    /// Runs by number. Copies of the record share the runs that neither has changed.
     pub runs: BTreeMap<u64, Arc<RunRecord>>,
     /// Number of the newest run; 0 before the first.
     pub last_run: u64,
-    /// Numbers up to this one may have been given to runs that a restore has lost; 0 if there was none.
+    /// Highest run number that may have been used before a restore from a backup; 0 without a
+    /// restore.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub lost_up_to: u64,
     /// Time of the next scheduled run.
@@ -79,12 +80,12 @@ impl JobRecord {
         unblocked.enumerate().filter(may_execute).map(|(_, (number, _))| number).collect()
     }
 
-    /// Return a run in order to change it.
+    /// Return a mutable reference to a run.
     pub fn run_mut(&mut self, number: u64) -> Option<&mut RunRecord> {
         self.runs.get_mut(&number).map(Arc::make_mut)
     }
 
-    /// Say that the job with this name has no such run, and which it has.
+    /// Return the error message for a missing run of the job `name`, which lists the existing runs.
     pub fn describe_missing(&self, name: &str, number: u64) -> String {
         let kept: Vec<u64> = self.runs.keys().copied().collect();
         let ranges = kept.chunk_by(|number, next| number + 1 == *next).map(|range| match range {
@@ -99,7 +100,7 @@ impl JobRecord {
         }
     }
 
-    /// Whether one more run may be unfinished.
+    /// Whether the job is below its limit of unfinished runs.
     pub fn has_room(&self) -> bool {
         self.unfinished().count() < UNFINISHED_RUNS_MAX
     }
@@ -117,7 +118,7 @@ impl JobRecord {
         self.runs.insert(self.last_run, Arc::new(run));
     }
 
-    /// Cancel the unfinished runs that `is_meant` selects.
+    /// Cancel the unfinished runs that `is_selected` selects.
     pub fn cancel(&mut self, is_selected: impl Fn(u64, &RunRecord) -> bool) {
         for (number, run) in &mut self.runs {
             if run.ended_ms.is_none() && is_selected(*number, run) {
@@ -126,7 +127,7 @@ impl JobRecord {
         }
     }
 
-    /// Take back the tasks of a lane that is gone, and had this fence.
+    /// Return the tasks of a lost lane, which had this fence, to their run.
     pub fn take_back(&mut self, lane: &Lane, fence: u64) {
         for range in &lane.tasks {
             if let Some(run) = self.run_mut(lane.run) {

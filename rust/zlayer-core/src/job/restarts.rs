@@ -1,4 +1,4 @@
-//! Tasks that start again without using a retry: because they were interrupted, or have asked for it.
+//! Tasks that restart without using a retry, because they were interrupted or requested a requeue.
 
 use super::outcome::{TaskEnd, TaskOutcome};
 use super::pending::Tasks;
@@ -18,7 +18,7 @@ impl RunRecord {
         self.timeline.as_ref().map_or(0, |timeline| timeline.restarts_of(index))
     }
 
-    /// Note the times of tasks that have ended, and count a restart for one that was interrupted.
+    /// Record the times of tasks that have ended, and count a restart for each interrupted task.
     pub(crate) fn record_end_times(
         &mut self,
         tasks: Tasks,
@@ -32,7 +32,8 @@ impl RunRecord {
         let busy_ms = outcome.busy_ms / u64::from(outcome.count);
         for index in tasks.first..=tasks.last() {
             let Some(timeline) = &mut self.timeline else { return };
-            // The next task of a stopped lane is recorded as interrupted too, but without a run time.
+            // The next task of a stopped lane is recorded as interrupted too, but without a run
+            // time.
             if outcome.end.has_run() || busy_ms > 0 {
                 timeline.begin(index, node, at_ms);
             }
@@ -51,7 +52,7 @@ impl RunRecord {
         }
     }
 
-    /// Drop the times of tasks that have ended like this, unless the run keeps them.
+    /// Drop the times of tasks that ended with `end`, unless the run retains them.
     pub(crate) fn trim_timeline(&mut self, tasks: Tasks, end: &TaskEnd) {
         let is_kept =
             self.gang.is_some() || self.keeps_finished_times() && *end != TaskEnd::Returned;

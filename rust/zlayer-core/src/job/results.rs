@@ -24,15 +24,15 @@ pub struct LeftFiles {
     pub job: String,
     /// Fence of the lane.
     pub fence: u64,
-    /// Number of the files that are there.
+    /// Number of files that remain on the node.
     pub files: u32,
-    /// Their size, in bytes.
+    /// Total size of the files, in bytes.
     pub bytes: u64,
     /// Index of a task whose folder has the files of `names`.
     pub task: u32,
     /// The largest files in that folder; may be empty.
     pub names: Vec<String>,
-    /// The worker has deleted files of the lane to make room.
+    /// Whether the worker has deleted files of the lane to free disk space.
     pub deleted: bool,
 }
 
@@ -40,11 +40,11 @@ pub struct LeftFiles {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LaneFiles {
-    /// Number of the files that are there.
+    /// Number of files that remain on the node.
     pub files: u32,
-    /// Their size, in bytes.
+    /// Total size of the files, in bytes.
     pub bytes: u64,
-    /// Files were deleted to make room.
+    /// Whether files were deleted to free disk space.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub deleted: bool,
 }
@@ -53,11 +53,11 @@ pub struct LaneFiles {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FileSample {
-    /// Fence of its lane.
+    /// Fence of the task's lane.
     pub fence: u64,
     /// Index of the task.
     pub task: u32,
-    /// Names of the files, relative to where it started.
+    /// Names of the files, relative to the task's working directory.
     pub names: Vec<String>,
 }
 
@@ -65,7 +65,7 @@ pub struct FileSample {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Results {
-    /// The lanes that have left files, by fence; only those that the run remembers.
+    /// The lanes that have left files, by fence. Only lanes in the run's `traces` are included.
     pub lanes: BTreeMap<u64, LaneFiles>,
     /// Sample from the newest lane that reported file names.
     pub sample: Option<FileSample>,

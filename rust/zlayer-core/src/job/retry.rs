@@ -14,7 +14,8 @@ pub struct RetryPolicy {
 }
 
 impl RetryPolicy {
-    /// Return the time to wait after this number of failures, milliseconds; none if no retry is left.
+    /// Return the time to wait after this number of failures, milliseconds; none if no retry is
+    /// left.
     pub(super) fn delay_after(&self, failures: u32) -> Option<u64> {
         let grow = |delay: u64, _| delay.saturating_mul(self.factor_thousandths.into()) / 1_000;
         (failures <= self.retries)

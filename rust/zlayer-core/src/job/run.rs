@@ -1,4 +1,4 @@
-//! One run of a job: where each of its tasks is.
+//! A run of a job, with the state of each of its tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -37,21 +37,21 @@ const PASTS_MAX: (usize, usize) = (5_000, 100);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RunRecord {
-    /// Version of the job that it runs.
+    /// Version of the job that the run executes.
     pub version: u64,
-    /// Number of its tasks.
+    /// Number of tasks in the run.
     pub count: u32,
-    /// Name of the operator who asked for it; empty for a run of the schedule.
+    /// Name of the user who requested the run; empty for a scheduled run.
     pub by: String,
     /// The time for which the run was scheduled.
     pub scheduled_ms: Option<UnixMs>,
     /// When the run was created or reopened. This determines its age in the queue.
     pub created_ms: UnixMs,
-    /// When its first task was handed out.
+    /// When the first task was assigned to a lane.
     pub started_ms: Option<UnixMs>,
-    /// When it ended.
+    /// When the run ended.
     pub ended_ms: Option<UnixMs>,
-    /// Why no further task is handed out.
+    /// Why no further task is assigned.
     pub halt: Option<Halt>,
     /// Tasks that wait for a lane.
     pub pending: Pending,
@@ -68,17 +68,18 @@ pub struct RunRecord {
     pub measured: (u64, u64),
     /// Current number of consecutive attempts that could not start.
     pub unstarted: u32,
-    /// The attempt of a gang that is under way.
+    /// The gang's current attempt.
     pub gang: Option<GangAttempt>,
     /// The latest lanes, by fence.
     pub traces: Vec<LaneTrace>,
-    /// Where its attempts have failed and succeeded; none below [`super::HISTORY_LEVEL`].
+    /// Where the run's attempts have failed and succeeded; none below [`super::HISTORY_LEVEL`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<History>,
     /// State of the run's dependencies; none if its version declares none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub needs: Option<Box<Needs>>,
-    /// The outputs of the needed runs that have succeeded, by job and task, while tasks may still read them.
+    /// The outputs of the needed runs that have succeeded, by job and task, while tasks may still
+    /// read them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub needed_outputs: BTreeMap<String, Arc<BTreeMap<u32, Arc<Output>>>>,
     /// Left files and fetch status; none if nothing is known, or below [`super::RESULTS_LEVEL`].
@@ -92,10 +93,11 @@ pub struct RunRecord {
     /// Such a run also has `revives`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_revived: bool,
-    /// The times and restarts of its tasks. This field and the next two need [`super::TASKS_LEVEL`].
+    /// The times and restarts of the tasks. This field and the next two need
+    /// [`super::TASKS_LEVEL`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeline: Option<Timeline>,
-    /// Tasks that are never handed out again, and are stopped if they run.
+    /// Tasks that are never assigned again, and are stopped if they are running.
     #[serde(default, skip_serializing_if = "IndexSet::is_empty")]
     pub cancelled: IndexSet,
     /// Fences of the lanes that are stopped so that their tasks start again.
@@ -106,21 +108,21 @@ pub struct RunRecord {
 /// The lane that an outcome comes from.
 #[derive(Debug, Clone, Copy)]
 pub struct LanePlace {
-    /// Id of its node.
+    /// Id of the lane's node.
     pub node: NodeId,
     /// Fence of the lane.
     pub fence: u64,
-    /// The lane was told to stop.
+    /// Whether the lane was told to stop.
     pub is_stopping: bool,
 }
 
-/// Why a run hands out no further task.
+/// Why a run assigns no further task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Halt {
     /// The run was cancelled.
     Cancelled,
-    /// Too many attempts in a row could not start; the last for this reason.
+    /// Too many consecutive attempts could not start. The text is the reason for the last failure.
     CannotStart(String),
     /// Too many tasks have failed to keep track of.
     TooManyFailures,
@@ -131,7 +133,7 @@ pub enum Halt {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum RunState {
-    /// No task was handed out yet.
+    /// No task has been assigned yet.
     Queued,
     /// The run has started.
     Running,
@@ -145,7 +147,7 @@ pub enum RunState {
     Cancelled,
 }
 
-/// One attempt of a gang. Its members get their outcome together, once none of them runs.
+/// One attempt of a gang. Its members get their outcome together, once none of them is running.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GangAttempt {
@@ -158,7 +160,8 @@ pub struct GangAttempt {
     /// A member was lost with its node. Other members usually fail before that is known, but the
     /// attempt still costs no retry.
     pub is_lost: bool,
-    /// A member has asked to be requeued, so the attempt counts as lost, and the next one waits until then.
+    /// Earliest start of the next attempt, if a member has requested a requeue. This attempt then
+    /// counts as lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ready_ms: Option<UnixMs>,
 }
@@ -173,9 +176,10 @@ pub struct LaneTrace {
     pub slot: u32,
     /// Id of the node that the lane ran on.
     pub node: NodeId,
-    /// The lowest and the highest index that it was handed.
+    /// The lowest and the highest task index that the lane was assigned.
     pub span: (u32, u32),
-    /// Why it was stopped or given up; none if it just ran out of tasks. Requires feature level 7.
+    /// Why the lane was stopped or abandoned; none if it ran out of tasks. Requires feature level
+    /// 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_cause: Option<StopCause>,
 }
@@ -198,14 +202,14 @@ impl fmt::Display for Halt {
 }
 
 impl RunRecord {
-    /// Whether the owner would miss this run: it is still meant to continue, or has outputs,
-    /// checkpoints or files on nodes.
+    /// Whether removing this run would lose something: it is unfinished and not halted, or has
+    /// outputs, checkpoints or files on nodes.
     pub fn is_wanted(&self) -> bool {
         let has_archives = self.history.iter().flat_map(History::archives).next().is_some();
         has_archives || self.has_left_files() || self.ended_ms.is_none() && self.halt.is_none()
     }
 
-    /// Make a run that has not begun.
+    /// Create a run that has not started.
     pub fn new(version: u64, count: u32, at_ms: UnixMs, by: &str) -> Self {
         Self {
             version,
@@ -258,7 +262,7 @@ impl RunRecord {
             && self.needs.as_ref().is_some_and(|needs| needs.state != NeedsState::Met)
     }
 
-    /// Say which need has failed, if that is why it was cancelled.
+    /// Describe the failed dependency, if the run was cancelled because of one.
     pub fn failed_need(&self) -> Option<&str> {
         self.needs.as_ref()?.failure()
     }
@@ -330,7 +334,8 @@ impl RunRecord {
         self.history.iter_mut().for_each(|history| history.add_interruption(tasks, fence));
     }
 
-    /// Note the failure of a gang's member. Later ones usually follow from the first, unless they could not start.
+    /// Record the failure of a gang's member. Later failures usually result from the first, unless
+    /// the member could not start.
     fn fail_member(&mut self, member: Tasks, failure: FailedAttempt) {
         let Some(gang) = &mut self.gang else { return };
         let is_root_cause = gang.failure.is_none() || !failure.end.has_run();
@@ -400,7 +405,8 @@ impl RunRecord {
         failures::tidy(&mut self.failures, pasts);
     }
 
-    /// Count a failure of tasks that had `excused` failures before; return when they may start again, if they do.
+    /// Count a failure of tasks that have `excused` earlier failures that cost no retry. Returns
+    /// when they may start again; `None` if they have failed permanently.
     fn fail(
         &mut self,
         tasks: Tasks,
@@ -476,12 +482,13 @@ impl RunRecord {
         }
     }
 
-    /// Whether no task is left to hand out, now or later.
+    /// Whether no task is left to assign, now or later.
     pub fn is_over(&self) -> bool {
         self.halt.is_some() || self.pending.all().next().is_none()
     }
 
-    /// Reopen a run that has ended, for the tasks that did not succeed. Each gets all its retries again.
+    /// Reopen a run that has ended, for the tasks that did not succeed. Each gets all its retries
+    /// again.
     pub fn reopen(&mut self, retries: u32, at_ms: UnixMs) {
         let excused = self.history.as_mut().map_or(0, |history| history.reopen(at_ms));
         if !self.failures.is_empty() || self.retried > 0 {
@@ -505,7 +512,7 @@ impl RunRecord {
         }
     }
 
-    /// Remember that a lane was handed tasks.
+    /// Record that a lane was assigned tasks.
     pub fn trace(&mut self, new: LaneTrace) {
         match self.traces.binary_search_by_key(&new.fence, |trace| trace.fence) {
             Ok(index) => {
@@ -518,7 +525,8 @@ impl RunRecord {
         self.traces.drain(..surplus);
     }
 
-    /// Whether the lane with this fence had tasks of the run, or may be one of those that the run has forgotten.
+    /// Whether the lane with this fence had tasks of the run, or is old enough to have been dropped
+    /// from `traces`.
     pub fn may_have_lane(&self, fence: u64) -> bool {
         match self.traces.binary_search_by_key(&fence, |trace| trace.fence) {
             Ok(_) => true,
@@ -526,7 +534,7 @@ impl RunRecord {
         }
     }
 
-    /// Check that each task is in one place; `handed` are those that lanes have.
+    /// Check that each task is in exactly one state. `assigned` are the tasks that are in lanes.
     ///
     /// # Errors
     /// A description of the violated invariant.

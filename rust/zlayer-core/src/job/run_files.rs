@@ -1,11 +1,11 @@
-//! What a run records of the files that its lanes have left.
+//! A run's record of the files that its lanes have left on their nodes.
 
 use super::results::{FileSample, LaneFiles, LeftFiles};
 use super::run::RunRecord;
 use crate::record::NodeId;
 
 impl RunRecord {
-    /// Return the node of a lane that the run remembers.
+    /// Return the node of a lane, if the lane is in the run's `traces`.
     pub fn node_of_lane(&self, fence: u64) -> Option<NodeId> {
         let index = self.traces.binary_search_by_key(&fence, |trace| trace.fence).ok()?;
         Some(self.traces[index].node)
@@ -19,19 +19,19 @@ impl RunRecord {
             .map(|(fence, files)| (*fence, *files))
     }
 
-    /// Whether some of its files are still on a node.
+    /// Whether any of the run's files are still on a node.
     pub fn has_left_files(&self) -> bool {
         self.left().any(|(_, lane)| lane.files > 0)
     }
 
-    /// Whether a report is about one of its lanes, and differs from what is recorded.
+    /// Whether a report is about one of the run's lanes, and differs from what is recorded.
     pub fn is_changed_by(&self, left: &LeftFiles) -> bool {
         let recorded = self.results.as_ref().and_then(|results| results.lanes.get(&left.fence));
         self.node_of_lane(left.fence).is_some()
             && recorded.copied().unwrap_or_default() != left.totals()
     }
 
-    /// Record a report about one of its lanes.
+    /// Record a report about one of the run's lanes.
     pub fn record_left(&mut self, left: &LeftFiles) {
         let (fence, task) = (left.fence, left.task);
         let oldest = self.traces.first().map_or(0, |trace| trace.fence);

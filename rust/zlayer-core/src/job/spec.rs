@@ -26,10 +26,10 @@ pub const PARALLEL_MAX: u32 = 2_000;
 /// Maximum number of tasks of a run with outputs or checkpoints: its record has a hash for each.
 pub const OUTPUT_TASKS_MAX: u32 = 10_000;
 
-/// Maximum number of patterns of outputs or of a checkpoint, and maximum size in bytes of one.
+/// Maximum number of output or checkpoint patterns, and maximum size of a pattern in bytes.
 const OUTPUTS_MAX: (usize, usize) = (64, 1_024);
 
-/// Feature level that brought checkpoints, and runs of only some tasks.
+/// Feature level that introduced checkpoints, and runs of only some tasks.
 pub const RESUME_LEVEL: FeatureLevel = 6;
 
 /// Feature level that introduced operations on individual tasks, task times and restart counts,
@@ -46,7 +46,7 @@ pub const MASTER_PORT: &str = "master";
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
-#[allow(clippy::struct_excessive_bools)] // Keys of a file.
+#[allow(clippy::struct_excessive_bools)] // They mirror the keys of the job file.
 pub struct JobSpec {
     /// Tasks of each run.
     pub count: u32,
@@ -59,7 +59,8 @@ pub struct JobSpec {
     pub timeout_ms: Option<u64>,
     /// Runs with a higher priority get resources first.
     pub priority: i32,
-    /// Its tasks may be stopped, and started again later, to make room for a higher priority.
+    /// The job's tasks may be stopped, and restarted later, to free resources for a higher
+    /// priority.
     #[serde(skip_serializing_if = "Not::not")]
     pub preemptible: bool,
     /// All tasks start together or not at all, and start again together if one fails.
@@ -69,15 +70,18 @@ pub struct JobSpec {
     /// Number of finished runs to keep. The same number of failed runs is kept, however many other
     /// runs follow them.
     pub keep_runs: u32,
-    /// Time for which a finished run is kept, milliseconds. The newest one is kept whatever its age.
+    /// Time for which a finished run is kept, milliseconds. The newest run is kept regardless of
+    /// its age.
     pub keep_for_ms: u64,
     /// The job is removed `keep_for_ms` after its last run has ended.
     pub temporary: bool,
-    /// Time for which a run with files on nodes, or with outputs that nobody has fetched, is kept at least, milliseconds.
-    /// The leader unsets it below [`super::RESULTS_LEVEL`]. Workers do not get it.
+    /// Minimum retention of a run that has files on nodes or outputs that were never fetched,
+    /// milliseconds. The leader unsets this key below [`super::RESULTS_LEVEL`]. Not sent to
+    /// workers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_results_for_ms: Option<u64>,
-    /// A task waits for the caller that follows its output, as in a pipe. The leader unsets it while a node is too old for it.
+    /// A task waits for the caller that follows its output, as in a pipe. The leader unsets this
+    /// key while any node is too old to support it.
     #[serde(skip_serializing_if = "Not::not")]
     pub wait_for_reader: bool,
     /// Jobs in `needs` whose run does not have to succeed, each with the outcome that is required
@@ -94,14 +98,16 @@ pub struct JobSpec {
     /// Files to keep from each task: paths or patterns, relative to the task's working directory.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub outputs: Vec<String>,
-    /// Files that are stored when an attempt does not succeed, and that the task's next attempt starts with; written like `outputs`.
+    /// Files that are stored when an attempt does not succeed, and that the task's next attempt
+    /// starts with; written like `outputs`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub checkpoint: Vec<String>,
     /// Run only these tasks, and take the results of the others from the newest run. This is set
     /// per request, and is not stored in the version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub only: Option<Only>,
-    /// Exit codes with which a task asks to be started again, without using a retry. Workers do not get it.
+    /// Exit codes with which a task requests a restart that does not use a retry. Not sent to
+    /// workers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub requeue_on: Vec<i32>,
     /// Jobs in `needs` for which only some tasks are awaited, as ranges of first and last index.
@@ -115,7 +121,7 @@ pub struct JobSpec {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum NeededEnd {
-    /// In any way.
+    /// The run may end in any state.
     Any,
     /// The run has to fail or be cancelled.
     Failure,
@@ -168,7 +174,8 @@ impl JobSpec {
         ]
     }
 
-    /// Return the lowest feature level that has all the keys that are set; `spec_levels` has the rules.
+    /// Return the lowest feature level that has all the keys that are set; `spec_levels` has the
+    /// rules.
     pub(crate) fn min_level(&self) -> FeatureLevel {
         let Self {
             count: _,
@@ -190,7 +197,7 @@ impl JobSpec {
             outputs,
             checkpoint,
             only,
-            requeue_on: _, // Nor are these two.
+            requeue_on: _, // Not for workers either, nor is the next key.
             needs_tasks: _,
         } = self;
         if !needs_end.is_empty() {

@@ -15,12 +15,14 @@ use crate::time::UnixMs;
 /// entry is applied.
 pub const OWNERS_LEVEL: FeatureLevel = 6;
 
-/// The part of a step that concerns runs and tasks. Lanes are named by their slots, since new ones have no fence yet.
+/// The part of a step that concerns runs and tasks. Lanes are named by their slots, since new ones
+/// have no fence yet.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "each came with a feature level")]
 pub struct JobStep {
-    /// The time at which the leader decided. Back-offs are counted from it, so every server finds the same tasks ready.
+    /// The time at which the leader decided. Back-offs are counted from it, so every server finds
+    /// the same tasks ready.
     pub at_ms: UnixMs,
     /// Outcomes to record, each with the slot of its lane. These are applied first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -34,7 +36,7 @@ pub struct JobStep {
     /// Slots that get more tasks, and how many.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub hand: Vec<(u32, u32)>,
-    /// Slots that have to give back the tasks that they have not started.
+    /// Slots that have to return the tasks that they have not started.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub recall: Vec<u32>,
     /// Finished runs to forget.
@@ -43,7 +45,8 @@ pub struct JobStep {
     /// The job is temporary, and its retention time has passed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub remove: bool,
-    /// Unfinished runs have a [`super::History`] from now on. This field and the next two need [`super::HISTORY_LEVEL`].
+    /// Unfinished runs have a [`super::History`] from now on. This field and the next two need
+    /// [`super::HISTORY_LEVEL`].
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keeps_history: bool,
     /// Runs, each with a node that it now avoids: failures on that node so far cost no retry.
@@ -53,16 +56,19 @@ pub struct JobStep {
     /// Slots that get particular tasks: the slot, the first index, and the number of tasks.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub assign: Vec<(u32, u32, u32)>,
-    /// The firing replaces only the runs of the schedule's owner. This field and the next need [`OWNERS_LEVEL`].
+    /// The firing replaces only the runs of the schedule's owner. This field and the next need
+    /// [`OWNERS_LEVEL`].
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub spares_others: bool,
     /// Slots that the step stops for a run with a higher priority.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub preempted: Vec<u32>,
-    /// What lanes have left on their nodes. This field needs [`super::RESULTS_LEVEL`].
+    /// Reports of the files that lanes have left on their nodes. This field needs
+    /// [`super::RESULTS_LEVEL`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub left: Vec<LeftFiles>,
-    /// The runs whose tasks it hands out have a [`super::Timeline`] from now on. This field needs [`TASKS_LEVEL`].
+    /// The runs whose tasks this step assigns have a [`super::Timeline`] from now on. This field
+    /// needs [`TASKS_LEVEL`].
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keeps_times: bool,
 }
@@ -96,14 +102,14 @@ impl JobStep {
 pub struct NewLane {
     /// Slot of the new lane in its job.
     pub slot: u32,
-    /// Number of its run.
+    /// Number of the lane's run.
     pub run: u64,
-    /// Its place in a gang.
+    /// The lane's position in its gang, if the job is a gang.
     pub gang: Option<GangMember>,
 }
 
-/// A move of a schedule from one committed instant to the next. The leader reads the calendar, so servers with other zone data
-/// do not diverge.
+/// An advance of a schedule to its next instant. Only the leader evaluates the calendar, so servers
+/// with different time zone data do not diverge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Firing {

@@ -20,11 +20,11 @@ const ENTRIES_MAX: usize = 10_000;
 pub struct TaskTimes {
     /// Index of the task.
     pub index: u32,
-    /// Node that it ran on.
+    /// Node that the task ran on.
     pub node: NodeId,
     /// Start time. Until the task ends, this is the time at which it became first in its lane.
     pub started_ms: UnixMs,
-    /// When its end was recorded; none while it runs.
+    /// When the task's end was recorded; none while it runs.
     pub ended_ms: Option<UnixMs>,
     /// Number of times that the task was requeued without using a retry.
     pub restarts: u32,
@@ -53,7 +53,7 @@ impl Timeline {
         self.within(index, index).first().map_or(0, |task| task.restarts)
     }
 
-    /// Note that a task is running, unless that is known.
+    /// Record that a task has started, unless it is already recorded as running.
     pub(crate) fn begin(&mut self, index: u32, node: NodeId, at_ms: UnixMs) {
         let restarts = self.restarts_of(index);
         let new = TaskTimes { index, node, started_ms: at_ms, ended_ms: None, restarts };
@@ -64,7 +64,8 @@ impl Timeline {
         }
     }
 
-    /// Note the end of a task; return whether it was running. `at_ms` is none if it was lost, and `busy_ms` is 0 if unknown.
+    /// Record the end of a task, and return whether it was running. `at_ms` is none if the task was
+    /// lost, and `busy_ms` is 0 if unknown.
     pub(super) fn end(&mut self, index: u32, at_ms: Option<UnixMs>, busy_ms: u64) -> bool {
         let Ok(position) = self.position(index) else { return false };
         let task = &mut self.tasks[position];
@@ -79,7 +80,7 @@ impl Timeline {
         true
     }
 
-    /// Whether there is room to count a restart of this task.
+    /// Whether a restart of this task can be counted within [`ENTRIES_MAX`].
     pub(super) fn can_count(&self, index: u32) -> bool {
         self.tasks.len() < ENTRIES_MAX || self.restarts_of(index) > 0
     }
@@ -102,7 +103,7 @@ impl Timeline {
         }
     }
 
-    /// Count all restarts from 0 again.
+    /// Reset all restart counts to 0.
     pub(super) fn reset_restarts(&mut self) {
         self.restarts = 0;
         for task in &mut self.tasks {
@@ -110,7 +111,8 @@ impl Timeline {
         }
     }
 
-    /// Drop the entries of these tasks. Unless they have succeeded, those with restarts stay.
+    /// Drop the entries of these tasks. Entries with restarts are kept unless the tasks have
+    /// succeeded.
     pub(super) fn forget(&mut self, tasks: Tasks, have_succeeded: bool) {
         let from = self.tasks.partition_point(|task| task.index < tasks.first);
         let count = self.within(tasks.first, tasks.last()).len();

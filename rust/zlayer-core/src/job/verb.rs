@@ -31,7 +31,7 @@ pub enum JobVerb {
     },
     /// Cancel all runs, then forget the job.
     Remove,
-    /// Note that all outputs of an ended run were downloaded.
+    /// Record that all outputs of a finished run were downloaded.
     Fetched {
         /// Number of the run; none for the newest.
         #[serde(default)]

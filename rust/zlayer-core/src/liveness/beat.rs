@@ -1,8 +1,8 @@
 //! The hot path, which handles one heartbeat of one session. All sessions share it, and it
 //! bypasses the engine.
 //!
-//! Renewing is one compare-and-swap on the lease's slot. The pacer is behind a mutex of its own that nothing
-//! else takes; it is held for one look-up. TTL and number of workers come from one atomic word.
+//! A renewal is one compare-and-swap on the lease's slot. The pacer has its own mutex, which is
+//! held for one lookup. The TTL and the number of workers come from one atomic word.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -22,19 +22,19 @@ use crate::time::MonoMs;
 /// Response to a heartbeat. All fields are in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ack {
-    /// The lease ends this long plus `grace_ms` after receipt of the beat, at the earliest.
+    /// The lease lasts at least this long plus `grace_ms` from the receipt of the heartbeat.
     pub ttl_ms: u64,
     /// Grace after the TTL.
     pub grace_ms: u64,
-    /// Time of the next beat, from receipt of this one; in `1..=ttl_ms`.
+    /// Delay from the receipt of this heartbeat until the next; in `1..=ttl_ms`.
     pub next_beat_in_ms: u64,
-    /// Upper end of the random wait before the first dial after a lost connection. The wait must not pass the time
-    /// at which the next beat is due, since it would use up the grace.
+    /// Upper bound of the random delay before the first dial after a lost connection. The worker
+    /// must not wait past its next heartbeat's time, because that would use up the grace.
     pub reconnect_spread_ms: u64,
 }
 
-/// Lease of a session, as its beats need it. Cheap to clone. Once the session is replaced, has left or has expired, a
-/// beat on it is [`LeaseError::Stale`].
+/// A session's handle to its lease, used for heartbeats. Cheap to clone. Once the session is
+/// replaced, has left or has expired, its heartbeats fail with [`LeaseError::Stale`].
 #[derive(Debug, Clone)]
 pub struct SessionLease {
     node: NodeId,
@@ -69,15 +69,15 @@ impl SessionLease {
     }
 }
 
-/// Last beat of one session. The session writes it and the engine reads it; the fields are independent, so relaxed
-/// ordering is enough.
+/// Last beat of one session. The session writes it and the engine reads it; the fields are
+/// independent, so relaxed ordering is enough.
 #[derive(Debug)]
 pub(super) struct LastBeat {
-    /// Receipt of the newest beat; [`NONE`] before the first under this leader.
+    /// When the newest heartbeat was received; [`NONE`] before the first under this leader.
     beat_at: AtomicU64,
     /// Slot that the pacer assigned last; [`NONE`] once it was released.
     slot: AtomicU64,
-    /// TTL handed out last, milliseconds; 0 before the first beat under this leader.
+    /// The last TTL granted, milliseconds; 0 before the first heartbeat under this leader.
     ttl_ms: AtomicU64,
 }
 
@@ -171,7 +171,8 @@ impl BeatPath {
         self.servers.store(servers.max(1), Ordering::Relaxed);
     }
 
-    /// Return for how long a worker whose session has ended is expected back, and is not Suspect, milliseconds.
+    /// Return how long a worker whose session was handed over has to reconnect before it is
+    /// Suspect, milliseconds.
     pub fn return_ms(&self, handover: Handover) -> u64 {
         let (ttl_ms, n_workers) = self.pace.load();
         // Assume a single server: a worker uses the spread from its last response, when fewer
@@ -187,8 +188,9 @@ impl BeatPath {
     ///
     /// # Errors
     ///
-    /// [`LeaseError::Stale`] when the lease has expired or the session was replaced. The server then calls
-    /// [`super::LivenessEngine::open`] with the same session again, which either recovers the node or says why not.
+    /// [`LeaseError::Stale`] if the lease has expired or the session was replaced. The server then
+    /// calls [`super::LivenessEngine::open`] with the same session again, which either recovers the
+    /// node or returns the reason why it cannot.
     pub fn beat(&self, lease: &SessionLease, now: MonoMs) -> Result<Ack, LeaseError> {
         let (ttl_ms, n_workers) = self.pace.load();
         self.slots.renew(lease.handle, now, self.window_ms(ttl_ms))?;
@@ -236,7 +238,8 @@ impl BeatPath {
         }
     }
 
-    /// Give a session's slot back. A concurrent beat may leave one reserved; it lapses when its time has come.
+    /// Release a session's pacing slot. A concurrent heartbeat may leave a slot reserved, which
+    /// lapses when its time passes.
     pub(super) fn release(&self, last_beat: &LastBeat) {
         if let Some(slot) = last_beat.take_slot() {
             self.pacer.lock().unwrap_or_else(PoisonError::into_inner).release(slot);
@@ -249,7 +252,7 @@ impl BeatPath {
         self.pace.load().0
     }
 
-    /// Return the TTL that is handed out now, milliseconds.
+    /// Return the TTL that is currently granted, milliseconds.
     pub fn ttl_ms(&self) -> u64 {
         self.pace.load().0
     }

@@ -1,10 +1,11 @@
-//! The mass-expiry brake. Many silent workers with open connections are more likely this server's fault than theirs,
-//! so expiry is held, once, and an alarm is raised.
+//! The mass-expiry brake. If many workers with open connections go silent, this server is more
+//! likely at fault than they are, so expiry is delayed once, and an alarm is raised.
 //!
-//! The leases that came due within a window are compared with those that would come due in it if no worker renewed.
-//! (A share of all leases would be reached too late in a large cluster: with a TTL of 200 s only 2.5 % of the leases
-//! come due in 5 s.) Loaded nodes that do not reconnect all come due together. Nodes whose connection was lost do not
-//! count: for them there is a second signal.
+//! The leases that came due within a window are compared with those that would come due in it if no
+//! worker renewed. (A share of all leases would be reached too late in a large cluster: with a TTL
+//! of 200 s only 2.5 % of the leases come due in 5 s.) Nodes that were loaded from the control
+//! state and do not reconnect all come due together. Nodes whose connection was lost do not count,
+//! because the lost connection is independent evidence.
 
 use std::collections::VecDeque;
 
@@ -33,7 +34,8 @@ enum BrakeState {
     Holding {
         until: MonoMs,
     },
-    /// Opened after the hold. Armed again once a window passes below the limit, so that an incident raises one alarm.
+    /// The hold has ended. The brake is armed again once a window passes below the limit, so that
+    /// an incident raises one alarm.
     Released,
 }
 
@@ -51,8 +53,8 @@ impl Brake {
         Self { state: BrakeState::Armed, recent: VecDeque::new(), sum: 0 }
     }
 
-    /// Decide whether `due` leases may expire now. `turns`: leases that would come due in one window, besides those
-    /// that expired in it already.
+    /// Decide whether `due` leases may expire now. `expected` is the number of leases that would
+    /// come due in one window without renewals, excluding those that have already expired in it.
     pub(super) fn decide(
         &mut self,
         now: MonoMs,
@@ -84,7 +86,7 @@ impl Brake {
         matches!(self.state, BrakeState::Holding { until } if now < until)
     }
 
-    /// Count leases that were expired.
+    /// Record that leases have expired.
     pub(super) fn record_expired(&mut self, now: MonoMs, expired: u64) {
         if expired > 0 {
             self.recent.push_back((now, expired));
@@ -114,7 +116,7 @@ mod tests {
     const LIMITS: BrakeLimits =
         BrakeLimits { leases_min: 10, share_percent: 30, window_ms: 5_000, hold_ms: 60_000 };
 
-    /// Ask the brake, and count the leases as expired if they may expire.
+    /// Consult the brake, and record the leases as expired if it allows that.
     fn step(brake: &mut Brake, now_ms: u64, due: u64, expected: u64) -> BrakeDecision {
         let decision = brake.decide(MonoMs(now_ms), due, expected, &LIMITS);
         if decision == BrakeDecision::Pass {
@@ -137,7 +139,7 @@ mod tests {
     fn leases_expire_up_to_the_share_and_are_held_beyond_it() {
         let mut brake = Brake::new();
         assert_eq!(step(&mut brake, 0, 75, 250), BrakeDecision::Pass);
-        // Expired leases no longer come due; they are counted all the same.
+        // Expired leases no longer come due, but they still count.
         assert_eq!(
             step(&mut brake, 100, 1, 175),
             BrakeDecision::Raise { due: 76, until: MonoMs(60_100) }
@@ -161,7 +163,7 @@ mod tests {
         assert_eq!(step(&mut brake, 60_000, 80, 250), BrakeDecision::Pass);
         assert!(!brake.is_held());
         assert_eq!(step(&mut brake, 61_000, 80, 250), BrakeDecision::Pass);
-        // Quiet for a window: the next incident is a new one.
+        // After a quiet window, the next incident raises a new alarm.
         assert_eq!(step(&mut brake, 70_000, 0, 250), BrakeDecision::Pass);
         assert!(matches!(step(&mut brake, 70_100, 80, 250), BrakeDecision::Raise { .. }));
     }

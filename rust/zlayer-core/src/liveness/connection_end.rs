@@ -33,7 +33,7 @@ pub enum ConnectionEnd {
     ByteRate,
     /// The connection exceeded the byte rate allowed with grants.
     ByteRateWithGrants,
-    /// Its node sent more reports than the limit.
+    /// The node sent more reports than the limit allows.
     ReportRate,
     /// The connection carried a report above the size limit.
     ReportSize,
@@ -68,7 +68,8 @@ impl ConnectionEnd {
         Self::ALL.get(number as usize).copied().unwrap_or_default()
     }
 
-    /// Whether the other end has closed or reset the connection, so that the network is not at fault.
+    /// Whether the other end has closed or reset the connection, so that the network is not at
+    /// fault.
     pub fn is_by_peer(self) -> bool {
         matches!(self, Self::Closed | Self::Reset)
     }
@@ -86,7 +87,7 @@ impl ConnectionEnd {
         )
     }
 
-    /// Return the number.
+    /// Return the variant's number; the inverse of [`Self::numbered`].
     pub fn number(self) -> u32 {
         self as u32
     }

@@ -1,9 +1,9 @@
-//! Damping of changes: a node that connects and disconnects without end must not fill the log.
+//! Rate limiting of liveness changes, so that a flapping node does not fill the log.
 //!
-//! Each node has a bucket of [`LivenessLimits::changes_burst`] changes that refills by one in
-//! [`LivenessLimits::change_interval_ms`], kept as the time at which it is full again. When the
-//! bucket is empty, a change waits. The eventual proposal carries the state at that time, and the
-//! number of changes that were skipped.
+//! Each node has a token bucket of [`LivenessLimits::changes_burst`] changes, which gains one token
+//! every [`LivenessLimits::change_interval_ms`]. The bucket is stored as the time at which it is
+//! full again. When it is empty, a change waits. The eventual proposal carries the state at that
+//! time, and the number of changes that were skipped.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +37,7 @@ impl Damping {
         is_spent.then(|| MonoMs(self.full_at.0.saturating_sub(ahead_ms)))
     }
 
-    /// Note a proposal. Returns the number of changes before it that had no proposal of their own.
+    /// Record a proposal. Returns the number of earlier changes that are coalesced into it.
     pub(super) fn propose(&mut self, now: MonoMs, limits: &LivenessLimits) -> u32 {
         self.full_at = self.full_at.max(now).plus(limits.change_interval_ms);
         self.proposed = std::mem::take(&mut self.seen);

@@ -24,7 +24,8 @@ pub enum LivenessError {
         /// The newest session.
         newest: SessionId,
     },
-    /// This session has reported `leaving`, its connection is gone, or its process has a newer one.
+    /// This session has reported `leaving`, its connection is gone, or its process has a newer
+    /// session.
     #[error("session {} of node {node} has ended", session.0)]
     SessionEnded {
         /// The node's id.

@@ -1,4 +1,5 @@
-//! Events and effects of the engine. Plain data, so that a trace of a real server replays in a test.
+//! Events and effects of the engine. Plain data, so that a trace of a real server replays in a
+//! test.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,8 +8,8 @@ use crate::command::Transition;
 use crate::record::{Liveness, NodeId};
 use crate::time::MonoMs;
 
-/// Id of a worker's session: unique in one server process, growing in the order in which sessions are opened. 0 stands
-/// for none.
+/// Id of a worker's session. Ids are unique within a server process, and increase in the order in
+/// which sessions are opened. 0 means no session.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -20,8 +21,8 @@ pub struct SessionId(pub u64);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Event {
-    /// A record of the control state, passed at start or when leadership begins, before the first `Tick`.
-    /// A node that was Ready or Suspect gets a lease with the failover window.
+    /// A record of the control state, passed at start or when leadership begins, before the first
+    /// `Tick`. A node that was Ready or Suspect gets a lease with the failover window.
     Loaded {
         /// The node's id.
         node: NodeId,
@@ -34,8 +35,8 @@ pub enum Event {
         /// Recorded TTL, milliseconds.
         ttl_ms: u64,
     },
-    /// A token was redeemed. The node's first lease begins now, if it is recorded as Suspect; a known node is left
-    /// as it is.
+    /// A token was redeemed. If the node is recorded as Suspect, its first lease starts now.
+    /// Ignored for a node that is already tracked.
     Enrolled {
         /// The node's id.
         node: NodeId,
@@ -51,7 +52,7 @@ pub enum Event {
         node: NodeId,
         /// The session.
         session: SessionId,
-        /// How it ended.
+        /// How the connection ended.
         #[serde(default)]
         end: ConnectionEnd,
     },
@@ -70,13 +71,14 @@ pub enum Event {
         /// The session that reported it.
         session: SessionId,
     },
-    /// A node that is a server itself does not answer the new leader: its session does not come back soon. Changes
-    /// nothing for a node that has a session.
+    /// A node that is also a server does not respond to the new leader, so its session will not
+    /// return soon. Ignored for a node that has a session.
     Unheard {
         /// Id of the node.
         node: NodeId,
     },
-    /// A worker closed its connection around the election, before its server could announce the session.
+    /// A worker closed its connection around the election, before its server could announce the
+    /// session.
     ClosedLately {
         /// The node.
         node: NodeId,
@@ -88,14 +90,16 @@ pub enum Event {
         /// The node's id.
         node: NodeId,
     },
-    /// Answers the node's [`Effect::Propose`].
+    /// The result of the node's [`Effect::Propose`].
     Committed {
         /// The node's id.
         node: NodeId,
-        /// The new epoch. `None`: the condition did not hold, or it is unknown whether it was committed.
+        /// The new epoch; `None` if the condition did not hold, or if it is unknown whether the
+        /// change was committed.
         epoch: Option<u64>,
     },
-    /// Answers [`Effect::Refresh`] with the current record; `Removed` answers it if the record is gone.
+    /// The result of [`Effect::Refresh`]: the current record. If the record is gone, `Removed` is
+    /// sent instead.
     Refreshed {
         /// The node's id.
         node: NodeId,
@@ -106,7 +110,7 @@ pub enum Event {
         /// Recorded incarnation.
         incarnation: u64,
     },
-    /// Time passes; due at every [`super::LivenessEngine::next_wakeup`].
+    /// A timer tick, due at every [`super::LivenessEngine::next_wakeup`].
     Tick,
 }
 
@@ -164,11 +168,13 @@ pub struct ExpiryHeld {
     pub until: MonoMs,
 }
 
-/// What a worker was told by an earlier leader, as far as the server that holds its session knows.
+/// The terms that an earlier leader granted to a worker, as known to the server that holds its
+/// session.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Granted {
-    /// The slot of its next beat.
+    /// The time of the worker's next heartbeat.
     pub next_beat: Option<MonoMs>,
-    /// Longest time for which it may still rely on a lease, milliseconds: at least the TTL + grace of its last answer.
+    /// Longest time for which the worker may still rely on a lease, milliseconds: at least the TTL
+    /// plus grace of the last response.
     pub lease_ms: Option<u64>,
 }

@@ -24,8 +24,8 @@ impl LivenessEngine {
         }
         self.stats.shifts += 1;
         self.stats.shift_ms_total += gap_ms;
-        // To a worker whose connection broke meanwhile, this was a failover: its dials failed, and it waits longer than
-        // the grace before the next one.
+        // To a worker whose connection broke during the pause, this looked like a failover: its
+        // dials failed, and its back-off is now longer than the grace.
         if gap_ms > self.config.grace_ms() {
             let window_ms = self.limits.reconnect_window_ms;
             self.live.promote(now, |_| window_ms, 0);
@@ -33,9 +33,10 @@ impl LivenessEngine {
         }
     }
 
-    /// At the first tick after records were loaded, extend their leases to the longest TTL that was handed out to any
-    /// node. A record holds the TTL of its node's last opening. The longest TTL was handed out to all workers when the
-    /// fleet had the size that caused it, so the longest of all records bounds what each worker may have received.
+    /// At the first tick after records were loaded, extend their leases to the longest TTL that was
+    /// granted to any node. A record holds the TTL from the opening of its node's last session. All
+    /// workers got the longest TTL when the fleet had the size that caused it, so the maximum over
+    /// all records bounds what each worker may have received.
     pub(super) fn promote(&mut self, now: MonoMs) {
         let Some(ttl_ms_max) = self.loading.take() else { return };
         let spread_ms = self.limits.reconnect_spread_ms(self.leases(), self.beats.ttl_ms());
@@ -139,7 +140,8 @@ impl LivenessEngine {
         let mut due = self.live.count_due(horizon, usize::MAX) as u64;
         let mut expected = self.due_per_window();
         if let Some(loaded) = self.loaded_leases_coming_due(now) {
-            // Their leases end one after the other, but they count together: either all of them are gone or none.
+            // The loaded leases expire one after another, but count as one batch: the brake holds
+            // all of them or none.
             expected += loaded.leases;
             due = if due > 0 { due.max(self.awaited_leases) } else { 0 };
         }
@@ -159,14 +161,15 @@ impl LivenessEngine {
         self.expired = expired;
     }
 
-    /// Return how many of the renewed leases would come due in one window of the brake without renewals.
+    /// Return how many of the renewed leases would come due in one window of the brake without
+    /// renewals.
     fn due_per_window(&self) -> u64 {
         let beating = self.live.len() - self.awaited_leases;
         let ttl_ms = self.beats.ttl_ms().max(1);
         beating.saturating_mul(self.limits.brake.window_ms.min(ttl_ms)) / ttl_ms
     }
 
-    /// Return the loaded leases while they come due.
+    /// Return the leases of the loaded nodes, during the period in which they come due.
     fn loaded_leases_coming_due(&mut self, now: MonoMs) -> Option<LoadedLeases> {
         let loaded = self.loaded.filter(|loaded| now >= loaded.from)?;
         let BrakeLimits { hold_ms, window_ms, .. } = self.limits.brake;

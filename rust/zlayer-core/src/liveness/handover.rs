@@ -1,9 +1,11 @@
 //! Session ends that do not suggest a failed worker, and how long the worker has to reconnect.
 
-/// Time for one dial, milliseconds: a handshake under load, and still about the time in which a dead host is noticed.
+/// Time allowed for one dial, milliseconds. It covers a handshake under load, and is still close to
+/// the time that detecting a dead host takes.
 const DIAL_MS: u64 = 3_000;
 
-/// Time until a worker gives up a connection to a silent host, milliseconds: its TCP user timeout, and one keepalive interval.
+/// Time until a worker gives up a connection to a silent host, milliseconds: its TCP user timeout,
+/// and one keepalive interval.
 const NOTICE_MS: u64 = 15_000;
 
 /// Why a worker is expected to open a new session.
@@ -19,7 +21,8 @@ pub enum Handover {
 }
 
 impl Handover {
-    /// Return the time after which a worker that has not returned is Suspect, milliseconds. Its lease is not extended.
+    /// Return the time after which a worker that has not returned is Suspect, milliseconds. Its
+    /// lease is not extended.
     pub(super) fn return_ms(self, spread_ms: u64) -> u64 {
         // Allow 1.5 times the spread, because the last workers to dial need time to connect.
         let dials_ms = spread_ms + spread_ms / 2;

@@ -1,7 +1,8 @@
 //! Decides when a worker's host is gone, from the time for which its TCP stack has been silent.
 //!
-//! The kernel sends a keepalive probe after [`keepalive_secs`] of silence, but counts whole seconds, so it can try only
-//! twice in three. Here a missed answer starts quick probes, and the host is gone when all of them are missed too.
+//! The kernel sends a keepalive probe after [`keepalive_secs`] of silence, but it counts in whole
+//! seconds, so it can probe only twice in three seconds. Here a missed response starts quick probes
+//! instead, and the host is gone when all of them are missed too.
 
 /// Target rate of keepalive probes per second for the whole fleet, until the interval reaches
 /// [`KEEPALIVE_MAX_SECS`].
@@ -27,12 +28,13 @@ pub fn keepalive_secs(nodes: usize) -> u64 {
     (nodes.div_ceil(PROBES_PER_SECOND) as u64).clamp(1, KEEPALIVE_MAX_SECS)
 }
 
-/// Whether so many of the `watched` hosts are `silent` that this server may be the one that is cut off.
+/// Whether so many of the `watched` hosts are `silent` that this server may be the one that is cut
+/// off.
 pub fn is_mass_silence(silent: usize, watched: usize) -> bool {
     silent >= MASS_SILENCE_HOSTS_MIN && 2 * silent > watched
 }
 
-/// What the kernel knows of a connection.
+/// The kernel's measurements of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Heard {
     /// Time since the host last sent data or an acknowledgement, milliseconds.
@@ -59,12 +61,13 @@ pub struct HostProbe {
 }
 
 impl HostProbe {
-    /// Whether the host has missed an answer.
+    /// Whether the host has missed a response.
     pub fn is_silent(self) -> bool {
         self.unanswered > 0
     }
 
-    /// Judge a host that the kernel probes after `keepalive_secs`. It is not given up before `patience_ms` of silence.
+    /// Decide what to do about a host that the kernel probes after `keepalive_secs`. The host is
+    /// never declared gone before `patience_ms` of silence.
     pub fn look(&mut self, heard: Heard, keepalive_secs: u64, patience_ms: u64) -> HostVerdict {
         // A kernel timer may fire late by up to an eighth of its duration.
         let answer_due_ms = keepalive_secs * 1_125 + 2 * heard.round_trip_ms + 25;
@@ -85,7 +88,8 @@ impl HostProbe {
 mod tests {
     use super::*;
 
-    /// The silence at which a host that never answers is given up, when each look is as late as a tick can make it.
+    /// Return the silence after which an unresponsive host is declared gone, if each check is one
+    /// tick late.
     fn given_up_after(nodes: usize, round_trip_ms: u64, patience_ms: u64) -> u64 {
         let (mut probe, mut silent_ms) = (HostProbe::default(), 0);
         loop {

@@ -27,8 +27,9 @@ pub struct LivenessLimits {
     /// minimum length of every lease after a server pause longer than the grace, and of a node's
     /// first lease, which starts at enrolment. This is twice a worker's longest reconnect delay.
     pub reconnect_window_ms: u64,
-    /// Rate of first dials, for each server, that the reconnect spread aims at when every worker lost its connection. A TLS
-    /// handshake costs a server about 1 ms of a core, so this is half a core.
+    /// Target rate of dials per server after every worker has lost its connection; it determines
+    /// the reconnect spread. A TLS handshake costs a server about 1 ms of a core, so this is half a
+    /// core.
     pub reconnects_per_second: u32,
     /// A node's changes are proposed at most once in this time, in the long run. An expiry is never
     /// delayed, because it happens at most once per lease.
@@ -65,8 +66,9 @@ impl LivenessLimits {
         self.change_interval_ms.saturating_mul(u64::from(self.changes_burst.saturating_sub(1)))
     }
 
-    /// How long the workers of one server that all lost their connection are asked to spread their first dials over:
-    /// `n_workers / reconnects_per_second`, never more than `ttl_ms`. A rate of 0 gives `ttl_ms`.
+    /// Return the period over which a server's workers spread their first dials after they all lost
+    /// their connections: `n_workers / reconnects_per_second`, at most `ttl_ms`. A rate of 0 gives
+    /// `ttl_ms`.
     pub fn reconnect_spread_ms(&self, n_workers: u64, ttl_ms: u64) -> u64 {
         n_workers
             .saturating_mul(1_000)
@@ -81,7 +83,8 @@ impl LivenessLimits {
 pub struct BrakeLimits {
     /// Number of leases that may always expire.
     pub leases_min: u64,
-    /// Share of the leases that would come due in the window which may expire, percent.
+    /// Percentage of the leases that would come due in a window that may expire without raising the
+    /// brake.
     pub share_percent: u64,
     /// Window in which expired leases are counted, milliseconds.
     pub window_ms: u64,

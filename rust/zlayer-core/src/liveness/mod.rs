@@ -7,25 +7,28 @@
 //!        └──── every beat ──> BeatPath <────┘
 //! ```
 //!
-//! Sans-I/O: time is the argument `now`, on one monotonic clock. Changes of the control state are proposed as
-//! conditional transitions, one at a time for each node; the observed state may change meanwhile, and is compared again
-//! with the record when the answer comes. Rules, each with a test:
+//! Sans-I/O: time is the argument `now`, on one monotonic clock. Changes of the control state are
+//! proposed as conditional transitions, one at a time for each node. The observed state may change
+//! meanwhile, so it is compared with the record again when the result arrives. Each of these rules
+//! has a test:
 //!
-//! * A lease lasts TTL + grace from the receipt of a beat; a granted lease is never shortened, also not by a later
-//!   session.
-//! * Two signals: a lost connection makes Suspect at once, the end of the lease makes Unreachable.
+//! * A lease lasts TTL + grace from the receipt of a heartbeat. A granted lease is never shortened,
+//!   not even by a later session.
+//! * A lost connection makes a node Suspect immediately, and the expiry of its lease makes it
+//!   Unreachable.
 //! * A due lease is checked twice; a late tick moves every deadline and lets the sockets be
 //!   drained first; after a pause longer than the grace every node has the reconnect window to
 //!   reconnect.
-//! * Too many expiries at once are held back and reported, once.
-//! * Loaded nodes get the longest TTL that was handed out, plus grace, and a window to reconnect
-//!   before they are Suspect. A node that reconnects, or whose session is announced with its last
-//!   grant, has an ordinary lease again.
-//! * An enrolled node's first lease begins at its enrolment: one that never connects becomes Unreachable.
+//! * If too many leases come due together, their expiry is delayed once, and an alarm is raised.
+//! * Nodes that are loaded from the control state get the longest TTL that was granted, plus grace,
+//!   and a window to reconnect before they are Suspect. A node that reconnects, or whose session is
+//!   announced with its last grant, has an ordinary lease again.
+//! * A node's first lease starts at its enrolment, so a node that never connects becomes
+//!   Unreachable.
 //! * A node's changes are proposed at most once a second, in bursts of up to five after a quiet
 //!   period. The others are only counted.
-//! * A node's newest session is current; older ones change nothing, unless the newest is gone and an older one of the
-//!   same process still sends beats.
+//! * Only a node's newest session counts. An older session takes over only if the newest is gone,
+//!   and the older one belongs to the same process and still sends heartbeats.
 
 mod beat;
 mod brake;
@@ -77,7 +80,7 @@ use tracked_node::{NodeLease, NodePhase, PendingChange, TrackedNode};
 #[derive(Debug, Clone, Copy)]
 struct LoadedLeases {
     leases: u64,
-    /// When the first comes due.
+    /// When the first lease comes due.
     from: MonoMs,
     spread_ms: u64,
 }
@@ -88,7 +91,7 @@ pub struct LivenessEngine {
     limits: LivenessLimits,
     beats: Arc<BeatPath>,
     nodes: BTreeMap<NodeId, TrackedNode>,
-    /// Sessions that a newer one of the same process has replaced, and that have not ended.
+    /// Sessions that were replaced by a newer session of the same process, but have not ended.
     replaced: BTreeSet<(NodeId, SessionId)>,
     /// Leases that a beat can renew, and those of loaded nodes.
     live: NodeLeases,
@@ -98,7 +101,7 @@ pub struct LivenessEngine {
     brake: Brake,
     /// Loaded nodes that may still reconnect, in the order in which they were loaded.
     awaited: VecDeque<NodeId>,
-    /// End of their reconnect window.
+    /// End of the reconnect window of the nodes in `awaited`.
     awaited_until: MonoMs,
     /// Longest TTL among the records that were loaded since the last tick.
     loading: Option<u64>,
@@ -119,12 +122,12 @@ pub struct LivenessEngine {
 }
 
 impl LivenessEngine {
-    /// Make an engine without nodes, and its hot path.
+    /// Create an engine without nodes, and its hot path.
     pub fn new(config: AdaptiveTtlConfig, limits: LivenessLimits) -> (Self, Arc<BeatPath>) {
         Self::build(config, limits, ActiveBug::default())
     }
 
-    /// Make an engine as [`Self::new`] does, with a planted bug.
+    /// Create an engine as [`Self::new`] does, with a planted bug.
     #[cfg(feature = "planted-bugs")]
     pub fn with_bug(
         config: AdaptiveTtlConfig,
@@ -200,7 +203,8 @@ impl LivenessEngine {
         }
     }
 
-    /// Return when `Tick` is due; `None` before the first event. Late ticks are noticed, early ones are harmless.
+    /// Return when `Tick` is due; `None` before the first event. Late ticks are noticed, early ones
+    /// are harmless.
     pub fn next_wakeup(&self) -> Option<MonoMs> {
         if self.backlog { self.watch.last() } else { self.watch.next(&self.limits) }
     }
@@ -272,7 +276,7 @@ impl LivenessEngine {
         self.beats.set_workers(self.leases());
     }
 
-    /// End the node's lease, unless it is `keep`, and give its slot back.
+    /// End the node's lease, unless it is `keep`, and release its pacing slot.
     fn drop_lease(&mut self, node: NodeId, keep: Option<LeaseHandle>) {
         let Some(node_state) = self.nodes.get_mut(&node) else { return };
         if let Some(last_beat) = &node_state.last_beat {

@@ -16,7 +16,7 @@ pub(super) struct NodeLeases {
 }
 
 impl NodeLeases {
-    /// Make an empty table for `leases_max` leases, and one more while a session replaces another.
+    /// Create an empty table for `leases_max` leases, plus one for a session that replaces another.
     pub(super) fn new(leases_max: u32) -> Self {
         let capacity = leases_max.saturating_add(1);
         Self { table: LeaseTable::new(capacity), owners: Vec::new(), expired: Vec::new() }
@@ -59,7 +59,8 @@ impl NodeLeases {
         self.table.peek_due(horizon, max)
     }
 
-    /// End at most `max` leases that are due at `horizon`, earliest first, and append their nodes to `out`.
+    /// End at most `max` leases that are due at `horizon`, earliest first, and append their nodes
+    /// to `out`.
     pub(super) fn expire(&mut self, horizon: MonoMs, max: usize, out: &mut Vec<NodeId>) {
         self.expired.clear();
         // The caller infers that more may be due when it gets `max` leases.
@@ -72,7 +73,8 @@ impl NodeLeases {
         self.table.shift_by(ms);
     }
 
-    /// Extend every lease to at least its node's window from `now`, plus a share of `spread_ms` each.
+    /// Extend every lease to at least its node's window from `now`, plus a share of `spread_ms`
+    /// each.
     pub(super) fn promote(
         &mut self,
         now: MonoMs,

@@ -1,5 +1,6 @@
-//! Bugs planted on purpose, to prove that the simulator detects them. Without the cargo feature `planted-bugs`
-//! none is compiled in: [`ActiveBug`] is then empty, and [`ActiveBug::is`] is always false.
+//! Bugs planted on purpose, to prove that the simulator detects them. Without the cargo feature
+//! `planted-bugs` none is compiled in: [`ActiveBug`] is then empty, and [`ActiveBug::is`] is always
+//! false.
 
 /// One deliberate bug of the liveness engine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,7 +19,8 @@ pub enum LivenessBug {
     OldDisconnectHonoured,
     /// Every worker is told to beat after exactly the TTL.
     PacerOff,
-    /// Loaded nodes get the TTL of the present count, as if they had just beaten.
+    /// Loaded nodes get the TTL for the current number of workers, as if they had just sent a
+    /// heartbeat.
     PlainFailoverWindow,
     /// A replaced session keeps the node's lease, so that it can still renew it.
     OldSessionRenews,

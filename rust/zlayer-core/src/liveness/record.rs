@@ -44,7 +44,8 @@ impl LivenessEngine {
             return;
         }
         let ttl_ms = self.config.ttl_ms(self.leases() + 1);
-        // Not renewed by beats, and not counted by the brake: nobody relied on it.
+        // Heartbeats do not renew this lease, and the brake does not count it, because no worker
+        // relies on it.
         let window_ms = self.beats.window_ms(ttl_ms).max(self.limits.reconnect_window_ms);
         let granted = self.lost.grant(node, now, window_ms);
         let Some(node_state) = self.nodes.get_mut(&node) else { return };
@@ -114,8 +115,8 @@ impl LivenessEngine {
         self.propose_if_changed(now, node, out);
     }
 
-    /// Take over the current record. The next decision waits for a tick, so that a log that refuses everything gets no
-    /// more than ten proposals a second for a node.
+    /// Adopt the node's current record. The next decision waits for a tick, so that a log that
+    /// rejects everything gets at most ten proposals per second for a node.
     pub(super) fn refresh(&mut self, node: NodeId, liveness: State, epoch: u64, incarnation: u64) {
         let Some(node_state) = self.nodes.get_mut(&node) else { return };
         if matches!(node_state.pending, PendingChange::Proposed(..)) {
@@ -182,7 +183,7 @@ impl LivenessEngine {
         }));
     }
 
-    /// Let a change of this node wait until `due`.
+    /// Delay a node's change until `due`.
     pub(super) fn damp(&mut self, node: NodeId, due: MonoMs) {
         let Some(node_state) = self.nodes.get_mut(&node) else { return };
         if !std::mem::replace(&mut node_state.damping.is_queued, true) {

@@ -1,4 +1,4 @@
-//! Opening, replacing, losing and leaving of sessions.
+//! The lifecycle of sessions: how they are opened, replaced, lost and ended.
 
 use std::sync::Arc;
 
@@ -15,16 +15,18 @@ use crate::record::{Liveness, NodeId};
 use crate::time::MonoMs;
 
 impl LivenessEngine {
-    /// Open `session` of `node`, whose first report was received at `now`: grant a lease, pace its beats, make it Ready.
+    /// Open `session` of `node`, whose first report was received at `now`: grant a lease, pace its
+    /// heartbeats, and make the node Ready.
     ///
-    /// Also called after a beat that was [`zlayer_lease::lease::LeaseError::Stale`]: the same session again recovers a node
-    /// whose lease has ended, or whose newer session of the same process is gone. An older open session loses its lease;
-    /// if it is of another process it is closed, too.
+    /// This is also called after a heartbeat failed with
+    /// [`zlayer_lease::lease::LeaseError::Stale`]. Opening the same session again recovers a node
+    /// whose lease has expired, or whose newer session of the same process is gone. An older open
+    /// session loses its lease; if it belongs to another process, it is also closed.
     ///
     /// # Errors
     ///
-    /// The node is unknown, a newer session was opened, this one has ended, or the table is full. The older
-    /// session and its lease are then as before.
+    /// The node is unknown, a newer session was opened, this session has ended, or the table is
+    /// full. The older session and its lease are then unchanged.
     pub fn open(
         &mut self,
         now: MonoMs,
@@ -34,7 +36,7 @@ impl LivenessEngine {
         out: &mut Vec<Effect>,
     ) -> Result<(SessionLease, Ack), LivenessError> {
         self.observe(now);
-        // Either it becomes the node's session again, or its server ends it.
+        // This session either becomes the node's current session again, or its server ends it.
         self.replaced.remove(&(node, session));
         let node_state = self.nodes.get(&node).ok_or(LivenessError::UnknownNode { node })?;
         if session < node_state.session && !node_state.may_return_to(incarnation) {
@@ -49,7 +51,7 @@ impl LivenessEngine {
         if session == node_state.session && ended {
             return Err(LivenessError::SessionEnded { node, session });
         }
-        // The lease gets the TTL of the fleet that includes it.
+        // The TTL is computed for a fleet that includes this node.
         let n_workers = self.leases() + u64::from(node_state.lease == NodeLease::None);
         let capacity = self.limits.leases_max;
         if n_workers > u64::from(capacity) {
@@ -142,7 +144,8 @@ impl LivenessEngine {
         node_state.granted_until = node_state.granted_until.max(now.plus(lease_ms));
         let window_ms = self.beats.window_ms(self.beats.ttl_ms());
         let window_ms = window_ms.max(node_state.granted_until.since(now));
-        // A renewal can't shorten a lease. The table has room for one that replaces another.
+        // A renewal can't shorten a lease, so replace the lease. The table has a spare slot for
+        // that.
         if node_state.is_awaited()
             && let NodeLease::Live(loaded) = node_state.lease
             && let Ok(handle) = self.live.grant(node, now, window_ms)
@@ -195,7 +198,7 @@ impl LivenessEngine {
         deadline.unwrap_or_default().max(node_state.granted_until).since(now)
     }
 
-    /// Grant the lease of a new session: a new one, so that the old session's handle is stale.
+    /// Grant a new lease to a new session, so that the old session's handle becomes stale.
     pub(super) fn lease_for_session(
         &mut self,
         now: MonoMs,
@@ -263,8 +266,9 @@ impl LivenessEngine {
         while self.take_replaced(node).is_some() {}
     }
 
-    /// End a session. The node stays connected while its process has another one: hellos reach the leader in any order, so
-    /// the last may be one that the worker has given up, and its next beat may be a whole TTL away.
+    /// End a session. The node stays connected while its process has another session. Hellos reach
+    /// the leader in any order, so the newest session may be one that the worker has abandoned, and
+    /// its next heartbeat may be a whole TTL away.
     pub(super) fn disconnect(
         &mut self,
         now: MonoMs,

@@ -22,7 +22,8 @@ use crate::record::{Liveness as State, NodeId, Reason};
 use crate::time::MonoMs;
 use std::sync::Arc;
 
-/// An engine with a manual clock, and a control state that commits at once while `commits`.
+/// An engine with a manual clock, and a control state that commits immediately while `commits` is
+/// true.
 struct Server {
     engine: LivenessEngine,
     beats: Arc<BeatPath>,
@@ -122,7 +123,7 @@ impl Server {
         self.handle(Event::Loaded { node, liveness, epoch: 7, incarnation: 1, ttl_ms });
     }
 
-    /// A new session of the node's process number 1.
+    /// Open a new session of the node's incarnation 1.
     fn open(&mut self, node: NodeId) -> (SessionLease, Ack) {
         self.open_process(node, 1)
     }

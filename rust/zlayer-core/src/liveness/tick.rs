@@ -1,9 +1,9 @@
 //! Detection of pauses of this server by late ticks, and the time up to which leases may be
 //! expired.
 //!
-//! The process that expires leases also reads the beats. If it was stopped, starved or blocked, the beats of that time
-//! wait in the sockets: the gap is no evidence against any worker. (etcd lost leases that way:
-//! etcd-io/etcd#12528, #15247.)
+//! The process that expires leases also reads the beats. If it was stopped, starved or blocked, the
+//! beats of that time wait in the sockets: the gap is no evidence against any worker. (etcd lost
+//! leases that way: etcd-io/etcd#12528, #15247.)
 
 use std::collections::VecDeque;
 
@@ -15,16 +15,16 @@ use crate::time::MonoMs;
 pub(super) struct TickWatch {
     last: Option<MonoMs>,
     hold_until: MonoMs,
-    /// Times of ticks at which due leases were checked. The first is the newest that is at least `confirm_ms` old, if
-    /// there is one.
+    /// Times of the ticks at which due leases were checked. The first entry is the newest check
+    /// that is at least `confirm_ms` old, if there is one.
     checks: VecDeque<MonoMs>,
     /// Longest delay of a tick, milliseconds.
     pub(super) lag_ms_max: u64,
 }
 
 impl TickWatch {
-    /// Note the time of an event. Returns the milliseconds that every deadline must move by: the whole gap since the
-    /// last tick if that is late beyond the limit, else 0.
+    /// Record the time of an event. Returns the milliseconds by which every deadline must move: the
+    /// whole gap since the last tick if the next tick is later than the limit, and otherwise 0.
     pub(super) fn observe(&mut self, now: MonoMs, limits: &LivenessLimits) -> u64 {
         let Some(last) = self.last else {
             self.last = Some(now);
@@ -42,11 +42,12 @@ impl TickWatch {
         gap_ms
     }
 
-    /// Note a tick at `now`. Returns the time up to which due leases may be expired now; `None` while sockets are
-    /// drained.
+    /// Record a tick at `now`. Returns the time up to which due leases may be expired; `None` while
+    /// the sockets are being drained.
     pub(super) fn record_tick(&mut self, now: MonoMs, limits: &LivenessLimits) -> Option<MonoMs> {
         self.last = Some(self.last.map_or(now, |last| last.max(now)));
-        // Half a tick apart is dense enough, and bounds the queue while a backlog is worked off tick by tick.
+        // One entry per half tick is precise enough, and bounds the queue when a backlog causes
+        // immediate ticks.
         if self.checks.back().is_none_or(|&newest| now.since(newest) * 2 >= limits.tick_ms) {
             self.checks.push_back(now);
         }

@@ -1,4 +1,5 @@
-//! One node as the engine tracks it: the recorded state, the observed state, and the change in flight.
+//! One node as the engine tracks it: the recorded state, the observed state, and the change in
+//! flight.
 
 use std::sync::Arc;
 
@@ -28,7 +29,7 @@ pub(super) enum NodePhase {
     Missed,
     /// The lease ended. The session may still be open.
     Expired,
-    /// The node reported that it stops.
+    /// The node reported that it is stopping.
     Left,
 }
 
@@ -76,7 +77,7 @@ pub(super) struct TrackedNode {
     /// The session was opened under an earlier leader, and its worker has had no response from this
     /// engine.
     pub(super) is_announced: bool,
-    /// Until when its worker may rely on an earlier leader's answer, as far as that was announced.
+    /// Time until which the worker may rely on an earlier leader's response, if that was announced.
     pub(super) granted_until: MonoMs,
     pub(super) phase: NodePhase,
     pub(super) lease: NodeLease,
@@ -155,7 +156,8 @@ impl TrackedNode {
         matches!(self.phase, NodePhase::Awaited | NodePhase::Missed)
     }
 
-    /// Return whether its lease is the one that it was loaded with: this engine knows nothing of what its worker was granted.
+    /// Return whether the node still has the lease that it was loaded with, so that this engine
+    /// does not know what its worker was granted.
     pub(super) fn has_loaded_lease(&self) -> bool {
         (self.is_awaited() || self.is_announced) && self.granted_until == MonoMs::default()
     }

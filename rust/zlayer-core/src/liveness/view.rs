@@ -16,20 +16,20 @@ pub struct Counts {
     pub connected: u64,
     /// Transitions that wait for their commit.
     pub in_flight: u64,
-    /// TTL handed out now, milliseconds.
+    /// The TTL that is currently granted, milliseconds.
     pub ttl_ms: u64,
-    /// The mass-expiry brake holds.
+    /// Whether the mass-expiry brake is delaying expiry.
     pub expiry_held: bool,
 }
 
-/// Counters since the engine was made; they only grow.
+/// Monotonic counters since the engine was created.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LivenessStats {
     /// Sessions that were opened.
     pub sessions_opened: u64,
-    /// Of these, those that replaced a living session of the same process.
+    /// Opened sessions that replaced a live session of the same process.
     pub sessions_replaced: u64,
-    /// Of these, those that replaced a living session of another process.
+    /// Opened sessions that replaced a live session of another process.
     pub sessions_duplicate: u64,
     /// Connections lost without `leaving`.
     pub suspects: u64,
@@ -56,15 +56,15 @@ pub struct LivenessStats {
 /// One node as this server observes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeView {
-    /// End of its lease; `None` if it holds none.
+    /// Deadline of the node's lease; `None` if it holds none.
     pub deadline: Option<MonoMs>,
-    /// When its next beat is due; `None` without a session.
+    /// When the node's next heartbeat is due; `None` without a session.
     pub next_beat: Option<MonoMs>,
-    /// Receipt of the newest beat of its newest session.
+    /// When the last heartbeat of the node's newest session was received.
     pub last_beat: Option<MonoMs>,
-    /// TTL that it was handed last, milliseconds; 0 for none yet.
+    /// The last TTL granted to the node, milliseconds; 0 if there was none yet.
     pub ttl_ms: u64,
-    /// Its newest session, which may have ended.
+    /// The node's newest session, which may have ended.
     pub session: Option<SessionId>,
     /// Whether that session is open.
     pub connected: bool,

@@ -7,7 +7,8 @@ pub const LABELS_MAX: usize = 32;
 /// Prefix of the labels that only zlayer itself sets.
 pub const RESERVED_PREFIX: &str = "zlayer.io/";
 
-/// Key of the label that has the model of a node's GPUs. It follows from the node's inventory, and is not stored.
+/// Key of the label that has the model of a node's GPUs. It follows from the node's inventory, and
+/// is not stored.
 pub const GPU_MODEL: &str = "zlayer.io/gpu-model";
 
 /// The rule for names, for error messages.
@@ -33,7 +34,7 @@ pub fn is_name(text: &str) -> bool {
     is_word(text) && !text.contains("..")
 }
 
-/// Whether the text may be a label's key, of whatever prefix.
+/// Whether the text is a valid label key, with any prefix.
 pub fn is_label_key(text: &str) -> bool {
     match text.rsplit_once('/') {
         Some((prefix, name)) => is_dns_name(prefix) && is_word(name),

@@ -7,7 +7,7 @@ use crate::names::labels::{is_dns_label, is_name};
 /// The project used when none is named. It has no limits, and always exists.
 pub const DEFAULT: &str = "default";
 
-/// Between the project and the name. No name contains it, and it is safe in file names and URLs.
+/// Separates the project from the name. No name contains it, and it is safe in file names and URLs.
 pub const SEPARATOR: &str = "..";
 
 /// The rule for project names, for error messages.
@@ -17,7 +17,7 @@ pub const PROJECT_RULE: &str = "1 to 32 of a-z, 0-9 and '-', with a letter or di
 /// fits the guard's limit.
 const PROJECT_BYTES_MAX: usize = 32;
 
-/// The name of a service, job or secret, with its project. Records hold its text.
+/// The name of a service, job or secret, with its project. Records store it as text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct QualifiedName<'a> {
     /// Name of the project.
@@ -65,7 +65,8 @@ pub fn qualify(project: &str, name: &str) -> String {
     QualifiedName { project, name }.to_string()
 }
 
-/// Return the qualified form of a name in the same project as `qualified`, such as that of a service's secret.
+/// Return the qualified form of a name in the same project as `qualified`, such as that of a
+/// service's secret.
 pub fn sibling(qualified: &str, name: &str) -> String {
     qualify(project_of(qualified), name)
 }

@@ -1,4 +1,4 @@
-//! Which IP address the replicas of a worker get, if it advertises none.
+//! Chooses the IP address for the replicas of a worker that does not advertise one.
 
 use core::net::{IpAddr, SocketAddr};
 
@@ -16,12 +16,13 @@ pub struct Origin {
 pub struct NodeAddress {
     /// The address itself.
     pub ip: IpAddr,
-    /// Other machines may not be able to reach it.
+    /// Whether other machines may be unable to reach the address.
     pub is_in_doubt: bool,
 }
 
 impl Origin {
-    /// Whether the worker is on the server's machine, and connects over loopback. A tunnel's two ends have different ports.
+    /// Whether the worker is on the server's machine, and connects over loopback. A tunnel's two
+    /// ends have different ports.
     pub fn is_local(&self) -> bool {
         let canonical = |address: SocketAddr| (address.ip().to_canonical(), address.port());
         let source = canonical(self.source);
@@ -60,7 +61,8 @@ impl Origin {
     }
 }
 
-/// Whether two addresses are in one /24, or one /64 of IPv6. The two sides of a NAT are not.
+/// Whether two addresses are in the same /24, or the same /64 for IPv6. The two sides of a NAT are
+/// not.
 fn are_neighbours(left: IpAddr, right: IpAddr) -> bool {
     match (left, right) {
         (IpAddr::V4(left), IpAddr::V4(right)) => (left.to_bits() ^ right.to_bits()) >> 8 == 0,
@@ -76,7 +78,8 @@ mod tests {
     #[test]
     fn the_chosen_address_is_reachable_or_marked_as_in_doubt() {
         const LO: &str = "127.0.0.1:5";
-        // Own end, source, outward, in use; then the address, with `?` if it is in doubt.
+        // Columns: the worker's local address, the source, `outward`, `in_use`, and the expected
+        // address, with `?` if it is in doubt.
         for (case, own, source, outward, in_use, expected) in [
             ("direct", "10.0.0.2:5", "10.0.0.2:5", "10.0.0.1", "", "10.0.0.2"),
             ("dual stack", "10.0.0.2:5", "[::ffff:10.0.0.2]:5", "", "", "10.0.0.2"),

@@ -13,24 +13,24 @@ pub enum ContainerSupport {
     NoCrun,
     /// None: a container did not start.
     Failed,
-    /// Sandboxes alone: an overlay could not be mounted.
+    /// Only sandboxes: an overlay could not be mounted.
     NoOverlay,
-    /// Sandboxes alone: Podman is not installed.
+    /// Only sandboxes: Podman is not installed.
     NoPodman,
     /// Sandboxes and images.
     Images,
 }
 
 impl ContainerSupport {
-    /// The least that a sandbox needs.
+    /// The minimum support that a sandbox needs.
     pub const FOR_SANDBOX: Self = Self::NoOverlay;
 
-    /// Whether it is the default, which is left out of the log.
+    /// Whether this is the default, which is omitted from the log.
     pub fn is_default(&self) -> bool {
         *self == Self::NoCrun
     }
 
-    /// Return the value with this position in the list; the default for one that is not known.
+    /// Return the variant with this discriminant; the default for an unknown number.
     pub fn of_number(number: u32) -> Self {
         let all = [Self::Failed, Self::NoOverlay, Self::NoPodman, Self::Images];
         all.into_iter().find(|support| *support as u32 == number).unwrap_or_default()

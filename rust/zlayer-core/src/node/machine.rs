@@ -1,7 +1,7 @@
 //! Decides which machine owns a node's identity when copies of a worker's data directory claim the
 //! same node.
 //!
-//! The node's record names the machine. So every server knows it, also after a change of leader.
+//! The node's record names the machine, so every server knows it, even after a leader change.
 
 use serde::{Deserialize, Serialize};
 
@@ -47,7 +47,7 @@ impl Machine {
         (self.id, self.address) == (other.id, other.address)
     }
 
-    /// Whether this is more like `other` than like `holder`, also after a reboot.
+    /// Whether this machine resembles `other` more than `holder`, even after a reboot.
     fn is_closer_to(self, other: Self, holder: Self) -> bool {
         let is_like = |known: Self| self.shares_host(known) && self.folder == known.folder;
         self.is_same(other)
@@ -56,19 +56,19 @@ impl Machine {
     }
 }
 
-/// The last machine that has claimed a node, other than its present one.
+/// The last machine other than the current one that has claimed a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OtherMachine {
-    /// Where its worker ran.
+    /// Where the machine's worker ran.
     pub machine: Machine,
     /// The machine's IP address, for display; may be empty.
     pub address: String,
-    /// What has become of its claim.
+    /// The status of the machine's claim.
     pub standing: Standing,
 }
 
-/// What has become of another machine's claim.
+/// The status of another machine's claim to a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Standing {
@@ -86,13 +86,13 @@ pub enum Standing {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum MachineChoice {
-    /// The machine that is the node now.
+    /// The machine that currently holds the node's identity.
     Current,
     /// The machine that was refused last.
     Refused,
 }
 
-/// What is known of the session that a node had before a claim.
+/// The state of the session that a node had before a claim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HolderSession {
     /// The node is not `Ready`, or the claim comes from the same process.
@@ -101,7 +101,7 @@ pub enum HolderSession {
     Unasked,
     /// The node is `Ready`, but its worker has not answered.
     Silent,
-    /// Its worker has answered.
+    /// The node's worker has responded.
     Answers,
 }
 
@@ -148,7 +148,8 @@ pub fn judge_claim(
         HolderSession::Answers => ClaimStep::Dispute,
         HolderSession::Gone => ClaimStep::Record,
         HolderSession::Silent if has_rebooted => ClaimStep::Record,
-        // A silent worker may be on its way to another server. If it is not, its node soon ceases to be `Ready`.
+        // A silent worker may be on its way to another server. If it is not, its node soon ceases
+        // to be `Ready`.
         HolderSession::Silent | HolderSession::Unasked => ClaimStep::Ask,
     }
 }

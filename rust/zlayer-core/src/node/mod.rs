@@ -1,4 +1,5 @@
-//! Facts about a node's machine: its identity, its address, and its support for containers and networks.
+//! Facts about a node's machine: its identity, its address, and its support for containers and
+//! networks.
 
 pub mod address;
 pub mod container_support;

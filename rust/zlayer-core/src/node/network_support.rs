@@ -7,13 +7,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::level_range::FeatureLevel;
 
-/// Feature level that brought private networks.
+/// Feature level that introduced private networks.
 pub const NETWORKS_LEVEL: FeatureLevel = 7;
 
-/// The last 16 bits of a private address. The first 16 are the nodes' range, so a change of that renumbers nothing in the log.
+/// The last 16 bits of a private address. The first 16 come from the nodes' range, so changing the
+/// range renumbers nothing in the log.
 pub type HostNumber = NonZeroU16;
 
-/// An address that is stored as text. In a binary format, [`Ipv4Addr`] could not be read back from a tagged enum.
+/// An address that is stored as text. In a binary format, [`Ipv4Addr`] could not be read back from
+/// a tagged enum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Ipv4Text(pub Ipv4Addr);
@@ -37,7 +39,7 @@ impl From<Ipv4Text> for String {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum NetworkSupport {
-    /// No: its daemon may not make network namespaces.
+    /// No: the node's daemon may not create network namespaces.
     #[default]
     NotRoot,
     /// No: iproute2 or nftables is not installed.
@@ -49,7 +51,7 @@ pub enum NetworkSupport {
 }
 
 impl NetworkSupport {
-    /// Return the value with this position in the list; the default for one that is not known.
+    /// Return the variant with this discriminant; the default for an unknown number.
     pub fn of_number(number: u32) -> Self {
         let all = [Self::NoTools, Self::RangeOverlaps, Self::Ready];
         all.into_iter().find(|support| *support as u32 == number).unwrap_or_default()
@@ -73,14 +75,14 @@ impl NetworkSupport {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NodeNetwork {
-    /// Whether it can run replicas in them.
+    /// Whether the node can run replicas in private networks.
     pub support: NetworkSupport,
     /// First address of the /16 that private addresses are from.
     #[cfg_attr(feature = "schema", schemars(with = "String"))]
     pub range: Ipv4Text,
-    /// UDP port of its tunnel.
+    /// UDP port of the node's tunnel.
     pub port: u16,
-    /// Public key of its tunnel, in base64; empty if it has none.
+    /// Public key of the node's tunnel, in base64; empty if it has none.
     pub key: String,
 }
 
@@ -90,7 +92,8 @@ impl NodeNetwork {
         private_address(self.range.0, number)
     }
 
-    /// Whether `key` is empty, or 32 bytes in base64. Other nodes write it into their tunnel's configuration.
+    /// Whether `key` is empty, or 32 bytes in base64. Other nodes write it into their tunnel's
+    /// configuration.
     pub fn has_valid_key(&self) -> bool {
         let is_digit = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/');
         match self.key.as_bytes() {

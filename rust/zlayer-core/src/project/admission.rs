@@ -1,4 +1,4 @@
-//! What a project allows its declarations, tokens and replicas.
+//! Admission control: applies a project's rules to its declarations, tokens and replicas.
 
 use super::member::Member;
 use super::record::ProjectRecord;
@@ -8,8 +8,9 @@ use crate::names::qualified::DEFAULT;
 use crate::service::{Limit, Run, ServiceError, Spec};
 
 impl ProjectRecord {
-    /// Give a declaration its author's account or the project's, and the project's nodes and defaults. Refuse what the project
-    /// does not allow. A second call changes nothing. The project `default` needs none.
+    /// Give a declaration its author's account or the project's, and the project's nodes and
+    /// defaults. Reject anything that the project does not allow. Idempotent. The project `default`
+    /// does not need this call.
     ///
     /// # Errors
     /// [`ServiceError::Invalid`] that names the field.
@@ -105,7 +106,7 @@ impl ProjectRecord {
         Ok(())
     }
 
-    /// Whether a stored declaration meets the present settings.
+    /// Whether a stored declaration satisfies the project's current settings.
     pub(crate) fn has_admitted(&self, spec: &Spec) -> bool {
         let mut readmitted = spec.clone();
         self.restrict(&mut readmitted, Member::owning(spec)).is_ok() && readmitted == *spec
@@ -125,7 +126,7 @@ impl ProjectRecord {
     }
 }
 
-/// Write milliseconds as in a job file, such as `1h30m`.
+/// Format milliseconds as in a job file, such as `1h30m`.
 fn format_duration(mut ms: u64) -> String {
     let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s"), (1, "ms")];
     let parts = units.into_iter().filter_map(|(size, unit)| {

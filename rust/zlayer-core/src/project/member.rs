@@ -9,18 +9,19 @@ use crate::service::{ServiceRecord, SlotVolumes, Spec, VolumeOwner, volume_name}
 pub struct Member<'a> {
     /// Name of the token.
     pub name: &'a str,
-    /// Its own account, if it has one.
+    /// The token's own account, if it has one.
     pub user: Option<&'a str>,
 }
 
 impl<'a> Member<'a> {
-    /// Return the member whose account a stored version runs as; one without an account if it runs as its project's.
+    /// Return the member whose account a stored version runs as. The member has no account if the
+    /// version runs as its project's account.
     pub(super) fn owning(spec: &'a Spec) -> Self {
         Self { name: &spec.owner, user: spec.user.as_deref().filter(|_| !spec.owner.is_empty()) }
     }
 
-    /// Check that a version runs as its project's account or as this member's. A later token with the owner's name inherits the
-    /// work only if it also has the same account.
+    /// Check that a version runs as its project's account or as this member's. A later token with
+    /// the owner's name inherits the work only if it also has the same account.
     ///
     /// # Errors
     /// A human-readable refusal that ends with the attempted action.
@@ -36,9 +37,11 @@ impl<'a> Member<'a> {
         ))
     }
 
-    /// Check that this member may enter a replica, or copy its files. An unknown fence may be that of any version.
+    /// Check that this member may enter a replica, or copy its files. An unknown fence may be that
+    /// of any version.
     ///
-    /// Return the lanes whose left files the member may then read, which are those of the same run; none if the fence is unknown.
+    /// Returns the fences of the lanes whose leftover files the member may then read, which are
+    /// those of the same run; `None` if the fence is unknown.
     ///
     /// # Errors
     /// A human-readable refusal.
@@ -71,7 +74,8 @@ impl<'a> Member<'a> {
         specs.try_for_each(|spec| self.check_use(&service.name, spec, action))
     }
 
-    /// Check that this member may use recorded volumes, whatever their service declares now, and also once it is removed.
+    /// Check that this member may use recorded volumes, regardless of their service's current
+    /// declaration, and even after its removal.
     ///
     /// # Errors
     /// A human-readable refusal.

@@ -1,7 +1,8 @@
 //! Projects: each has its own services, jobs and secrets, and limits on what they may do.
 //!
-//! The control state keeps all of them under qualified names ([`QualifiedName`]). [`ProjectRecord::admit`] applies a
-//! project's rules to a declaration, and [`check_grants`] limits the grants of its tokens and replicas.
+//! The control state keeps all of them under qualified names ([`QualifiedName`]).
+//! [`ProjectRecord::admit`] applies a project's rules to a declaration, and [`check_grants`] limits
+//! the grants of its tokens and replicas.
 
 mod admission;
 mod member;

@@ -26,36 +26,37 @@ const PATH_BYTES_MAX: usize = 1_024;
 pub struct ProjectRecord {
     /// Name of the project.
     pub name: String,
-    /// Account that its programs run as; none for the worker's own.
+    /// Account that the project's programs run as; none for the worker's own account.
     pub user: Option<String>,
-    /// The most that its replicas and tasks may reserve at a time.
+    /// Maximum resources that the project's replicas and tasks may reserve at a time.
     pub quota: Quota,
-    /// Its share of a busy cluster, relative to other projects.
+    /// The project's share of a busy cluster, relative to other projects.
     pub weight: u32,
-    /// Highest priority of its jobs; none for any.
+    /// Highest priority of the project's jobs; none for no limit.
     pub max_priority: Option<i32>,
     /// Host directories that the project may use, including everything below them.
     pub allow_paths: Vec<String>,
-    /// The nodes that it may use.
+    /// The nodes that the project may use.
     pub select: Selector,
-    /// Whether its programs must run in a sandbox or a container.
+    /// Whether the project's programs must run in a sandbox or a container.
     pub sandbox: bool,
-    /// Longest `timeout` of its jobs, which is also that of a job without one, milliseconds; absent for no limit.
+    /// Maximum and default `timeout` of the project's jobs, milliseconds; absent for no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_time_ms: Option<u64>,
-    /// What a task or replica reserves unless its declaration says so itself.
+    /// Resources that a task or replica reserves unless its declaration sets them.
     #[serde(default, skip_serializing_if = "is_unset")]
     pub defaults: Defaults,
-    /// The most that each of its owners may reserve at a time.
+    /// Maximum resources that each owner in the project may reserve at a time.
     #[serde(default, skip_serializing_if = "is_unset")]
     pub owner_quota: Quota,
-    /// Whether it may run only jobs. Services come before all jobs in the queue.
+    /// Whether the project may run only jobs. Services come before all jobs in the queue.
     #[serde(default, skip_serializing_if = "is_unset")]
     pub no_services: bool,
-    /// Whether its jobs get `limit: hard`. This field and the next are of feature level 7.
+    /// Whether the project's jobs get `limit: hard`. This field and the next require feature level
+    /// 7.
     #[serde(default, skip_serializing_if = "is_unset")]
     pub hard_limits: bool,
-    /// Whether its jobs get `preemptible: true`, unless they are interactive.
+    /// Whether the project's jobs get `preemptible: true`, unless they are interactive.
     #[serde(default, skip_serializing_if = "is_unset")]
     pub preemptible: bool,
 }
@@ -75,7 +76,8 @@ pub struct Defaults {
     pub memory_bytes: Option<u64>,
 }
 
-/// The most that a project may reserve at a time. A resource that is not listed has no limit.
+/// Maximum resources that a project may reserve at a time. A resource that is not listed has no
+/// limit.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -95,12 +97,12 @@ pub(crate) struct StoredProject {
     pub(crate) settings: ProjectRecord,
     /// Index of the command that last changed the settings.
     pub(crate) revision: u64,
-    /// Hashes of its latest uploads, oldest first.
+    /// Hashes of the project's latest uploads, oldest first.
     pub(crate) uploads: Vec<String>,
 }
 
 impl ProjectRecord {
-    /// Make a project without limits.
+    /// Create a project without limits.
     pub fn new(name: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -132,7 +134,8 @@ impl ProjectRecord {
         if has_policy || self.select.names_gpu_model() { 6 } else { 5 }
     }
 
-    /// Whether the project may name this path of a host. Only the text is compared: links are not resolved.
+    /// Whether the project may use this host path. Only the text is compared: links are not
+    /// resolved.
     pub fn allows_path(&self, path: &str) -> bool {
         let is_below = |allowed: &String| {
             let rest = path.strip_prefix(allowed.trim_end_matches('/'));

@@ -25,22 +25,22 @@ pub enum CaStage {
 pub struct CaRotation {
     /// The current stage.
     pub stage: CaStage,
-    /// When it began.
+    /// When the rotation began.
     pub started_ms: UnixMs,
-    /// Certificate of the CA that was there before, PEM.
+    /// Certificate of the previous CA, PEM.
     pub previous: String,
     /// Certificate of the next CA, PEM.
     pub next: String,
     /// Private key of the next CA, encrypted for holders of the previous CA's key; opaque to this
     /// crate.
     pub sealed_key: String,
-    /// Members renew their certificates at random times within this, milliseconds.
+    /// Period over which members spread the renewals of their certificates, milliseconds.
     pub spread_ms: u64,
     /// Servers that have applied this stage.
     pub servers: BTreeSet<NodeId>,
     /// When the last server applied this stage.
     pub taken_ms: Option<UnixMs>,
-    /// Nodes and clients that were given a certificate since then.
+    /// Nodes and clients that were given a certificate since `taken_ms`.
     pub renewed: BTreeSet<NodeId>,
     /// Those renewed nodes and clients that have connected with the new certificate. A renewal's
     /// response may be lost.

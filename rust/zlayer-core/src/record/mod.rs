@@ -1,5 +1,5 @@
-//! Records of the control state. Serialised into the log, into snapshots and, as JSON, to Python; fields are only ever
-//! added, with a default.
+//! Records of the control state. Serialised into the log, into snapshots and, as JSON, to Python;
+//! fields are only ever added, with a default.
 
 pub mod ca_rotation;
 pub mod node_names;
@@ -31,7 +31,7 @@ pub const FIRST_WORKER_ID: NodeId = 1000;
 /// Highest id of a server.
 pub const LAST_SERVER_ID: NodeId = FIRST_WORKER_ID - 1;
 
-/// Whether a node is alive, as the leader decided it last.
+/// Whether a node is alive, according to the leader's last decision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub enum Liveness {
@@ -39,9 +39,9 @@ pub enum Liveness {
     Ready,
     /// No connection, lease still held. Nothing new is placed here.
     Suspect,
-    /// The lease ended without a beat.
+    /// The lease expired without a heartbeat.
     Unreachable,
-    /// The node reported that it stops.
+    /// The node reported that it is stopping.
     Left,
 }
 
@@ -54,15 +54,15 @@ pub enum Reason {
     Enrolled,
     /// A session was opened.
     SessionOpened,
-    /// Its connection closed without a `leaving` report.
+    /// The node's connection closed without a `leaving` report.
     ConnectionLost,
-    /// TTL and grace went by without a beat.
+    /// The TTL and the grace passed without a heartbeat.
     LeaseExpired,
     /// The node did not reconnect within the reconnect window after a server restart or failover.
     NotReconnected,
     /// The node reported `leaving`.
     Leaving,
-    /// An operator removed it.
+    /// An operator removed the node.
     Removed,
 }
 
@@ -80,11 +80,11 @@ pub struct Profile {
     /// Commit that this version was built from; omitted if unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub commit: String,
-    /// Logical cores; 0 unknown.
+    /// Number of logical cores; 0 if unknown.
     pub cpu_cores: u32,
-    /// Bytes; 0 unknown.
+    /// Memory in bytes; 0 if unknown.
     pub memory_bytes: u64,
-    /// Bytes; 0 unknown.
+    /// Disk space in bytes; 0 if unknown.
     pub disk_bytes: u64,
 }
 
@@ -99,14 +99,14 @@ pub struct Inventory {
     pub arch: String,
     /// Thousandths of a core.
     pub cpu_millicores: u32,
-    /// Bytes.
+    /// Memory in bytes.
     pub memory_bytes: u64,
     /// Devices, such as GPUs.
     pub devices: Vec<Device>,
     /// Ports that are handed out to replicas.
     pub ports: PortRange,
-    /// Services that the worker's own program runs, sorted; the worker accepts no others. If there are none, the worker
-    /// runs replicas as processes.
+    /// Services that the worker's own program runs, sorted; the worker accepts no others. If there
+    /// are none, the worker runs replicas as processes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub attached: Vec<String>,
     /// Highest feature level of the services that the worker can run; 3 if omitted.
@@ -115,14 +115,15 @@ pub struct Inventory {
     /// IP address at which the worker's replicas are reachable; omitted if unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub address: String,
-    /// Whether other machines may be unable to reach that address, such as one behind NAT. Set by the servers, from feature
-    /// level 5.
+    /// Whether other machines may be unable to reach that address, such as one behind NAT. Set by
+    /// the servers, from feature level 5.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub address_in_doubt: bool,
-    /// Which containers it can run; omitted for `no_crun`. From feature level 5.
+    /// Which containers the worker can run; omitted for `no_crun`. From feature level 5.
     #[serde(default, skip_serializing_if = "ContainerSupport::is_default")]
     pub containers: ContainerSupport,
-    /// Model of its GPUs, which is the value of its label `zlayer.io/gpu-model`; omitted if unknown. From feature level 6.
+    /// Model of the worker's GPUs, which is the value of its label `zlayer.io/gpu-model`; omitted
+    /// if unknown. From feature level 6.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub gpu_model: String,
     /// The worker's support for private networks; omitted if it has none. From feature level 7.
@@ -137,7 +138,7 @@ pub struct Inventory {
 pub struct Device {
     /// Kind, such as `gpu`.
     pub kind: String,
-    /// Id that is unique among the devices of this kind on this node, such as an UUID.
+    /// Id that is unique among the devices of this kind on this node, such as a UUID.
     pub id: String,
 }
 
@@ -153,17 +154,17 @@ pub struct PortRange {
 }
 
 impl PortRange {
-    /// Whether the port is one of them.
+    /// Whether the range contains the port.
     pub fn contains(&self, port: u16) -> bool {
         self.first != 0 && (self.first..=self.last).contains(&port)
     }
 
-    /// How many ports there are.
+    /// Return the number of ports.
     pub fn len(&self) -> usize {
         if self.is_empty() { 0 } else { usize::from(self.last - self.first) + 1 }
     }
 
-    /// Whether there are none.
+    /// Whether the range has no ports.
     pub fn is_empty(&self) -> bool {
         self.first == 0 || self.first > self.last
     }
@@ -197,7 +198,7 @@ pub struct NodeRecord {
     pub id: NodeId,
     /// Display name; need not be unique.
     pub name: String,
-    /// Liveness as decided last.
+    /// Liveness according to the leader's last decision.
     pub liveness: Liveness,
     /// Reason of the liveness.
     pub reason: Reason,
@@ -212,9 +213,10 @@ pub struct NodeRecord {
     pub since_ms: UnixMs,
     /// When the token was redeemed.
     pub enrolled_ms: UnixMs,
-    /// The node drains: nothing new is placed on it.
+    /// Whether the node is being drained. Nothing new is placed on it.
     pub draining: bool,
-    /// Who drains it and why; none for a node that does not drain, and for drains of before feature level 2.
+    /// Who drains the node and why; none if it is not draining, or if the drain predates feature
+    /// level 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain: Option<DrainRecord>,
     /// No new replica is placed on the node; those that run there stay.
@@ -224,18 +226,19 @@ pub struct NodeRecord {
     pub labels: Labels,
     /// The machine's description of itself.
     pub profile: Profile,
-    /// Token it enrolled with.
+    /// Id of the token that the node enrolled with.
     pub token_jti: String,
-    /// The newest certificates, each the successor of the one before it; at most [`CERTIFICATES_KEPT`]. Only the last may
-    /// be renewed with a new key.
+    /// The newest certificates, each the successor of the one before it; at most
+    /// [`CERTIFICATES_KEPT`]. Only the last may be renewed with a new key.
     pub certificates: Vec<CertificateRecord>,
-    /// Counts liveness changes; a conditional transition names the value that it saw.
+    /// Number of liveness changes. A transition applies only if it names the current value.
     pub epoch: u64,
-    /// Random number of the worker process seen last; 0 before the first session.
+    /// Random id of the worker process that connected last; 0 before the first session.
     pub incarnation: u64,
-    /// Longest TTL handed out in its current lease, milliseconds. A new leader waits at least this plus grace.
+    /// Longest TTL granted during the node's current lease, milliseconds. A new leader waits at
+    /// least this long plus the grace.
     pub ttl_ms: u64,
-    /// Time of the last event about a copy of its identity.
+    /// Time of the last event about a copy of the node's identity.
     #[serde(default)]
     pub copied_ms: Option<UnixMs>,
     /// Resources that the node offers to replicas; none for a node that runs no services.
@@ -244,29 +247,31 @@ pub struct NodeRecord {
     /// Permissions of the node beyond its own session.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub grants: Vec<Grant>,
-    /// The machine that is this node; none until its worker has named one. Requires feature level
-    /// 7, as do the next two fields.
+    /// The machine that holds this node's identity; none until its worker has reported one.
+    /// Requires feature level 7, as do the next two fields.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub machine: Option<Machine>,
-    /// Another machine that has claimed it.
+    /// Another machine that has claimed the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub other_machine: Option<Box<OtherMachine>>,
     /// The node was readmitted with a token, so it may have used more than one token.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub readmitted: bool,
-    /// The highest fence in the cluster when its worker process first connected. That process has
-    /// seen the whole life of every later replica. Requires feature level 8.
+    /// The highest fence in the cluster when the node's worker process first connected. That
+    /// process has seen the whole life of every later replica. Requires feature level 8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fence_at_start: Option<u64>,
 }
 
 impl NodeRecord {
-    /// Return the second machine that has claimed it, until an administrator has chosen.
+    /// Return the second machine that has claimed the node, until an administrator has chosen
+    /// between them.
     pub fn dispute(&self) -> Option<&OtherMachine> {
         self.other_machine.as_deref().filter(|other| other.standing == Standing::Disputed)
     }
 
-    /// Return the labels that selectors see: the stored ones, and those that follow from its inventory.
+    /// Return the labels that selectors see: the stored labels, and those derived from the node's
+    /// inventory.
     pub fn all_labels(&self) -> Cow<'_, Labels> {
         let mut labels = Cow::Borrowed(&self.labels);
         if let Some(inventory) =
@@ -279,7 +284,8 @@ impl NodeRecord {
         labels
     }
 
-    /// Return the IP address at which others reach its replicas; none for a node that runs none, and below feature level 4.
+    /// Return the IP address of the node's replicas; none for a node that runs no replicas, and
+    /// below feature level 4.
     pub fn address(&self) -> Option<&str> {
         let address = self.inventory.as_ref().map(|inventory| inventory.address.as_str());
         address.filter(|address| !address.is_empty())
@@ -324,33 +330,35 @@ pub enum TokenRole {
     Client,
 }
 
-/// A server that enrolled with a token, or was a member before. Kept after its removal, so that no id is given twice.
+/// A server that enrolled with a token, or was already a member. The record is kept after the
+/// server's removal, so that no id is reused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ServerRecord {
-    /// 1..=999.
+    /// Id of the server, from 1 to 999.
     pub id: NodeId,
     /// Display name.
     pub name: String,
     /// `host:port` for the other servers.
     pub raft_addr: String,
-    /// `host:port` of its HTTP API.
+    /// `host:port` of the server's HTTP API.
     pub api_addr: String,
     /// `host:port` that workers dial; empty where it is not known.
     #[serde(default)]
     pub worker_addr: String,
-    /// Token it enrolled with; empty for a server without one.
+    /// Id of the token that the server enrolled with; empty if it used none.
     pub token_jti: String,
-    /// Certificate that it enrolled with; none for a server without a token.
+    /// Certificate that the server enrolled with; none if it used no token.
     pub certificate: Option<CertificateRecord>,
-    /// When it enrolled or was recorded.
+    /// When the server enrolled or was recorded.
     pub enrolled_ms: UnixMs,
-    /// Whether it was removed.
+    /// Whether the server was removed.
     pub removed: bool,
-    /// Feature levels that it announced last.
+    /// Feature levels that the server announced last.
     #[serde(default)]
     pub levels: LevelRange,
-    /// SHA-256 of the admin secret of its machine, as in [`crate::access::api_token::ApiSecret`]; empty where it is not known.
+    /// SHA-256 of the admin secret of the server's machine, as in
+    /// [`crate::access::api_token::ApiSecret`]; empty if unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub secret_hash: String,
 }
@@ -394,7 +402,8 @@ impl<'de> Deserialize<'de> for Value {
                 Ok(Value(bytes.to_vec()))
             }
         }
-        // A command is buffered as a map first, for its `type`, so the format of the value is only known here.
+        // A command is buffered as a map first, for its `type`, so the format of the value is only
+        // known here.
         deserializer.deserialize_any(Reader)
     }
 }
@@ -440,7 +449,7 @@ pub enum Binding {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "LockView"))]
 #[serde(deny_unknown_fields)]
 pub struct LockRecord {
-    /// Name, of the form of a key.
+    /// Name of the lock, in the same format as a key.
     pub name: String,
     /// Random id of the acquisition, 32 hex digits.
     pub holder: String,
@@ -451,7 +460,7 @@ pub struct LockRecord {
     /// Index of the log entry that requested the lock. It grows from holder to holder, because
     /// requests are served in order.
     pub fence: u64,
-    /// When it was granted.
+    /// When the lock was granted.
     pub since_ms: UnixMs,
     /// The queue, next holder first; omitted if empty.
     #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
@@ -467,7 +476,8 @@ pub struct LockWaiter {
     pub holder: String,
     /// Human-readable description of the holder.
     pub owner: String,
-    /// Time without a renewal after which it leaves the queue, or the lock is free again, milliseconds.
+    /// Time without a renewal after which the waiter leaves the queue, or its lock is released,
+    /// milliseconds.
     pub ttl_ms: u64,
     /// Fencing token with which the waiter will hold the lock.
     pub fence: u64,
@@ -481,19 +491,19 @@ pub struct TokenRecord {
     pub jti: String,
     /// Display name; may be empty.
     pub name: String,
-    /// When it was made.
+    /// When the token was created.
     pub created_ms: UnixMs,
     /// Expiry time.
     pub expires_ms: UnixMs,
-    /// Role of the machines that it admits.
+    /// Role of the machines that the token admits.
     #[serde(default)]
     pub role: TokenRole,
-    /// Distinct keys that it admits, at least 1.
+    /// Maximum number of distinct keys that the token admits, at least 1.
     pub uses_max: u32,
-    /// Labels that every worker of this token gets; a worker that asks for another value of a key, or for a key
-    /// outside these and `labels_allowed`, is refused.
+    /// Labels that every worker of this token gets; a worker that asks for another value of a key,
+    /// or for a key outside these and `labels_allowed`, is refused.
     pub labels: Labels,
-    /// Keys that the worker may set by itself, to any valid value.
+    /// Label keys that the worker may set itself, to any valid value.
     pub labels_allowed: Vec<String>,
     /// Grants of every identity of this token.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -9,7 +9,7 @@ use crate::record::NodeId;
 pub struct NodeNames(BTreeMap<NodeId, String>);
 
 impl NodeNames {
-    /// Note a node's name; none if the node was removed.
+    /// Set a node's name; `None` if the node was removed.
     pub fn set(&mut self, id: NodeId, name: Option<&str>) {
         match name.filter(|name| !name.is_empty()) {
             Some(name) => self.0.insert(id, name.to_owned()),
@@ -22,7 +22,7 @@ impl NodeNames {
         self.0.get(&id).map_or("", String::as_str)
     }
 
-    /// Return what a message calls a node: its name, or its id if it has none.
+    /// Return how messages refer to a node: its name, or its id if it has none.
     pub fn of(&self, id: NodeId) -> String {
         self.0.get(&id).cloned().unwrap_or_else(|| id.to_string())
     }

@@ -10,9 +10,9 @@ use crate::time::UnixMs;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct SealedSecret {
-    /// Keyed hash of the name and the value, 32 hexadecimal digits: equal values have the same.
+    /// Keyed hash of the name and the value, 32 hexadecimal digits. Equal values have the same id.
     pub id: String,
-    /// Identifies the key that it is encrypted with, 32 hexadecimal digits.
+    /// Id of the encryption key, 32 hexadecimal digits.
     pub key_id: String,
     /// Whether an environment variable can hold the value.
     pub is_text: bool,

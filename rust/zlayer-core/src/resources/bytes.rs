@@ -1,8 +1,8 @@
-//! Sizes in messages.
+//! Formatting of byte sizes for messages.
 
 use std::fmt;
 
-/// A number of bytes, in the largest unit that leaves a whole part, with one decimal.
+/// A number of bytes, displayed in the largest unit that gives at least 1, with up to one decimal.
 pub struct Bytes(pub u64);
 
 impl fmt::Display for Bytes {

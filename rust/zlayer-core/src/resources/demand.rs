@@ -50,27 +50,29 @@ pub struct Demand {
     pub selector: Selector,
     /// Thousandths of a core.
     pub cpu_millicores: u32,
-    /// Bytes.
+    /// Memory in bytes.
     pub memory_bytes: u64,
-    /// Devices, one entry for a kind.
+    /// Devices, with one entry for each kind.
     pub devices: Vec<DeviceDemand>,
     /// Ports, in the order in which they are granted.
     pub ports: Vec<PortDemand>,
     /// Which of several suitable nodes is preferred.
     pub affinity: Affinity,
-    /// Key of the label that tells zones apart; empty: all nodes are one zone. Nodes without it are a zone together.
+    /// Key of the label that distinguishes zones; if empty, all nodes are one zone. Nodes without
+    /// the label form one zone.
     pub over: String,
     /// Maximum number of replicas of the service on one node; 0 for any number.
     pub max_per_node: u32,
     /// Maximum number of replicas of the service in one zone; 0 for any number.
     pub max_per_zone: u32,
-    /// Id of the only node that it may be placed on.
+    /// Id of the only node that the replica may be placed on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
-    /// Ids of the only nodes that it may be placed on; empty for any. Workers do not get this field and the next.
+    /// Ids of the only nodes that the replica may be placed on; empty for any. This field and the
+    /// next are not sent to workers.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub nodes: BTreeSet<NodeId>,
-    /// Ids of the nodes that it is never placed on.
+    /// Ids of the nodes that the replica is never placed on.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub exclude: BTreeSet<NodeId>,
 }
@@ -87,8 +89,8 @@ pub enum Affinity {
     Pack,
     /// As `Spread` at first; from then on a slot stays on its node, and waits for it.
     Pin,
-    /// Keeps devices usable; only for jobs. A task with devices goes to the node with the fewest free ones that fits it. A task
-    /// without devices is spread, over the nodes without devices first.
+    /// Keeps devices usable; only for jobs. A task with devices goes to the suitable node with the
+    /// fewest free devices. Tasks without devices are spread, first over the nodes without devices.
     Auto,
 }
 
@@ -137,7 +139,7 @@ impl Demand {
         self.node.is_none_or(|only| only == node) && !self.excludes(node)
     }
 
-    /// Whether `nodes` or `exclude` keeps it from this node.
+    /// Whether `nodes` or `exclude` rules out this node.
     pub fn excludes(&self, node: NodeId) -> bool {
         self.exclude.contains(&node) || !self.nodes.is_empty() && !self.nodes.contains(&node)
     }
@@ -225,7 +227,8 @@ impl Demand {
         Ok(())
     }
 
-    /// Whether it asks for CPU, memory or devices, so that only so many replicas fit on a node.
+    /// Whether the demand includes CPU, memory or devices, which limits the replicas that fit on a
+    /// node.
     pub fn has_resources(&self) -> bool {
         self.cpu_millicores > 0 || self.memory_bytes > 0 || !self.devices.is_empty()
     }
@@ -243,7 +246,7 @@ impl Demand {
             .map_or(0, |device| device.thousandths)
     }
 
-    /// Whether it asks for at least as much CPU, memory and devices as another.
+    /// Whether the demand includes at least as much CPU, memory and devices as `other`.
     pub fn covers(&self, other: &Self) -> bool {
         self.cpu_millicores >= other.cpu_millicores
             && self.memory_bytes >= other.memory_bytes

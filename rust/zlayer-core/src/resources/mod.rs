@@ -1,4 +1,5 @@
-//! The resources that a replica requests ([`Demand`]), and those that it holds on a node ([`Allocation`]).
+//! The resources that a replica requests ([`Demand`]), and those that it holds on a node
+//! ([`Allocation`]).
 
 mod allocation;
 mod amounts;

@@ -6,6 +6,6 @@
 pub struct ScheduleError {
     /// The field within the schedule, such as `cron`.
     pub field: &'static str,
-    /// What is wrong, and what it has to be.
+    /// What is wrong, and what the field must be.
     pub why: String,
 }

@@ -1,6 +1,7 @@
 //! Job schedules: a cron expression in a time zone.
 //!
-//! The zone data is compiled in, so all servers of one release agree whatever their machines have installed.
+//! The zone data is compiled in, so all servers of one release agree whatever their machines have
+//! installed.
 
 mod error;
 mod spec;

@@ -13,8 +13,8 @@ const CATCH_UP_MAX_MS: u64 = 366 * 24 * 3_600_000;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Schedule {
-    /// Minute, hour, day of the month, month and day of the week, as in a crontab, or a name such as `@daily`. With six
-    /// fields, the first field gives the seconds.
+    /// Minute, hour, day of the month, month and day of the week, as in a crontab, or a name such
+    /// as `@daily`. With six fields, the first field gives the seconds.
     pub cron: String,
     /// IANA name of the time zone in which `cron` is evaluated, such as `Europe/Berlin`.
     #[serde(default = "utc")]
@@ -22,7 +22,8 @@ pub struct Schedule {
     /// What happens when a run is due and the previous one has not ended.
     #[serde(default)]
     pub overlap: Overlap,
-    /// How late a run may still start, for example after an outage, in milliseconds. A later run counts as missed.
+    /// How late a run may still start, for example after an outage, in milliseconds. A later run
+    /// counts as missed.
     #[serde(default = "catch_up_ms")]
     pub catch_up_ms: u64,
 }
@@ -40,7 +41,7 @@ fn catch_up_ms() -> u64 {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Overlap {
-    /// The new run is left out.
+    /// The new run is skipped.
     #[default]
     Skip,
     /// The new run waits for the end of the previous one.
@@ -52,7 +53,7 @@ pub enum Overlap {
 }
 
 impl Schedule {
-    /// Declare a schedule in UTC, with everything else as by default.
+    /// Create a schedule in UTC, with the default for all other settings.
     pub fn new(cron: impl Into<String>) -> Self {
         Self {
             cron: cron.into(),
@@ -65,7 +66,8 @@ impl Schedule {
     /// Check the cron line, the zone and the limits.
     ///
     /// # Errors
-    /// [`ScheduleError`] that names the first field that is wrong. A line that no date matches is wrong too.
+    /// [`ScheduleError`] that names the first field that is wrong. A line that no date matches is
+    /// wrong too.
     pub fn check(&self) -> Result<(), ScheduleError> {
         Timetable::parse(&self.cron, &self.zone)?.check_occurs()?;
         if self.catch_up_ms > CATCH_UP_MAX_MS {
@@ -79,10 +81,11 @@ impl Schedule {
         (&self.cron, &self.zone) == (&other.cron, &other.zone)
     }
 
-    /// Return the first instant of the schedule after this one, in Unix milliseconds; none if there is none, or if the
-    /// schedule is not valid.
+    /// Return the first instant of the schedule after this one, in Unix milliseconds; none if there
+    /// is none, or if the schedule is not valid.
     ///
-    /// Each call parses the line and the zone, so keep the result instead of asking on every tick.
+    /// Each call parses the line and the zone, so cache the result instead of calling this on every
+    /// tick.
     pub fn next_after(&self, unix_ms: u64) -> Option<u64> {
         self.instants_after(unix_ms).next()
     }

@@ -24,7 +24,7 @@ fn assert_runs(cron: &str, zone: &str, after: &str, expected: &[&str]) {
 fn a_skipped_fixed_time_runs_once_at_the_change() {
     let expected = ["2027-03-28T03:00+02:00", "2027-03-29T02:15+02:00"];
     assert_runs("15,45 2 * * *", "Europe/Berlin", "2027-03-27T12:00Z", &expected);
-    // Samoa left out a whole day.
+    // Samoa skipped a whole day.
     let expected = ["2011-12-31T00:00+14:00", "2011-12-31T12:00+14:00"];
     assert_runs("0 12 * * *", "Pacific/Apia", "2011-12-29T13:00-10:00", &expected);
 }

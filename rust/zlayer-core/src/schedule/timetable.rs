@@ -1,11 +1,14 @@
-//! A parsed cron line in its zone, and what happens to it when the clocks change.
+//! A parsed cron line in its time zone, and its behaviour when the clocks change.
 //!
-//! The rules are those of Debian's cron. A field for the second does not change them:
+//! The rules are those of Debian's cron. A seconds field does not change them:
 //!
-//! * A line with a fixed time, whose minute and hour do not begin with `*`, runs once for each local time. A time that the
-//!   clocks skip runs at the moment of the change, and a time that they repeat runs only the first time.
-//! * Any other line follows the clock on the wall: it does not run in skipped times, and runs again in repeated ones.
-//! * A day has to match both the day of the month and the day of the week if either begins with `*`, and otherwise one of them.
+//! * A line with a fixed time, whose minute and hour do not begin with `*`, runs once for each
+//!   local time. A time that the clocks skip runs at the moment of the change, and a time that they
+//!   repeat runs only the first time.
+//! * Any other line follows the wall clock: it does not run in skipped times, and runs again in
+//!   repeated times.
+//! * A day has to match both the day of the month and the day of the week if either begins with
+//!   `*`, and otherwise one of them.
 
 use croner::parser::{CronParser, Year};
 use croner::{Cron, CronError};
@@ -54,7 +57,8 @@ impl Timetable {
         Ok(Self { cron, zone: find_zone(zone)?, has_fixed_time })
     }
 
-    /// Refuse a line such as `0 0 30 2 *`. Dates repeat, so a line that matches once matches for ever.
+    /// Reject a line such as `0 0 30 2 *`. Dates repeat, so a line that matches once keeps
+    /// matching.
     pub(super) fn check_occurs(&self) -> Result<(), ScheduleError> {
         if self.next_match(TimeZone::UTC.to_datetime(Timestamp::UNIX_EPOCH), false).is_some() {
             return Ok(());
@@ -120,7 +124,7 @@ fn find_zone(name: &str) -> Result<TimeZone, ScheduleError> {
     })
 }
 
-/// Say what is wrong with a line, and in which field.
+/// Describe what is wrong with a line, and in which field.
 fn describe_error(line: &str, error: &CronError) -> String {
     const NAMES: [&str; 6] = [
         "second (0-59)",

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// Why a text is no selector, and where.
+/// The reason and position of a syntax error in a selector.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub struct SelectorError {
     /// The selector's text, truncated for the message.

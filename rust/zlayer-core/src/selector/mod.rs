@@ -1,4 +1,5 @@
-//! Selectors of labels, such as `gpu=a100,zone in (eu-1,eu-2),!spot`: the one grammar of services, the API and the CLI.
+//! Selectors of labels, such as `gpu=a100,zone in (eu-1,eu-2),!spot`: the one grammar of services,
+//! the API and the CLI.
 //!
 //! ```text
 //! selector    = [ requirement { "," requirement } ]
@@ -37,7 +38,7 @@ impl Selector {
     /// Return the selector of the nodes that both select.
     ///
     /// # Errors
-    /// Its text would be too long to be read again.
+    /// The combined text would exceed the length limit of a selector.
     pub fn and(&self, other: &Self) -> Result<Self, SelectorError> {
         let additional = other
             .requirements
@@ -77,7 +78,7 @@ impl Selector {
         self.requirements.iter().find(|requirement| !requirement.matches(labels))
     }
 
-    /// Whether it selects everything.
+    /// Whether the selector has no requirements, and so selects everything.
     pub fn is_empty(&self) -> bool {
         self.requirements.is_empty()
     }
@@ -87,7 +88,8 @@ impl Selector {
         self.requirements.iter().map(|requirement| requirement.key.as_str())
     }
 
-    /// Whether it names the label [`GPU_MODEL`], which releases before feature level 6 refuse.
+    /// Whether the selector uses the label [`GPU_MODEL`], which releases before feature level 6
+    /// reject.
     pub fn names_gpu_model(&self) -> bool {
         self.keys().any(|key| key == GPU_MODEL)
     }
@@ -107,7 +109,7 @@ impl FromStr for Selector {
 }
 
 impl fmt::Display for Selector {
-    /// Write the selector in its one normal spelling, which reads back as the same.
+    /// Write the selector in its canonical form, which parses back to the same selector.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, requirement) in self.requirements.iter().enumerate() {
             if index > 0 {

@@ -1,4 +1,4 @@
-//! Reader of selectors.
+//! The parser of selectors.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ pub const SELECTOR_BYTES_MAX: usize = 2_048;
 /// Maximum number of characters of the selector, and of the offending word, that an error quotes.
 const ECHO_MAX: usize = 80;
 
-/// Read all requirements of a text.
+/// Parse all requirements in a text.
 pub(super) fn requirements(text: &str) -> Result<Vec<Requirement>, SelectorError> {
     let mut reader = Reader { text, at: 0 };
     if text.len() > SELECTOR_BYTES_MAX {
@@ -36,7 +36,7 @@ pub(super) fn requirements(text: &str) -> Result<Vec<Requirement>, SelectorError
     }
 }
 
-/// A place in the text.
+/// A cursor in the selector's text.
 struct Reader<'a> {
     text: &'a str,
     at: usize,

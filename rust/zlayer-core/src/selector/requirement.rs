@@ -14,21 +14,21 @@ pub struct Requirement {
     pub condition: ValueRule,
 }
 
-/// What a requirement wants of its label.
+/// The condition that a requirement puts on its label.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum ValueRule {
-    /// The label is there.
+    /// The label exists.
     Exists,
-    /// The label is not there.
+    /// The label does not exist.
     NotExists,
-    /// The label has one of these values; never empty.
+    /// The label has one of these values. The set is never empty.
     In(BTreeSet<String>),
-    /// The label has none of these values, or is not there; never empty.
+    /// The label has none of these values, or does not exist. The set is never empty.
     NotIn(BTreeSet<String>),
 }
 
 impl Requirement {
-    /// Whether these labels meet it.
+    /// Whether these labels meet the requirement.
     pub fn matches(&self, labels: &Labels) -> bool {
         let value = labels.get(&self.key);
         match &self.condition {

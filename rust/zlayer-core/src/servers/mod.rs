@@ -1,4 +1,5 @@
-//! Decisions that servers make about each other: reachability, election time and the balance of sessions.
+//! Decisions that servers make about each other: reachability, election time and the balance of
+//! sessions.
 
 pub mod peer_view;
 pub mod reach;

@@ -28,7 +28,7 @@ pub struct StaticRules {
     pub others: Vec<NodeId>,
     /// Time between two probes of a node, milliseconds.
     pub interval_ms: u64,
-    /// Time without a good answer after which a node has failed, milliseconds.
+    /// Time without a healthy response after which a node counts as failed, milliseconds.
     pub threshold_ms: u64,
     /// Number of nodes, itself included, that a leader must be in contact with to change anything.
     pub act_with: usize,
@@ -44,16 +44,16 @@ impl StaticRules {
 /// The last probe of one node.
 #[derive(Debug, Default)]
 struct Observation {
-    /// Time of the last good answer.
+    /// Time of the last healthy response.
     good_at: Option<MonoMs>,
-    /// Why the last probe found no healthy node; none if it did.
+    /// Why the last probe failed; none if it succeeded.
     refused: Option<String>,
-    /// The leader that it named with its last good answer.
+    /// The leader that the peer named in its last healthy response.
     leader: Option<NodeId>,
     /// Set once this process has received all of the peer's desired state, to whether the peer was
     /// ready at that time.
     caught_up: Option<bool>,
-    /// When the first probe was sent that the node answered after it had failed.
+    /// When the first successful probe after the peer's failure was sent.
     returned_at: Option<MonoMs>,
 }
 
@@ -65,7 +65,7 @@ pub struct PeerView {
 }
 
 impl PeerView {
-    /// Make the view of a process that has just started.
+    /// Create the view of a process that has just started.
     pub fn new(rules: StaticRules) -> Self {
         Self { rules, last: BTreeMap::new() }
     }
@@ -91,11 +91,12 @@ impl PeerView {
         is_new
     }
 
-    /// Note that a node which had failed has answered the probe sent at this time; return whether
-    /// it counts again. It has to answer two probes an interval apart, so that a flapping node does
-    /// not become leader each time.
+    /// Record that a failed node has answered the probe sent at `sent`. Returns whether the node
+    /// counts as healthy again. It has to answer two probes an interval apart, so that a flapping
+    /// node does not become leader each time.
     ///
-    /// The answers themselves are usually closer together, because the first one needs a new connection.
+    /// The answers themselves are usually closer together, because the first one needs a new
+    /// connection.
     pub fn returned(&mut self, id: NodeId, sent: MonoMs) -> bool {
         let returned_at = *self.last.entry(id).or_default().returned_at.get_or_insert(sent);
         sent.since(returned_at)
@@ -124,7 +125,7 @@ impl PeerView {
         is_new
     }
 
-    /// Return the leader that a node named with its last answer, if that was good.
+    /// Return the leader that a node named in its last response, if that response was healthy.
     pub fn named_by(&self, id: NodeId) -> Option<NodeId> {
         self.last.get(&id).and_then(|observation| observation.leader)
     }
@@ -139,7 +140,8 @@ impl PeerView {
         others
     }
 
-    /// Return how long a node has been silent, milliseconds, and why. 0 while it answers its probes; nothing if it never did.
+    /// Return how long a node has been silent in milliseconds, and why. The time is 0 while the
+    /// node answers its probes, and `None` if it never has.
     pub fn silence(&self, id: NodeId, now: MonoMs) -> (Option<u64>, Option<String>) {
         let Some(observation) = self.last.get(&id) else { return (None, None) };
         let silent = observation
@@ -148,7 +150,7 @@ impl PeerView {
         (silent, observation.refused.clone())
     }
 
-    /// Whether a node has answered well within this time, milliseconds.
+    /// Whether a node has sent a healthy response in the last `within_ms`.
     pub fn is_heard(&self, id: NodeId, now: MonoMs, within_ms: u64) -> bool {
         let good_at = self.last.get(&id).and_then(|observation| observation.good_at);
         good_at.is_some_and(|at| now.since(at) <= within_ms)
@@ -183,7 +185,7 @@ impl PeerView {
         2 * (1 + self.answering(now, within_ms)) > 1 + self.rules.others.len()
     }
 
-    /// Number of the other nodes whose last probe found them healthy, within this time, milliseconds.
+    /// Return the number of peers whose last probe succeeded within the last `within_ms`.
     fn answering(&self, now: MonoMs, within_ms: u64) -> usize {
         let good = self.last.values().filter(|observation| observation.refused.is_none());
         good.filter_map(|observation| observation.good_at)

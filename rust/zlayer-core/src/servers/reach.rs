@@ -1,4 +1,5 @@
-//! Which servers reach each other. Each one calls all the others, and answers with the results of its own calls.
+//! Tracks which servers can reach each other. Each server calls all the others, and responds with
+//! the results of its own calls.
 
 use std::collections::BTreeMap;
 
@@ -18,12 +19,12 @@ const FAILURES_MIN: u32 = 3;
 /// come from a predecessor, and the second may have been in flight.
 const SIGHTINGS_MIN: u32 = 3;
 
-/// The process of a server, when it answered a call.
+/// An observation of a server's process, from its response to a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sighting {
     /// Random number of the process.
     pub incarnation: u64,
-    /// For how long it had run, milliseconds.
+    /// The process's uptime, milliseconds.
     pub uptime_ms: u64,
 }
 
@@ -32,9 +33,9 @@ pub struct Sighting {
 pub struct ReachReport {
     /// The process that answers.
     pub own: Sighting,
-    /// The processes that answered its latest calls.
+    /// The processes that answered the server's latest calls.
     pub reached: Vec<(NodeId, Sighting)>,
-    /// The servers that it can't reach.
+    /// The servers that this server can't reach.
     pub unreached: Vec<NodeId>,
 }
 
@@ -43,7 +44,7 @@ pub struct ReachReport {
 struct Calls {
     first: MonoMs,
     last: MonoMs,
-    /// Their number if they failed, or else 0.
+    /// Number of these calls if they failed, and otherwise 0.
     failures: u32,
     /// The latest answer; none from a release before 0.4.0.
     report: Option<ReachReport>,
@@ -66,7 +67,7 @@ impl Calls {
     }
 }
 
-/// What one server knows of the calls between all.
+/// One server's knowledge of which servers reach each other.
 #[derive(Debug)]
 pub struct ServerReach {
     own: NodeId,
@@ -81,10 +82,11 @@ impl ServerReach {
         Self { own, incarnation, started, calls: BTreeMap::new() }
     }
 
-    /// Forget the servers that are not among `others`. Return whether all is known to be well, so that calls can be rare.
+    /// Forget the servers that are not among `others`. Returns whether all calls have been working
+    /// for a while, so that they can be less frequent.
     pub fn settle(&mut self, others: &[NodeId]) -> bool {
         self.calls.retain(|id, _| others.contains(id));
-        // The other server needs as long to find that its own calls fail.
+        // Allow extra time, because the peer needs as long again to detect that its own calls fail.
         let is_healthy = |calls: &Calls| {
             let is_steady = calls.last.since(calls.first) >= 3 * STEADY_MS;
             is_steady && calls.failures == 0 && calls.unreached().is_empty()
@@ -92,7 +94,7 @@ impl ServerReach {
         self.calls.len() == others.len() && self.calls.values().all(is_healthy)
     }
 
-    /// Note a call that failed. Return whether the server counts as unreached from now on.
+    /// Record a failed call. Returns whether this failure makes the server count as unreachable.
     pub fn note_failure(&mut self, id: NodeId, sent: MonoMs, now: MonoMs) -> bool {
         let calls = self.calls.entry(id).or_default();
         if calls.failures == 0 {
@@ -103,7 +105,7 @@ impl ServerReach {
         calls.is_failing() && !was_failing
     }
 
-    /// Note an answer. Return whether the server counted as unreached until now.
+    /// Record a response. Returns whether the server counted as unreachable until now.
     pub fn note_answer(&mut self, id: NodeId, now: MonoMs, report: Option<ReachReport>) -> bool {
         let before = self.calls.remove(&id);
         let was_failing = before.as_ref().is_some_and(Calls::is_failing);
@@ -136,7 +138,8 @@ impl ServerReach {
         }
     }
 
-    /// Return the other servers that can't reach `id`, although it runs. What they said while it was down does not count.
+    /// Return the other servers that can't reach `id`, although it is running. Reports from while
+    /// it was down are ignored.
     pub fn unreached_by(&self, id: NodeId) -> Vec<NodeId> {
         let ran_at = |at| id == self.own || self.calls.get(&id).is_some_and(|to| to.worked_at(at));
         let misses = |calls: &Calls| {
@@ -158,7 +161,7 @@ impl ServerReach {
 mod tests {
     use super::*;
 
-    /// The servers 1 to 3, and perhaps further processes, which nobody calls.
+    /// Servers 1 to 3, optionally further processes that get no calls, and the current time.
     struct Servers(Vec<ServerReach>, MonoMs);
 
     impl Servers {
@@ -166,7 +169,7 @@ mod tests {
             Self((1..=3).map(|id| ServerReach::new(id, id, MonoMs(0))).collect(), MonoMs(0))
         }
 
-        /// Have all call each other once a second. Calls along the `cut` paths fail.
+        /// Let all servers call each other once a second. Calls along the `cut` paths fail.
         fn run(&mut self, seconds: u64, cut: &[(NodeId, NodeId)]) {
             for _ in 0..seconds {
                 self.1 = self.1.plus(1_000);

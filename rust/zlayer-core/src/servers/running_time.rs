@@ -1,23 +1,26 @@
-//! The time in which a server was running, which is what its election timeouts count.
+//! A clock that counts only the time in which a server was running. Election timeouts use it.
 //!
-//! A server that was stopped, swapped out or starved could not have heard the others meanwhile. If that time counted, three
-//! servers on one stalled host would each wake up to find their leader overdue.
+//! A server that was stopped, swapped out or starved could not have heard the others meanwhile. If
+//! that time counted, three servers on one stalled host would each wake up to find their leader
+//! overdue.
 //!
-//! Running time never passes faster than real time. So a promise to wait is kept in real time too, but a lease that the server
-//! holds must be measured in real time: see [`confirmed_for`].
+//! Running time never passes faster than real time. So a promise to wait is kept in real time too,
+//! but a lease that the server holds must be measured in real time: see [`confirmed_for`].
 
 use std::time::Duration;
 
-/// How late a server may be before its clock stops. Timers on an idle machine are late by a millisecond or two.
+/// How late a server may be before its clock stops. Timers on an idle machine are late by a
+/// millisecond or two.
 pub const LATENESS_MAX: Duration = Duration::from_millis(20);
 
-/// Time after a heartbeat for which every follower refuses to vote for another leader, whatever its release and its election
-/// timeout.
+/// Time after a heartbeat for which every follower refuses to vote for another leader, whatever its
+/// release and its election timeout.
 pub const PROMISE_MIN: Duration = Duration::from_millis(350);
 
 /// A clock that runs only up to the moment at which its owner has promised to check in again.
 ///
-/// Real times are the time since an arbitrary origin, and must not decrease from one call to the next.
+/// Real times are the time since an arbitrary origin, and must not decrease from one call to the
+/// next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RunningClock {
     /// Real time at which the clock stops; `None` before the first check-in.
@@ -35,7 +38,8 @@ impl RunningClock {
         self.stops_at.map_or(real, |stop| real.min(stop)).saturating_sub(self.stalled)
     }
 
-    /// Note that the owner runs, and will check in again after `next`. Returns for how long the clock had stopped.
+    /// Record that the owner is running, and will check in again after `next`. Returns how long the
+    /// clock was stopped.
     pub fn check_in(&mut self, real: Duration, next: Duration) -> Duration {
         let stall = self.stops_at.map_or(Duration::ZERO, |stop| real.saturating_sub(stop));
         self.stalled += stall;
@@ -44,9 +48,11 @@ impl RunningClock {
     }
 }
 
-/// Return how much longer no other leader can be elected, if a quorum has acknowledged a heartbeat that was sent `real_age` ago.
+/// Return how much longer no other leader can be elected, if a quorum has acknowledged a heartbeat
+/// that was sent `real_age` ago.
 ///
-/// `promise` is how long this server itself would refuse other candidates. The others may be configured for less.
+/// `promise` is how long this server itself would refuse other candidates. The others may be
+/// configured for less.
 pub fn confirmed_for(real_age: Duration, promise: Duration) -> Option<Duration> {
     promise.min(PROMISE_MIN).checked_sub(real_age)
 }

@@ -1,7 +1,8 @@
-//! Which server's sessions should move to which other one, so that all servers have about as many.
+//! Rebalancing of sessions, so that all servers have about the same number.
 //!
-//! The workers of a server that was lost are at the others, and stay there when it is back. A few at a time are moved: each
-//! opens a session at its new server before it closes the old one, so no lease and no state of a node is touched.
+//! The workers of a lost server move to the other servers, and would stay there after it returns.
+//! So a few are moved at a time. Each opens a session at its new server before it closes the old
+//! session, so leases and liveness are unaffected.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +28,7 @@ pub struct SessionMoves {
     /// Servers that have too many sessions. Workers are asked to move at their heartbeats, and in a
     /// large fleet a single server sees too few heartbeats.
     pub from: Vec<NodeId>,
-    /// Server that has the fewest.
+    /// The server that has the fewest sessions.
     pub to: NodeId,
     /// Number of sessions, at least 1.
     pub count: u64,
@@ -84,7 +85,7 @@ mod tests {
             let mut seconds = 0;
             while let Some(SessionMoves { from, to, count }) = session_moves(&sessions) {
                 prop_assert!((1..=(total / 100).max(1)).contains(&count));
-                // The worst case: one server gives all.
+                // The worst case: all moved sessions come from one server.
                 let from = *from.iter().min_by_key(|server| sessions[server]).unwrap();
                 let before = (sessions[&from], sessions[&to]);
                 *sessions.get_mut(&from).unwrap() -= count;

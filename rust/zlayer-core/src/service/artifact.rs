@@ -10,7 +10,8 @@ const NAME_BYTES_MAX: usize = 255;
 /// Longest URL, bytes. Signed URLs of object stores fit.
 const URL_BYTES_MAX: usize = 4096;
 
-/// A file that workers fetch before they start a replica. The control log only has this description, never the bytes.
+/// A file that workers fetch before they start a replica. The control log only has this
+/// description, never the bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -21,7 +22,7 @@ pub struct Artifact {
     pub size: u64,
     /// File name. Its suffix says whether and how the file is unpacked.
     pub name: String,
-    /// Where workers download it; none if the servers store it.
+    /// URL from which workers download the file; none if the servers store it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
 }

@@ -17,7 +17,8 @@ const COUNTED_MAX: usize = 1_000;
 /// twice. The value is cron's.
 const CORRECTION_MS: u64 = 3 * 3_600_000;
 
-/// Return what the schedule does at this time; none if nothing is due. Of several instants that have passed, only the last runs.
+/// Return the schedule's firing at this time; none if nothing is due. If several instants have
+/// passed, only the last gets a run.
 pub fn firing(job: &JobRecord, schedule: &Schedule, now: UnixMs) -> Option<Firing> {
     let next = || schedule.next_after(now.0).map(UnixMs);
     if job.planned_ms.is_none_or(|planned| planned.0 > now.0.saturating_add(CORRECTION_MS)) {

@@ -1,4 +1,5 @@
-//! The keys that only an image or a sandbox can honour: `init`, the `at` of a file, and the `seed` of a volume.
+//! The keys that only an image or a sandbox can honour: `init`, the `at` of a file, and the `seed`
+//! of a volume.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -38,7 +39,7 @@ impl Spec {
                 );
                 return invalid(&field, reason);
             }
-            // A file may lie in a volume, but nothing can lie in a file.
+            // A file may be inside a volume, but nothing can be inside a file.
             let mut files = self.files_at.iter().filter(|(other, _)| *other < name);
             if mount_points.iter().any(|other| other.starts_with(path))
                 || files.any(|(_, other)| Path::new(path).starts_with(other))
@@ -58,7 +59,7 @@ mod tests {
 
     use super::*;
 
-    /// Return the field that is refused in a spec with an image and these keys.
+    /// Return the field that is rejected in a spec with an image and these keys.
     fn refused(keys: &Value) -> Option<String> {
         let reference = format!("redis@sha256:{}", "ab".repeat(32));
         let mut spec = json!({

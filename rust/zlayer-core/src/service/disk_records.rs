@@ -1,4 +1,5 @@
-//! What the log knows of the workers' disks beyond its volumes: found data, and the disks that a restore has left unknown.
+//! The control state's record of the workers' disks: data that belongs to no volume, and the disks
+//! whose contents are unknown after a restore.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,17 +26,18 @@ const FOUND_ON_NODE_MAX: usize = 500;
 pub struct DiskNote {
     /// Id of the node.
     pub node_id: NodeId,
-    /// The copies; they replace those that were recorded.
+    /// The copies, which replace those recorded for the node.
     pub found: Vec<DiskVolume>,
-    /// Its worker has reported to the leader, so the disk is known again after a restore.
+    /// Whether the node's worker has reported to the leader, so that its disk is known again after
+    /// a restore.
     pub is_reported: bool,
 }
 
-/// Found data by node, and the nodes that may have some.
+/// Data that belongs to no volume, by node, and the nodes that may have such data.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DiskRecords {
-    /// The copies that no volume's record named when they were noted.
+    /// The copies that belonged to no volume when they were recorded.
     pub found: BTreeMap<NodeId, Vec<DiskVolume>>,
     /// The nodes of a restored backup that have not reported since.
     pub unreported: BTreeSet<NodeId>,
@@ -58,7 +60,7 @@ impl DiskRecords {
             || self.on(note.node_id) != self.within_limits(note)
     }
 
-    /// Record a note, as far as there is room.
+    /// Record a note, truncated to the limits.
     pub(crate) fn take(&mut self, note: &DiskNote) {
         match self.within_limits(note) {
             [] => self.found.remove(&note.node_id),

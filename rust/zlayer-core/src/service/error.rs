@@ -16,7 +16,7 @@ pub enum ServiceError {
     NoVersion {
         /// Version that was asked for.
         version: u64,
-        /// Versions that there are, joined by commas.
+        /// The existing versions, separated by commas.
         known: String,
     },
     /// There is no such slot.
@@ -24,7 +24,7 @@ pub enum ServiceError {
     NoSlot {
         /// Slot that was asked for.
         slot: u32,
-        /// Slots that there are.
+        /// Number of slots that the service has.
         wanted: u32,
     },
     /// The slot has two replicas.

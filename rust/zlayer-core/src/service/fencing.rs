@@ -2,7 +2,8 @@
 
 use super::spec::{Disconnect, Spec};
 
-/// The two deadlines of a replica with `disconnect.stop_on_worker_after`, in milliseconds after the end of its worker's lease.
+/// The two deadlines of a replica with `disconnect.stop_on_worker_after`, in milliseconds after the
+/// end of its worker's lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fencing {
     /// When the replica gets its stop signal.
@@ -14,8 +15,8 @@ pub struct Fencing {
 impl Fencing {
     /// Return the deadlines; none for a replica that may outlive the lease.
     ///
-    /// The replica must be gone before the cluster may start its successor. Where that leaves no time after
-    /// `stop_on_worker_after`, the stop begins earlier, by half of that time at most.
+    /// The replica must be gone before the cluster may start its successor. If that leaves no time
+    /// after `stop_on_worker_after`, the stop begins earlier, by at most half of that setting.
     pub fn new(policy: &Disconnect, is_singleton: bool, stop_timeout_ms: u64) -> Option<Self> {
         let (stop_after_ms, lost_after_ms) =
             (policy.stop_on_worker_after_ms?, policy.lost_after_ms);
@@ -33,7 +34,7 @@ impl Fencing {
 }
 
 impl Spec {
-    /// Return when a worker without a lease ends a replica of this version; none for never.
+    /// Return when a worker without a lease stops a replica of this version; none if it never does.
     pub fn fencing(&self) -> Option<Fencing> {
         Fencing::new(&self.disconnect, self.singleton, self.update.stop_within_ms)
     }

@@ -37,7 +37,7 @@ pub struct SecretUse<'a> {
     pub secret: &'a str,
     /// Name of the variable or the file; empty for the login of an image.
     pub name: &'a str,
-    /// Whether that is a variable.
+    /// Whether `name` is a variable, as opposed to a file.
     pub is_variable: bool,
 }
 
@@ -82,7 +82,7 @@ pub(super) fn check(
             return invalid(&format!("env_from_secret.{name}"), "is also set in env");
         }
     }
-    // A worker joins these names to a folder.
+    // A worker appends these names to a directory's path.
     if files.keys().any(|name| !is_word(name, b"_-.") || name == "." || name == "..") {
         return invalid("files", "names of letters, digits, '_', '-' and '.', without a folder");
     }

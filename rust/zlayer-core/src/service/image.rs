@@ -15,7 +15,7 @@ const REFERENCE_BYTES_MAX: usize = 456;
 /// Maximum number of architectures of an image.
 const ARCHES_MAX: usize = 16;
 
-/// An image in a registry. A version has the same content on all nodes, whatever becomes of its tag.
+/// An image in a registry. A version has the same content on all nodes, even if the tag is moved.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -27,7 +27,8 @@ pub struct Image {
     pub digests: BTreeMap<String, String>,
     /// Name of the secret with the registry's login.
     pub secret: Option<String>,
-    /// The words of `run` are arguments of the image's entrypoint. Without any, the image's command is used.
+    /// Whether the words of `run` are arguments of the image's entrypoint. If there are no words,
+    /// the image's command is used.
     pub keeps_entrypoint: bool,
 }
 

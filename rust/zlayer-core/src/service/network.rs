@@ -1,4 +1,4 @@
-//! The private networks of a declaration, and its ports in and out of them.
+//! The private networks of a declaration, with its internal and published ports.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -27,10 +27,11 @@ const FIRST_AUTO_PORT: u16 = 20_000;
 pub struct Network {
     /// Names of the networks, within the project.
     pub names: Vec<String>,
-    /// Further names of the service in them.
+    /// Additional names of the service in these networks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub aliases: Vec<String>,
-    /// The named ports in its namespace. They replace `place.ports`, which are ports of the node.
+    /// The named ports in the replica's namespace. They replace `place.ports`, which are ports of
+    /// the node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<PortDemand>,
     /// Node ports that are forwarded to the service.
@@ -38,12 +39,12 @@ pub struct Network {
     pub publish: Vec<PublishedPort>,
 }
 
-/// A port of a node that leads to a service's replicas there.
+/// A node port that is forwarded to a service's replicas on that node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct PublishedPort {
-    /// The node's IPv4 address at which it is open; absent for all.
+    /// The node's IPv4 address on which the port is open; absent for all addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<String>"))]
     pub address: Option<Ipv4Text>,
@@ -80,7 +81,7 @@ impl Network {
             .collect()
     }
 
-    /// Return a network that both are in, if they are of one project.
+    /// Return the name of a network that both declarations join. They must be in the same project.
     pub fn common_with(&self, other: &Self) -> Option<&String> {
         self.names.iter().find(|name| other.names.contains(name))
     }

@@ -1,4 +1,4 @@
-//! Why a version was made, and from what.
+//! The message and git commit that describe a version.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,14 +8,15 @@ use super::error::{ServiceError, invalid};
 /// with a suffix).
 const CHARS_MAX: (usize, usize) = (200, 80);
 
-/// Why a version was made, and from what. Changing only the note does not create a new version.
+/// The message and git commit of a version. Changing only the note does not create a new version.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct VersionNote {
     /// A one-line description; may be empty.
     pub message: String,
-    /// The git commit of its file, with `-dirty` if there were uncommitted changes; may be empty.
+    /// The git commit of the service's file, with `-dirty` if there were uncommitted changes; may
+    /// be empty.
     pub commit: String,
     /// Only in a request: `FOLDER/FILE`, which stands for the file that declares the service.
     /// Requires feature level 6.

@@ -20,7 +20,8 @@ pub(crate) fn no_earlier_run(name: &str) -> ServiceError {
 }
 
 impl ServiceRecord {
-    /// Return the number and the record of the run from which a declaration with `only` takes the other tasks.
+    /// Return the number and the record of the run from which a declaration with `only` takes the
+    /// other tasks.
     pub(super) fn run_to_carry_over(
         &self,
         new: &Spec,
@@ -50,7 +51,8 @@ impl ServiceRecord {
         invalid(FIELD, reason)
     }
 
-    /// Limit the run of a declaration that has just been carried out. An unchanged or scheduled job gets a run for that.
+    /// Limit the run of a declaration that has just been applied to the tasks in `only`. An
+    /// unchanged or scheduled job gets a new run for that.
     pub(super) fn run_only(
         &mut self,
         only: &Only,

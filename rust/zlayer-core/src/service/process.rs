@@ -90,8 +90,8 @@ pub enum Probe {
     },
     /// A program in the replica's environment; exit code 0 is healthy.
     Exec(Vec<String>),
-    /// A probe over TLS, or at a given address. It is a variant of its own so that a worker that does not know it refuses
-    /// the replica, instead of probing something else.
+    /// A probe over TLS, or at a given address. It is a separate variant so that an older worker
+    /// rejects the replica, instead of probing something else.
     Endpoint {
         /// The protocol.
         scheme: Scheme,
@@ -134,7 +134,8 @@ pub struct Restart {
     pub jitter_thousandths: u32,
     /// Run time after which the restart delay is reset, in milliseconds.
     pub reset_after_ms: u64,
-    /// Restarts in a row without a good run after which the replica has failed; none for never.
+    /// Consecutive restarts without a good run after which the replica has failed; none for no
+    /// limit.
     pub give_up_after: Option<u32>,
 }
 
@@ -171,9 +172,9 @@ impl Default for Restart {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Logs {
-    /// Size at which a file is followed by the next one, bytes.
+    /// Size at which a log file is rotated, bytes.
     pub max_bytes: u64,
-    /// Files that are kept.
+    /// Number of log files that are kept.
     pub files: u32,
     /// Time for which the output is kept after the replica's end, milliseconds.
     pub keep_stopped_ms: u64,

@@ -39,21 +39,22 @@ const WEIGHT_MIN: usize = 10;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ServiceRecord {
-    /// Number of the service, never given again.
+    /// Id of the service, which is never reused.
     pub id: ServiceId,
     /// Name, unique among the existing services.
     pub name: String,
-    /// Index of the log entry that changed it last.
+    /// Index of the log entry that last changed the service.
     #[serde(default)]
     pub revision: u64,
-    /// Whether it is to run.
+    /// Whether the service should run.
     #[serde(default)]
     pub intent: Intent,
-    /// Replicas that are wanted while it runs. A change is no new version.
+    /// Desired number of replicas while the service runs. Changing it creates no new version.
     pub wanted: u32,
     /// Versions by number, oldest first.
     ///
-    /// Behind a pointer: a map's smallest node has room for eleven values, and most jobs have one version.
+    /// Behind a pointer: a map's smallest node has room for eleven values, and most jobs have one
+    /// version.
     pub versions: BTreeMap<u64, Arc<VersionRecord>>,
     /// The rollout to the newest version.
     pub rollout: Rollout,
@@ -61,27 +62,30 @@ pub struct ServiceRecord {
     /// a job.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub history: Vec<u64>,
-    /// The version that waits for its needs. The rollout stays with the one before it, if there is any.
+    /// The version that is waiting for its dependencies. Meanwhile the rollout stays on the
+    /// previous version, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting: Option<Box<WaitingVersion>>,
-    /// Addresses of needed services. They are no part of a version, so a rollback does not return to an old one.
+    /// Addresses of the services in `needs`. They are not part of a version, so a rollback does not
+    /// restore an old address.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub addresses: BTreeMap<String, Address>,
     /// Slots that have replicas.
     pub slots: BTreeMap<u32, SlotRecord>,
-    /// Highest fence of any replica so far; of a singleton, since the last restore.
+    /// Highest fence of any replica so far; for a singleton, since the last restore.
     pub highest_fence: u64,
-    /// Replicas that ended: the last one of each slot, the newest at the end. Their nodes keep their output for a while.
+    /// The last replica that ended in each slot, oldest first. Their nodes keep their output for a
+    /// while.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former: Vec<FormerReplica>,
-    /// Runs and schedule, if it is a job.
+    /// Runs and schedule, if the service is a job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<JobRecord>,
-    /// The file that it was last applied from, as in [`VersionNote::source`]; empty if that is
+    /// The file that the service was last applied from, as in [`VersionNote::source`]; empty if
     /// unknown. Requires feature level 6.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub source: String,
-    /// Its stable address in private networks. Requires feature level 7.
+    /// The service's stable address in private networks. Requires feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_number: Option<HostNumber>,
 }
@@ -104,16 +108,17 @@ pub enum Intent {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct VersionRecord {
-    /// What was declared.
+    /// The declaration.
     pub spec: Spec,
     /// Time at which the version was declared.
     pub at_ms: UnixMs,
     /// Name of the operator who declared the version, for display.
     pub by: String,
-    /// For each secret that it names, the id of the value that its replicas get. Empty while it can't have replicas.
+    /// For each secret that the version uses, the id of the value that its replicas get. Empty
+    /// while the version can't have replicas.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub secrets: BTreeMap<String, String>,
-    /// Why it was made, and from what.
+    /// The version's message and git commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<Box<VersionNote>>,
 }
@@ -122,7 +127,7 @@ pub struct VersionRecord {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SlotRecord {
-    /// In order of their fences.
+    /// The slot's replicas, in order of their fences.
     pub replicas: Vec<ReplicaRecord>,
 }
 
@@ -130,24 +135,25 @@ pub struct SlotRecord {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReplicaRecord {
-    /// Number that grows with each start in the log, over all services.
+    /// Fencing token: a number that grows with each replica start in the log, across all services.
     pub fence: u64,
-    /// Version that it runs.
+    /// Version that the replica runs.
     pub version: u64,
     /// The node, ports and devices allocated to the replica.
     pub grant: Allocation,
     /// The replica is to be stopped. Its resources are freed only after it has ended.
     pub stopping: bool,
-    /// Why it is to be stopped. Requires feature level 7.
+    /// Why the replica is to be stopped. Requires feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_cause: Option<StopCause>,
     /// The replica is moving: it is stopped once a replica on another node has replaced it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leaving: bool,
-    /// Its address in private networks. Requires feature level 7.
+    /// The replica's address in private networks. Requires feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_number: Option<HostNumber>,
-    /// Its tasks, if it is a job's. Boxed: it is larger than all the rest, and most replicas have none.
+    /// The replica's tasks, if it belongs to a job. Boxed, because a lane is larger than all other
+    /// fields together, and most replicas have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lane: Option<Box<Lane>>,
 }
@@ -156,21 +162,21 @@ pub struct ReplicaRecord {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FormerReplica {
-    /// Slot that it filled.
+    /// Slot that the replica filled.
     pub slot: u32,
-    /// Its fence.
+    /// Fence of the replica.
     pub fence: u64,
-    /// Version that it ran.
+    /// Version that the replica ran.
     pub version: u64,
-    /// Node that it ran on.
+    /// Node that the replica ran on.
     pub node: NodeId,
-    /// Why it was stopped or given up. Requires feature level 7.
+    /// Why the replica was stopped or abandoned. Requires feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_cause: Option<StopCause>,
 }
 
 impl VersionRecord {
-    /// Make a version. The control state chooses the values of its secrets.
+    /// Create a version. The control state chooses the values of its secrets.
     pub fn new(mut spec: Spec, at_ms: UnixMs, by: &str) -> Self {
         spec.take_only();
         let note = spec.note.take().and_then(VersionNote::kept);
@@ -179,7 +185,7 @@ impl VersionRecord {
 }
 
 impl ServiceRecord {
-    /// Remember which file a declaration came from, if it says so.
+    /// Record the file that a declaration came from, if its note names one.
     pub(crate) fn note_source(&mut self, spec: &Spec) -> Result<(), ServiceError> {
         let Some(note) = spec.note.as_ref().filter(|note| !note.source.is_empty()) else {
             return Ok(());
@@ -203,7 +209,8 @@ impl ServiceRecord {
         })
     }
 
-    /// Return the declarations that replicas may run: the target's, both of an unfinished rollout, and one that waits.
+    /// Return the declarations that replicas may run: that of the target, both of an unfinished
+    /// rollout, and that of a waiting version.
     pub fn current_specs(&self) -> impl Iterator<Item = &Spec> {
         let rollout = &self.rollout;
         let versions = match rollout.phase {
@@ -214,7 +221,8 @@ impl ServiceRecord {
         versions.into_iter().flatten().chain(waiting).filter_map(|version| self.spec(version).ok())
     }
 
-    /// Return the declarations that may get replicas without a further request to a job: a finished one has none.
+    /// Return the declarations that may get replicas without a further request. A finished job has
+    /// none.
     pub fn pending_specs(&self) -> impl Iterator<Item = &Spec> {
         let is_ongoing =
             self.job.is_none() || self.job_spec().is_some_and(|job| job.schedule.is_some());
@@ -246,7 +254,8 @@ impl ServiceRecord {
         WEIGHT_MIN + self.slots.len()
     }
 
-    /// The version that a replica's worker prepares while the replica still runs; none if there is nothing to prepare.
+    /// The version that a replica's worker prepares while the replica still runs; none if there is
+    /// nothing to prepare.
     pub fn successor_of(&self, replica: &ReplicaRecord) -> Option<u64> {
         let target = self.rollout.target();
         let is_replaced = replica.version != target && !replica.stopping;
@@ -257,7 +266,8 @@ impl ServiceRecord {
         next.spec.needs_preparation_after(&current.spec).then_some(target)
     }
 
-    /// The node of a slot's newest replica, or of its last one as far as that is remembered.
+    /// Return the node of a slot's newest replica, or of its last former replica if that is still
+    /// recorded.
     pub fn last_node(&self, slot: u32) -> Option<NodeId> {
         match self.slots.get(&slot) {
             Some(record) => record.replicas.last().map(|replica| replica.grant.node),
@@ -265,7 +275,7 @@ impl ServiceRecord {
         }
     }
 
-    /// Find the replicas with these fences, by slot, in at most one pass over all.
+    /// Find the replicas with these fences, by slot, in at most one pass over all replicas.
     pub fn replicas_among<'a>(
         &self,
         fences: impl IntoIterator<Item = &'a u64>,
@@ -275,7 +285,8 @@ impl ServiceRecord {
         self.replicas().filter(move |(_, replica)| fences.contains(&replica.fence)).take(count)
     }
 
-    /// Find a replica by its fence, in a pass over all. For several, use [`ServiceRecord::replicas_among`].
+    /// Find a replica by its fence, with a linear scan. For several replicas, use
+    /// [`ServiceRecord::replicas_among`].
     pub fn replica(&self, fence: u64) -> Option<(u32, &ReplicaRecord)> {
         self.replicas().find(|(_, replica)| replica.fence == fence)
     }

@@ -1,4 +1,4 @@
-//! How long the runs of a temporary job are kept for the sake of their results.
+//! Retention of a temporary job's runs for the sake of their results.
 
 use crate::job::{LeftFiles, RunRecord};
 use crate::names::qualified::{DEFAULT, project_of};
@@ -10,7 +10,8 @@ impl ServiceRecord {
     /// Return until when a finished run is retained for its results; none if it has no results, or
     /// its version does not ask for that.
     ///
-    /// Files on nodes and checkpoints count as long as they are there. Outputs count until `keep_for` after they were fetched.
+    /// Files on nodes and checkpoints count as long as they are there. Outputs count until
+    /// `keep_for` after they were fetched.
     pub fn results_kept_until(&self, run: &RunRecord) -> Option<UnixMs> {
         let spec = self.spec(run.version).ok()?.job.as_deref()?;
         let latest = run.ended_ms?.0.saturating_add(spec.keep_results_for_ms?);
@@ -52,7 +53,7 @@ impl ServiceRecord {
         runs.find(|(_, run)| run.is_changed_by(left)).map(|(number, _)| *number)
     }
 
-    /// Record what workers have reported of the files of lanes.
+    /// Record the workers' reports of the files that lanes have left.
     pub(super) fn record_left(&mut self, reports: &[LeftFiles]) {
         for left in reports {
             if let Some(number) = self.run_with_news(left)

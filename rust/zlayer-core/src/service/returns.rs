@@ -1,4 +1,4 @@
-//! A service's return to a declaration that it had before a release.
+//! Reverts a service to the declaration that it had before an application's release.
 
 use crate::job::JobVerb;
 use crate::names::qualified::local_name;
@@ -11,21 +11,24 @@ use super::spec::Spec;
 use super::verb::ServiceVerb;
 
 impl Spec {
-    /// Whether it declares a job without a schedule, for which a new declaration is also a new run.
+    /// Whether the spec declares a job without a schedule, for which a new declaration also starts
+    /// a new run.
     pub fn runs_once(&self) -> bool {
         self.is_job() && self.job.as_ref().is_none_or(|job| job.schedule.is_none())
     }
 }
 
 impl ServiceRecord {
-    /// Return the declaration that a failed update would go back to, or else the one that is rolled out.
+    /// Return the declaration that a failed update would go back to, or else the one that is rolled
+    /// out.
     pub(crate) fn proven_spec(&self) -> Result<&Spec, ServiceError> {
         let former = self.rollout.former().filter(|_| self.rollout.phase != Phase::Done);
         self.spec(former.unwrap_or(self.rollout.target()))
     }
 
-    /// Roll an earlier declaration out again, also if no version has it any more. It does not wait for its needs: the newest run of
-    /// a needed job may be the one that has failed. No run of a job follows.
+    /// Roll an earlier declaration out again, even if no retained version has it. The rollout does
+    /// not wait for its dependencies, because the newest run of a needed job may be the one that
+    /// failed. A job gets no new run.
     ///
     /// # Errors
     /// [`ServiceError`]; the service may be changed in part, so work on a copy.
@@ -62,13 +65,13 @@ impl ServiceRecord {
             self.return_to(number)?;
             self.forget_versions();
         }
-        // `scale` would go by the newest version, which is the one that is given up.
+        // `scale` would check against the newest version, which is the version being abandoned.
         let wanted = replicas.unwrap_or(self.wanted);
         self.wanted = if spec.singleton { wanted.min(1) } else { wanted };
         Ok(())
     }
 
-    /// Cancel the runs from this number on, as far as none of their tasks has started.
+    /// Cancel the runs from this number on that have not started any task.
     pub(crate) fn cancel_unbegun(&mut self, first: u64, at_ms: UnixMs) -> Result<(), ServiceError> {
         let runs = self.job.iter().flat_map(|job| job.runs.range(first..));
         let unstarted = runs.filter(|(_, run)| run.started_ms.is_none() && run.ended_ms.is_none());

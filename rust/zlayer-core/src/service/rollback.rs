@@ -10,7 +10,7 @@ use super::error::{ServiceError, invalid};
 use super::record::ServiceRecord;
 use super::verb::ServiceVerb;
 
-/// Level that brought [`ServiceRecord::history`].
+/// Feature level that introduced [`ServiceRecord::history`].
 pub(crate) const VERSION_HISTORY_LEVEL: u32 = 6;
 
 /// What a rollback that names no version does.
@@ -69,10 +69,12 @@ impl ServiceRecord {
         }
     }
 
-    /// Return the verb for the log that makes [`ServiceRecord::rollback`] happen. Servers of every release apply it alike.
+    /// Return the log verb that performs [`ServiceRecord::rollback`]. Servers of every release
+    /// apply it in the same way.
     ///
     /// # Errors
-    /// [`ServiceError::Invalid`] for a second rollback, unless the rollout goes back: every verb would change something.
+    /// [`ServiceError::Invalid`] for a second rollback, unless the rollout is already a rollback:
+    /// no verb would leave the service unchanged.
     pub fn rollback_verb(&self) -> Result<ServiceVerb, ServiceError> {
         let to = match self.rollback() {
             Rollback::MadeAlready if !self.rollout.goes_back => {
@@ -97,7 +99,8 @@ impl ServiceRecord {
         )
     }
 
-    /// Return the last version that was rolled out in full before the target, and has other settings.
+    /// Return the last version that was rolled out in full before the target, and has other
+    /// settings.
     pub fn earlier_version(&self) -> Option<u64> {
         let target = self.rollout.target();
         self.history_until(target)
@@ -110,7 +113,8 @@ impl ServiceRecord {
         self.proven().map(|version| self.history_until(version)).unwrap_or_default()
     }
 
-    /// Return the history as it is once `version` has been rolled out: a return undoes the versions after it.
+    /// Return the history as it will be once `version` has been rolled out. Returning to a version
+    /// drops the versions after it.
     fn history_until(&self, version: u64) -> Vec<u64> {
         let mut history = self.history.clone();
         history.retain(|past| self.versions.contains_key(past));

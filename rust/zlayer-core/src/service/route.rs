@@ -1,4 +1,4 @@
-//! The requests that a proxy sends to a service.
+//! Routes: the hosts and paths for which a proxy forwards requests to a service.
 
 use serde::{Deserialize, Serialize};
 
@@ -17,14 +17,15 @@ pub(crate) const MIDDLEWARES_LEVEL: FeatureLevel = 6;
 /// Maximum length in bytes of a host (by RFC 1035), a path and a middleware.
 const TEXT_MAX: usize = 253;
 
-/// The requests that a proxy sends to a service. Its texts have no character that is special in a proxy's rules.
+/// The requests that a proxy forwards to a service. No field may contain a character that is
+/// special in a proxy's rules.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Route {
     /// Host names, in lower case.
     pub hosts: Vec<String>,
-    /// `/`, or a path without a final slash. All below it is included.
+    /// `/`, or a path without a final slash. All paths below it are included.
     pub path: String,
     /// Name of the port that gets the requests.
     pub port: String,
@@ -34,19 +35,19 @@ pub struct Route {
 }
 
 impl Route {
-    /// Return the first of its hosts that another route has too.
+    /// Return the first host that this route shares with `other`.
     pub(crate) fn common_host(&self, other: &Self) -> Option<&String> {
         self.hosts.iter().find(|host| other.hosts.contains(host))
     }
 
-    /// Whether it matches a request for this host and path.
+    /// Whether the route matches a request for this host and path.
     pub(crate) fn matches(&self, host: &str, path: &str) -> bool {
         let rest = path.strip_prefix(self.path.trim_end_matches('/'));
         self.hosts.iter().any(|declared| declared == host)
             && rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 
-    /// Whether its requests pass this middleware. `NAME` is short for `NAME@file`.
+    /// Whether the route's requests pass through this middleware. `NAME` is short for `NAME@file`.
     pub(crate) fn passes(&self, middleware: &str) -> bool {
         let name = middleware.trim_end_matches("@file");
         self.middlewares.iter().any(|declared| declared.trim_end_matches("@file") == name)

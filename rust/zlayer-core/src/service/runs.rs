@@ -1,4 +1,5 @@
-//! The changes of a service that is a job: verbs, outcomes, and tasks for its lanes.
+//! Changes to a service that is a job: users' verbs, task outcomes, and the assignment of tasks to
+//! lanes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,18 +17,18 @@ use super::error::{ServiceError, invalid};
 use super::record::{Intent, ReplicaRecord, ServiceRecord};
 
 impl ServiceRecord {
-    /// Return what the newest version declares of the job; none for a service.
+    /// Return the job settings of the newest version; none for a service.
     pub fn job_spec(&self) -> Option<&JobSpec> {
         self.versions.get(&self.rollout.target())?.spec.job.as_deref()
     }
 
-    /// Return the owner of a run: who asked for it, or who declared the schedule.
+    /// Return the owner of a run: the user who requested it, or who declared the schedule.
     pub fn owner_of<'a>(&'a self, run: &'a RunRecord) -> &'a str {
         let version = self.versions.get(&run.version).filter(|_| run.by.is_empty());
         version.map_or(&run.by, |version| &version.by)
     }
 
-    /// Return the unfinished runs that belong to others than the owner of the newest version.
+    /// Return the unfinished runs whose owner is not the owner of the newest version.
     pub fn runs_of_others(&self) -> impl Iterator<Item = u64> {
         let owner = self.target_owner();
         let runs = self.job.iter().flat_map(JobRecord::unfinished);
@@ -52,22 +53,22 @@ impl ServiceRecord {
             || self.lanes().any(|(_, replica, _)| replica.fence == fence)
     }
 
-    /// Return the hash and the size of what the servers store for it: the artifacts of its versions, and the outputs and
-    /// checkpoints of its runs.
+    /// Return the hash and the size of each file that the servers store for the service: the
+    /// artifacts of its versions, and the outputs and checkpoints of its runs.
     pub fn stored(&self) -> impl Iterator<Item = (&str, u64)> {
         let named = self.versions.values().flat_map(|version| version.spec.stored());
         let outputs = self.outputs().chain(self.needed_outputs());
         named.chain(outputs.map(|output| (&*output.sha256, output.size)))
     }
 
-    /// Return the outputs of other jobs that its runs read.
+    /// Return the outputs of other jobs that this job's runs read.
     pub fn needed_outputs(&self) -> impl Iterator<Item = &Output> {
         let runs = self.job.iter().flat_map(|job| job.runs.values());
         let by_job = runs.flat_map(|run| run.needed_outputs.values());
         by_job.flat_map(|outputs| outputs.values().map(AsRef::as_ref))
     }
 
-    /// Have a run that was just added wait for the needs of its version.
+    /// Make a run that was just added wait for the dependencies of its version.
     fn hold_new_run(&mut self) {
         if let Some(run) = self.job.as_mut().and_then(|job| job.runs.values_mut().next_back())
             && run.needs.is_none()
@@ -77,13 +78,14 @@ impl ServiceRecord {
         }
     }
 
-    /// Return the outputs and the checkpoints of all its runs.
+    /// Return the outputs and the checkpoints of all runs.
     pub fn outputs(&self) -> impl Iterator<Item = &Output> {
         let runs = self.job.iter().flat_map(|job| job.runs.values());
         runs.flat_map(|run| &run.history).flat_map(History::archives)
     }
 
-    /// Return the checkpoints of the tasks that a lane has, each with its task's sequence number in the lane.
+    /// Return the checkpoints of the tasks that a lane has, each with its task's sequence number in
+    /// the lane.
     pub fn checkpoints_of<'a>(&'a self, lane: &'a Lane) -> impl Iterator<Item = (u64, &'a Output)> {
         let history = self.job.as_ref().and_then(|job| job.runs.get(&lane.run)?.history.as_ref());
         history.into_iter().flat_map(|history| {
@@ -125,7 +127,8 @@ impl ServiceRecord {
         Ok(())
     }
 
-    /// Follow a new declaration: it replaces the runs that have not begun, and runs once unless it has a schedule.
+    /// Update the runs for a new declaration: cancel those that have not started, and add a run
+    /// unless the job has a schedule.
     pub(super) fn follow_declaration(
         &mut self,
         former: Option<&JobSpec>,
@@ -137,7 +140,8 @@ impl ServiceRecord {
         };
         let job = self.job.get_or_insert_default();
         job.cancel(|_, run| run.started_ms.is_none());
-        // Planning anew would drop an instant that is due, or repeat one if the clock has gone back.
+        // Recomputing an unchanged schedule would drop an instant that is due, or repeat one if the
+        // clock has gone back.
         let former = former.and_then(|former| former.schedule.as_ref());
         if former.zip(schedule.as_ref()).is_none_or(|(old, new)| !old.has_same_instants(new)) {
             (job.next_run_ms, job.planned_ms) = (None, None);
@@ -282,7 +286,7 @@ impl ServiceRecord {
         }
     }
 
-    /// Let the runs remember the lanes that hold their tasks, after these have got new fences.
+    /// Record in each run the lanes that hold its tasks, after those lanes got new fences.
     pub(super) fn trace_lanes(&mut self) {
         let Some(job) = &mut self.job else { return };
         for (&slot, record) in &self.slots {
@@ -308,7 +312,7 @@ impl ServiceRecord {
         self.job.iter_mut().filter(|_| step.keeps_history).for_each(JobRecord::begin_histories);
     }
 
-    /// Give back the retries that were lost on the nodes that a step excuses.
+    /// Refund the retries that were used on the nodes that a step excuses.
     pub fn excuse(&mut self, step: &JobStep) {
         for &(number, node) in &step.excuse {
             if let Some(run) = self.job.as_mut().and_then(|job| job.run_mut(number))
@@ -319,7 +323,8 @@ impl ServiceRecord {
         }
     }
 
-    /// End cancelled tasks, and the runs and the attempts of gangs that are over; return whether there were any.
+    /// End cancelled tasks, finished runs and finished gang attempts. Returns whether there were
+    /// any.
     pub fn conclude_runs(&mut self, at_ms: UnixMs) -> bool {
         let lanes = self.lanes().filter(|(_, _, lane)| !lane.tasks.is_empty());
         let busy: BTreeSet<u64> = lanes.map(|(_, _, lane)| lane.run).collect();
@@ -355,7 +360,7 @@ impl ServiceRecord {
 
     /// Apply the part of a step that comes after its replicas were started.
     pub(super) fn apply_assignments(&mut self, step: &JobStep) -> Result<(), ServiceError> {
-        // For a run that the schedule has just added.
+        // Repeated here, for a run that the schedule has just added.
         self.begin_histories(step);
         for NewLane { slot, run, gang } in &step.lanes {
             let lane = Lane { run: *run, gang: gang.clone(), ..Lane::default() };
@@ -392,7 +397,8 @@ impl ServiceRecord {
         Ok(())
     }
 
-    /// Give the lane in a slot the tasks from `first` on, or else the lowest that are ready.
+    /// Assign `count` tasks to the lane in a slot: those from `first` on, or else the lowest that
+    /// are ready.
     fn assign_tasks(
         &mut self,
         slot: u32,

@@ -1,7 +1,8 @@
 //! Volumes that the services and jobs of a project share.
 //!
-//! Each is recorded, stored and copied as the only volume in slot 0 of a service `_NAME`, which no real service can be called.
-//! So identities, holds and found data are those of any named volume.
+//! Each shared volume is recorded, stored and copied as the only volume in slot 0 of a
+//! pseudo-service `_NAME`, which is not a valid service name. Identities, holds and found data
+//! therefore work as for any named volume.
 
 use crate::names::qualified::{is_qualified, local_name, sibling};
 
@@ -10,7 +11,8 @@ pub fn shared_key(service: &str, name: &str) -> String {
     sibling(service, &format!("_{name}"))
 }
 
-/// Return the name of the shared volume that is recorded under this key; none for the name of a service.
+/// Return the name of the shared volume that is recorded under this key; none for the name of a
+/// service.
 pub fn shared_name(key: &str) -> Option<&str> {
     local_name(key).strip_prefix('_')
 }

@@ -108,7 +108,7 @@ impl ServiceRecord {
             lane: None,
         };
         let replicas = &mut self.slots.entry(slot).or_default().replicas;
-        // A vector would make room for four, and most slots have one.
+        // `push` would allocate space for four replicas, and most slots have one.
         replicas.reserve_exact(1);
         replicas.push(replica);
         Ok(())

@@ -24,7 +24,8 @@ use super::volumes::{Volume, VolumeOwner};
 
 /// The specification of one version of a service.
 ///
-/// A new key, here or in a nested type, needs a feature level: [`crate::feature_level::spec_levels`] has the steps.
+/// A new key, here or in a nested type, needs a feature level:
+/// [`crate::feature_level::spec_levels`] has the steps.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -33,7 +34,7 @@ pub struct Spec {
     /// Whether this is a replicated service, a per-node service or a job.
     #[serde(default)]
     pub kind: Kind,
-    /// Two replicas of it may never run at once.
+    /// Whether two replicas must never run at the same time.
     #[serde(default)]
     pub singleton: bool,
     /// How a replica is run.
@@ -50,10 +51,11 @@ pub struct Spec {
     /// Name of the user that a replica runs as; none for the worker's own.
     #[serde(default)]
     pub user: Option<String>,
-    /// Name of its project; empty in `default`. The leader sets it.
+    /// Name of the service's project; empty in `default`. The leader sets this field.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub project: String,
-    /// Name of the token whose own account is `user`; empty if it runs as its project's account. The leader sets it.
+    /// Name of the token whose own account is `user`; empty if the service runs as its project's
+    /// account. The leader sets this field.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub owner: String,
     /// Whether the resources that are granted are limits.
@@ -102,14 +104,16 @@ pub struct Spec {
     /// Python packages that the worker installs for the program.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requirements: Option<Requirements>,
-    /// Packages are installed as uv or pip would, with the project itself. The leader sets it, once all nodes are new
-    /// enough; without it, they are installed as at feature level 4.
+    /// Whether packages are installed as uv or pip would, including the project itself. The leader
+    /// sets this field once all nodes are new enough; without it, packages are installed as at
+    /// feature level 4.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub exact_requirements: bool,
-    /// Services that have to be healthy, and jobs that have to have succeeded, before it starts.
+    /// Services that must be healthy, and jobs that must have succeeded, before this service
+    /// starts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub needs: Vec<String>,
-    /// Only in a request: the note of the version, if the request makes one.
+    /// Only in a request: the note of the new version, if the request creates one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<Box<VersionNote>>,
     /// Variables whose values are secrets: the name of the secret for each.
@@ -118,7 +122,7 @@ pub struct Spec {
     /// Files that each replica gets, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub files: BTreeMap<String, ReplicaFile>,
-    /// The paths at which a container sees some of those files too, by their names.
+    /// Additional paths at which a container sees some of `files`, by file name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub files_at: BTreeMap<String, String>,
     /// A command that each worker runs once in a copy of the artifact; replicas get the result.
@@ -130,17 +134,20 @@ pub struct Spec {
     /// The requests that a proxy sends to the replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub route: Option<Box<Route>>,
-    /// Those `files` that are certificates, each with the file of its private key. A worker checks that the two fit.
+    /// The `files` that are certificates, each with the file of its private key. A worker checks
+    /// that the two match.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub certificates: BTreeMap<String, String>,
-    /// A replica is unhealthy while the route's port listens on loopback alone and its node has another address. The leader
-    /// sets it in new versions, once all nodes are new enough; without it, that is only a warning.
+    /// A replica is unhealthy while the route's port listens on loopback alone and its node has
+    /// another address. The leader sets it in new versions, once all nodes are new enough; without
+    /// it, that is only a warning.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reachable_route: bool,
     /// Grants of each replica's own identity; without any, a replica has no identity.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allow: Vec<Grant>,
-    /// Tasks, retries and schedule of a job. It implies the kind `job`, and that kind implies the defaults.
+    /// Tasks, retries and schedule of a job. It implies the kind `job`, and that kind implies the
+    /// defaults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<Box<JobSpec>>,
 }
@@ -177,7 +184,7 @@ pub enum Run {
     Exec(Vec<String>),
     /// A function `module:function`, in a process of the worker's interpreter.
     Python(String),
-    /// By programs that embed a worker and asked for the service by its name.
+    /// In the programs that embed a worker and have registered the service's name.
     Attached,
 }
 
@@ -188,7 +195,8 @@ pub enum Run {
 pub struct Disconnect {
     /// Time from the end of the node's lease until its replicas count as lost, milliseconds.
     pub lost_after_ms: u64,
-    /// Time without contact after which the worker stops the replica itself; none for never, milliseconds.
+    /// Time without contact after which the worker stops the replica itself; none for never,
+    /// milliseconds.
     pub stop_on_worker_after_ms: Option<u64>,
     /// Whether lost replicas are replaced on other nodes.
     pub replace: bool,
@@ -201,7 +209,7 @@ impl Default for Disconnect {
 }
 
 impl Spec {
-    /// Declare a service that runs in this way, with everything else as by default.
+    /// Create a spec that runs in this way, with the default for all other settings.
     pub fn new(run: Run) -> Self {
         Self {
             kind: Kind::default(),
@@ -244,17 +252,17 @@ impl Spec {
         }
     }
 
-    /// Whether its replicas run in an image or a sandbox.
+    /// Whether the replicas run in an image or a sandbox.
     pub fn is_contained(&self) -> bool {
         self.sandbox || self.image.is_some()
     }
 
-    /// Whether it declares a job.
+    /// Whether the spec declares a job.
     pub fn is_job(&self) -> bool {
         self.kind == Kind::Job || self.job.is_some()
     }
 
-    /// Fill in what follows from being a job.
+    /// Fill in a job's implied settings: its kind, its defaults, and a gang's master port.
     pub fn complete_job(&mut self) {
         if !self.is_job() || self.kind == Kind::PerNode {
             return;
@@ -273,7 +281,7 @@ impl Spec {
         self.job.as_ref()?.only.as_ref()
     }
 
-    /// Remove that limit, which is no part of a version, and return it.
+    /// Remove and return `only`, which is not part of a version.
     pub fn take_only(&mut self) -> Option<Only> {
         self.job.as_mut()?.only.take()
     }
@@ -285,7 +293,8 @@ impl Spec {
         RetryPolicy { retries, delay_ms, factor_thousandths, max_delay_ms }
     }
 
-    /// Return the hash and the size of each file that the servers store for it: its artifact, and the inputs of a job.
+    /// Return the hash and the size of each file that the servers store for the spec: its artifact,
+    /// and the inputs of a job.
     pub fn stored(&self) -> impl Iterator<Item = (&str, u64)> {
         let artifact = self.artifact.iter().filter(|artifact| artifact.is_stored());
         let inputs =
@@ -301,7 +310,7 @@ impl Spec {
             .map(|(name, _)| name.as_str())
     }
 
-    /// Return the names of the volumes that belong to its project.
+    /// Return the names of the volumes that belong to the project.
     pub fn shared_volumes(&self) -> impl Iterator<Item = &str> {
         self.volumes.iter().filter(|(_, volume)| volume.shared).map(|(name, _)| name.as_str())
     }
@@ -322,7 +331,7 @@ impl Spec {
         Some(VolumeOwner { token: self.owner.clone(), user: user.clone() })
     }
 
-    /// Whether its slots have volumes of their own.
+    /// Whether the slots have their own volumes.
     pub fn has_named_volumes(&self) -> bool {
         self.named_volumes().next().is_some()
     }
@@ -345,7 +354,8 @@ impl Spec {
         declared.chain(host.map(|host| ("Host", &**host))).collect()
     }
 
-    /// Time from the end of a node's lease until its replica is given up, milliseconds; none if it waits for the node.
+    /// Return the time from the end of a node's lease until its replica is abandoned, milliseconds;
+    /// none if the replica waits for the node.
     pub fn given_up_after_ms(&self) -> Option<u64> {
         let policy = &self.disconnect;
         // A singleton may still act, until its worker has stopped it.
@@ -354,7 +364,8 @@ impl Spec {
         policy.replace.then(|| policy.lost_after_ms.max(stopped_after))
     }
 
-    /// Whether a worker that runs `former` has to fetch, install or check something before it can start this version.
+    /// Whether a worker that runs `former` has to fetch, install or check something before it can
+    /// start this version.
     pub fn needs_preparation_after(&self, former: &Self) -> bool {
         // The secrets may differ where the declarations do not.
         if !self.certificates.is_empty() {
@@ -372,7 +383,8 @@ impl Spec {
                 != (&former.artifact, &former.requirements, former.exact_requirements, &former.user)
     }
 
-    /// Whether a worker installs Python packages for it: requirements, or an artifact that is a wheel.
+    /// Whether a worker installs Python packages for the spec: requirements, or an artifact that is
+    /// a wheel.
     pub fn installs_packages(&self) -> bool {
         let is_wheel = |artifact: &Artifact| {
             artifact
@@ -390,7 +402,7 @@ impl Spec {
             .chain(login.map(|secret| SecretUse { secret, name: "", is_variable: false }))
     }
 
-    /// Whether a secret is one of its `certificates`, or the key of one.
+    /// Whether a secret is one of `certificates`, or the private key of one.
     pub(crate) fn is_checked_secret(&self, secret: &str) -> bool {
         let mut names = self.certificates.iter().flat_map(|(certificate, key)| [certificate, key]);
         names.any(
@@ -398,7 +410,7 @@ impl Spec {
         )
     }
 
-    /// The order in which a slot's replicas follow each other, and why it is not the declared one.
+    /// Return the effective update order, and the reason if it differs from the declared order.
     pub fn order(&self) -> (Order, Option<&'static str>) {
         let collision = if self.singleton {
             Some("a singleton never runs twice")

@@ -13,15 +13,17 @@ use crate::rollout::Rollout;
 use crate::workload::needs::NeedsStep;
 use crate::workload::stop_cause::StopCause;
 
-/// One step of a service's replicas. Decided by the leader; applying it decides nothing.
+/// The replica changes of one log entry. The leader decides them, so applying a step involves no
+/// decisions.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ServiceStep {
     /// Changes caused by the service's dependencies, applied first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub needs: Vec<NeedsStep>,
-    /// Lost nodes whose replicas are forgotten, with [`crate::record::NodeRecord::epoch`]. A worker that is back runs what is
-    /// assigned: the step is refused then.
+    /// Lost nodes whose replicas are forgotten, each with its [`crate::record::NodeRecord::epoch`].
+    /// The step is rejected if a node's epoch has changed, because a worker that is back runs its
+    /// assignments.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub lost: BTreeMap<NodeId, u64>,
     /// Fences of replicas to forget: no process is left of them, or they were lost for too long.
@@ -43,7 +45,8 @@ pub struct ServiceStep {
     /// What happens to the runs and tasks of a job.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job: Option<JobStep>,
-    /// Identities of its named volumes to record, after the starts. Requires feature level 6.
+    /// Identities of the service's named volumes to record, after the starts. Requires feature
+    /// level 6.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<VolumeNote>,
 }
@@ -54,7 +57,7 @@ pub struct ServiceStep {
 pub struct NewReplica {
     /// Number of the slot that the replica fills.
     pub slot: u32,
-    /// Version that it runs.
+    /// Version that the replica runs.
     pub version: u64,
     /// The node, ports and devices allocated to the replica.
     pub grant: Allocation,
@@ -73,14 +76,14 @@ impl ServiceStep {
         self.causes.pop_if(|(cause, _)| cause.is_none());
     }
 
-    /// Return the fences that it has a cause for, each with that cause.
+    /// Return each fence that has a stop cause, with that cause.
     pub fn caused(&self) -> impl Iterator<Item = (u64, StopCause)> {
         let causes = self.causes.iter().flat_map(|&(cause, count)| (0..count).map(move |_| cause));
         let fences = self.stop.iter().chain(&self.forget);
         fences.zip(causes).filter_map(|(fence, cause)| Some((*fence, cause?)))
     }
 
-    /// Whether no replica is concerned.
+    /// Whether the step changes no replica.
     pub fn moves_nothing(&self) -> bool {
         [&self.forget, &self.stop, &self.leave].into_iter().all(Vec::is_empty)
             && self.start.is_empty()

@@ -9,7 +9,8 @@ use crate::job::{IndexSet, RANGES_MAX, RunRecord};
 use crate::names::qualified::local_name;
 
 impl ServiceRecord {
-    /// Cancel those of these tasks that have not ended. With `kills`, running ones get no time to stop.
+    /// Cancel the given tasks, unless they have ended. With `kills`, running tasks get no time to
+    /// stop.
     pub(super) fn cancel_tasks(
         &mut self,
         number: u64,
@@ -42,7 +43,7 @@ impl ServiceRecord {
         Ok(())
     }
 
-    /// Interrupt those of these tasks that are running; without `ranges`, all that are.
+    /// Interrupt the given tasks if they are running; without `ranges`, all running tasks.
     pub(super) fn requeue_tasks(
         &mut self,
         number: u64,

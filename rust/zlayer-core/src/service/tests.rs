@@ -72,7 +72,7 @@ fn an_attached_service_is_placed_by_its_name() {
     };
     let mut service = ServiceRecord::new(7, "web", 1, attached("")).unwrap();
     assert_eq!(service.spec(1).unwrap().place.attached, "web");
-    // Shown and declared again, under whatever name, it is the same version.
+    // The version is unchanged when the spec is declared again, whatever `place.attached` contains.
     assert_eq!(service.update(attached("web")), Ok(1));
     assert_eq!(service.update(attached("other")), Ok(1));
     assert_eq!(service.update(version(spec())), Ok(2));

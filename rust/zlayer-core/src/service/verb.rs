@@ -13,17 +13,17 @@ use crate::job::JobVerb;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Verb"))]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum ServiceVerb {
-    /// Declare the service: make it, or roll out what is new.
+    /// Create the service, or roll out a changed declaration.
     Apply {
-        /// Replicas that are wanted; none keeps the number, or stands for 1 for a new service.
+        /// Desired number of replicas; none keeps the current number, or means 1 for a new service.
         #[serde(default)]
         replicas: Option<u32>,
-        /// What is declared.
+        /// The declaration.
         spec: Box<Spec>,
     },
     /// Change the number of replicas.
     Scale {
-        /// Replicas that are wanted.
+        /// Desired number of replicas.
         replicas: u32,
     },
     /// Change the number of replicas by a difference.
@@ -49,7 +49,7 @@ pub enum ServiceVerb {
     },
     /// Move replicas to other nodes where that spreads the service more evenly.
     Rebalance {
-        /// Replicas that are moved at most.
+        /// Maximum number of replicas to move.
         max_moves: u32,
     },
     /// Stop all replicas, then forget the service.

@@ -1,4 +1,5 @@
-//! The changes that an operator makes to a service: its declaration, versions and number of replicas.
+//! The changes that an operator makes to a service: its declaration, versions and number of
+//! replicas.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +34,7 @@ impl VersionRecord {
 }
 
 impl ServiceRecord {
-    /// A service with its first version.
+    /// Create a service with its first version.
     ///
     /// # Errors
     /// [`ServiceError::Invalid`] that names the field.
@@ -162,7 +163,8 @@ impl ServiceRecord {
         Ok(())
     }
 
-    /// Roll a new version out; return its number. The same declaration as the one that is rolled out changes nothing.
+    /// Roll out a new version, and return its number. A declaration that equals the rollout's
+    /// target changes nothing.
     ///
     /// # Errors
     /// [`ServiceError::Invalid`] that names the field.
@@ -172,7 +174,7 @@ impl ServiceRecord {
         if self.waiting.is_some() && self.spec(declared) == Ok(&version.spec) {
             // The waiting version now waits for the newest runs of its dependencies.
             self.wait_for_needs(declared);
-            // Without needs, it has only waited for its route to be taken over.
+            // A version without dependencies was only waiting for its route to be taken over.
             if self.waiting.is_none() {
                 self.roll_out(declared);
             }
@@ -216,7 +218,8 @@ impl ServiceRecord {
         self.forget_versions();
     }
 
-    /// A job's version is not rolled out: each run keeps the one that it was made with.
+    /// Mark a job's rollout as done. A job's version is not rolled out, because each run keeps the
+    /// version that it was created with.
     fn skip_rollout_of_job(&mut self) {
         if self.job_spec().is_some() {
             (self.rollout.from, self.rollout.phase) = (None, Phase::Done);
@@ -226,7 +229,7 @@ impl ServiceRecord {
     /// Roll a former version out again, as a new rollout.
     ///
     /// # Errors
-    /// [`ServiceError::NoVersion`]: it is not known any more.
+    /// [`ServiceError::NoVersion`] if the version is no longer retained.
     pub fn return_to(&mut self, version: u64) -> Result<(), ServiceError> {
         if !self.versions.contains_key(&version) {
             let known: Vec<String> = self.versions.keys().map(u64::to_string).collect();
@@ -245,10 +248,12 @@ impl ServiceRecord {
         }
     }
 
-    /// Return the time that a replica of this version may take to start, whatever `update.healthy_within` says, milliseconds.
+    /// Return the time that a replica of this version may take to start, whatever
+    /// `update.healthy_within` says, milliseconds.
     ///
-    /// A service's first replica is never stopped within `health.start_within`. A replica that moves, restarts or returns with a
-    /// declaration that has run before gets the same time. For an untried declaration the result is 0.
+    /// A service's first replica is never stopped within `health.start_within`. A replica that
+    /// moves, restarts or returns with a declaration that has run before gets the same time. For an
+    /// untried declaration the result is 0.
     pub fn start_allowance_ms(&self, version: u64) -> u64 {
         let Ok(spec) = self.spec(version) else { return 0 };
         let Some(health) = &spec.health else { return 0 };
@@ -257,7 +262,7 @@ impl ServiceRecord {
         if has_run { health.start_within_ms } else { 0 }
     }
 
-    /// Change the number of replicas that are wanted.
+    /// Change the desired number of replicas.
     ///
     /// # Errors
     /// [`ServiceError::Invalid`]: above the limit, or not allowed for this kind of service.

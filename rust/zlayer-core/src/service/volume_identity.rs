@@ -1,7 +1,9 @@
-//! What ties a named volume's record to its data, and how an operator changes that.
+//! Volume identities, which tie a named volume's record to its data, and the operations that change
+//! them.
 //!
-//! Each copy of a volume's data has an id, which its worker keeps beside it. A slot starts only on the copy that the log names.
-//! A move or an import makes a new copy, and switches to it while a [`Hold`] keeps the slot empty.
+//! Each copy of a volume's data has an id, which its worker keeps beside it. A slot starts only on
+//! the copy that the log names. A move or an import makes a new copy, and switches to it while a
+//! [`Hold`] keeps the slot empty.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +25,8 @@ pub const HOLD_MS: u64 = 15_000;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct VolumeIdentity {
-    /// Id of the copy. 0: a worker without identities has made it, so it is the folder of this name on its node.
+    /// Id of the copy. 0 means that a worker without identities created it, so it is the directory
+    /// of this name on its node.
     pub id: u64,
     /// Whether the copy has been created. Until then its worker may create it, and starts no
     /// program on it.
@@ -34,19 +37,19 @@ pub struct VolumeIdentity {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Hold {
-    /// Random number of the operation that has it.
+    /// Random number of the operation that owns the hold.
     pub token: u64,
-    /// Number of its renewals. The leader times them by its own monotonic clock.
+    /// Number of renewals. The leader times them by its own monotonic clock.
     pub renewals: u32,
-    /// When it was taken or renewed.
+    /// When the hold was acquired or last renewed.
     pub renewed_ms: UnixMs,
     /// The data may have been marked as superseded.
     pub is_handed_over: bool,
 }
 
 impl Hold {
-    /// Whether it was renewed recently, by the cluster's time. No data depends on this: a hold that
-    /// is taken over can't switch.
+    /// Whether the hold was renewed recently, by the cluster's time. Data safety does not depend on
+    /// this, because an operation whose hold was taken over can't switch.
     pub fn is_fresh(&self, now: UnixMs) -> bool {
         now.0.abs_diff(self.renewed_ms.0) < HOLD_MS
     }
@@ -67,9 +70,9 @@ pub enum VolumeChange {
     Release,
     /// End the hold, and switch to other copies.
     Switch {
-        /// The node that has them.
+        /// The node that has the copies.
         node_id: NodeId,
-        /// Their ids, by the names of the volumes.
+        /// Ids of the copies, by volume name.
         ids: BTreeMap<String, u64>,
     },
 }
@@ -80,9 +83,9 @@ pub enum VolumeChange {
 pub struct VolumeNote {
     /// Slot of the volume.
     pub slot: u32,
-    /// Its name in the declaration.
+    /// Name of the volume in the declaration.
     pub name: String,
-    /// The node that has its data.
+    /// The node that has the volume's data.
     pub node: NodeId,
     /// Which copy of the data belongs to the volume.
     pub identity: VolumeIdentity,
@@ -96,13 +99,13 @@ pub struct VolumeNote {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct SlotCopies {
-    /// Qualified name of their service, or the key of a shared volume.
+    /// Qualified name of the volumes' service, or the key of a shared volume.
     pub service: String,
-    /// Their slot.
+    /// The slot that has the volumes.
     pub slot: u32,
     /// Random number of the operation that holds the slot.
     pub token: u64,
-    /// Their ids, by the names of the volumes.
+    /// Ids of the copies, by volume name.
     pub ids: BTreeMap<String, u64>,
 }
 
@@ -111,15 +114,15 @@ pub struct SlotCopies {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct DiskVolume {
-    /// Qualified name of its service.
+    /// Qualified name of the volume's service.
     pub service: String,
     /// The slot for which the copy was made.
     pub slot: u32,
-    /// Its name in the declaration.
+    /// Name of the volume in the declaration.
     pub name: String,
     /// Id of the copy.
     pub id: u64,
-    /// If it is the source of a move: the slot's number of failed moves at that time.
+    /// If the copy is the source of a move: the slot's number of failed moves at that time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub superseded_at: Option<u32>,
     /// The copy was received by a move or an import, and has not been put to use.

@@ -1,4 +1,5 @@
-//! Folders that outlive replicas: what a service declares, and which node has those of each slot.
+//! Volumes, the directories that outlive replicas: their declarations, and the node that has those
+//! of each slot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,14 +27,14 @@ pub struct Volume {
     /// An existing path on the node; none for a named volume, which the worker makes for the slot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
-    /// It is one folder of the project, for all services and jobs that name it. Requires feature
-    /// level 6.
+    /// Whether the volume is a single directory of the project, shared by all services and jobs
+    /// that name it. Requires feature level 6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shared: bool,
-    /// A container may not write to it.
+    /// Whether a container mounts the volume read-only.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub read_only: bool,
-    /// Where a container sees it.
+    /// Path at which a container mounts the volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<String>,
     /// Whether a new volume is filled with the files that the image has at that path.
@@ -47,13 +48,13 @@ pub struct Volume {
 pub struct SlotVolumes {
     /// The node, which may have been removed since.
     pub node: NodeId,
-    /// When each was first given to a replica, by name.
+    /// When each volume was first given to a replica, by name.
     pub names: BTreeMap<String, UnixMs>,
-    /// The identities of those that have one, by name. Requires feature level 6, as do the fields
-    /// below.
+    /// The identities of the volumes that have one, by name. Requires feature level 6, as do the
+    /// fields below.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub identities: BTreeMap<String, VolumeIdentity>,
-    /// What keeps the slot without a replica.
+    /// The hold that keeps the slot without a replica, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold: Option<Hold>,
     /// Number of moves that were aborted after their source may have been marked as superseded. A
@@ -73,7 +74,7 @@ pub struct SlotVolumes {
 pub struct VolumeOwner {
     /// Name of the member's token.
     pub token: String,
-    /// Its account.
+    /// The token's account.
     pub user: String,
 }
 
@@ -83,7 +84,7 @@ fn is_zero(number: &u32) -> bool {
 }
 
 impl SlotVolumes {
-    /// Make the record of a slot that has no volumes yet.
+    /// Create the record of a slot that has no volumes yet.
     pub fn on(node: NodeId) -> Self {
         Self {
             node,
@@ -100,7 +101,7 @@ impl SlotVolumes {
         self.identities.get(name).map_or(0, |identity| identity.id)
     }
 
-    /// Whether it has anything that servers before feature level 6 can't read.
+    /// Whether the record has any field that servers before feature level 6 can't read.
     pub fn has_identities(&self) -> bool {
         !self.identities.is_empty()
             || self.hold.is_some()
@@ -108,7 +109,7 @@ impl SlotVolumes {
             || !self.owners.is_empty()
     }
 
-    /// Note whose account a volume is given to; none for the project's.
+    /// Set the member whose account owns a volume; `None` for the project's account.
     pub(crate) fn set_owner(&mut self, name: &str, owner: Option<VolumeOwner>) {
         match owner {
             Some(owner) => self.owners.insert(name.to_owned(), owner),
@@ -125,12 +126,13 @@ impl SlotVolumes {
 }
 
 impl DiskVolume {
-    /// Whether a move or an import has left it: it is superseded, or was never put to use.
+    /// Whether the copy is left over from a move or an import: it is superseded, or was never put
+    /// to use.
     pub fn is_leftover(&self) -> bool {
         self.is_staged || self.superseded_at.is_some()
     }
 
-    /// Whether its names are valid ones, and so are safe to show.
+    /// Whether the copy's names are valid, and therefore safe to display.
     pub fn is_valid(&self) -> bool {
         may_hold(&self.service, self.slot, &self.name) && is_volume_name(&self.name) && self.id != 0
     }
@@ -139,17 +141,18 @@ impl DiskVolume {
 /// The named volumes of a service, by slot.
 pub type ServiceVolumes = BTreeMap<u32, SlotVolumes>;
 
-/// All named volumes, by the name of their service, which may have been removed. A clone shares them.
+/// All named volumes, by the name of their service, which may have been removed. A clone shares
+/// them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Volumes(Arc<BTreeMap<String, Arc<ServiceVolumes>>>);
 
 impl Volumes {
-    /// Whether there are none.
+    /// Whether there are no volumes.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether one is a clone of the other, and neither has changed since.
+    /// Whether `other` is a clone of this value, and neither has changed since.
     pub fn is_shared_with(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }

@@ -14,12 +14,13 @@ use super::record::ServiceRecord;
 use super::verb::ServiceVerb;
 
 impl ServiceRecord {
-    /// Return the version that was asked for last: the one that waits for its needs, or else the rollout's target.
+    /// Return the most recently declared version: the version that waits for its dependencies, or
+    /// else the rollout's target.
     pub fn declared(&self) -> u64 {
         self.waiting.as_ref().map_or(self.rollout.target(), |waiting| waiting.version)
     }
 
-    /// Return the version that a verb was about, once it is carried out.
+    /// Return the version that a verb concerned, after the verb has been applied.
     pub fn version_after(&self, verb: &ServiceVerb) -> u64 {
         if matches!(verb, ServiceVerb::Apply { .. }) {
             self.declared()
@@ -28,7 +29,8 @@ impl ServiceRecord {
         }
     }
 
-    /// Whether a declaration that leads to `after` changes nothing, and leaves nothing to try again.
+    /// Whether a declaration that leads to `after` changes nothing, and leaves nothing to try
+    /// again.
     pub fn is_up_to_date(&self, after: &Self) -> bool {
         let outline = |service: &Self| {
             (
@@ -47,15 +49,16 @@ impl ServiceRecord {
         is_same && !is_stuck && !after.withdraws_update()
     }
 
-    /// Whether the declaration that has just been applied withdraws an update that was rolled back. It can't if both
-    /// declare the same, as when a secret's new value has failed.
+    /// Whether the declaration that has just been applied withdraws an update that was rolled back.
+    /// It cannot if both versions have the same spec, as when a secret's new value has failed.
     pub fn withdraws_update(&self) -> bool {
         self.rollout.phase == Phase::RolledBack
             && self.spec(self.declared()) == self.spec(self.rollout.target())
             && self.spec(self.declared()) != self.spec(self.rollout.to)
     }
 
-    /// Whether its first version waits for its needs, so that it has no replicas.
+    /// Whether the service's first version waits for its dependencies, so that there are no
+    /// replicas yet.
     pub fn waits_to_begin(&self) -> bool {
         self.waiting.as_ref().is_some_and(|waiting| waiting.version == self.rollout.target())
     }
@@ -75,7 +78,7 @@ impl ServiceRecord {
         self.spec(version).ok()?.job.as_ref()?.needs_tasks.get(name).map(Vec::as_slice)
     }
 
-    /// Whether one of its runs waits for single tasks of this job.
+    /// Whether any run waits for individual tasks of the job `name`.
     pub fn awaits_tasks_of(&self, name: &str) -> bool {
         let mut runs = self.job.iter().flat_map(JobRecord::unfinished);
         runs.any(|(_, run)| run.waits_for_needs() && self.needed_tasks(run.version, name).is_some())
@@ -91,7 +94,8 @@ impl ServiceRecord {
         variables.filter(|(name, _)| !is_set_by_spec(name)).collect()
     }
 
-    /// Return the IP address of each needed service by its name, for the file `hosts` of a version in a container.
+    /// Return the IP address of each needed service by its name, for the file `hosts` of a version
+    /// in a container.
     pub fn address_hosts(&self, version: u64) -> BTreeMap<String, String> {
         let spec = self.spec(version).ok().filter(|spec| spec.is_contained());
         let names = spec.into_iter().flat_map(|spec| &spec.needs);
@@ -101,7 +105,7 @@ impl ServiceRecord {
             .collect()
     }
 
-    /// Make a change that the leader has decided.
+    /// Apply a dependency change that the leader has decided.
     ///
     /// # Errors
     /// [`ServiceError`]; the service may be changed in part, so work on a copy.

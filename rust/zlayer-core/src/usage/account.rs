@@ -1,4 +1,4 @@
-//! Who uses resources, and the unit of their use.
+//! Accounts, which resource usage is charged to, and the unit of that usage.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,7 +6,8 @@ use crate::project::project_of;
 use crate::resources::Amounts;
 use crate::service::ServiceRecord;
 
-/// Bytes in the unit that memory is counted in over time. In bytes, a terabyte would overflow within hours.
+/// Unit in which memory is integrated over time, in bytes. Counted in bytes, a terabyte would
+/// overflow within hours.
 pub const MEMORY_UNIT: u64 = 1 << 20;
 
 /// An owner in a project.

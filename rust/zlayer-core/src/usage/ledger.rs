@@ -1,6 +1,7 @@
-//! What each account has reserved, and for how long.
+//! The ledger of the resources that each account has reserved, and for how long.
 //!
-//! All servers must get the same figures, so floats are only added, multiplied, divided and rounded.
+//! All servers must get the same figures, so floats are only added, multiplied, divided and
+//! rounded.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,13 +28,14 @@ const MEAN_LIFE_MS: f64 = HOUR_MS as f64 * std::f64::consts::LOG2_E;
 /// Age up to which usage is kept by the hour; older usage is kept by the day.
 const HOURLY_MS: u64 = 2 * DAY_MS;
 
-/// Periods of an account. An hour or a day takes two at most, so they cover 100 days or more.
+/// Maximum number of periods per account. An hour or a day takes at most two, so they cover 100
+/// days or more.
 const PERIODS_MAX: usize = 300;
 
 /// Number of accounts beyond which the longest-idle account is forgotten.
 const ACCOUNTS_MAX: usize = 2_000;
 
-/// What each account has reserved, and for how long.
+/// The resources that each account has reserved, and for how long.
 #[derive(Debug, Clone, Default)]
 pub struct Ledger {
     accounts: BTreeMap<Account, Arc<AccountRecord>>,
@@ -51,7 +53,8 @@ pub(crate) struct AccountRecord {
     /// The part of `held` that lanes hold.
     #[serde(skip)]
     held_by_jobs: Amounts,
-    /// Usage by its jobs, decayed. Services don't count: they never yield, so their owner's jobs would never get a turn.
+    /// Exponentially decayed usage by the account's jobs. Services don't count: they never yield,
+    /// so their owner's jobs would never get a turn.
     recent: ResourceTime,
     /// Oldest first. A period that crosses the end of an hour or a day had the same amounts
     /// throughout.
@@ -70,7 +73,8 @@ impl Period {
     }
 }
 
-/// Return the start of the hour of `at`, or of its day in UTC if it is more than two days before `now`.
+/// Return the start of the hour of `at`, or of its day in UTC if it is more than two days before
+/// `now`.
 pub fn period_start(at: UnixMs, now: UnixMs) -> UnixMs {
     let length = if now.0.saturating_sub(at.0) > HOURLY_MS { DAY_MS } else { HOUR_MS };
     UnixMs(at.0 - at.0 % length)
@@ -134,7 +138,7 @@ pub fn holdings(service: &ServiceRecord) -> impl Iterator<Item = (Account, Amoun
 }
 
 impl Ledger {
-    /// Make the ledger of these records and services. An account without a record starts `now`.
+    /// Build the ledger from these records and services. An account without a record starts `now`.
     pub(crate) fn restored<'a>(
         records: Vec<(Account, AccountRecord)>,
         services: impl Iterator<Item = &'a Arc<ServiceRecord>>,
@@ -150,7 +154,8 @@ impl Ledger {
         ledger
     }
 
-    /// Return the ledger of a restored cluster. The time between its backup and `now` is not charged.
+    /// Return the ledger of a restored cluster. The time between its backup and `now` is not
+    /// charged.
     pub(crate) fn resumed<'a>(
         &self,
         services: impl Iterator<Item = &'a Arc<ServiceRecord>>,
@@ -177,7 +182,7 @@ impl Ledger {
         Arc::make_mut(self.accounts.entry(account).or_insert_with(new))
     }
 
-    /// Follow the change of a service.
+    /// Update the ledger for a service that changes from `before` to `after`.
     pub(crate) fn replace(
         &mut self,
         before: Option<&ServiceRecord>,
@@ -205,7 +210,7 @@ impl Ledger {
         }
     }
 
-    /// Drop what a clock that was ahead has charged after `to`.
+    /// Remove the usage after `to`, which was charged by a clock that was ahead.
     pub(crate) fn cut_times(&mut self, to: UnixMs) {
         for record in self.accounts.values_mut().filter(|record| record.at_ms > to) {
             let record = Arc::make_mut(record);
@@ -231,7 +236,8 @@ impl Ledger {
         self.records().map(move |(account, record)| (account, record.recent(now)))
     }
 
-    /// Return what each account has used up to `now`. That is exact if `since` is a [`period_start`].
+    /// Return what each account has used up to `now`. That is exact if `since` is a
+    /// [`period_start`].
     pub fn used(
         &self,
         since: UnixMs,
@@ -251,7 +257,8 @@ impl Ledger {
 mod tests {
     use super::*;
 
-    /// Return the ledger of one account that has held a core from time 0 on, with a change at each of these times.
+    /// Return the ledger of one account that has held a core from time 0 on, with a change at each
+    /// of these times.
     fn one_core(times: impl Iterator<Item = u64>) -> Ledger {
         let mut ledger = Ledger::default();
         let record = ledger.record(Account { project: "p".into(), owner: "o".into() }, UnixMs(0));

@@ -1,7 +1,8 @@
 //! The resource time that projects and owners have used.
 //!
-//! The [`Ledger`] is part of the control state. It is derived from the entries that start and forget replicas, so it needs no
-//! entries of its own, and a new leader continues where the previous one stopped.
+//! The [`Ledger`] is part of the control state. It is derived from the entries that start and
+//! forget replicas, so it needs no entries of its own, and a new leader continues where the
+//! previous one stopped.
 
 mod account;
 mod ledger;

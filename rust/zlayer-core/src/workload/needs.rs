@@ -1,4 +1,5 @@
-//! What a run, or a new version of a service, waits for.
+//! Dependencies (`needs`): the jobs and services that a run, or a new version of a service, waits
+//! for.
 //!
 //! The leader binds each name in `needs` to a run or a version, and records their state
 //! (`scheduling/needs`). So the order holds without the caller and across elections, and applying
@@ -11,10 +12,10 @@ use serde::{Deserialize, Serialize};
 use crate::level_range::FeatureLevel;
 use crate::resources::ServiceId;
 
-/// Level that brought needs.
+/// Feature level that introduced `needs`.
 pub const NEEDS_LEVEL: FeatureLevel = 5;
 
-/// Level that brought [`NeedsStep::Revive`].
+/// Feature level that introduced [`NeedsStep::Revive`].
 pub const REVIVAL_LEVEL: FeatureLevel = 6;
 
 /// Maximum number of needs of a service, and below feature level 7 of a job.
@@ -27,7 +28,7 @@ pub const JOB_NEEDS_MAX: usize = 1_000;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Needs {
-    /// What each name stands for. A job that has yet to get its run is missing.
+    /// The run or version that each name is bound to. A job that has no run yet is absent.
     pub bound: BTreeMap<String, Bound>,
     /// The combined state of all needs.
     pub state: NeedsState,
@@ -37,11 +38,12 @@ pub struct Needs {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Bound {
-    /// Id of the job or service: a later one of the same name counts from 1 again.
+    /// Id of the job or service. A later job or service of the same name numbers its runs and
+    /// versions from 1 again.
     pub id: ServiceId,
     /// Number of the run or the version; 0 for any version.
     pub number: u64,
-    /// The run has succeeded. That stays true when it expires.
+    /// Whether the run has succeeded. This stays true after the run has expired.
     pub is_met: bool,
 }
 
@@ -57,12 +59,12 @@ pub enum NeedsState {
     /// A need has failed; the text says which. A run is cancelled, while a version continues if a
     /// retry succeeds.
     Failed(String),
-    /// All are met.
+    /// All needs are met.
     Met,
 }
 
 impl Needs {
-    /// Say why they are not met.
+    /// Describe why the needs are not met; none if they are.
     pub fn reason(&self) -> Option<&str> {
         match &self.state {
             NeedsState::New => Some("waiting for its needs"),
@@ -71,7 +73,8 @@ impl Needs {
         }
     }
 
-    /// Return the number of the run or version of each need that may be the reason; none once all are met.
+    /// Return the run or version number of each need that may still be unmet; empty once all are
+    /// met.
     pub fn awaited(&self) -> BTreeMap<String, u64> {
         let open = self.bound.iter().filter(|(_, bound)| !bound.is_met && self.reason().is_some());
         open.map(|(name, bound)| (name.clone(), bound.number)).collect()
@@ -89,7 +92,7 @@ impl Needs {
 pub struct WaitingVersion {
     /// Number of the version.
     pub version: u64,
-    /// What it waits for.
+    /// The dependencies that the version waits for.
     pub needs: Needs,
 }
 
@@ -104,9 +107,10 @@ impl std::fmt::Display for WaitingVersion {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Address {
-    /// IP address of its node; its name, in a private network that both are in.
+    /// IP address of the replica's node, or the service's name if both are in the same private
+    /// network.
     pub host: String,
-    /// Its ports, by name.
+    /// The replica's ports, by name.
     pub ports: BTreeMap<String, u16>,
 }
 
@@ -127,7 +131,8 @@ pub fn variable_name(name: &str) -> String {
     name.to_ascii_uppercase().replace(['-', '.'], "_")
 }
 
-/// One change that needs make to a record. These follow the entry's verb, and precede the rest of its step.
+/// A change that dependencies make to a service's record. These changes are applied after the
+/// entry's verb, and before the rest of its step.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum NeedsStep {
@@ -141,7 +146,8 @@ pub enum NeedsStep {
     Address(String, Address),
     /// Replicas are replaced, since the needed service with this name has moved.
     Restart(String),
-    /// The run with this number is reopened if it has ended, and revives the runs that were cancelled for it.
+    /// The run with this number is reopened if it has ended, and revives the runs that were
+    /// cancelled for it.
     Revive(u64),
 }
 

@@ -13,13 +13,13 @@ pub const STOP_CAUSES_LEVEL: FeatureLevel = 7;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum StopCause {
-    /// A new version replaces it.
+    /// A new version replaces the replica.
     Update,
-    /// An earlier version replaces it.
+    /// An earlier version replaces the replica.
     Rollback,
     /// The service is restarted.
     Restart,
-    /// One of its secrets has a new value.
+    /// One of the replica's secrets has a new value.
     Secret,
     /// The service has fewer slots now.
     ScaleDown,
@@ -29,31 +29,31 @@ pub enum StopCause {
     Removed,
     /// The replica has failed, or has not become healthy in time.
     Failed,
-    /// Its node is drained.
+    /// The replica's node is drained.
     Drain,
-    /// Its node is drained with `--force`.
+    /// The replica's node is drained with `--force`.
     ForcedDrain,
-    /// Its worker is shutting down.
+    /// The replica's worker is shutting down.
     WorkerShutdown,
     /// The service is rebalanced.
     Rebalance,
-    /// Its node no longer suits a `per_node` service.
+    /// The replica's node no longer suits a `per_node` service.
     NodeUnsuited,
-    /// Its slot or its data went to another replica while its node was out of contact.
+    /// The replica's slot or data went to another replica while its node was out of contact.
     Replaced,
-    /// One of its volumes is exported, imported or moved.
+    /// One of the replica's volumes is exported, imported or moved.
     VolumeCopy,
-    /// Its node is removed from the cluster.
+    /// The replica's node is removed from the cluster.
     NodeRemoved,
     /// The cluster is restored from a backup.
     Restore,
-    /// Its node was out of contact for too long, so its tasks run elsewhere.
+    /// The replica's node was out of contact for too long, so its tasks run elsewhere.
     NodeLost,
-    /// Its run or its task is cancelled.
+    /// The replica's run or task is cancelled.
     Cancelled,
     /// A run with a higher priority needs the replica's resources.
     Preempted,
-    /// Another member of its gang has failed, or was stopped or lost.
+    /// Another member of the replica's gang has failed, or was stopped or lost.
     GangBroken,
     /// A job's replica has finished its tasks, and gets no more.
     Idle,
@@ -62,7 +62,7 @@ pub enum StopCause {
 }
 
 impl StopCause {
-    /// Return the name that it has in JSON, in events and on the wire.
+    /// Return the cause's name in JSON, in events and on the wire.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Update => "update",
@@ -93,7 +93,7 @@ impl StopCause {
 
     /// Return the cause with this name; none if this release does not know it.
     pub fn from_name(name: &str) -> Option<Self> {
-        // Most assignments have none, and an error allocates its message.
+        // Most assignments have no cause, and building an error would allocate its message.
         if name.is_empty() {
             return None;
         }

@@ -7,8 +7,9 @@ pub const LEASES_MAX: u32 = 1 << 30;
 
 /// Identifies a lease by its slot in the table and that slot's generation.
 ///
-/// A generation has 24 bits and skips 0, so the handle 0 is never valid. It wraps after 16,777,215 leases in one slot,
-/// and a handle of exactly that age would match again. Free slots are reused in FIFO order to make that rare.
+/// A generation has 24 bits and skips 0, so the handle 0 is never valid. It wraps after 16,777,215
+/// leases in one slot, and a handle of exactly that age would match again. Free slots are reused in
+/// FIFO order to make that rare.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LeaseHandle {
     slot: u32,
@@ -38,7 +39,8 @@ impl LeaseHandle {
         (self.generation as u64) << 32 | self.slot as u64
     }
 
-    /// The inverse of [`Self::as_u64`]. Any number is accepted; an invalid one gives a stale handle.
+    /// The inverse of [`Self::as_u64`]. Any number is accepted; an invalid one gives a stale
+    /// handle.
     #[must_use]
     pub const fn from_u64(handle: u64) -> Self {
         Self { slot: handle as u32, generation: (handle >> 32) as u32 }

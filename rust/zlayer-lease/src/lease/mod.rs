@@ -6,9 +6,9 @@
 //!   grant, expire ─> LeaseTable ─> Wheel   when each slot is checked next   one owner
 //! ```
 //!
-//! A renewal writes one atomic word, and never touches the timing wheel. When a bucket of the wheel fires, its renewed
-//! leases are re-armed (at most once per window), and the others are due. A lease's deadline never decreases, so the
-//! wheel may check a lease too early, but never too late.
+//! A renewal writes one atomic word, and never touches the timing wheel. When a bucket of the wheel
+//! fires, its renewed leases are re-armed (at most once per window), and the others are due. A
+//! lease's deadline never decreases, so the wheel may check a lease too early, but never too late.
 //!
 //! Source: hashed and hierarchical timing wheels, Varghese and Lauck 1987, scheme 7.
 

@@ -1,9 +1,10 @@
 //! The lock-free array of deadlines, shared by all threads that renew leases.
 //!
-//! Each slot is one atomic word, `generation:24 | key:40`. The key is the deadline in milliseconds, offset so that the
-//! table's origin has the key `KEY_ORIGIN`. Moving the origin therefore shifts all deadlines at once. Key 0 marks a
-//! vacant slot, which stores the generation of its next lease. Every change is a compare-and-swap of the whole word, so
-//! a renewal that races with expiry either saves the lease or finds it stale.
+//! Each slot is one atomic word, `generation:24 | key:40`. The key is the deadline in milliseconds,
+//! offset so that the table's origin has the key `KEY_ORIGIN`. Moving the origin therefore shifts
+//! all deadlines at once. Key 0 marks a vacant slot, which stores the generation of its next lease.
+//! Every change is a compare-and-swap of the whole word, so a renewal that races with expiry either
+//! saves the lease or finds it stale.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,17 +17,19 @@ use crate::time::MonoMs;
 const KEY_BITS: u32 = 40;
 /// Largest key: a deadline 26.1 years after the origin. Later deadlines are clamped to it.
 const KEY_MAX: u64 = (1 << KEY_BITS) - 1;
-/// Key of a deadline at the origin. It lets shifts move the origin up to 8.7 years past the clock; earlier deadlines
-/// are clamped.
+/// Key of a deadline at the origin. It lets shifts move the origin up to 8.7 years past the clock;
+/// earlier deadlines are clamped.
 pub(super) const KEY_ORIGIN: u64 = 1 << (KEY_BITS - 2);
 /// Largest generation.
 const GENERATION_MAX: u32 = (1 << (64 - KEY_BITS)) - 1;
-/// log2 of the first chunk's slots, which take 32 KiB. Each further chunk is twice as large.
+/// Base-2 logarithm of the number of slots in the first chunk, which takes 32 KiB. Each further
+/// chunk is twice as large.
 const FIRST_CHUNK_BITS: u32 = 12;
 /// Enough doubling chunks for `LEASES_MAX` slots.
 const CHUNKS: usize = 19;
 
-/// The part of a lease table that renewals use. Chunks are added as the table grows, and never move.
+/// The part of a lease table that renewals use. Chunks are added as the table grows, and never
+/// move.
 pub struct LeaseSlots {
     /// Time of `KEY_ORIGIN`. Set at the first grant, later only raised by shifts.
     origin: AtomicU64,
@@ -49,9 +52,10 @@ impl LeaseSlots {
 
     /// Moves a lease's deadline to `now + window_ms`, and returns the resulting deadline.
     ///
-    /// A deadline never decreases: if the holder was already promised a later one, that is kept and returned. A lease
-    /// that is overdue but not yet expired can be renewed. A renewal that races with a shift may be shifted too.
-    /// Deadlines are clamped to 26 years after the table's first grant.
+    /// A deadline never decreases: if the holder was already promised a later one, that is kept and
+    /// returned. A lease that is overdue but not yet expired can be renewed. A renewal that races
+    /// with a shift may be shifted too. Deadlines are clamped to 26 years after the table's first
+    /// grant.
     ///
     /// Lock-free: one load and one compare-and-swap unless other threads renew the same lease.
     ///
@@ -88,8 +92,8 @@ impl LeaseSlots {
         }
     }
 
-    /// Renews each handle as [`Self::renew`] does. Appends the stale handles to `failed`, and returns the number of
-    /// renewed leases.
+    /// Renews each handle as [`Self::renew`] does. Appends the stale handles to `failed`, and
+    /// returns the number of renewed leases.
     pub fn renew_many(
         &self,
         handles: &[u64],
@@ -197,8 +201,8 @@ impl LeaseSlots {
         false
     }
 
-    /// Reads a consistent pair of origin and word. An older origin would make a renewal too long. A newer one could
-    /// report a shifted deadline for a lease that ended before the shift.
+    /// Reads a consistent pair of origin and word. An older origin would make a renewal too long. A
+    /// newer one could report a shifted deadline for a lease that ended before the shift.
     #[inline]
     fn load_with_origin(&self, cell: &AtomicU64) -> (u64, u64) {
         let mut origin = self.origin.load(Ordering::Acquire);
@@ -280,7 +284,8 @@ mod tests {
 
     use super::*;
 
-    /// A slot with a lease until `deadline`, in a table whose first grant was at time 0.
+    /// Returns slots with one lease that lasts until `deadline`, in a table whose first grant was
+    /// at time 0.
     fn one_lease(deadline: u64) -> (LeaseSlots, LeaseHandle) {
         let slots = LeaseSlots::new(10, 0);
         let handle = slots.occupy(0, slots.key_at(MonoMs(deadline)));

@@ -2,8 +2,8 @@
 
 /// Counters since the table was created, and the gauge `live`.
 ///
-/// `live == granted - expired - revoked`. Renewals are not counted, because all renewing threads would contend for that
-/// counter's cache line.
+/// `live == granted - expired - revoked`. Renewals are not counted, because all renewing threads
+/// would contend for that counter's cache line.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LeaseStats {
     /// Leases held now.

@@ -26,11 +26,12 @@ pub struct Expired {
 
 /// Leases with O(1) grant, renewal and revocation, and an exact expiry order.
 ///
-/// `expire` ends exactly the leases whose deadline is at or before `now`, in order of (deadline, slot). Deadlines are
-/// clamped to 26 years after the first grant. `now` must come from one monotonic clock; a value below an earlier one is
-/// harmless, and expires nothing new.
+/// `expire` ends exactly the leases whose deadline is at or before `now`, in order of (deadline,
+/// slot). Deadlines are clamped to 26 years after the first grant. `now` must come from one
+/// monotonic clock; a value below an earlier one is harmless, and expires nothing new.
 ///
-/// A lease takes 16 bytes. The table has one owner, but any thread can renew through [`LeaseSlots`].
+/// A lease takes 16 bytes. The table has one owner, but any thread can renew through
+/// [`LeaseSlots`].
 pub struct LeaseTable {
     slots: Arc<LeaseSlots>,
     wheel: Wheel,
@@ -44,15 +45,15 @@ pub struct LeaseTable {
 }
 
 impl LeaseTable {
-    /// Creates a table for at most `capacity_max` leases, capped at [`LEASES_MAX`]. Memory is allocated as leases are
-    /// granted.
+    /// Creates a table for at most `capacity_max` leases, capped at [`LEASES_MAX`]. Memory is
+    /// allocated as leases are granted.
     #[must_use]
     pub fn new(capacity_max: u32) -> Self {
         Self::with_seed(capacity_max, 0)
     }
 
-    /// As [`Self::new`], but `seed` selects the first generation. Use a random seed if handles can outlive the table,
-    /// so that they are stale in its successor.
+    /// As [`Self::new`], but `seed` selects the first generation. Use a random seed if handles can
+    /// outlive the table, so that they are stale in its successor.
     #[must_use]
     pub fn with_seed(capacity_max: u32, seed: u32) -> Self {
         Self {
@@ -88,8 +89,8 @@ impl LeaseTable {
         Ok(handle)
     }
 
-    /// Grants `count` leases until `now + window_ms` and appends their handles to `out`; all or
-    /// none.
+    /// Grants `count` leases until `now + window_ms`, and appends their handles to `out`. On an
+    /// error, no lease is granted.
     ///
     /// # Errors
     /// [`LeaseError::Full`] if fewer than `count` slots are free.
@@ -111,7 +112,7 @@ impl LeaseTable {
         Ok(())
     }
 
-    /// Renew a lease as [`LeaseSlots::renew`] does.
+    /// Renews a lease as [`LeaseSlots::renew`] does.
     ///
     /// # Errors
     /// [`LeaseError::Stale`] when the lease is no longer held.
@@ -125,7 +126,7 @@ impl LeaseTable {
         self.slots.renew(handle, now, window_ms)
     }
 
-    /// Renew a batch as [`LeaseSlots::renew_many`] does.
+    /// Renews a batch as [`LeaseSlots::renew_many`] does.
     pub fn renew_many(
         &mut self,
         handles: &[u64],
@@ -137,7 +138,7 @@ impl LeaseTable {
         self.slots.renew_many(handles, now, window_ms, failed)
     }
 
-    /// Return a lease's deadline as [`LeaseSlots::deadline`] does.
+    /// Returns a lease's deadline as [`LeaseSlots::deadline`] does.
     #[must_use]
     pub fn deadline(&self, handle: LeaseHandle) -> Option<MonoMs> {
         self.slots.deadline(handle)
@@ -157,8 +158,8 @@ impl LeaseTable {
         Ok(())
     }
 
-    /// Ends at most `max` leases that are due at `now`, in order of (deadline, slot), and appends them to `out`.
-    /// Returns whether more are due. A frozen table expires nothing.
+    /// Ends at most `max` leases that are due at `now`, in order of (deadline, slot), and appends
+    /// them to `out`. Returns whether more are due. A frozen table expires nothing.
     pub fn expire(&mut self, now: MonoMs, max: usize, out: &mut Vec<Expired>) -> bool {
         self.expire_each(now, max, &mut |lease| out.push(lease))
     }
@@ -216,7 +217,8 @@ impl LeaseTable {
         expired
     }
 
-    /// Expires the lease in `slot`, without updating the wheel. Returns false if a concurrent renewal won.
+    /// Expires the lease in `slot`, without updating the wheel. Returns false if a concurrent
+    /// renewal won.
     #[inline]
     fn try_expire(
         &mut self,
@@ -258,8 +260,9 @@ impl LeaseTable {
 
     /// Returns a time before which no lease is due, which is when to call [`Self::expire`] next.
     ///
-    /// The time is exact unless the wheel's next bucket has more than 128 leases. Then it is the start of that bucket,
-    /// whose width is 256 ms, 65 s or 4.7 h, depending on its level. Returns `None` if the table is empty or frozen.
+    /// The time is exact unless the wheel's next bucket has more than 128 leases. Then it is the
+    /// start of that bucket, whose width is 256 ms, 65 s or 4.7 h, depending on its level. Returns
+    /// `None` if the table is empty or frozen.
     pub fn next_deadline(&mut self) -> Option<MonoMs> {
         if self.frozen_at.is_some() {
             return None;
@@ -271,14 +274,15 @@ impl LeaseTable {
             .map(|key| slots.time_at(key))
     }
 
-    /// Postpones every deadline by `ms` in O(1). Use it for time in which no heartbeat could be received.
+    /// Postpones every deadline by `ms` in O(1). Use it for time in which no heartbeat could be
+    /// received.
     pub fn shift_by(&mut self, ms: u64) {
         self.slots.shift(ms);
         self.stats.shifted_ms = self.stats.shifted_ms.saturating_add(ms);
     }
 
-    /// Extends every lease to at least `now + window(handle)` milliseconds, plus an offset below `spread_ms` that grows
-    /// evenly in slot order. No deadline decreases. O(slots).
+    /// Extends every lease to at least `now + window(handle)` milliseconds, plus an offset below
+    /// `spread_ms` that grows evenly in slot order. No deadline decreases. O(slots).
     pub fn promote(&mut self, now: MonoMs, window: impl Fn(LeaseHandle) -> u64, spread_ms: u64) {
         self.postpone_while_frozen(now);
         let live = self.stats().live.max(1);
@@ -286,26 +290,29 @@ impl LeaseTable {
         for slot in 0..self.used {
             let Some(handle) = self.slots.handle(slot) else { continue };
             let offset_ms = (u128::from(spread_ms) * u128::from(rank) / u128::from(live)) as u64;
-            // Only the owner ends leases, so this one is still held.
+            // Only the table's owner ends leases, so this lease is still held.
             let _ = self.slots.renew(handle, now, window(handle).saturating_add(offset_ms));
             rank += 1;
         }
     }
 
-    /// Stops the time of all leases. Grants, renewals and revocations continue. Idempotent.
+    /// Pauses expiry for all leases. Grants, renewals and revocations continue. Idempotent.
     ///
-    /// Until the thaw, renew through the table: a renewal through [`LeaseSlots`] is extended by the whole freeze.
+    /// Until the thaw, renew through the table: a renewal through [`LeaseSlots`] is extended by the
+    /// whole freeze.
     pub fn freeze(&mut self, now: MonoMs) {
         self.frozen_at.get_or_insert(now);
     }
 
-    /// Resumes expiry. Each lease has the time that it had left at the freeze, or the window of a later renewal.
+    /// Resumes expiry. Each lease has the time that it had left at the freeze, or the window of a
+    /// later renewal.
     pub fn thaw(&mut self, now: MonoMs) {
         self.postpone_while_frozen(now);
         self.frozen_at = None;
     }
 
-    /// Postpones all deadlines by the frozen time so far, so that a deadline that is set next does not receive it too.
+    /// Postpones all deadlines by the time spent frozen so far, so that a deadline that is set
+    /// afterwards is not extended by that time too.
     fn postpone_while_frozen(&mut self, now: MonoMs) {
         if let Some(since) = self.frozen_at.filter(|since| *since < now) {
             self.shift_by(now.since(since));
@@ -350,7 +357,8 @@ impl LeaseTable {
         assert_eq!(live, granted - expired - revoked, "every lease that was granted is somewhere");
     }
 
-    /// Returns the (key, slot) of the next lease up to `key_due`. Re-arms the renewed slots that it passes.
+    /// Returns the (key, slot) of the next lease up to `key_due`. Re-arms the renewed slots that it
+    /// passes.
     fn next_due(&mut self, key_due: u64) -> Option<(u64, u32)> {
         loop {
             let (armed, slot) = self.wheel.first_due().filter(|&(key, _)| key <= key_due)?;

@@ -1,11 +1,12 @@
 //! A hierarchical timing wheel with intrusive lists. It schedules the next check of each live slot.
 //!
-//! Four levels of 256 buckets count ticks of 256 ms, and so cover all 40-bit keys. Read a tick as four base-256 digits:
-//! a slot is at the level of the highest digit in which its tick differs from the wheel's position. So all of level 0
-//! comes before level 1, and so on. Slots whose tick has been reached move to the ordered set `due`, which makes the
-//! order exact within a tick.
+//! Four levels of 256 buckets count ticks of 256 ms, and so cover all 40-bit keys. Read a tick as
+//! four base-256 digits: a slot is at the level of the highest digit in which its tick differs from
+//! the wheel's position. So all of level 0 comes before level 1, and so on. Slots whose tick has
+//! been reached move to the ordered set `due`, which makes the order exact within a tick.
 //!
-//! With this tick, the usual windows (20 s to 10 min) fall into the two lowest levels. Expiry is still exact to 1 ms.
+//! With this tick, the usual windows (20 s to 10 min) fall into the two lowest levels. Expiry is
+//! still exact to 1 ms.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +19,8 @@ const TICK_BITS: u32 = 8;
 const NIL: u32 = u32::MAX;
 /// Flag in `prev` of a bucket's first slot. The other bits are the bucket's number.
 const FIRST: u32 = 1 << 30;
-/// Flag in `prev` of a slot in `due`. The other bits are the key's upper bits, and `next` has its lower 32.
+/// Flag in `prev` of a slot in `due`. The other bits are the key's upper bits, and `next` has its
+/// lower 32.
 const DUE: u32 = 1 << 31;
 /// `prev` of a slot that is not armed.
 const IDLE: u32 = u32::MAX;
@@ -60,7 +62,8 @@ impl Wheel {
         self.len
     }
 
-    /// Arms an idle slot: it will be in `due`, as `(key, slot)`, once the wheel is advanced to `key`.
+    /// Arms an idle slot: it will be in `due`, as `(key, slot)`, once the wheel is advanced to
+    /// `key`.
     pub(super) fn arm(&mut self, slot: u32, key: u64) {
         let index = slot as usize;
         if index >= self.links.len() {
@@ -102,9 +105,9 @@ impl Wheel {
         self.arm(slot, key);
     }
 
-    /// Advances to `key`, and moves every slot whose key is at or below it to `due`. `key_of` returns a slot's current
-    /// key; a slot that was renewed moves to its new bucket instead. Returns the number of those slots. The wheel never
-    /// moves backwards.
+    /// Advances to `key`, and moves every slot whose key is at or below it to `due`. `key_of`
+    /// returns a slot's current key; a slot that was renewed moves to its new bucket instead.
+    /// Returns the number of those slots. The wheel never moves backwards.
     pub(super) fn advance(&mut self, key: u64, key_of: impl Fn(u32) -> u64) -> u64 {
         let (reached, rearmed) = self.take_until(key, key_of);
         for (key, slot) in reached {
@@ -113,7 +116,8 @@ impl Wheel {
         rearmed
     }
 
-    /// As [`Self::advance`], but disarms the slots that it reaches, and also returns them in order of (key, slot).
+    /// As [`Self::advance`], but disarms the slots that it reaches, and also returns them in order
+    /// of (key, slot).
     pub(super) fn take_until(
         &mut self,
         key: u64,
@@ -159,10 +163,11 @@ impl Wheel {
         self.due.range(..=(key, u32::MAX)).copied()
     }
 
-    /// Returns a lower bound of the current keys of all slots outside `due`; `None` if there are no such slots.
+    /// Returns a lower bound of the current keys of all slots outside `due`; `None` if there are no
+    /// such slots.
     ///
-    /// The bound is exact if at most `inspected_max` slots must be inspected. Otherwise it is the start of the first
-    /// non-empty bucket, which is at most one bucket's width too early.
+    /// The bound is exact if at most `inspected_max` slots must be inspected. Otherwise it is the
+    /// start of the first non-empty bucket, which is at most one bucket's width too early.
     pub(super) fn lower_bound(
         &self,
         inspected_max: usize,
@@ -255,7 +260,8 @@ impl Wheel {
         self.links[slot as usize] = SlotLinks { next, prev };
     }
 
-    /// Returns the level, number and first tick of the earliest non-empty bucket at or after the given one.
+    /// Returns the level, number and first tick of the earliest non-empty bucket at or after the
+    /// given one.
     fn first_bucket_from(&self, level: usize, bucket: usize) -> Option<(usize, usize, u32)> {
         let mut from = bucket;
         for level in level..LEVELS {

@@ -1,14 +1,14 @@
 //! A two-level bitmap over a ring of cells that finds the nearest cell with free capacity.
 
-/// A bitmap with one bit per cell, and a summary with one bit per word. A search reads at most two words and the
-/// summary, which has 16 words for the longest schedule.
+/// A bitmap with one bit per cell, and a summary with one bit per word. A search reads at most two
+/// words and the summary, which has 16 words for the longest schedule.
 pub(super) struct FreeCells {
     words: Box<[u64]>,
     summary: Box<[u64]>,
 }
 
 impl FreeCells {
-    /// Make a map of `len` cells, all free; `len` is a multiple of 64.
+    /// Creates a bitmap of `len` cells, all free. `len` must be a multiple of 64.
     pub(super) fn new(len: usize) -> Self {
         let words = len / 64;
         let mut map =
@@ -19,7 +19,7 @@ impl FreeCells {
         map
     }
 
-    /// Set whether the cell at `position` is free.
+    /// Sets whether the cell at `position` is free.
     pub(super) fn set(&mut self, position: usize, is_free: bool) {
         let word = position / 64;
         if is_free {
@@ -33,12 +33,12 @@ impl FreeCells {
         }
     }
 
-    /// Return whether the cell at `position` is free.
+    /// Returns whether the cell at `position` is free.
     pub(super) fn get(&self, position: usize) -> bool {
         self.words[position / 64] >> (position % 64) & 1 == 1
     }
 
-    /// Return the last free position in `low..=high`.
+    /// Returns the last free position in `low..=high`.
     pub(super) fn last_in(&self, low: usize, high: usize) -> Option<usize> {
         let word = high / 64;
         let bits = self.words[word] & (u64::MAX >> (63 - high % 64));
@@ -48,7 +48,7 @@ impl FreeCells {
         (position >= low).then_some(position)
     }
 
-    /// Return the first free position in `low..=high`.
+    /// Returns the first free position in `low..=high`.
     pub(super) fn first_in(&self, low: usize, high: usize) -> Option<usize> {
         let word = low / 64;
         let bits = self.words[word] & (u64::MAX << (low % 64));

@@ -1,24 +1,26 @@
-//! The pacer schedules each worker's next heartbeat, so that the fleet's heartbeats are evenly spread and stay below
-//! the rate cap.
+//! The pacer schedules each worker's next heartbeat, so that the fleet's heartbeats are evenly
+//! spread and stay below the rate cap.
 //!
-//! The schedule divides the next `max_ttl` into cells, each of which holds as many heartbeats as the cap allows. A
-//! worker holds at most one reservation, called its slot. The target time of its next slot is:
+//! The schedule divides the next `max_ttl` into cells, each of which holds as many heartbeats as
+//! the cap allows. A worker holds at most one reservation, called its slot. The target time of its
+//! next slot is:
 //!
-//! * for a steady worker, one TTL after its *previous slot*, not after the heartbeat's arrival. The worker then keeps
-//!   its phase despite network delays, its mean interval is exactly the TTL, and `cap * ttl` workers exactly meet the cap.
-//! * for a new session, the next point of a low-discrepancy sequence over (0, TTL]. A fleet that reconnects all at once
-//!   is then spread out immediately.
+//! * for a steady worker, one TTL after its *previous slot*, not after the heartbeat's arrival. The
+//!   worker then keeps its phase despite network delays, its mean interval is exactly the TTL, and
+//!   `cap * ttl` workers exactly meet the cap.
+//! * for a new session, the next point of a low-discrepancy sequence over (0, TTL]. A fleet that
+//!   reconnects all at once is then spread out immediately.
 //!
-//! The slot goes to the cell nearest to that target that is below its even share, preferring earlier cells, or else to
-//! the nearest cell with free capacity. A heartbeat that arrives well before its slot, such as a retry or an extra
-//! report, keeps that slot.
+//! The slot goes to the cell nearest to that target that is below its even share, preferring
+//! earlier cells, or else to the nearest cell with free capacity. A heartbeat that arrives well
+//! before its slot, such as a retry or an extra report, keeps that slot.
 //!
-//! The cap applies to the schedule: no second has more slots than the cap. Actual arrivals also depend on the workers
-//! and the network, and extra reports are not counted.
+//! The cap applies to the schedule: no second has more slots than the cap. Actual arrivals also
+//! depend on the workers and the network, and extra reports are not counted.
 //!
-//! A new leader starts with an empty schedule, while workers still hold slots from its predecessor. It adds those to
-//! its schedule ([`Pacer::adopt`]), so that the cap holds for both leaders' slots together, and each worker keeps its
-//! phase.
+//! A new leader starts with an empty schedule, while workers still hold slots from its predecessor.
+//! It adds those to its schedule ([`Pacer::adopt`]), so that the cap holds for both leaders' slots
+//! together, and each worker keeps its phase.
 
 mod free_cells;
 mod schedule;
@@ -33,8 +35,8 @@ const GOLDEN: u64 = 0x9E37_79B9_7F4A_7C15;
 
 /// Plans the time of each worker's next beat.
 ///
-/// A call inspects at most 128 groups of cells and makes four bitmap searches, regardless of the number of workers.
-/// Usually it inspects one group, in tens of nanoseconds.
+/// A call inspects at most 128 groups of cells and makes four bitmap searches, regardless of the
+/// number of workers. Usually it inspects one group, in tens of nanoseconds.
 pub struct Pacer {
     schedule: BeatSchedule,
     horizon_ms: u64,
@@ -59,7 +61,7 @@ enum TargetKind {
 }
 
 impl Pacer {
-    /// Make a pacer with an empty schedule over `max_ttl_secs`.
+    /// Creates a pacer with an empty schedule over `max_ttl_secs`.
     #[must_use]
     pub fn new(config: AdaptiveTtlConfig) -> Self {
         let horizon_ms = u64::from(config.max_ttl_secs.max(config.min_ttl_secs).max(1)) * 1000;
@@ -67,11 +69,12 @@ impl Pacer {
         Self { schedule: BeatSchedule::new(horizon_ms, cap), horizon_ms, sessions_opened: 0 }
     }
 
-    /// Reserve a worker's next beat: after `now`, no later than `now + ttl_ms`, and no later than
-    /// the longest TTL of the configuration.
+    /// Reserves a worker's next heartbeat and returns its time: after `now`, no later than `now +
+    /// ttl_ms`, and within the longest TTL of the configuration.
     ///
-    /// `previous` is the worker's last slot, past or future, which this call releases; `None` if it has none.
-    /// `n_workers` counts all workers with a slot, including this one. `fresh` marks the first report of a session.
+    /// `previous` is the worker's last slot, past or future, which this call releases; `None` if it
+    /// has none. `n_workers` counts all workers with a slot, including this one. `fresh` marks the
+    /// first report of a session.
     ///
     /// When the cap is 0 or can't be met (`n_workers > cap * ttl`), beats are still spread evenly
     /// over the TTL.
@@ -111,10 +114,11 @@ impl Pacer {
         self.schedule.reserve(cell, now, limit)
     }
 
-    /// Adds a slot that an earlier leader assigned. It goes into its own cell or the nearest free one, because the cell
-    /// boundaries of two schedules differ.
+    /// Adds a slot that an earlier leader assigned. It goes into its own cell or the nearest free
+    /// one, because the cell boundaries of two schedules differ.
     ///
-    /// Returns the slot to pass as `previous` in the worker's next call. It differs from `slot` if that cell was full.
+    /// Returns the slot to pass as `previous` in the worker's next call. It differs from `slot` if
+    /// that cell was full.
     #[must_use]
     pub fn adopt(&mut self, now: MonoMs, slot: MonoMs) -> MonoMs {
         self.schedule.advance(now);
@@ -135,8 +139,8 @@ impl Pacer {
         self.schedule.release(slot);
     }
 
-    /// Returns the number of reservations after the latest `now`. If the TTL is shorter than a cell, this includes
-    /// those already used in the current cell.
+    /// Returns the number of reservations after the latest `now`. If the TTL is shorter than a
+    /// cell, this includes those already used in the current cell.
     #[must_use]
     pub fn reserved(&self) -> usize {
         self.schedule.reserved()
@@ -147,7 +151,7 @@ impl Pacer {
         self.schedule.check_invariants();
     }
 
-    /// Return the next point of the sequence over (now, now + TTL].
+    /// Returns the next point of the low-discrepancy sequence over (now, now + TTL].
     fn spread_target(&mut self, now: MonoMs, ttl_ms: u64) -> Target {
         self.sessions_opened = self.sessions_opened.wrapping_add(1);
         let point = u128::from(self.sessions_opened.wrapping_mul(GOLDEN));

@@ -1,16 +1,17 @@
-//! The schedule of upcoming heartbeats: a ring of time cells, each with the number of heartbeats that are due in it.
+//! The schedule of upcoming heartbeats: a ring of time cells, each with the number of heartbeats
+//! that are due in it.
 //!
-//! A cell is as wide as `capacity` heartbeats at the rate cap, so a full schedule runs exactly at the cap. Cells form
-//! groups of 8. Each group has an even share of the fleet's heartbeats as its quota, which prevents bursts in a fleet
-//! that is below the cap.
+//! A cell is as wide as `capacity` heartbeats at the rate cap, so a full schedule runs exactly at
+//! the cap. Cells form groups of 8. Each group has an even share of the fleet's heartbeats as its
+//! quota, which prevents bursts in a fleet that is below the cap.
 
 use std::ops::RangeInclusive;
 
 use super::free_cells::FreeCells;
 use crate::time::MonoMs;
 
-/// Maximum number of cells, which take 4.7 MiB. The defaults need 32,768 (150 KiB). If the cap allows more than a
-/// million heartbeats per longest TTL, cells become wider and hold more.
+/// Maximum number of cells, which take 4.7 MiB. The defaults need 32,768 (150 KiB). If the cap
+/// allows more than a million heartbeats per longest TTL, cells become wider and hold more.
 const CELLS_MAX: u64 = 1 << 20;
 /// Width of a cell in milliseconds if there is no cap. It equals the width at the default cap.
 const CELL_MS_UNCAPPED: u64 = 20;
@@ -19,8 +20,9 @@ const CELLS_PER_GROUP: u64 = 8;
 /// Maximum number of groups that one search inspects: 10 s at the default cap.
 const GROUPS_MAX: u64 = 64;
 
-/// A range of cells by their number since time 0. Cell `i` is `(time(i - 1), time(i)]`; its beats are
-/// due at its end, so that the cells that end within any TTL hold as many beats as the cap allows.
+/// A range of cells, numbered from time 0. Cell `i` covers `(time(i - 1), time(i)]`. Its heartbeats
+/// are due at its end, so that the cells that end within any TTL hold as many heartbeats as the cap
+/// allows.
 pub(super) type Span = RangeInclusive<u64>;
 
 /// The fleet's average heartbeat rate, from which each group's quota follows.
@@ -75,8 +77,8 @@ impl BeatSchedule {
         }
     }
 
-    /// Clear the cells that ended at `now` or before. Amortised O(1) for each cell; a `now` that
-    /// goes back is ignored.
+    /// Clears the cells that ended at or before `now`. Amortised O(1) per cell. A `now` below an
+    /// earlier value is ignored.
     pub(super) fn advance(&mut self, now: MonoMs) {
         let to = self.cell_of(now.plus(1));
         if to <= self.base {
@@ -98,8 +100,8 @@ impl BeatSchedule {
         self.base = to;
     }
 
-    /// Returns the cells that end after the latest `now` and no later than `limit`. If the interval is shorter than a
-    /// cell, returns the first cell.
+    /// Returns the cells that end after the latest `now` and no later than `limit`. If the interval
+    /// is shorter than a cell, returns the first cell.
     pub(super) fn span(&self, limit: MonoMs) -> Span {
         let low = self.base;
         let last = self.cell_of(limit);
@@ -112,7 +114,8 @@ impl BeatSchedule {
         self.cell_of(time).clamp(*span.start(), *span.end())
     }
 
-    /// Find the last cell with free capacity at or before `target`, or else the first one after it.
+    /// Finds the last cell with free capacity at or before `target`, or else the first one after
+    /// it.
     pub(super) fn free_near(&self, target: u64, span: &Span) -> Option<u64> {
         let len = self.counts.len() as u64;
         let (low, high) = (*span.start(), *span.end());
@@ -138,11 +141,11 @@ impl BeatSchedule {
         })
     }
 
-    /// Finds the latest cell at or before `target` whose group is below its quota plus `allowance`. Searches at most a quarter
-    /// of the span, so that a TTL is never shortened by more than that.
+    /// Finds the latest cell at or before `target` whose group is below its quota plus `allowance`.
+    /// Searches at most a quarter of the span, so that a TTL is never shortened by more than that.
     ///
-    /// A worker that is in phase passes `allowance = 1`. A TTL is not a whole number of groups, so a group's quota varies by
-    /// one between TTLs, and that must not move the worker.
+    /// A worker that is in phase passes `allowance = 1`. A TTL is not a whole number of groups, so
+    /// a group's quota varies by one between TTLs, and that must not move the worker.
     pub(super) fn below_quota_before(
         &self,
         target: u64,
@@ -173,8 +176,8 @@ impl BeatSchedule {
         (low..=target).rev().min_by_key(|&cell| self.counts[self.position(cell)]).unwrap_or(target)
     }
 
-    /// Counts one more beat in `cell` and returns when it is due: at the cell's end, but after `now`
-    /// and no later than `limit`.
+    /// Counts one more beat in `cell` and returns when it is due: at the cell's end, but after
+    /// `now` and no later than `limit`.
     pub(super) fn reserve(&mut self, cell: u64, now: MonoMs, limit: MonoMs) -> MonoMs {
         let position = self.position(cell);
         let count = self.counts[position];
@@ -209,7 +212,7 @@ impl BeatSchedule {
         self.reserved
     }
 
-    /// Panics unless sums and bits agree with the cells.
+    /// Panics if the totals or the bitmap of free cells disagree with the cells' counts.
     pub(super) fn check_invariants(&self) {
         let sum: usize = self.counts.iter().map(|count| *count as usize).sum();
         assert_eq!(sum, self.reserved, "beats in all cells");
@@ -221,8 +224,8 @@ impl BeatSchedule {
         }
     }
 
-    /// Returns the least loaded cell of `group` within `low..=high`, if the group is below its quota plus `allowance`. The
-    /// latest cell wins a tie.
+    /// Returns the least loaded cell of `group` within `low..=high`, if the group is below its
+    /// quota plus `allowance`. The latest cell wins a tie.
     fn below_quota_in(
         &self,
         group: u64,
@@ -231,7 +234,8 @@ impl BeatSchedule {
         share: Share,
         allowance: u64,
     ) -> Option<u64> {
-        // A quota is the difference of two cumulative totals, so that rounding errors don't accumulate.
+        // A quota is the difference of two cumulative totals, so that rounding errors don't
+        // accumulate.
         let sum_until = |group: u64| {
             let ms = u128::from(group) * u128::from(CELLS_PER_GROUP * self.width_ms);
             ms * u128::from(share.beats.min(1 << 40))
@@ -263,13 +267,13 @@ impl BeatSchedule {
         cell as usize & (self.counts.len() - 1)
     }
 
-    /// The cell that `time` lies in.
+    /// Returns the cell that contains `time`.
     pub(super) fn cell_of(&self, time: MonoMs) -> u64 {
         let ms = u128::from(time.0);
         (ms * u128::from(self.width_parts)).div_ceil(u128::from(self.width_ms)) as u64
     }
 
-    /// The last millisecond of a cell.
+    /// Returns the last millisecond of a cell.
     fn time_of(&self, cell: u64) -> MonoMs {
         let ms = u128::from(cell) * u128::from(self.width_ms) / u128::from(self.width_parts);
         MonoMs(ms as u64)
@@ -280,7 +284,8 @@ impl BeatSchedule {
 mod tests {
     use super::*;
 
-    /// 10 s at 50 beats a second: cells of 20 ms, 512 in the ring, from `now` on.
+    /// Returns a schedule that starts at `now` and covers 10 s at 50 heartbeats per second: a ring
+    /// of 512 cells of 20 ms.
     fn schedule(now: MonoMs) -> BeatSchedule {
         let mut schedule = BeatSchedule::new(10_000, 50);
         schedule.advance(now);
@@ -304,7 +309,8 @@ mod tests {
             assert!(schedule.time_of(*span.start()).0 > now);
             assert!(schedule.time_of(*span.end()).0 <= now + 10_000);
             assert_eq!(schedule.capacity_in(10_000), Some(500));
-            // Shorter than a cell: the first one, at the limit.
+            // A TTL that is shorter than a cell gets the first cell, and its heartbeat is due at
+            // the limit.
             let span = schedule.span(MonoMs(now + 1));
             assert_eq!(span.clone().count(), 1);
             let time = schedule.reserve(*span.start(), MonoMs(now), MonoMs(now + 1));
@@ -327,7 +333,8 @@ mod tests {
 
     #[test]
     fn the_nearest_free_cell_is_found_across_the_end_of_the_ring() {
-        // Try every position of the ring's end within the span, with free cells on both sides of the target.
+        // Try every position of the ring's end within the span, with free cells on both sides of
+        // the target.
         for start in (0..512).step_by(5) {
             let mut schedule = schedule(MonoMs((10_240 + start) * 20));
             let span = schedule.span(MonoMs((10_240 + start) * 20 + 10_000));
@@ -371,7 +378,8 @@ mod tests {
         let mut schedule = schedule(MonoMs(0));
         let span = schedule.span(MonoMs(10_000));
         let target = *span.end();
-        // The quota is about one heartbeat per group, and the last quarter of the span has reached it.
+        // The quota is about one heartbeat per group, and the last quarter of the span has reached
+        // it.
         let share = Share { beats: 62, per_ms: 10_000, above_cap: false };
         fill(&mut schedule, (target - 125..=target).filter(|cell| cell % CELLS_PER_GROUP == 0));
         assert_eq!(schedule.below_quota_before(target, &span, share, 0), None);
@@ -390,7 +398,8 @@ mod tests {
     fn a_full_cell_is_used_only_above_the_cap() {
         let mut schedule = schedule(MonoMs(0));
         let span = schedule.span(MonoMs(10_000));
-        // The target is the first cell of its group, so the search sees no other cell of that group.
+        // The target is the first cell of its group, so the search sees no other cell of that
+        // group.
         let target = 160;
         fill(&mut schedule, 160..=160);
         let many = Share { beats: 10_000, per_ms: 10_000, above_cap: true };

@@ -1,5 +1,6 @@
-//! Golden specs, one on each line of `golden/specs-level-N.jsonl`. Together they use every key and value that a
-//! [`Spec`] can have, so each of those has a level. The file of a released level is never changed.
+//! Golden specs, one on each line of `golden/specs-level-N.jsonl`. Together they use every key and
+//! value that a [`Spec`] can have, so each of those has a level. The file of a released level is
+//! never changed.
 
 #![allow(clippy::unwrap_used)] // A failed unwrap is a failed test.
 
@@ -17,10 +18,11 @@ use crate::feature_level::{FeatureLevel, MAX};
 use crate::service::{Run, ServiceRecord, ServiceVerb, Spec, VersionRecord};
 use crate::time::UnixMs;
 
-/// The released levels, each with the number of keys and values that it brought. A release adds its levels here.
+/// The released levels, each with the number of keys and values that it introduced. A release adds
+/// its levels here.
 const RELEASED: [(FeatureLevel, usize); 6] = [(2, 79), (3, 0), (4, 40), (5, 27), (6, 15), (7, 16)];
 
-/// Maps whose keys are the user's own.
+/// Maps whose keys the user chooses.
 const FREE_MAPS: [&str; 10] = [
     "/certificates",
     "/job/needs_end",
@@ -34,7 +36,8 @@ const FREE_MAPS: [&str; 10] = [
     "/health/headers",
 ];
 
-/// Keys and values by path, such as `/restart/on` and `/restart/on/never`; `*` stands for an item of a list.
+/// Keys and values by path, such as `/restart/on` and `/restart/on/never`; `*` stands for an item
+/// of a list.
 type Names = BTreeSet<String>;
 
 fn golden(level: FeatureLevel) -> Vec<String> {
@@ -43,7 +46,8 @@ fn golden(level: FeatureLevel) -> Vec<String> {
     text.unwrap_or_default().lines().map(str::to_owned).collect()
 }
 
-/// The names that some documents use, and those that their reader accepts in the same places.
+/// The names that a set of documents uses, and the names that the deserializer accepts in the same
+/// places.
 #[derive(Default)]
 struct Survey {
     used: Names,
@@ -60,7 +64,7 @@ impl Survey {
     }
 
     fn visit<T: DeserializeOwned>(&mut self, document: &Value, pointer: &str, path: &str) {
-        // The reader answers an unknown name with the list of those that it knows.
+        // The deserializer's error for an unknown name lists the names that it accepts.
         let mut probe = document.clone();
         *probe.pointer_mut(pointer).unwrap() = json!({"?": null});
         let error = T::deserialize(probe).err().map(|error| error.to_string()).unwrap_or_default();
@@ -100,7 +104,8 @@ fn up_to(level: FeatureLevel) -> Survey {
     Survey::new::<Spec>(&(FIRST..=level).flat_map(golden).collect::<Vec<_>>())
 }
 
-/// Return the names of these lines that no lower level has, without those below another new name.
+/// Return the names in these lines that no lower level has, except those nested in another new
+/// name.
 fn new_names(lines: &[String], older: &Names) -> Names {
     let new: Names = Survey::new::<Spec>(lines).used.difference(older).cloned().collect();
     let is_below = |name: &String| new.iter().any(|above| name.starts_with(&format!("{above}/")));
@@ -172,7 +177,7 @@ fn commands_with(spec: &Spec) -> Vec<Command> {
         apply,
         adopt(None, Some(lost)),
     ];
-    // These are part of a request, and no version keeps them.
+    // `only` and the note's request keys belong to a request, and are never stored in a version.
     if spec.only().is_none() && spec.note.as_ref().is_none_or(|note| !note.has_request_keys()) {
         commands.push(adopt(Some(Box::new(record)), None));
     }

@@ -8,7 +8,8 @@ use crate::record::{NodeId, Reason};
 
 const NODE: NodeId = 1_000;
 
-/// A server that lets a node have two changes at once, and one node that is at rest and may open its next session.
+/// Return a server with a burst limit of two changes, and one idle node that may open its next
+/// session.
 fn settled() -> Server {
     let limits = LivenessLimits { changes_burst: 2, ..LivenessLimits::default() };
     let mut server = Server::with(AdaptiveTtlConfig::default(), limits);
@@ -25,14 +26,15 @@ fn settled() -> Server {
 fn a_flapping_node_is_limited_to_one_change_per_second() {
     let mut server = settled();
     for _ in 0..500 {
-        // 20 ms each, for 10 s.
+        // Each round takes 20 ms, so all rounds take 10 s.
         let lease = server.open(NODE).0;
         server.pass(10);
         server.disconnect(&lease);
         server.pass(10);
     }
     assert!((10..=12).contains(&server.log.len()), "{} changes", server.log.len());
-    // The changes between are counted, each once. The first open changes nothing: it was Ready.
+    // Each skipped change is counted once. The first open changes nothing, because the node was
+    // Ready.
     server.pass(2_000);
     assert_eq!(server.log.last().map(|change| change.2), Some(State::Suspect));
     server.open(NODE);
@@ -76,7 +78,7 @@ fn a_change_that_was_undone_while_it_waited_is_not_recorded() {
         server.disconnect(&lease);
         lease = server.open(NODE).0;
     }
-    // Lost, back, and then lost and back again, too fast.
+    // The node disconnected and reconnected twice; the second time exceeded the rate limit.
     let last = server.log.last().map(|change| change.2);
     assert_eq!((server.log.len(), last), (2, Some(State::Ready)));
     server.pass(3_000);
@@ -136,7 +138,7 @@ fn a_node_that_never_connects_is_unreachable_when_its_first_lease_ends() {
     let change = server.log.last().map(|change| (change.2, change.3));
     assert_eq!(change, Some((State::Unreachable, Reason::LeaseExpired)));
     assert_eq!(server.detail, "it has not connected since it enrolled");
-    // It may come at any time.
+    // The node may still connect later.
     server.open(NODE);
     assert_eq!(server.log.last().map(|change| change.2), Some(State::Ready));
 }
@@ -179,7 +181,8 @@ fn a_departure_is_recorded_even_if_its_session_was_too_short_to_be() {
     leave(&mut server);
     assert_eq!(server.log.last().map(|change| change.2), Some(State::Left));
     let proposals = server.log.len();
-    // It comes and leaves within the second: the worker waits until its goodbye is recorded.
+    // The worker connects and leaves within a second, and then waits until its departure is
+    // recorded.
     leave(&mut server);
     assert_eq!(server.log.len(), proposals);
     server.pass(1_100);

@@ -1,4 +1,5 @@
-//! No node is declared dead on doubtful evidence: sleeps of the server, mass expiry.
+//! Tests that no node is declared dead on doubtful evidence: after a pause of the server, or in a
+//! mass expiry.
 
 use super::super::ExpiryHeld;
 use super::*;
@@ -106,7 +107,7 @@ fn after_a_late_tick_nothing_expires_until_the_sockets_are_drained() {
     let (mut server, leases) = Server::with_workers(1);
     let deadline = server.engine.view(1_000).unwrap().deadline.unwrap();
     server.pass(deadline.since(server.now));
-    // Due and checked once; now the server is stopped for a moment.
+    // The lease is due and was checked once. Now the server pauses briefly.
     server.sleep(700);
     server.handle(Event::Tick);
     assert_eq!(server.log, []);
@@ -147,7 +148,7 @@ fn more_than_a_share_of_silent_workers_is_held_and_reported_once() {
     };
     assert_eq!((due, total), (16, 100));
     assert!(server.engine.counts().expiry_held);
-    // It opens by itself.
+    // The brake releases automatically.
     silence(&mut server, &leases, 16, 30_000);
     assert_eq!(server.log.len(), 16);
     assert!(server.log.iter().all(|&(at, _, _, _)| (until.0..=until.0 + 1_000).contains(&at)));
@@ -206,7 +207,8 @@ fn nodes_whose_connection_was_lost_do_not_count_for_the_brake_and_expire_while_i
 
 #[test]
 fn the_brake_of_a_large_fleet_counts_only_the_leases_due_in_its_window() {
-    // 5,000 workers at 50 a second: TTL 100 s. Without the turns, 30 % of all would be 1,500.
+    // 5,000 workers at 50 per second have a TTL of 100 s. A limit of 30 % of all leases would be
+    // 1,500.
     let (mut server, leases) = Server::with_workers(5_000);
     let mut due: Vec<_> = leases.iter().map(|lease| (server.now.0, lease)).collect();
     for _ in 0..200 {

@@ -1,9 +1,10 @@
-//! Start or failover of a server, with records and without connections.
+//! Tests of a server that starts or takes over: it has node records, but no connections.
 
 use super::super::{BrakeLimits, Granted};
 use super::*;
 
-/// A server that has loaded `nodes` Ready nodes that were handed `ttl_ms`, and ticked once.
+/// Return a server that has loaded `nodes` Ready nodes with a recorded TTL of `ttl_ms`, and has
+/// ticked once.
 fn loaded(nodes: u64, ttl_ms: u64) -> Server {
     let mut server = Server::new();
     for node in 1_000..1_000 + nodes {
@@ -25,7 +26,8 @@ fn a_loaded_node_gets_the_failover_window_or_its_ttl_and_grace_if_that_is_longer
 
 #[test]
 fn the_longest_ttl_of_any_record_counts_for_every_loaded_node() {
-    // Node 1,000 opened in a small fleet, and got the long TTL later, by a beat that no record shows.
+    // Node 1,000 connected to a small fleet, and got the long TTL later in a response that no
+    // record shows.
     let mut server = Server::new();
     server.load(1_000, State::Ready, 10_000);
     server.load(1_001, State::Left, 400_000);
@@ -54,7 +56,7 @@ fn a_loaded_server_that_does_not_answer_is_suspect_at_once_and_keeps_its_lease()
     let before = deadline(&server, 2);
     for node in [2, 3, 4] {
         server.handle(Event::Unheard { node });
-        // Again, and of one that is here or unknown, it changes nothing.
+        // The event changes nothing if it is repeated, or if the node is connected or unknown.
         server.handle(Event::Unheard { node });
     }
     let proposals: Vec<_> =
@@ -111,7 +113,7 @@ fn a_loaded_node_that_does_not_come_back_is_suspect_and_then_unreachable() {
 fn the_reconnect_window_of_a_large_fleet_covers_the_spread() {
     let mut server = loaded(20_000, 400_000);
     let start = server.now.0;
-    // 40 s of spread, and half of it for the last ones to dial.
+    // The spread is 40 s, and the last workers get another 20 s to dial.
     server.pass(59_900);
     assert_eq!(server.log, []);
     server.pass(10_000);
@@ -270,7 +272,7 @@ fn announced_sessions_keep_their_slots_and_new_sessions_get_the_free_ones() {
     server.now = slot(1_040);
     let (_, ack) = server.open_session(1_040, SessionId(1_040), 1).unwrap();
     assert_eq!(ack.next_beat_in_ms, 10_000, "one TTL after the slot that it had");
-    // One that comes back over a new connection gives its slot back, and is spread like any.
+    // A worker that reconnects releases its slot, and is spread like any new session.
     let (_, ack) = server.open(1_042);
     assert_ne!(ack.next_beat_in_ms, 10_000);
 }
@@ -314,7 +316,8 @@ fn an_announced_lease_is_not_shortened_by_a_report_or_by_another_announcement() 
     announce(&mut server, 1_000, 5, 90_000);
     server.open_session(1_000, SessionId(5), 1).unwrap();
     assert_eq!(deadline(&server, 1_000), 90_000, "the answer may be lost");
-    // Two servers hold a session of one worker, and the one that it has left is the first to say so.
+    // Two servers hold a session of the same worker, and the server that it has left announces
+    // first.
     announce(&mut server, 1_001, 6, 20_000);
     announce(&mut server, 1_001, 7, 90_000);
     assert_eq!(deadline(&server, 1_001), 90_000);

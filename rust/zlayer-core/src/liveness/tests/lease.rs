@@ -1,4 +1,4 @@
-//! Ends of leases, and answers to beats.
+//! Tests of lease expiry, and of the responses to heartbeats.
 
 use zlayer_lease::lease::LeaseError;
 
@@ -8,7 +8,7 @@ use super::*;
 fn a_silent_worker_expires_no_earlier_than_its_window_and_within_one_second_after() {
     for offset in 0..10 {
         let (mut server, leases) = Server::with_workers(1);
-        // At every phase against the ticks.
+        // Try every offset between the heartbeat and the ticks.
         server.pass(3_000);
         server.now = server.now.plus(offset * 11);
         server.beat(&leases[0]);

@@ -1,4 +1,4 @@
-//! Proposals while an earlier one is in flight, refused or lost.
+//! Tests of proposals while an earlier proposal is in flight, was rejected or was lost.
 
 use super::*;
 

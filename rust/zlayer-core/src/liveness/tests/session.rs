@@ -1,4 +1,4 @@
-//! Opening, replacing, losing and leaving of sessions.
+//! Tests of how sessions are opened, replaced, lost and ended.
 
 use zlayer_lease::lease::LeaseError;
 
@@ -48,7 +48,8 @@ fn an_old_session_renews_nothing_and_cannot_reopen() {
 
 #[test]
 fn an_older_session_of_the_same_process_resumes_once_the_newer_one_is_gone() {
-    // The worker abandoned its second hello while the server was slow to read it, and keeps the first session.
+    // The worker abandoned its second hello while the server was slow to read it, and keeps the
+    // first session.
     let (mut server, leases) = Server::with_workers(1);
     let (newer, _) = server.open(1_000);
     server.disconnect(&newer);
@@ -57,7 +58,8 @@ fn an_older_session_of_the_same_process_resumes_once_the_newer_one_is_gone() {
     assert!(server.beats.beat(&leases[0], server.now).is_err());
     let (lease, _) = server.open_session(1_000, session, 1).unwrap();
     let steps = server.log.len();
-    // It is the current session now: events of the other change nothing, and its own end does.
+    // The older session is current now: events of the newer session change nothing, but its own end
+    // does.
     server.disconnect(&newer);
     server.pass_beating(60_000, std::slice::from_ref(&lease));
     assert_eq!(server.log.len(), steps);

@@ -1,4 +1,4 @@
-//! Beats from many threads while one owner decides.
+//! Tests of heartbeats from many threads while the engine's owner ticks.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
@@ -29,7 +29,8 @@ fn beats_from_many_threads_keep_their_leases_while_the_owner_ticks_and_replaces_
             });
         }
         for step in 0..STEPS {
-            // Slow enough for the others: a lease lasts 200 steps, and each step hands them the processor.
+            // The other threads can keep up: a lease lasts 200 steps, and each step yields the
+            // processor.
             server.pass(100);
             clock.store(server.now.0, Ordering::Release);
             let node = replaced[(step % 200) as usize].node();
@@ -43,7 +44,8 @@ fn beats_from_many_threads_keep_their_leases_while_the_owner_ticks_and_replaces_
     server.engine.check_invariants();
 }
 
-/// Until the newest of all beats is no older than half a window: the threads keep up with the clock.
+/// Wait until every lease was renewed within half a window, so that the threads keep up with the
+/// clock.
 fn wait_for_beats(server: &Server, leases: &[SessionLease]) {
     for lease in leases {
         while server

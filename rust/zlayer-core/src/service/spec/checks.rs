@@ -1,4 +1,4 @@
-//! The checks of a declaration that need no fleet.
+//! Validation of a declaration, as far as that does not depend on the fleet.
 
 use std::collections::BTreeMap;
 

@@ -12,7 +12,7 @@ use crate::service::network::PublishedPort;
 const INGRESS_POLL: (&str, &str) = ("TRAEFIK_PROVIDERS_HTTP_ENDPOINT", "/api/v1/discovery/traefik");
 
 impl Spec {
-    /// Return its named ports: those of its own namespace, or else those of its node.
+    /// Return the named ports: those in the replica's network namespace, or else those of its node.
     pub fn declared_ports(&self) -> &[PortDemand] {
         self.network.as_ref().map_or(&self.place.ports, |network| &network.ports)
     }
@@ -24,23 +24,24 @@ impl Spec {
         names.zip(in_namespace.as_deref().unwrap_or(granted).iter().copied()).collect()
     }
 
-    /// Return its published ports.
+    /// Return the published ports.
     pub fn published(&self) -> &[PublishedPort] {
         self.network.as_ref().map_or(&[], |network| &network.publish)
     }
 
-    /// Whether its replicas take this port of their node.
+    /// Whether the replicas bind this port of their node.
     pub fn has_fixed_port(&self, number: u16) -> bool {
         self.place.ports.iter().any(|port| port.port == number)
     }
 
-    /// Whether it proxies the cluster's routes from its node's network.
+    /// Whether the service is an ingress, which proxies the cluster's routes from its node's
+    /// network.
     pub fn is_ingress(&self) -> bool {
         let (variable, path) = INGRESS_POLL;
         self.network.is_none() && self.env.get(variable).is_some_and(|url| url.contains(path))
     }
 
-    /// Whether its replicas are in a private network, or have to reach into one.
+    /// Whether the replicas are in a private network, or have to reach into one.
     pub fn uses_networks(&self) -> bool {
         self.network.is_some() || self.is_ingress()
     }
