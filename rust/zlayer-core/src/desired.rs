@@ -196,7 +196,8 @@ mod tests {
 
     #[test]
     fn a_later_copy_covers_an_earlier_one_across_leader_changes() {
-        let (early, late) = (changed_by(&[1, 1, 2]), changed_by(&[1, 1, 2, 3, 1]));
+        let early = changed_by(&[1, 1, 2]);
+        let late = changed_by(&[1, 1, 2, 3, 1]);
         assert!(late.covers(&early) && !early.covers(&late));
         let last = |lineage: &Lineage| (lineage.last().0.generation, lineage.last().1);
         assert_eq!((last(&early), last(&late)), ((3, 2), (5, 1)));
@@ -205,9 +206,11 @@ mod tests {
 
     #[test]
     fn diverged_copies_merge_to_the_same_lineage_in_either_order() {
-        let (left, right) = (changed_by(&[1, 1]), changed_by(&[1, 3, 3]));
+        let left = changed_by(&[1, 1]);
+        let right = changed_by(&[1, 3, 3]);
         assert!(!left.covers(&right) && !right.covers(&left));
-        let (mut merged_left, mut merged_right) = (left.clone(), right.clone());
+        let mut merged_left = left.clone();
+        let mut merged_right = right.clone();
         merged_left.merge(&right);
         merged_right.merge(&left);
         assert_eq!(merged_left, merged_right);
@@ -217,7 +220,8 @@ mod tests {
 
     #[test]
     fn a_change_backed_by_a_majority_outweighs_many_minority_changes() {
-        let (mut majority, mut minority) = (changed_by(&[1]), changed_by(&[1]));
+        let mut majority = changed_by(&[1]);
+        let mut minority = changed_by(&[1]);
         majority.advance(1, true);
         (0..9).for_each(|_| minority.advance(3, false));
         assert!(majority.last() > minority.last());

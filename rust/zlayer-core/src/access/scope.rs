@@ -89,7 +89,8 @@ mod tests {
 
     #[test]
     fn names_are_formatted_for_the_scope_of_the_request() {
-        let (red, all) = (Scope::of(Some("red")), Scope::All);
+        let red = Scope::of(Some("red"));
+        let all = Scope::All;
         for (scope, qualified, name, shown, holder) in [
             (&red, "red..web.0", "web.0", "web.0", "web.0"),
             (&red, "blue..web", "blue..web", "blue/web", "project blue"),

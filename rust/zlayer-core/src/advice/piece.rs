@@ -36,7 +36,8 @@ impl Advice {
     /// Create advice. For a verb within a project, `subject` is a qualified name; a verb that lists
     /// objects uses only its project.
     pub fn new(verb: AdviceVerb, subject: impl fmt::Display) -> Self {
-        let ((kind, audience, template), subject) = (verb.row(), subject.to_string());
+        let (kind, audience, template) = verb.row();
+        let subject = subject.to_string();
         let (project, name) = match kind {
             SubjectKind::Cluster => (None, &*subject),
             SubjectKind::Project => (Some(&*subject), &*subject),

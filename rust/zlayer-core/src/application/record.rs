@@ -287,7 +287,8 @@ impl ApplicationRecord {
     /// End the newest release.
     pub(crate) fn end(&mut self, state: ReleaseState, at_ms: UnixMs) {
         if let Some(release) = self.releases.last_mut().map(Arc::make_mut) {
-            (release.state, release.ended_ms) = (state, Some(at_ms));
+            release.state = state;
+            release.ended_ms = Some(at_ms);
         }
     }
 

@@ -38,7 +38,9 @@ fn a_resuming_worker_gets_a_delta() {
     node.remove(8, &BTreeSet::from([5]));
     node.set(9, item(9));
     node.remove(10, &BTreeSet::from([9]));
-    let (from, to, removed) = (7, 10, vec![5, 9]);
+    let from = 7;
+    let to = 10;
+    let removed = vec![5, 9];
     let update = node.since(7).unwrap();
     assert_eq!(update, Update::Delta { from, to, set: vec![], removed });
     worker.apply(update.clone()).unwrap();
@@ -83,8 +85,10 @@ proptest! {
     fn any_worker_that_resumes_has_exactly_what_it_is_assigned(
         ops in vec((0..40_u64, any::<bool>(), 0..10_u8, 0..3_u64), 0..700),
     ) {
-        let (mut node, mut worker) = (NodeAssignments::default(), Desired::default());
-        let (mut revision, mut late) = (0, None);
+        let mut node = NodeAssignments::default();
+        let mut worker = Desired::default();
+        let mut revision = 0;
+        let mut late = None;
         for (fence, is_set, delivery, step) in ops {
             revision += 1 + step;
             let before = node.items().count();

@@ -46,7 +46,8 @@ fn size_in_log(Write { key, value, binding }: &Write) -> usize {
 /// Split commands into groups that each fit into one entry, preserving their order. A command that
 /// can't be batched forms a group of its own.
 pub fn batches(commands: Vec<Command>) -> Vec<Vec<Command>> {
-    let (mut groups, mut bytes) = (Vec::<Vec<Command>>::new(), 0);
+    let mut groups = Vec::<Vec<Command>>::new();
+    let mut bytes = 0;
     for command in commands {
         let command_bytes = command.write_bytes().unwrap_or(BATCH_BYTES_MAX);
         match groups.last_mut() {

@@ -144,7 +144,8 @@ mod tests {
     #[test]
     fn middlewares_need_new_servers_and_no_new_worker() {
         let mut spec = Spec::new(Run::Exec(vec!["web".into()]));
-        let (hosts, middlewares) = (vec!["shop.test".into()], vec!["staff".into()]);
+        let hosts = vec!["shop.test".into()];
+        let middlewares = vec!["staff".into()];
         let route = Route { hosts, path: "/".into(), port: "http".into(), middlewares };
         spec.route = Some(Box::new(route));
         assert_eq!((spec.min_level(), spec.demand().feature_level), (6, 5));

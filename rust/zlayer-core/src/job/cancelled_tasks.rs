@@ -15,7 +15,9 @@ impl RunRecord {
     /// Record the pending cancelled tasks as ended.
     pub(crate) fn end_cancelled(&mut self) {
         for tasks in self.pending.remove(&self.cancelled) {
-            let (end, task, attempt) = (TaskEnd::Cancelled, tasks.first, tasks.attempt);
+            let end = TaskEnd::Cancelled;
+            let task = tasks.first;
+            let attempt = tasks.attempt;
             let failure = FailedAttempt { end, task, attempt, node: 0 };
             failures::add(&mut self.failures, tasks, &failure);
             if let Some(history) = &mut self.history {

@@ -179,7 +179,8 @@ impl History {
         self.troubles.retain(|_, trouble| !trouble.is_unstarted());
         let excused = self.pasts.all().map(|past| past.excused).max().unwrap_or(0);
         for (_, _, past) in &mut self.pasts.0 {
-            (past.excused, past.ready_ms) = (0, at_ms);
+            past.excused = 0;
+            past.ready_ms = at_ms;
             past.failed_on.iter_mut().for_each(|(_, count)| *count = 0);
         }
         excused

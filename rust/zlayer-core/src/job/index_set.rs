@@ -114,7 +114,8 @@ mod tests {
             added in prop::collection::vec((0..60u32, 0..5u32), 0..30),
             removed in prop::collection::vec((0..60u32, 0..5u32), 0..5),
         ) {
-            let (mut set, mut model) = (IndexSet::default(), BTreeSet::new());
+            let mut set = IndexSet::default();
+            let mut model = BTreeSet::new();
             for (first, extra) in added {
                 set.insert(first, first + extra);
                 model.extend(first..=first + extra);

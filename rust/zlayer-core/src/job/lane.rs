@@ -130,7 +130,8 @@ impl Lane {
 
     /// Append tasks that have each been restarted `restarts` times.
     pub fn push(&mut self, Tasks { first, count, attempt }: Tasks, restarts: u32) {
-        let (seq, restarts) = (self.next_seq, (restarts > 0).then_some(restarts));
+        let seq = self.next_seq;
+        let restarts = (restarts > 0).then_some(restarts);
         self.next_seq += u64::from(count);
         match self.tasks.last_mut() {
             Some(last)

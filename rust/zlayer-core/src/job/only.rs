@@ -58,7 +58,8 @@ impl RunRecord {
         }
         self.failures.clone_from(&earlier.failures);
         for tasks in earlier.pending.all() {
-            let (end, task) = (TaskEnd::Returned, tasks.first);
+            let end = TaskEnd::Returned;
+            let task = tasks.first;
             failures::add(
                 &mut self.failures,
                 tasks,

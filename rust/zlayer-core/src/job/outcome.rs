@@ -131,7 +131,8 @@ impl Usage {
         self.cpu_ms = self.cpu_ms.saturating_add(other.cpu_ms);
         self.peak_bytes = self.peak_bytes.max(other.peak_bytes);
         if other.slowest_ms >= self.slowest_ms {
-            (self.slowest_ms, self.slowest_task) = (other.slowest_ms, other.slowest_task);
+            self.slowest_ms = other.slowest_ms;
+            self.slowest_task = other.slowest_task;
         }
     }
 }

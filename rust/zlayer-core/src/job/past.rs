@@ -60,7 +60,8 @@ impl Pasts {
 
     /// Split `tasks` into ranges that share an attempt history, or have none.
     pub fn split(&self, tasks: Tasks) -> Vec<(Tasks, Option<&Past>)> {
-        let (mut parts, mut next) = (Vec::new(), tasks.first);
+        let mut parts = Vec::new();
+        let mut next = tasks.first;
         let mut push_until = |end: u32, past| {
             if next < end {
                 parts.push((Tasks { first: next, count: end - next, ..tasks }, past));
@@ -84,7 +85,8 @@ impl Pasts {
 
     /// Replace the attempt history of `tasks`; `None` removes it.
     pub(super) fn set(&mut self, tasks: Tasks, past: Option<Past>) {
-        let (first, last) = (tasks.first, tasks.last());
+        let first = tasks.first;
+        let last = tasks.last();
         let span = self.overlap(first, last);
         let old = &self.0[span.clone()];
         let before = old.first().filter(|(start, _, _)| *start < first);
@@ -120,7 +122,8 @@ mod tests {
         fn matches_a_model_list_and_uses_the_fewest_ranges(
             changes in prop::collection::vec((0..30u32, 1..9u32, prop::option::of(0..3u64)), 0..30),
         ) {
-            let (mut pasts, mut model) = (Pasts::default(), vec![None; 40]);
+            let mut pasts = Pasts::default();
+            let mut model = vec![None; 40];
             for (first, count, fence) in changes {
                 let past = fence.map(|fence| Past { fence, ..Past::default() });
                 pasts.set(Tasks { first, count, attempt: 1 }, past);

@@ -121,7 +121,8 @@ impl Pending {
 
     /// Remove the pending tasks that are in `chosen`, and return them.
     pub(super) fn remove(&mut self, chosen: &IndexSet) -> Vec<Tasks> {
-        let (mut removed, mut kept) = (Vec::new(), Vec::new());
+        let mut removed = Vec::new();
+        let mut kept = Vec::new();
         let waiting = self.waiting.iter().map(|&(tasks, not_before)| (tasks, not_before, false));
         let fresh = self.fresh.take().map(|tasks| (tasks, UnixMs(0), true));
         for (mut rest, not_before, is_fresh) in waiting.chain(fresh) {

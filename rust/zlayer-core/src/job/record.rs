@@ -178,7 +178,8 @@ impl JobRecord {
         spared: &[u64],
         at_ms: UnixMs,
     ) {
-        (self.next_run_ms, self.planned_ms) = (firing.next, Some(at_ms));
+        self.next_run_ms = firing.next;
+        self.planned_ms = Some(at_ms);
         if firing.missed > 0 {
             self.totals.missed += u64::from(firing.missed);
             self.last_missed_ms = Some(at_ms);

@@ -88,7 +88,8 @@ impl RunRecord {
             };
             let ready_ms = UnixMs(at_ms.0.saturating_add(delay_ms));
             if let Some(gang) = &mut self.gang {
-                (gang.is_lost, gang.ready_ms) = (true, Some(ready_ms));
+                gang.is_lost = true;
+                gang.ready_ms = Some(ready_ms);
                 continue;
             }
             self.pending.put_back(task, ready_ms);

@@ -306,7 +306,9 @@ impl RunRecord {
             (Some(gang), Some(failure))
                 if gang.ready_ms.is_some() && *end == TaskEnd::OutOfMemory =>
             {
-                (gang.is_lost, gang.ready_ms, gang.failure) = (false, None, None);
+                gang.is_lost = false;
+                gang.ready_ms = None;
+                gang.failure = None;
                 self.fail_member(tasks, failure);
             }
             // A member that is being stopped fails because the others are gone.
@@ -501,9 +503,14 @@ impl RunRecord {
                 self.pending.put_back(Tasks { first, count: last - first + 1, attempt }, UnixMs(0));
             }
         }
-        (self.created_ms, self.started_ms, self.ended_ms) = (at_ms, None, None);
-        (self.halt, self.unstarted, self.is_revived) = (None, 0, false);
-        (self.cancelled, self.requeued) = (IndexSet::default(), BTreeSet::new());
+        self.created_ms = at_ms;
+        self.started_ms = None;
+        self.ended_ms = None;
+        self.halt = None;
+        self.unstarted = 0;
+        self.is_revived = false;
+        self.cancelled = IndexSet::default();
+        self.requeued = BTreeSet::new();
         self.timeline.iter_mut().for_each(Timeline::reset_restarts);
         self.results.iter_mut().for_each(|results| results.fetched_ms = None);
         if let Some(needs) = &mut self.needs {

@@ -33,7 +33,8 @@ impl RunRecord {
 
     /// Record a report about one of the run's lanes.
     pub fn record_left(&mut self, left: &LeftFiles) {
-        let (fence, task) = (left.fence, left.task);
+        let fence = left.fence;
+        let task = left.task;
         let oldest = self.traces.first().map_or(0, |trace| trace.fence);
         let results = self.results.get_or_insert_default();
         results.lanes.insert(fence, left.totals());

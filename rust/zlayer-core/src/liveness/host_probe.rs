@@ -91,7 +91,8 @@ mod tests {
     /// Return the silence after which an unresponsive host is declared gone, if each check is one
     /// tick late.
     fn given_up_after(nodes: usize, round_trip_ms: u64, patience_ms: u64) -> u64 {
-        let (mut probe, mut silent_ms) = (HostProbe::default(), 0);
+        let mut probe = HostProbe::default();
+        let mut silent_ms = 0;
         loop {
             match probe.look(Heard { silent_ms, round_trip_ms }, keepalive_secs(nodes), patience_ms)
             {

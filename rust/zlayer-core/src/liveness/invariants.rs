@@ -8,7 +8,11 @@ impl LivenessEngine {
     pub fn check_invariants(&self) {
         self.live.check_invariants();
         self.lost.check_invariants();
-        let (mut live, mut lost, mut connected, mut awaited, mut in_flight) = (0, 0, 0, 0, 0);
+        let mut live = 0;
+        let mut lost = 0;
+        let mut connected = 0;
+        let mut awaited = 0;
+        let mut in_flight = 0;
         for (&node, node_state) in &self.nodes {
             connected += u64::from(node_state.is_connected());
             awaited += u64::from(node_state.is_awaited());

@@ -149,7 +149,8 @@ impl LivenessEngine {
         let detail = match (to, last_beat.and_then(|last_beat| last_beat.beat_at())) {
             (State::Suspect, Some(beat_at)) if reason == Reason::ConnectionLost => {
                 let silent_ms = now.since(beat_at);
-                let (secs, tenths) = (silent_ms / 1_000, silent_ms % 1_000 / 100);
+                let secs = silent_ms / 1_000;
+                let tenths = silent_ms % 1_000 / 100;
                 format!("{}, {secs}.{tenths} s after its last beat", node_state.end)
             }
             (State::Unreachable, Some(beat_at)) => {

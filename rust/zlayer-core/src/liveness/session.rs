@@ -284,7 +284,8 @@ impl LivenessEngine {
             self.nodes.get(&node).is_some_and(is_current).then(|| self.take_replaced(node));
         let Some(node_state) = self.nodes.get_mut(&node) else { return };
         if let Some(fallback) = fallback.flatten() {
-            (node_state.session, node_state.is_handed_over) = (fallback, false);
+            node_state.session = fallback;
+            node_state.is_handed_over = false;
             return;
         }
         let is_newest =

@@ -62,7 +62,8 @@ impl ProjectRecord {
         if let (Some(job), Some(limit)) = (&mut spec.job, self.max_time_ms) {
             let timeout = *job.timeout_ms.get_or_insert(limit);
             if timeout > limit {
-                let (limit, timeout) = (format_duration(limit), format_duration(timeout));
+                let limit = format_duration(limit);
+                let timeout = format_duration(timeout);
                 return refuse(
                     "timeout",
                     format!("at most {limit} in project {name}, got {timeout}"),
@@ -116,7 +117,8 @@ impl ProjectRecord {
         if self.allows_path(path) {
             return Ok(());
         }
-        let (name, allowed) = (&self.name, self.allow_paths.join(", "));
+        let name = &self.name;
+        let allowed = self.allow_paths.join(", ");
         let allowed = if allowed.is_empty() { "none" } else { &allowed };
         let reason = format!(
             "{path} is outside the paths of project {name} ({allowed}); an admin sets them with {}",

@@ -211,7 +211,8 @@ impl Demand {
         if self.ports.len() > PORTS_MAX {
             return error("ports", format!("at most {PORTS_MAX}"));
         }
-        let (mut names, mut numbers) = (BTreeSet::new(), BTreeSet::new());
+        let mut names = BTreeSet::new();
+        let mut numbers = BTreeSet::new();
         for (index, port) in self.ports.iter().enumerate() {
             if !is_name(&port.name) || !names.insert(&port.name) {
                 let reason = format!("a name that is given once, {NAME_RULE}");

@@ -95,7 +95,8 @@ impl Timetable {
 
     /// Search each period between two changes of the clocks in turn.
     fn next_on_wall(&self, after: Timestamp) -> Option<Timestamp> {
-        let (mut from, mut is_inclusive) = (after, false);
+        let mut from = after;
+        let mut is_inclusive = false;
         loop {
             let offset = self.zone.to_offset(from);
             let local = self.next_match(offset.to_datetime(from), is_inclusive)?;

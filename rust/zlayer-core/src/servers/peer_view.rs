@@ -78,16 +78,18 @@ impl PeerView {
     /// Record a healthy response, and the leader that it names.
     pub fn good(&mut self, id: NodeId, at: MonoMs, leader: NodeId) {
         let observation = self.last.entry(id).or_default();
-        (observation.good_at, observation.refused, observation.leader) =
-            (Some(at), None, Some(leader));
+        observation.good_at = Some(at);
+        observation.refused = None;
+        observation.leader = Some(leader);
     }
 
     /// Record why a probe failed. Return whether the reason has changed.
     pub fn bad(&mut self, id: NodeId, reason: &str) -> bool {
         let observation = self.last.entry(id).or_default();
         let is_new = observation.refused.as_deref() != Some(reason);
-        (observation.refused, observation.leader, observation.returned_at) =
-            (Some(reason.to_owned()), None, None);
+        observation.refused = Some(reason.to_owned());
+        observation.leader = None;
+        observation.returned_at = None;
         is_new
     }
 
@@ -214,7 +216,9 @@ mod tests {
 
     fn view(own: NodeId) -> PeerView {
         let others = (1..=4).filter(|id| *id != own).collect();
-        let (interval_ms, threshold_ms, act_with) = (1_000, 3_000, 1);
+        let interval_ms = 1_000;
+        let threshold_ms = 3_000;
+        let act_with = 1;
         PeerView::new(StaticRules { own, others, interval_ms, threshold_ms, act_with })
     }
 
@@ -284,7 +288,8 @@ mod tests {
 
     #[test]
     fn the_former_leader_is_the_first_to_count_a_lower_node_early() {
-        let (mut former, mut other) = (view(2), view(3));
+        let mut former = view(2);
+        let mut other = view(3);
         assert!(!former.may_count_early(1, 2), "it still acts");
         former.good(1, SOON, 1);
         assert!(former.may_count_early(1, 2) && !former.may_act(2, MonoMs(3_000)));

@@ -101,7 +101,8 @@ impl ServerReach {
             *calls = Calls { first: sent, ..Calls::default() };
         }
         let was_failing = calls.is_failing();
-        (calls.last, calls.failures) = (now, calls.failures.saturating_add(1));
+        calls.last = now;
+        calls.failures = calls.failures.saturating_add(1);
         calls.is_failing() && !was_failing
     }
 

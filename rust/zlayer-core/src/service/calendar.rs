@@ -58,7 +58,8 @@ mod tests {
     #[test]
     fn only_the_last_instant_runs_and_only_within_the_time_to_catch_up() {
         let schedule = Schedule { catch_up_ms: 2 * MINUTE, ..Schedule::new("*/10 * * * *") };
-        let (next_run_ms, planned_ms) = (Some(UnixMs(10 * MINUTE)), Some(UnixMs(0)));
+        let next_run_ms = Some(UnixMs(10 * MINUTE));
+        let planned_ms = Some(UnixMs(0));
         let job = JobRecord { next_run_ms, planned_ms, ..JobRecord::default() };
         assert_eq!(firing(&job, &schedule, UnixMs(10 * MINUTE - 1)), None);
         for (now, instant, missed, next) in [
@@ -77,8 +78,10 @@ mod tests {
 
     #[test]
     fn a_small_backward_clock_step_repeats_nothing_and_a_large_one_replans() {
-        let (schedule, planned) = (Schedule::new("*/10 * * * *"), 1_000 * MINUTE);
-        let (next_run_ms, planned_ms) = (Some(UnixMs(1_010 * MINUTE)), Some(UnixMs(planned)));
+        let schedule = Schedule::new("*/10 * * * *");
+        let planned = 1_000 * MINUTE;
+        let next_run_ms = Some(UnixMs(1_010 * MINUTE));
+        let planned_ms = Some(UnixMs(planned));
         let job = JobRecord { next_run_ms, planned_ms, ..JobRecord::default() };
         assert_eq!(firing(&job, &schedule, UnixMs(planned - 60 * MINUTE)), None);
         let replanned = Firing { instant: None, missed: 0, next: Some(UnixMs(10 * MINUTE)) };

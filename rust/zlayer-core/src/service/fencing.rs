@@ -18,8 +18,8 @@ impl Fencing {
     /// The replica must be gone before the cluster may start its successor. If that leaves no time
     /// after `stop_on_worker_after`, the stop begins earlier, by at most half of that setting.
     pub fn new(policy: &Disconnect, is_singleton: bool, stop_timeout_ms: u64) -> Option<Self> {
-        let (stop_after_ms, lost_after_ms) =
-            (policy.stop_on_worker_after_ms?, policy.lost_after_ms);
+        let stop_after_ms = policy.stop_on_worker_after_ms?;
+        let lost_after_ms = policy.lost_after_ms;
         let latest = if is_singleton || lost_after_ms >= stop_after_ms {
             stop_after_ms.max(lost_after_ms)
         } else {
@@ -54,7 +54,8 @@ mod tests {
         {
             for timeout in TIMES {
                 spec.disconnect.stop_on_worker_after_ms = Some(after);
-                (spec.disconnect.lost_after_ms, spec.update.stop_within_ms) = (lost, timeout);
+                spec.disconnect.lost_after_ms = lost;
+                spec.update.stop_within_ms = timeout;
                 let Some(Fencing { stop_ms, kill_ms }) = spec.fencing() else { panic!("{spec:?}") };
                 assert!(after / 2 <= stop_ms && stop_ms <= after && after <= kill_ms, "{spec:?}");
                 assert!(Some(kill_ms) <= spec.given_up_after_ms(), "{spec:?}");

@@ -37,7 +37,8 @@ impl VersionNote {
     /// Return the note without its request-only fields; none if it had only those.
     pub fn kept(mut self: Box<Self>) -> Option<Box<Self>> {
         let had_request_keys = self.has_request_keys();
-        (self.source, self.application) = (String::new(), String::new());
+        self.source = String::new();
+        self.application = String::new();
         (!had_request_keys || *self != Self::default()).then_some(self)
     }
 

@@ -262,7 +262,8 @@ impl ServiceRecord {
         if !is_replaced || self.intent != Intent::Run || self.rollout.is_held() {
             return None;
         }
-        let (next, current) = (self.versions.get(&target)?, self.versions.get(&replica.version)?);
+        let next = self.versions.get(&target)?;
+        let current = self.versions.get(&replica.version)?;
         next.spec.needs_preparation_after(&current.spec).then_some(target)
     }
 

@@ -45,7 +45,8 @@ impl Rollback {
 impl ServiceRecord {
     /// Decide what a rollback that names no version does.
     pub fn rollback(&self) -> Rollback {
-        let (rollout, target) = (&self.rollout, self.rollout.target());
+        let rollout = &self.rollout;
+        let target = self.rollout.target();
         if self.declared() != target {
             return Rollback::Keeps(target);
         }

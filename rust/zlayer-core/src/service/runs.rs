@@ -144,7 +144,8 @@ impl ServiceRecord {
         // clock has gone back.
         let former = former.and_then(|former| former.schedule.as_ref());
         if former.zip(schedule.as_ref()).is_none_or(|(old, new)| !old.has_same_instants(new)) {
-            (job.next_run_ms, job.planned_ms) = (None, None);
+            job.next_run_ms = None;
+            job.planned_ms = None;
         }
         if schedule.is_some() {
             return Ok(());
@@ -159,7 +160,8 @@ impl ServiceRecord {
         at_ms: UnixMs,
         by: &str,
     ) -> Result<(), ServiceError> {
-        let (name, version) = (local_name(&self.name), self.rollout.target());
+        let name = local_name(&self.name);
+        let version = self.rollout.target();
         let count = self.job_spec().map(|spec| spec.count);
         let (Some(job), Some(count)) = (&mut self.job, count) else {
             let show = Advice::new(AdviceVerb::ServicePs, &self.name);
@@ -246,14 +248,16 @@ impl ServiceRecord {
         else {
             return;
         };
-        let (node, is_stopping) = (replica.grant.node, replica.stopping);
+        let node = replica.grant.node;
+        let is_stopping = replica.stopping;
         let place = LanePlace { node, fence: outcome.fence, is_stopping };
         let policy = version.spec.retry_policy();
         let mut codes = version.spec.job.iter().flat_map(|job| &job.requeue_on);
         let is_requeued = codes.any(|code| outcome.end == TaskEnd::Exit(*code));
         for tasks in lane.take(outcome) {
             if outcome.end.has_run() {
-                let (count, total) = (u64::from(tasks.count), u64::from(outcome.count));
+                let count = u64::from(tasks.count);
+                let total = u64::from(outcome.count);
                 let share = outcome.busy_ms.saturating_mul(count) / total;
                 run.measured = (run.measured.0 + count, run.measured.1.saturating_add(share));
             }
@@ -293,7 +297,8 @@ impl ServiceRecord {
             for replica in &record.replicas {
                 let Some(lane) = &replica.lane else { continue };
                 let Some(run) = job.run_mut(lane.run) else { continue };
-                let (fence, node) = (replica.fence, replica.grant.node);
+                let fence = replica.fence;
+                let node = replica.grant.node;
                 for tasks in lane.tasks.iter().map(|range| range.tasks()) {
                     run.trace(LaneTrace {
                         fence,
@@ -420,7 +425,8 @@ impl ServiceRecord {
                 None => run.pending.take(count, at_ms)?,
             };
             count -= tasks.count;
-            let (fence, node) = (replica.fence, replica.grant.node);
+            let fence = replica.fence;
+            let node = replica.grant.node;
             if step.keeps_times && lane.tasks.is_empty() {
                 run.timeline.get_or_insert_default().begin(tasks.first, node, at_ms);
             }

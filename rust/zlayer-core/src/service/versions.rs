@@ -48,7 +48,8 @@ impl ServiceRecord {
             return invalid("name", NAME_RULE);
         }
         let version = version.validated(name)?;
-        let (at_ms, by) = (version.at_ms, version.by.clone());
+        let at_ms = version.at_ms;
+        let by = version.by.clone();
         let mut service = Self {
             id,
             name: name.to_owned(),
@@ -101,7 +102,8 @@ impl ServiceRecord {
                 let version = VersionRecord::new(Spec::clone(spec), at_ms, by);
                 self.intent = Intent::Run;
                 self.note_source(spec)?;
-                let (before, former) = (self.rollout.target(), self.job_spec().cloned());
+                let before = self.rollout.target();
+                let former = self.job_spec().cloned();
                 let reuses_name = self.is_only_kept(at_ms);
                 if reuses_name
                     && self.spec(before) == Ok(&version.clone().validated(&self.name)?.spec)
@@ -170,7 +172,8 @@ impl ServiceRecord {
     /// [`ServiceError::Invalid`] that names the field.
     pub fn update(&mut self, version: VersionRecord) -> Result<u64, ServiceError> {
         let version = version.validated(&self.name)?;
-        let (target, declared) = (self.rollout.target(), self.declared());
+        let target = self.rollout.target();
+        let declared = self.declared();
         if self.waiting.is_some() && self.spec(declared) == Ok(&version.spec) {
             // The waiting version now waits for the newest runs of its dependencies.
             self.wait_for_needs(declared);
@@ -190,7 +193,8 @@ impl ServiceRecord {
                 return invalid("kind", reason);
             }
         }
-        let (is_first, number) = (self.waits_to_begin(), self.add_version(version));
+        let is_first = self.waits_to_begin();
+        let number = self.add_version(version);
         self.wait_for_needs(number);
         if self.waiting.is_none() || is_first {
             self.roll_out(number);
@@ -222,7 +226,8 @@ impl ServiceRecord {
     /// version that it was created with.
     fn skip_rollout_of_job(&mut self) {
         if self.job_spec().is_some() {
-            (self.rollout.from, self.rollout.phase) = (None, Phase::Done);
+            self.rollout.from = None;
+            self.rollout.phase = Phase::Done;
         }
     }
 
@@ -236,7 +241,8 @@ impl ServiceRecord {
             return Err(ServiceError::NoVersion { version, known: known.join(", ") });
         }
         let from = self.proven().filter(|from| *from != version);
-        (self.rollout, self.waiting) = (Rollout::new(from, version), None);
+        self.rollout = Rollout::new(from, version);
+        self.waiting = None;
         Ok(())
     }
 

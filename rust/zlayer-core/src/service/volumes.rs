@@ -234,7 +234,8 @@ pub(super) fn check(volumes: &BTreeMap<String, Volume>, is_job: bool) -> Result<
     if volumes.len() > DECLARED_MAX {
         return invalid("volumes", format!("at most {DECLARED_MAX}"));
     }
-    let (mut variables, mut targets) = (BTreeSet::new(), BTreeSet::new());
+    let mut variables = BTreeSet::new();
+    let mut targets = BTreeSet::new();
     for (name, Volume { host, shared, at, .. }) in volumes {
         if !is_volume_name(name) {
             return invalid("volumes", "names of 1 to 63 letters, digits, '-' and '_'");

@@ -124,7 +124,8 @@ impl Wheel {
         key_of: impl Fn(u32) -> u64,
     ) -> (Vec<(u64, u32)>, u64) {
         let target_tick = tick_of(key);
-        let (mut reached, mut rearmed) = (Vec::new(), 0);
+        let mut reached = Vec::new();
+        let mut rearmed = 0;
         while let Some((level, bucket, start)) = self.first_bucket_from(0, 0) {
             if start > target_tick {
                 break;
@@ -175,7 +176,8 @@ impl Wheel {
     ) -> Option<u64> {
         let mut best: Option<u64> = None;
         let mut inspected = 0;
-        let (mut level, mut bucket) = (0, 0);
+        let mut level = 0;
+        let mut bucket = 0;
         while let Some((next_level, next_bucket, start)) = self.first_bucket_from(level, bucket) {
             let start_key = u64::from(start) << TICK_BITS;
             if best.is_some_and(|best| best <= start_key) {
@@ -191,7 +193,8 @@ impl Wheel {
                 best = Some(best.map_or(key, |best| best.min(key)));
                 slot = self.links[slot as usize].next;
             }
-            (level, bucket) = (next_level, next_bucket + 1);
+            level = next_level;
+            bucket = next_bucket + 1;
         }
         best
     }
@@ -225,7 +228,8 @@ impl Wheel {
         let marked = self.occupied[level][bucket / 64] >> (bucket % 64) & 1 == 1;
         assert_eq!(marked, head != NIL, "bit of bucket {level}/{bucket}");
         let start = self.start_of(level, bucket);
-        let (mut length, mut slot) = (0, head);
+        let mut length = 0;
+        let mut slot = head;
         let mut expected_prev = FIRST | (level * BUCKETS + bucket) as u32;
         while slot != NIL {
             assert!(start > self.current_tick, "bucket {level}/{bucket} was passed over");

@@ -97,8 +97,10 @@ mod tests {
         let mut seed = 1_u64;
         for round in 0..3_000 {
             seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963);
-            let (a, b) = ((seed >> 33) as usize % LEN, (seed >> 45) as usize % LEN);
-            let (low, high) = (a.min(b), a.max(b));
+            let a = (seed >> 33) as usize % LEN;
+            let b = (seed >> 45) as usize % LEN;
+            let low = a.min(b);
+            let high = a.max(b);
             // Set whole ranges, so that words and summary words become empty and fill again.
             for (position, is_free) in plain.iter_mut().enumerate().take(high + 1).skip(low) {
                 map.set(position, round % 3 == 0);
@@ -106,7 +108,8 @@ mod tests {
             }
             map.set(b, true);
             plain[b] = true;
-            let (from, to) = (low / 2, usize::midpoint(high, LEN));
+            let from = low / 2;
+            let to = usize::midpoint(high, LEN);
             assert_eq!(map.last_in(from, to), (from..=to).rev().find(|&position| plain[position]));
             assert_eq!(map.first_in(from, to), (from..=to).find(|&position| plain[position]));
             assert_eq!(map.get(a), plain[a]);

@@ -118,7 +118,8 @@ impl BeatSchedule {
     /// it.
     pub(super) fn free_near(&self, target: u64, span: &Span) -> Option<u64> {
         let len = self.counts.len() as u64;
-        let (low, high) = (*span.start(), *span.end());
+        let low = *span.start();
+        let high = *span.end();
         // Either direction may wrap around the end of the ring, and is then searched in two parts.
         let wrap_point = |from: u64| from - self.position(from) as u64;
         let earlier = {
@@ -161,7 +162,8 @@ impl BeatSchedule {
 
     /// Finds the cell nearest to `target` whose group is below its quota, preferring earlier cells.
     pub(super) fn below_quota_around(&self, target: u64, span: &Span, share: Share) -> Option<u64> {
-        let (low, high) = (*span.start(), *span.end());
+        let low = *span.start();
+        let high = *span.end();
         let group = target / CELLS_PER_GROUP;
         let mut earlier = (low / CELLS_PER_GROUP..=group).rev().take(GROUPS_MAX as usize);
         let mut later = (group..=high / CELLS_PER_GROUP).take(GROUPS_MAX as usize);
@@ -323,7 +325,8 @@ mod tests {
         for cap in [3, 7, 49, 333, 999, 1_000, 1_001, 7_777] {
             let schedule = BeatSchedule::new(600_000, cap);
             for cell in (0..3_000).chain(9_999_999_000..9_999_999_100) {
-                let (start, end) = (schedule.time_of(cell), schedule.time_of(cell + 1));
+                let start = schedule.time_of(cell);
+                let end = schedule.time_of(cell + 1);
                 assert!(start < end, "cap {cap}: cell {cell} is empty");
                 assert_eq!(schedule.cell_of(end), cell + 1);
                 assert_eq!(schedule.cell_of(start.plus(1)), cell + 1);
@@ -338,7 +341,8 @@ mod tests {
         for start in (0..512).step_by(5) {
             let mut schedule = schedule(MonoMs((10_240 + start) * 20));
             let span = schedule.span(MonoMs((10_240 + start) * 20 + 10_000));
-            let (low, high) = (*span.start(), *span.end());
+            let low = *span.start();
+            let high = *span.end();
             let target = low + 250;
             fill(&mut schedule, low..=high);
             assert_eq!(schedule.free_near(target, &span), None);

@@ -143,7 +143,8 @@ fn a_released_level_gets_no_further_keys() {
 #[test]
 fn each_later_key_raises_the_level_by_itself() {
     for level in FIRST + 1..=MAX {
-        let (lines, older) = (golden(level), up_to(level - 1).used);
+        let lines = golden(level);
+        let older = up_to(level - 1).used;
         for name in new_names(&lines, &older) {
             let alone = Names::from([name.clone()]);
             let is_alone = lines.chunks(1).any(|line| new_names(line, &older) == alone);

@@ -255,7 +255,8 @@ fn announced_sessions_keep_their_slots_and_new_sessions_get_the_free_ones() {
     let slot = |node: NodeId| start.plus((node - 999) * 20);
     for node in (1_000..1_500).filter(|node| node % 2 == 0) {
         let mut out = Vec::new();
-        let (session, slot) = (SessionId(node), Some(slot(node)));
+        let session = SessionId(node);
+        let slot = Some(slot(node));
         let granted = Granted { next_beat: slot, lease_ms: None };
         server.engine.announce(start, node, session, 1, granted, &mut out).unwrap();
         server.perform(out);
@@ -279,7 +280,8 @@ fn announced_sessions_keep_their_slots_and_new_sessions_get_the_free_ones() {
 
 /// Announce a session whose worker was last granted a lease of this length.
 fn announce(server: &mut Server, node: NodeId, session: u64, lease_ms: u64) {
-    let (granted, mut out) = (Granted { next_beat: None, lease_ms: Some(lease_ms) }, Vec::new());
+    let granted = Granted { next_beat: None, lease_ms: Some(lease_ms) };
+    let mut out = Vec::new();
     server.engine.announce(server.now, node, SessionId(session), 1, granted, &mut out).unwrap();
     server.perform(out);
 }

@@ -124,7 +124,8 @@ fn no_older_session_resumes_after_another_process_connects_or_the_worker_leaves(
 fn a_session_after_suspect_unreachable_or_left_is_ready_again() {
     for state in [State::Suspect, State::Unreachable, State::Left] {
         let (mut server, leases) = Server::with_workers(1);
-        let (node, session) = (1_000, leases[0].session());
+        let node = 1_000;
+        let session = leases[0].session();
         match state {
             State::Left => server.handle(Event::Leaving { node, session }),
             _ => server.disconnect(&leases[0]),
@@ -146,7 +147,9 @@ fn a_session_after_suspect_unreachable_or_left_is_ready_again() {
 fn a_second_process_with_the_same_identity_closes_the_first_with_a_warning() {
     let (mut server, leases) = Server::with_workers(1);
     let (newer, _) = server.open_process(1_000, 2);
-    let (node, old, new) = (1_000, leases[0].session(), newer.session());
+    let node = 1_000;
+    let old = leases[0].session();
+    let new = newer.session();
     assert_eq!(
         server.other,
         [
@@ -174,7 +177,8 @@ fn a_second_session_of_the_same_process_silently_replaces_the_first() {
 #[test]
 fn leaving_ends_the_lease_immediately_and_the_later_disconnect_is_ignored() {
     let (mut server, leases) = Server::with_workers(2);
-    let (node, session) = (1_000, leases[0].session());
+    let node = 1_000;
+    let session = leases[0].session();
     server.handle(Event::Leaving { node, session });
     assert_eq!(server.when(node, State::Left), Some((server.now.0, Reason::Leaving)));
     assert_eq!(server.engine.counts().leases, 1);
@@ -186,14 +190,16 @@ fn leaving_ends_the_lease_immediately_and_the_later_disconnect_is_ignored() {
 #[test]
 fn a_session_that_has_left_or_lost_its_connection_cannot_reopen() {
     let (mut server, leases) = Server::with_workers(2);
-    let (node, session) = (1_000, leases[0].session());
+    let node = 1_000;
+    let session = leases[0].session();
     server.handle(Event::Leaving { node, session });
     assert!(server.beats.beat(&leases[0], server.now).is_err());
     let refused = server.open_session(node, session, 1).unwrap_err();
     assert_eq!(refused, LivenessError::SessionEnded { node, session });
 
     server.disconnect(&leases[1]);
-    let (node, session) = (1_001, leases[1].session());
+    let node = 1_001;
+    let session = leases[1].session();
     let refused = server.open_session(node, session, 1).unwrap_err();
     assert_eq!(refused, LivenessError::SessionEnded { node, session });
 }
@@ -220,7 +226,8 @@ fn a_disconnect_after_the_lease_has_ended_changes_nothing_but_ends_the_session()
 #[test]
 fn a_node_that_is_removed_while_connected_has_its_session_closed() {
     let (mut server, leases) = Server::with_workers(1);
-    let (node, session) = (1_000, leases[0].session());
+    let node = 1_000;
+    let session = leases[0].session();
     server.handle(Event::Removed { node });
     assert_eq!(server.other, [Effect::CloseSession { node, session, why: CloseReason::Removed }]);
     assert!(server.beats.beat(&leases[0], server.now).is_err());

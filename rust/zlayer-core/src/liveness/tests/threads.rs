@@ -14,7 +14,8 @@ fn beats_from_many_threads_keep_their_leases_while_the_owner_ticks_and_replaces_
     let clock = AtomicU64::new(server.now.0);
     thread::scope(|scope| {
         for part in beating.chunks(beating.len() / THREADS) {
-            let (clock, beats) = (&clock, Arc::clone(&server.beats));
+            let clock = &clock;
+            let beats = Arc::clone(&server.beats);
             let mut seen = 0;
             scope.spawn(move || {
                 while seen != u64::MAX {

@@ -177,7 +177,8 @@ fn next_deadline_causes_few_spurious_wakeups() {
     for slot in 0..10_000_u64 {
         table.grant(MonoMs(0), 100_000 + slot * 100).unwrap();
     }
-    let (mut wakeups, mut out) = (0, Vec::new());
+    let mut wakeups = 0;
+    let mut out = Vec::new();
     while let Some(next) = table.next_deadline() {
         wakeups += 1;
         table.expire(next, usize::MAX, &mut out);
