@@ -3,6 +3,8 @@
 //! A command becomes an [`Entry`] when the leader stamps it. Entries are what the log holds.
 
 pub mod batch;
+mod coordination;
+mod nodes;
 mod outcome;
 mod refusal;
 
@@ -18,13 +20,12 @@ use crate::node::machine::{Machine, MachineChoice};
 use crate::project::ProjectRecord;
 use crate::record::ca_rotation::CaStage;
 use crate::record::secret::SealedSecret;
-use crate::record::{
-    Binding, CertificateRecord, Inventory, Labels, Liveness, NodeId, Profile, Reason, TokenRole,
-    Value,
-};
+use crate::record::{CertificateRecord, Inventory, Labels, NodeId, Profile, TokenRole, Value};
 use crate::service::{DiskNote, ServiceStep, ServiceVerb, SlotCopies, VolumeChange};
 use crate::time::UnixMs;
 
+pub use coordination::{Condition, HeldLock, Write};
+pub use nodes::{DeclaredNode, Transition};
 pub use outcome::Outcome;
 pub use refusal::Refusal;
 
@@ -37,17 +38,6 @@ pub struct Entry {
     pub stamp_ms: UnixMs,
     /// The command.
     pub command: Command,
-}
-
-/// A node that a configuration lists.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub struct DeclaredNode {
-    /// Id of the node, from 1 to 999.
-    pub id: NodeId,
-    /// Labels of the node, for placement.
-    pub labels: Labels,
 }
 
 /// A change of the control state. JSON form: `{"type": "redeem", "jti": …}`.
@@ -614,71 +604,4 @@ pub enum Command {
         #[serde(default)]
         step: Box<ServiceStep>,
     },
-}
-
-/// A revision that a key must have for a transaction.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub struct Condition {
-    /// The key.
-    pub key: String,
-    /// The revision that the key must have; 0 if the key must not exist.
-    pub revision: u64,
-}
-
-/// One change of a transaction.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub struct Write {
-    /// The key.
-    pub key: String,
-    /// The value; none deletes the key.
-    pub value: Option<Value>,
-    /// The lease or lock whose end deletes the value.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub binding: Option<Binding>,
-}
-
-/// A lock's name, and the fence with which it was or will be granted.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub struct HeldLock {
-    /// Name of the lock.
-    pub name: String,
-    /// Fence with which it was granted.
-    pub fence: u64,
-}
-
-/// One conditional liveness change.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "TransitionItem"))]
-#[serde(deny_unknown_fields)]
-pub struct Transition {
-    /// Id of the node.
-    pub node_id: NodeId,
-    /// [`crate::record::NodeRecord::epoch`] on which the decision was made.
-    pub epoch: u64,
-    /// New liveness.
-    pub to: Liveness,
-    /// Reason of the change.
-    pub reason: Reason,
-    /// Incarnation of the worker process; 0 keeps the recorded one.
-    #[serde(default)]
-    pub incarnation: u64,
-    /// TTL that the worker was given with this change, milliseconds; 0 keeps the recorded TTL.
-    #[serde(default)]
-    pub ttl_ms: u64,
-    /// Human-readable details.
-    #[serde(default)]
-    pub detail: String,
-    /// Number of this node's earlier changes that were coalesced into this one, because they came
-    /// too fast.
-    #[serde(default)]
-    pub folded: u32,
-    /// Whether the node closed or reset the connection. Requires feature level 6.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub closed_by_peer: bool,
 }
