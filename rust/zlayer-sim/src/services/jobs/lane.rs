@@ -96,7 +96,7 @@ impl Lane {
             restarts: restarts.unwrap_or(0),
         };
         let ranges = lane.tasks.iter().map(range).collect();
-        self.tasks.hand(&Handed {
+        self.tasks.assign(&Handed {
             ranges,
             next_seq: lane.next_seq,
             recall_below: lane.recall_below,
@@ -157,7 +157,7 @@ impl Lane {
             _ => Some(0),
         };
         let exit = Exit { reason, code, signal: None, at_unix_ms: 0, ran_ms };
-        if let Some(end) = shipped::task::TaskEnd::of(&exit) {
+        if let Some(end) = shipped::task::TaskEnd::from_exit(&exit) {
             self.tasks.finish(end, ran_ms);
         }
     }
