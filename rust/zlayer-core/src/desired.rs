@@ -157,7 +157,7 @@ pub struct Superseded {
 
 impl Superseded {
     /// Capture the declaration in a service record.
-    pub fn of(record: Option<&ServiceRecord>, leader: NodeId, at_ms: UnixMs) -> Self {
+    pub fn from_record(record: Option<&ServiceRecord>, leader: NodeId, at_ms: UnixMs) -> Self {
         let spec = record.and_then(|record| record.spec(record.rollout.target()).ok()).cloned();
         Self { leader, at_ms, wanted: record.map(|record| record.wanted), spec }
     }

@@ -85,7 +85,7 @@ pub(crate) fn inventory_of(wire: &v1::Inventory) -> Inventory {
             .collect(),
         ports: PortRange { first: port(wire.first_port), last: port(wire.last_port) },
         attached: wire.attached.clone(),
-        containers: ContainerSupport::of_number(wire.containers),
+        containers: ContainerSupport::from_number(wire.containers),
         network: wire.network.as_ref().and_then(network_from_wire).map(Box::new),
         gpu_model: Some(&wire.gpu_model)
             .filter(|model| is_label_value(model))
@@ -102,7 +102,7 @@ pub(crate) fn inventory_of(wire: &v1::Inventory) -> Inventory {
 }
 
 fn network_from_wire(wire: &v1::NodeNetwork) -> Option<NodeNetwork> {
-    let support = NetworkSupport::of_number(wire.support);
+    let support = NetworkSupport::from_number(wire.support);
     let range = Ipv4Text(wire.range.parse().ok()?);
     Some(NodeNetwork { support, range, port: port(wire.port), key: wire.key.clone() })
         .filter(NodeNetwork::has_valid_key)

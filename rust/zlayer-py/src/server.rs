@@ -29,7 +29,7 @@ pub(crate) struct ServerNode {
 impl ServerNode {
     /// Returns the server's view for one project, or for the whole cluster if `project` is `None`.
     fn within(&self, project: Option<&str>) -> Within<'_> {
-        self.node.within(Scope::of(project))
+        self.node.within(Scope::new(project))
     }
 }
 
@@ -259,7 +259,7 @@ impl ServerNode {
     #[pyo3(signature = (ticket, name, project=None))]
     fn open_secret(&self, ticket: u64, name: &str, project: Option<&str>) -> PyResult<()> {
         self.owner.check()?;
-        self.node.open_secret(ticket, Scope::of(project).qualify(name));
+        self.node.open_secret(ticket, Scope::new(project).qualify(name));
         Ok(())
     }
 

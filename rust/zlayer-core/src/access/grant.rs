@@ -48,7 +48,7 @@ pub struct GrantError(String);
 
 impl Grant {
     /// Return the grant needed to acquire the lock with this name.
-    pub fn of_lock(name: &str) -> Self {
+    pub fn for_lock(name: &str) -> Self {
         match name.strip_prefix(ELECTION_PREFIX) {
             Some(election) => Self::Elect(election.to_owned()),
             None => Self::Lock(name.to_owned()),
@@ -165,8 +165,8 @@ mod tests {
                 .map(is_allowed)
                 .contains(&true)
         );
-        assert!(allows(&grants, &Grant::of_lock("elect/jobs/nightly")));
-        assert!(!allows(&grants, &Grant::of_lock("elect/app/x")));
-        assert!(!allows(&grants, &Grant::of_lock("elect/")), "a shorter name than the prefix");
+        assert!(allows(&grants, &Grant::for_lock("elect/jobs/nightly")));
+        assert!(!allows(&grants, &Grant::for_lock("elect/app/x")));
+        assert!(!allows(&grants, &Grant::for_lock("elect/")), "a shorter name than the prefix");
     }
 }

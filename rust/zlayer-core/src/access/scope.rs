@@ -18,7 +18,7 @@ pub enum Scope {
 
 impl Scope {
     /// Return the scope of a project, or of the whole cluster for `None`.
-    pub fn of(project: Option<&str>) -> Self {
+    pub fn new(project: Option<&str>) -> Self {
         project.map_or(Self::All, |project| Self::Project(project.to_owned()))
     }
 
@@ -32,7 +32,7 @@ impl Scope {
 
     /// Whether the object with this qualified name is within the scope.
     pub fn contains(&self, qualified: &str) -> bool {
-        self.project().is_none_or(|project| QualifiedName::of(qualified).project == project)
+        self.project().is_none_or(|project| QualifiedName::parse(qualified).project == project)
     }
 
     /// Return the qualified form of a name in a request. Whatever the text, the result is within
@@ -50,13 +50,13 @@ impl Scope {
     /// Return a qualified name in machine-readable form: local within its project, otherwise
     /// unchanged.
     pub fn name<'a>(&self, qualified: &'a str) -> &'a str {
-        let QualifiedName { project, name } = QualifiedName::of(qualified);
+        let QualifiedName { project, name } = QualifiedName::parse(qualified);
         if self.project() == Some(project) { name } else { qualified }
     }
 
     /// Return a qualified name for display: `web` within its project, and otherwise `vision/web`.
     pub fn show(&self, qualified: &str) -> String {
-        QualifiedName::of(qualified).seen_from(self.project().unwrap_or(DEFAULT))
+        QualifiedName::parse(qualified).seen_from(self.project().unwrap_or(DEFAULT))
     }
 
     /// Return the name of a workload that holds resources on a node. For a workload outside the
@@ -65,7 +65,7 @@ impl Scope {
         if self.contains(qualified) {
             self.name(qualified).to_owned()
         } else {
-            format!("project {}", QualifiedName::of(qualified).project)
+            format!("project {}", QualifiedName::parse(qualified).project)
         }
     }
 }
@@ -77,7 +77,7 @@ mod tests {
     #[test]
     fn no_name_escapes_the_scope_of_a_project() {
         let names = ["web", "", "blue..web", "default..web", "..web", ".web", "blue.", "a..b..c"];
-        for scope in ["default", "red"].map(|project| Scope::of(Some(project))) {
+        for scope in ["default", "red"].map(|project| Scope::new(Some(project))) {
             for name in names {
                 let qualified = scope.qualify(name);
                 assert!(scope.contains(&qualified), "{qualified}");
@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     fn names_are_formatted_for_the_scope_of_the_request() {
-        let red = Scope::of(Some("red"));
+        let red = Scope::new(Some("red"));
         let all = Scope::All;
         for (scope, qualified, name, shown, holder) in [
             (&red, "red..web.0", "web.0", "web.0", "web.0"),

@@ -46,7 +46,7 @@ impl Advice {
             | SubjectKind::Application
             | SubjectKind::Volume
             | SubjectKind::Secret => {
-                let QualifiedName { project, name } = QualifiedName::of(&subject);
+                let QualifiedName { project, name } = QualifiedName::parse(&subject);
                 (Some(project), name)
             }
         };

@@ -36,7 +36,7 @@ pub struct Assignment {
 
 impl Assignment {
     /// Make the assignment of a replica.
-    pub fn of(service: &ServiceRecord, slot: u32, replica: &ReplicaRecord) -> Self {
+    pub fn for_replica(service: &ServiceRecord, slot: u32, replica: &ReplicaRecord) -> Self {
         let ReplicaRecord { fence, version, ref grant, stopping, stop_cause, .. } = *replica;
         let successor = service.successor_of(replica);
         Self {

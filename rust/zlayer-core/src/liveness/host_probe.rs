@@ -68,7 +68,7 @@ impl HostProbe {
 
     /// Decide what to do about a host that the kernel probes after `keepalive_secs`. The host is
     /// never declared gone before `patience_ms` of silence.
-    pub fn look(&mut self, heard: Heard, keepalive_secs: u64, patience_ms: u64) -> HostVerdict {
+    pub fn check(&mut self, heard: Heard, keepalive_secs: u64, patience_ms: u64) -> HostVerdict {
         // A kernel timer may fire late by up to an eighth of its duration.
         let answer_due_ms = keepalive_secs * 1_125 + 2 * heard.round_trip_ms + 25;
         if heard.silent_ms < answer_due_ms {
@@ -94,8 +94,11 @@ mod tests {
         let mut probe = HostProbe::default();
         let mut silent_ms = 0;
         loop {
-            match probe.look(Heard { silent_ms, round_trip_ms }, keepalive_secs(nodes), patience_ms)
-            {
+            match probe.check(
+                Heard { silent_ms, round_trip_ms },
+                keepalive_secs(nodes),
+                patience_ms,
+            ) {
                 HostVerdict::Answers(wait_ms) => silent_ms += wait_ms + QUICK_PROBE_MS,
                 HostVerdict::Probe => silent_ms += QUICK_PROBE_MS,
                 HostVerdict::Gone => return silent_ms,
@@ -124,10 +127,10 @@ mod tests {
         for _ in 0..3 {
             for _ in 0..QUICK_PROBES {
                 let heard = Heard { silent_ms: 60_000, round_trip_ms: 0 };
-                assert_eq!(probe.look(heard, 1, 0), HostVerdict::Probe);
+                assert_eq!(probe.check(heard, 1, 0), HostVerdict::Probe);
             }
             let heard = Heard { silent_ms: 50, round_trip_ms: 0 };
-            assert_eq!(probe.look(heard, 1, 0), HostVerdict::Answers(1_100));
+            assert_eq!(probe.check(heard, 1, 0), HostVerdict::Answers(1_100));
             assert!(!probe.is_silent());
         }
     }

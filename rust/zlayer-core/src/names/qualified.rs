@@ -28,7 +28,7 @@ pub struct QualifiedName<'a> {
 
 impl<'a> QualifiedName<'a> {
     /// Split the text of a qualified name.
-    pub fn of(text: &'a str) -> Self {
+    pub fn parse(text: &'a str) -> Self {
         let (project, name) = text.split_once(SEPARATOR).unwrap_or((DEFAULT, text));
         Self { project, name }
     }
@@ -52,12 +52,12 @@ impl fmt::Display for QualifiedName<'_> {
 
 /// Return the project of a qualified name.
 pub fn project_of(qualified: &str) -> &str {
-    QualifiedName::of(qualified).project
+    QualifiedName::parse(qualified).project
 }
 
 /// Return a qualified name without its project.
 pub fn local_name(qualified: &str) -> &str {
-    QualifiedName::of(qualified).name
+    QualifiedName::parse(qualified).name
 }
 
 /// Return the qualified form of a name in a project.
@@ -92,7 +92,7 @@ mod tests {
     fn a_name_has_one_spelling_and_one_project() {
         for (project, name, text) in [("default", "a.b", "a.b"), ("red", "a.b", "red..a.b")] {
             assert_eq!(qualify(project, name), text);
-            assert_eq!(QualifiedName::of(text), QualifiedName { project, name });
+            assert_eq!(QualifiedName::parse(text), QualifiedName { project, name });
             assert!(is_qualified(text));
         }
         for text in ["default..a", "..a", "red..", "red...a", "red..blue..a", "Red..a", "a.b..c"] {

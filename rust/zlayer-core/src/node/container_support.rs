@@ -31,7 +31,7 @@ impl ContainerSupport {
     }
 
     /// Return the variant with this discriminant; the default for an unknown number.
-    pub fn of_number(number: u32) -> Self {
+    pub fn from_number(number: u32) -> Self {
         let all = [Self::Failed, Self::NoOverlay, Self::NoPodman, Self::Images];
         all.into_iter().find(|support| *support as u32 == number).unwrap_or_default()
     }

@@ -52,7 +52,7 @@ pub enum NetworkSupport {
 
 impl NetworkSupport {
     /// Return the variant with this discriminant; the default for an unknown number.
-    pub fn of_number(number: u32) -> Self {
+    pub fn from_number(number: u32) -> Self {
         let all = [Self::NoTools, Self::RangeOverlaps, Self::Ready];
         all.into_iter().find(|support| *support as u32 == number).unwrap_or_default()
     }

@@ -23,7 +23,7 @@ impl NodeNames {
     }
 
     /// Return how messages refer to a node: its name, or its id if it has none.
-    pub fn of(&self, id: NodeId) -> String {
+    pub fn display_name(&self, id: NodeId) -> String {
         self.0.get(&id).cloned().unwrap_or_else(|| id.to_string())
     }
 }

@@ -21,7 +21,7 @@ pub struct Amounts {
 
 impl Amounts {
     /// Return the total resources that `count` replicas request.
-    pub fn of(demand: &Demand, count: u32) -> Self {
+    pub fn for_replicas(demand: &Demand, count: u32) -> Self {
         let times = |amount: u64| amount.saturating_mul(count.into());
         let devices = demand.devices.iter().filter(|_| count > 0);
         Self {

@@ -142,7 +142,7 @@ impl Wait {
             WaitFor::OtherReplicas { insist, .. } => {
                 let remedy = match insist {
                     Override::ForceDrain(node) => {
-                        format!("drain node {} with --force", names.of(node))
+                        format!("drain node {} with --force", names.display_name(node))
                     }
                     Override::Parallel(replicas) => format!("set update.parallel to {replicas}"),
                     Override::Restart => "restart the service".to_owned(),
@@ -170,7 +170,7 @@ struct NamedWait<'a> {
 impl fmt::Display for NamedWait<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let service = local_name(self.service);
-        let name = |node: &NodeId| self.names.of(*node);
+        let name = |node: &NodeId| self.names.display_name(*node);
         match self.what {
             WaitFor::Place { slot } => write!(f, "a node for {service}.{slot}"),
             WaitFor::Preparation { slot, node } => {

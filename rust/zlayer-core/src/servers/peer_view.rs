@@ -76,7 +76,7 @@ impl PeerView {
     }
 
     /// Record a healthy response, and the leader that it names.
-    pub fn good(&mut self, id: NodeId, at: MonoMs, leader: NodeId) {
+    pub fn record_success(&mut self, id: NodeId, at: MonoMs, leader: NodeId) {
         let observation = self.last.entry(id).or_default();
         observation.good_at = Some(at);
         observation.refused = None;
@@ -84,7 +84,7 @@ impl PeerView {
     }
 
     /// Record why a probe failed. Return whether the reason has changed.
-    pub fn bad(&mut self, id: NodeId, reason: &str) -> bool {
+    pub fn record_failure(&mut self, id: NodeId, reason: &str) -> bool {
         let observation = self.last.entry(id).or_default();
         let is_new = observation.refused.as_deref() != Some(reason);
         observation.refused = Some(reason.to_owned());
@@ -99,7 +99,7 @@ impl PeerView {
     ///
     /// The answers themselves are usually closer together, because the first one needs a new
     /// connection.
-    pub fn returned(&mut self, id: NodeId, sent: MonoMs) -> bool {
+    pub fn record_return(&mut self, id: NodeId, sent: MonoMs) -> bool {
         let returned_at = *self.last.entry(id).or_default().returned_at.get_or_insert(sent);
         sent.since(returned_at)
             >= self.rules.interval_ms.saturating_mul(PROBE_SPACING_PERCENT) / 100
@@ -225,15 +225,15 @@ mod tests {
     #[test]
     fn only_the_last_probe_counts() {
         let mut view = view(1);
-        view.good(2, MonoMs(100), 1);
-        view.good(3, MonoMs(100), 3);
+        view.record_success(2, MonoMs(100), 1);
+        view.record_success(3, MonoMs(100), 3);
         assert_eq!(view.other_leaders(1), [3]);
         assert_eq!(view.silence(3, MonoMs(150)), (Some(0), None));
         assert_eq!(view.answering(SOON, 100), 2);
         assert_eq!(view.answering(MonoMs(201), 100), 0, "this node itself has slept");
-        assert!(view.bad(3, "closed"));
+        assert!(view.record_failure(3, "closed"));
         assert_eq!(view.answering(SOON, 100), 1);
-        assert!(!view.bad(3, "closed"), "said already");
+        assert!(!view.record_failure(3, "closed"), "said already");
         assert_eq!(view.silence(3, SOON), (Some(100), Some("closed".into())));
         assert_eq!(view.other_leaders(1), [0; 0], "it names none any more");
         assert_eq!(view.silence(4, SOON), (None, None));
@@ -243,9 +243,9 @@ mod tests {
     #[test]
     fn a_leader_is_backed_only_by_a_responding_majority() {
         let mut view = view(1);
-        view.good(2, MonoMs(0), 1);
+        view.record_success(2, MonoMs(0), 1);
         assert!(!view.is_backed(SOON), "two of four");
-        view.good(3, MonoMs(0), 1);
+        view.record_success(3, MonoMs(0), 1);
         assert!(view.is_backed(SOON) && view.is_backed(MonoMs(2_000)));
         assert!(!view.is_backed(MonoMs(2_001)));
     }
@@ -254,13 +254,13 @@ mod tests {
     fn a_leader_with_fewer_followers_than_a_rival_does_not_act() {
         let mut view = view(2);
         assert!(!view.is_disputed(), "nobody is heard");
-        view.good(3, MonoMs(0), 3);
+        view.record_success(3, MonoMs(0), 3);
         assert!(!view.is_disputed(), "3 hears nobody, and is one");
-        view.good(4, MonoMs(0), 3);
+        view.record_success(4, MonoMs(0), 3);
         assert!(view.is_disputed());
-        view.good(4, MonoMs(0), 1);
+        view.record_success(4, MonoMs(0), 1);
         assert!(view.is_disputed(), "4 still hears 1");
-        view.good(4, MonoMs(0), 2);
+        view.record_success(4, MonoMs(0), 2);
         assert!(!view.is_disputed());
         let late = MonoMs(3_000);
         assert!(view.may_act(2, late) && !view.may_act(1, late));
@@ -291,26 +291,26 @@ mod tests {
         let mut former = view(2);
         let mut other = view(3);
         assert!(!former.may_count_early(1, 2), "it still acts");
-        former.good(1, SOON, 1);
+        former.record_success(1, SOON, 1);
         assert!(former.may_count_early(1, 2) && !former.may_act(2, MonoMs(3_000)));
-        other.good(1, SOON, 1);
-        other.good(2, SOON, 2);
+        other.record_success(1, SOON, 1);
+        other.record_success(2, SOON, 2);
         assert!(!other.may_count_early(1, 2));
-        other.good(2, SOON, 1);
+        other.record_success(2, SOON, 1);
         assert!(other.may_count_early(1, 2));
     }
 
     #[test]
     fn a_flapping_node_does_not_count_as_healthy() {
         let mut view = view(1);
-        assert!(!view.returned(2, MonoMs(0)) && !view.returned(2, MonoMs(750)));
-        view.bad(2, "closed");
-        assert!(!view.returned(2, MonoMs(1_000)) && view.returned(2, MonoMs(2_000)));
+        assert!(!view.record_return(2, MonoMs(0)) && !view.record_return(2, MonoMs(750)));
+        view.record_failure(2, "closed");
+        assert!(!view.record_return(2, MonoMs(1_000)) && view.record_return(2, MonoMs(2_000)));
     }
 
     #[test]
     fn the_second_probe_counts_although_the_first_was_sent_late() {
         let mut view = view(1);
-        assert!(!view.returned(2, MonoMs(3)) && view.returned(2, MonoMs(1_001)));
+        assert!(!view.record_return(2, MonoMs(3)) && view.record_return(2, MonoMs(1_001)));
     }
 }

@@ -95,7 +95,7 @@ impl ServerReach {
     }
 
     /// Record a failed call. Returns whether this failure makes the server count as unreachable.
-    pub fn note_failure(&mut self, id: NodeId, sent: MonoMs, now: MonoMs) -> bool {
+    pub fn record_failure(&mut self, id: NodeId, sent: MonoMs, now: MonoMs) -> bool {
         let calls = self.calls.entry(id).or_default();
         if calls.failures == 0 {
             *calls = Calls { first: sent, ..Calls::default() };
@@ -107,7 +107,7 @@ impl ServerReach {
     }
 
     /// Record a response. Returns whether the server counted as unreachable until now.
-    pub fn note_answer(&mut self, id: NodeId, now: MonoMs, report: Option<ReachReport>) -> bool {
+    pub fn record_answer(&mut self, id: NodeId, now: MonoMs, report: Option<ReachReport>) -> bool {
         let before = self.calls.remove(&id);
         let was_failing = before.as_ref().is_some_and(Calls::is_failing);
         let process = |report: Option<&ReachReport>| report.map(|report| report.own.incarnation);
@@ -178,9 +178,9 @@ mod tests {
                 for caller in &mut self.0 {
                     for (id, report) in (1..).zip(&reports) {
                         if cut.contains(&(caller.own, id)) {
-                            caller.note_failure(id, self.1, self.1);
+                            caller.record_failure(id, self.1, self.1);
                         } else if id != caller.own {
-                            caller.note_answer(id, self.1, Some(report.clone()));
+                            caller.record_answer(id, self.1, Some(report.clone()));
                         }
                     }
                 }

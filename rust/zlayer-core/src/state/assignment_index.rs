@@ -33,7 +33,7 @@ impl AssignmentIndex {
         let mut items: BTreeMap<NodeId, Vec<Assignment>> = BTreeMap::new();
         for service in services.values() {
             for (slot, replica) in service.replicas() {
-                let item = Assignment::of(service, slot, replica);
+                let item = Assignment::for_replica(service, slot, replica);
                 items.entry(replica.grant.node).or_default().push(item);
             }
         }

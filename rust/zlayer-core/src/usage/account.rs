@@ -22,8 +22,8 @@ pub struct Account {
 
 impl Account {
     /// Return the account of a run; with `run` 0, that of a service's version.
-    pub fn of(service: &ServiceRecord, version: u64, run: u64) -> Self {
-        let Holder { project, owner } = Holder::of(service, version, run);
+    pub fn charged_for(service: &ServiceRecord, version: u64, run: u64) -> Self {
+        let Holder { project, owner } = Holder::charged_for(service, version, run);
         Self { project: project.to_owned(), owner: owner.to_owned() }
     }
 
@@ -43,8 +43,8 @@ pub struct Holder<'a> {
 }
 
 impl<'a> Holder<'a> {
-    /// As [`Account::of`].
-    pub fn of(service: &'a ServiceRecord, version: u64, run: u64) -> Self {
+    /// As [`Account::charged_for`].
+    pub fn charged_for(service: &'a ServiceRecord, version: u64, run: u64) -> Self {
         let owner = match service.job.as_ref().and_then(|job| job.runs.get(&run)) {
             Some(run) => service.owner_of(run),
             None => service.versions.get(&version).map_or("", |version| &version.by),

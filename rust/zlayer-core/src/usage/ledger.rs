@@ -132,8 +132,8 @@ pub fn holdings(service: &ServiceRecord) -> impl Iterator<Item = (Account, Amoun
         *counts.entry((replica.version, run)).or_default() += 1;
     }
     counts.into_iter().filter_map(|((version, run), count)| {
-        let held = Amounts::of(&service.spec(version).ok()?.place, count);
-        (!held.is_empty()).then(|| (Account::of(service, version, run), held))
+        let held = Amounts::for_replicas(&service.spec(version).ok()?.place, count);
+        (!held.is_empty()).then(|| (Account::charged_for(service, version, run), held))
     })
 }
 

@@ -56,7 +56,7 @@ impl InProject<'_> {
 
 impl Narrowing<'_> {
     fn apply(self, project: &str) {
-        let scope = Scope::of(Some(project));
+        let scope = Scope::new(Some(project));
         match self {
             Self::Name(name) => *name = scope.qualify(name),
             Self::Filter(filter) => *filter = Some(project.to_owned()),

@@ -117,7 +117,7 @@ impl<'a> Plan<'a> {
         let started: BTreeMap<u32, NodeId> =
             change.start.iter().map(|new| (new.slot, new.grant.node)).collect();
         let quota = self.view.quotas.beside(self.service, &change.start, &[]);
-        let holder = Holder::of(self.service, self.service.rollout.target(), 0);
+        let holder = Holder::charged_for(self.service, self.service.rollout.target(), 0);
         let is_at_quota = quota.places(holder, &self.spec.place) == 0;
         let mut forgotten: BTreeSet<u64> = change.give_up.iter().copied().collect();
         // Of two lost replicas in one slot, the older is likelier to serve, unless it is stopping.

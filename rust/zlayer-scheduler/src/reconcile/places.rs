@@ -159,7 +159,7 @@ impl<'a> Places<'a> {
     ) -> Vec<u32> {
         let Plan { service, view, now, .. } = *self.plan;
         let mut quota = view.quotas.beside(service, &self.change.start, &[]);
-        let holder = Holder::of(service, version, 0);
+        let holder = Holder::charged_for(service, version, 0);
         let allowed = quota.places(holder, demand);
         if allowed as usize >= slots.len() {
             return slots;
@@ -180,7 +180,7 @@ impl<'a> Places<'a> {
             } else if let Some(replica) = predecessor
                 && let Ok(old) = service.spec(replica.version)
             {
-                let former = Holder::of(service, replica.version, 0);
+                let former = Holder::charged_for(service, replica.version, 0);
                 quota.release(former, &old.place, 1);
                 let fits = quota.places(holder, demand) > 0;
                 if fits {

@@ -35,13 +35,13 @@ impl Plan<'_> {
         let mut freed = Vec::new();
         for replica in &record.replicas {
             let Ok(old) = service.spec(replica.version) else { continue };
-            quota.release(Holder::of(service, replica.version, 0), &old.place, 1);
+            quota.release(Holder::charged_for(service, replica.version, 0), &old.place, 1);
             let demand = &old.place;
             let grant = &replica.grant;
             freed.push(Outgoing { demand, grant, departure: Departure::Soon });
         }
         if view.volumes_block(slot, spec)
-            || quota.places(Holder::of(service, version, 0), &demand) == 0
+            || quota.places(Holder::charged_for(service, version, 0), &demand) == 0
         {
             return Room::Nowhere;
         }

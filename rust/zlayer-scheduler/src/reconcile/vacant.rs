@@ -59,7 +59,7 @@ pub(super) fn set_aside_vacant(
         let wanted = ending + empty.len().min(if is_change { STARTS_MAX } else { 1 });
         let specs = rollout.from.iter().filter_map(|from| service.spec(*from).ok());
         let quota = plan.view.quotas.beside(service, &[], &[]);
-        let holder = Holder::of(service, rollout.target(), 0);
+        let holder = Holder::charged_for(service, rollout.target(), 0);
         let room = |spec: &Spec| {
             let allowed = ending.saturating_add(quota.places(holder, &spec.place) as usize);
             fleet

@@ -165,7 +165,7 @@ impl Planner {
                 let text = if slot < service.wanted { reason.text() } else { SURPLUS };
                 let service = service.name.clone();
                 let text = text.to_owned();
-                let node_name = self.fleet().names.of(node_id);
+                let node_name = self.fleet().names.display_name(node_id);
                 StrandedReplica { service, slot, node_id, node_name, down, reason, text }
             });
         Ok(DrainPreview {

@@ -36,7 +36,7 @@ pub struct Wanted<'a> {
 
 impl<'a> Wanted<'a> {
     fn holder(&self) -> Holder<'a> {
-        Holder::of(self.service, self.service.rollout.target(), self.run.unwrap_or(0))
+        Holder::charged_for(self.service, self.service.rollout.target(), self.run.unwrap_or(0))
     }
 }
 
@@ -83,7 +83,9 @@ impl FleetState {
             let mut holders: Vec<_> = held.remove(&miss.node).into_iter().flatten().collect();
             holders.sort_by_key(|(_, amount)| Reverse(*amount));
             let mut text = match &miss.reason {
-                PlacementReason::Pinned { to } => format!("pinned to node {}", self.names.of(*to)),
+                PlacementReason::Pinned { to } => {
+                    format!("pinned to node {}", self.names.display_name(*to))
+                }
                 reason if miss.is_too_small => format!("{reason:#}"),
                 reason => reason.to_string(),
             };
@@ -220,7 +222,7 @@ impl FleetState {
         let node_text = nearest.as_ref().map(|Obstacle { miss, text, .. }| {
             let is_hopeless = miss.is_lasting() && wanted.spec.kind != Kind::PerNode;
             let prefix = if is_hopeless { "no node can run it; the closest is " } else { &prefix };
-            format!("{prefix}node {}: {text}", self.names.of(miss.node))
+            format!("{prefix}node {}: {text}", self.names.display_name(miss.node))
         });
         let parts: Vec<String> = node_text.into_iter().chain(ahead).collect();
         (!parts.is_empty()).then(|| Shortage { nearest, explanation: parts.join("; ").into() })
@@ -283,7 +285,7 @@ fn foreign_project<'a>(wanted: &Wanted<'_>, name: &'a str) -> Option<&'a str> {
 
 /// Return the name of a service or job as seen from the waiting project.
 fn display_name(wanted: &Wanted<'_>, name: &str) -> String {
-    QualifiedName::of(name).seen_from(project_of(&wanted.service.name))
+    QualifiedName::parse(name).seen_from(project_of(&wanted.service.name))
 }
 
 /// Return how much of the resource that `reason` names is held by a replica with this demand and

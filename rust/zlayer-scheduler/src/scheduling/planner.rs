@@ -294,7 +294,7 @@ impl Planner {
     ) -> Option<String> {
         let detail = self.fleet.statuses.get(&fence).map(|status| status.detail.as_str());
         let detail = detail.filter(|detail| !detail.is_empty())?;
-        let node = self.fleet.names.of(node);
+        let node = self.fleet.names.display_name(node);
         Some(format!("{}.{slot} on node {node}: {detail}", local_name(&service.name)))
     }
 

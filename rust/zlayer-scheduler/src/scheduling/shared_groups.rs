@@ -127,7 +127,7 @@ impl FleetState {
                         "volume {} is on node {}, which {} does not select: change its `select`, \
                          or move the volume with {}",
                         local_name(volume),
-                        self.names.of(*node),
+                        self.names.display_name(*node),
                         local_name(user.name),
                         Advice::new(AdviceVerb::VolumeMove, volume).with("NODE"),
                     ))
@@ -167,9 +167,9 @@ impl FleetState {
             "volume {} is on node {} and volume {} on node {}, but they are needed on one: run \
              {advice}",
             local_name(volume),
-            self.names.of(*node),
+            self.names.display_name(*node),
             local_name(other),
-            self.names.of(*other_node),
+            self.names.display_name(*other_node),
         );
         (text, advice)
     }

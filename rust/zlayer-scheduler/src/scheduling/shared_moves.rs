@@ -105,6 +105,6 @@ impl FleetState {
                 .then(|| format!("for {}, {reason}", local_name(user.name)))
         });
         let obstacle = obstacle.unwrap_or_else(|| "it has no room for all users".to_owned());
-        Err(format!("node {}: {obstacle}", self.names.of(node)))
+        Err(format!("node {}: {obstacle}", self.names.display_name(node)))
     }
 }

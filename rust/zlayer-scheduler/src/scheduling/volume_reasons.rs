@@ -52,7 +52,7 @@ impl FleetState {
              stop the volume's users, export and remove the volume, and run {adopt}; to delete \
              the found data, run {discard}",
             local_name(&volume),
-            self.names.of(node)
+            self.names.display_name(node)
         );
         Some(Explanation::new(text).advising(adopt).advising(discard))
     }
@@ -72,7 +72,7 @@ impl FleetState {
             "volume {shown} would start empty, but node {}{others} has not reported since the \
              restore, and may have its data: start that node; if it is gone for good or has \
              enrolled again, run {remove}",
-            self.names.of(node)
+            self.names.display_name(node)
         );
         Some(Explanation::new(text).advising(remove))
     }
@@ -110,7 +110,10 @@ impl FleetState {
         let mut misses = self.fleet.misses(service.id, &spec.demand(), Some(record.node), avoid);
         misses.retain(|miss| miss.node == record.node && miss.reason != PlacementReason::NotChosen);
         let reason = self.obstacles(wanted, misses).pop()?.text;
-        Some(format!("volume {name} is on node {}: {reason}", self.names.of(record.node)).into())
+        Some(
+            format!("volume {name} is on node {}: {reason}", self.names.display_name(record.node))
+                .into(),
+        )
     }
 
     /// Explain why a slot, or all users of the shared volume with this key, can't reach the data.
@@ -152,7 +155,7 @@ impl FleetState {
                     [adopt, Explanation::new(text).advising(discard)].map(Some),
                 );
             };
-            let node = self.names.of(record.node);
+            let node = self.names.display_name(record.node);
             let (state, fix) = if !self.is_member(record.node) {
                 (format!("is on node {node}, which was removed"), "")
             } else if self.view.lost.contains_key(&record.node) {
@@ -184,7 +187,7 @@ impl FleetState {
             None => "data for it",
         };
         let adopt = Self::advice_for_copy(AdviceVerb::VolumeAdopt, node, copy);
-        let node = self.names.of(node);
+        let node = self.names.display_name(node);
         Explanation::new(format!("{data} was found on node {node}: to use that, run {adopt}"))
             .advising(adopt)
     }

@@ -259,7 +259,7 @@ impl FleetState {
         let nearest = misses.into_iter().min_by_key(Miss::distance);
         Err(match self.obstacles(&wanted, nearest.into_iter().collect()).pop() {
             Some(obstacle) => {
-                format!("node {}: {}", self.names.of(obstacle.miss.node), obstacle.text)
+                format!("node {}: {}", self.names.display_name(obstacle.miss.node), obstacle.text)
             }
             None => "there is no other node that can take a volume".to_owned(),
         })

@@ -124,11 +124,11 @@ impl Allowances {
     }
 
     pub(crate) fn hold(&mut self, holder: Holder<'_>, demand: &Demand, count: u32) {
-        self.change(holder, |held| held.add(&Amounts::of(demand, count)));
+        self.change(holder, |held| held.add(&Amounts::for_replicas(demand, count)));
     }
 
     pub(crate) fn release(&mut self, holder: Holder<'_>, demand: &Demand, count: u32) {
-        self.change(holder, |held| held.subtract(&Amounts::of(demand, count)));
+        self.change(holder, |held| held.subtract(&Amounts::for_replicas(demand, count)));
     }
 
     /// Change what a project holds, and what an owner in it holds.

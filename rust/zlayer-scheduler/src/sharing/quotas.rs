@@ -61,14 +61,14 @@ impl Quotas {
 
     /// Reserve quota for a replica of this version, if there is enough.
     pub(crate) fn reserve(&mut self, service: &ServiceRecord, version: u64, demand: &Demand) {
-        let holder = Holder::of(service, version, 0);
+        let holder = Holder::charged_for(service, version, 0);
         if holder.project != DEFAULT && self.left.places(holder, demand) > 0 {
             self.left.hold(holder, demand, 1);
             let reserved = self.reserved.entry(service.id).or_default();
             reserved
-                .entry(Account::of(service, version, 0))
+                .entry(Account::charged_for(service, version, 0))
                 .or_default()
-                .add(&Amounts::of(demand, 1));
+                .add(&Amounts::for_replicas(demand, 1));
         }
     }
 
@@ -121,7 +121,7 @@ impl Quotas {
             None if spec.kind == Kind::Service => service.wanted,
             None => 1,
         };
-        let holder = Holder::of(service, version, 0);
+        let holder = Holder::charged_for(service, version, 0);
         let (excess, raise) = self.left.excess(holder, &spec.place, count)?;
         let raise = Advice::new(raise, holder.project);
         Some(format!("{excess}; ask for less, or have an admin raise it with {raise}"))
@@ -141,8 +141,8 @@ fn held_with<'a>(
 ) -> Held {
     let runs = lanes.iter().map(|lane| lane.run).chain(std::iter::repeat(0));
     let new = starts.into_iter().zip(runs).filter_map(|(new, run)| {
-        let amounts = Amounts::of(&service.spec(new.version).ok()?.place, 1);
-        (!amounts.is_empty()).then(|| (Account::of(service, new.version, run), amounts))
+        let amounts = Amounts::for_replicas(&service.spec(new.version).ok()?.place, 1);
+        (!amounts.is_empty()).then(|| (Account::charged_for(service, new.version, run), amounts))
     });
     let mut held = Held::new();
     for (account, amounts) in holdings(service).chain(new) {

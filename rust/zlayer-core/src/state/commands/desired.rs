@@ -206,8 +206,8 @@ impl State {
         let own = self.service(name).map(AsRef::as_ref);
         let (kept, lost) =
             if other_counts { (other.as_deref(), own) } else { (own, other.as_deref()) };
-        let lost = Superseded::of(lost, leader, self.now);
-        let kept = Superseded::of(kept, leader, self.now);
+        let lost = Superseded::from_record(lost, leader, self.now);
+        let kept = Superseded::from_record(kept, leader, self.now);
         // Otherwise they differ in replicas alone, which nobody declared.
         if lost != kept {
             self.superseded.insert(name.clone(), lost);
@@ -406,6 +406,6 @@ pub fn further_keys_of(command: &Command) -> Vec<ItemKey> {
 fn assigned(service: Option<&ServiceRecord>) -> BTreeMap<u64, (NodeId, Assignment)> {
     let Some(service) = service else { return BTreeMap::new() };
     let replicas = service.replicas();
-    let item = |(slot, replica)| Assignment::of(service, slot, replica);
+    let item = |(slot, replica)| Assignment::for_replica(service, slot, replica);
     replicas.map(|each| (each.1.fence, (each.1.grant.node, item(each)))).collect()
 }

@@ -389,7 +389,7 @@ impl State {
         if secret.value.is_text || !self.secret_references.contains(&secret.name) {
             return Ok(());
         }
-        let QualifiedName { project, name } = QualifiedName::of(&secret.name);
+        let QualifiedName { project, name } = QualifiedName::parse(&secret.name);
         let own = self.services.values().filter(|one| project_of(&one.name) == project);
         for service in own {
             let mut uses = target(service).into_iter().flat_map(|one| one.spec.secret_uses());

@@ -225,7 +225,7 @@ impl State {
         };
         for (slot, replica) in after.replicas().filter(|(slot, replica)| is_changed(*slot, replica))
         {
-            let item = Assignment::of(after, slot, replica);
+            let item = Assignment::for_replica(after, slot, replica);
             self.assignments.set(index, replica.grant.node, item);
         }
     }

@@ -101,7 +101,7 @@ impl State {
         for service in self.users_of(key).cloned().collect::<Vec<_>>() {
             for (slot, replica) in service.replicas() {
                 if service.spec(replica.version).is_ok_and(|spec| spec.shares(name)) {
-                    let item = Assignment::of(&service, slot, replica);
+                    let item = Assignment::for_replica(&service, slot, replica);
                     self.assignments.set(self.applied_index, replica.grant.node, item);
                 }
             }

@@ -200,7 +200,7 @@ impl State {
         for (slot, own) in self.volumes.slots_of(service) {
             if before.of_slot(service, slot).is_some_and(|old| old.identities != own.identities) {
                 for replica in record.slots.get(&slot).into_iter().flat_map(|one| &one.replicas) {
-                    let item = Assignment::of(&record, slot, replica);
+                    let item = Assignment::for_replica(&record, slot, replica);
                     self.assignments.set(self.applied_index, replica.grant.node, item);
                 }
             }
@@ -302,7 +302,7 @@ impl State {
 /// Name the first volumes with their projects, and count the others; none if there are none.
 fn listed<'a>(volumes: impl Iterator<Item = (&'a str, u32, &'a str)>) -> Option<String> {
     let mut names = volumes.map(|(service, slot, name)| {
-        let QualifiedName { project, name: service } = QualifiedName::of(service);
+        let QualifiedName { project, name: service } = QualifiedName::parse(service);
         let project = if project == DEFAULT { String::new() } else { format!("{project}/") };
         format!("{project}{}", volume_name(service, slot, name))
     });

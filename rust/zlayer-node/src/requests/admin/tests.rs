@@ -8,7 +8,7 @@ use super::*;
 /// Return a request of the project `red` as the leader gets it, and the leader's answer as the
 /// caller gets it.
 fn in_red(request: Value, mut response: Value) -> (Value, Value) {
-    let scope = Scope::of(Some("red"));
+    let scope = Scope::new(Some("red"));
     let mut request: AdminRequest = serde_json::from_value(request).unwrap();
     request.in_project().apply("red").unwrap()(&mut response, &scope);
     (serde_json::to_value(request).unwrap(), response)
@@ -117,7 +117,7 @@ fn every_qualified_field_of_a_response_is_localized() {
         let definitions = Value::Object(generator.definitions().clone());
         let mut documents = documents_with_name(&schema, &definitions, "red..web");
         for document in &mut documents {
-            localize(document, &Scope::of(Some("red")));
+            localize(document, &Scope::new(Some("red")));
         }
         assert_eq!(
             documents,

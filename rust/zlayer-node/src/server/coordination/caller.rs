@@ -94,7 +94,7 @@ impl Caller {
 
     /// Return the grant that the caller needs for a lock; `None` for one of its own session locks.
     pub(super) fn grant_for_lock(&self, name: &str) -> Option<Grant> {
-        (!name.starts_with(&self.session_prefix())).then(|| Grant::of_lock(name))
+        (!name.starts_with(&self.session_prefix())).then(|| Grant::for_lock(name))
     }
 
     /// Return the name prefix of the caller's own session locks.

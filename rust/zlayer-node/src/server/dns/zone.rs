@@ -110,7 +110,7 @@ impl Zone {
 
     /// Whether the name of a service ends with a dot and this name.
     pub(super) fn has_below(&self, project: &str, name: &str) -> bool {
-        let all = self.services.keys().map(|known| QualifiedName::of(known));
+        let all = self.services.keys().map(|known| QualifiedName::parse(known));
         let in_project = all.filter(|known| known.project == project);
         let mut prefixes = in_project.filter_map(|known| known.name.strip_suffix(name));
         prefixes.any(|prefix| prefix.ends_with('.'))

@@ -84,14 +84,14 @@ impl ClockSync {
             let text = |key: &str| document[key].as_str().unwrap_or_default();
             self.common.servers_software.record(id, text("version"), text("commit"));
             let report = serde_json::from_value(document["reach"].clone()).ok();
-            if self.common.reach().note_answer(id, received, report) {
+            if self.common.reach().record_answer(id, received, report) {
                 tracing::info!(server = id, "another server can be reached again");
             }
         }
     }
 
     fn record_failure(&self, target: &Target, sent: MonoMs, reason: &str) {
-        if self.common.reach().note_failure(target.id, sent, self.common.clock.now()) {
+        if self.common.reach().record_failure(target.id, sent, self.common.clock.now()) {
             let server = target.id;
             let raft_addr = target.addr.as_str();
             tracing::warn!(server, raft_addr, why = reason, "can't reach another server");

@@ -116,7 +116,7 @@ fn stop_first_note(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Opti
     }
     let scope = if is_certain { "" } else { " where no other node is as good" };
     let name = local_name(&service.name);
-    let node = fleet.names.of(replica.grant.node);
+    let node = fleet.names.display_name(replica.grant.node);
     let obstacle = fleet.obstacles(&placement, vec![full.remove(&replica.grant.node)?]).pop()?;
     Some(format!(
         "order: stop_first{scope}, because there is no room for a new replica beside {name}.{slot} on node {node}: {}",
@@ -229,7 +229,7 @@ pub(super) fn message(
     });
     let stays = stays.map(|(slot, replica)| {
         let name = local_name(&service.name);
-        let node = fleet.names.of(replica.grant.node);
+        let node = fleet.names.display_name(replica.grant.node);
         format!("{name}.{slot} may still run on node {node}, which is lost: {SINGLETON_NOTE}")
     });
     let others = [failure, hold_note(service), stays].map(|text| text.map(Explanation::from));

@@ -75,8 +75,11 @@ impl<'a> JobDocument<'a> {
             count: spec.count,
             gang: spec.gang,
             priority: spec.priority,
-            owner: Account::of(service, service.rollout.target(), number).owner,
-            resources: Amounts::of(&service.spec(service.rollout.target()).ok()?.place, 1),
+            owner: Account::charged_for(service, service.rollout.target(), number).owner,
+            resources: Amounts::for_replicas(
+                &service.spec(service.rollout.target()).ok()?.place,
+                1,
+            ),
             temporary: spec.temporary,
             removing: service.intent == Intent::Remove,
             schedule: spec.schedule.clone(),
@@ -254,7 +257,7 @@ impl<'a> JobDocument<'a> {
             version: run.version,
             state: run.state(),
             note: self.service.versions.get(&run.version).and_then(|version| version.note.clone()),
-            resources: spec.map(|spec| Amounts::of(&spec.place, 1)).unwrap_or_default(),
+            resources: spec.map(|spec| Amounts::for_replicas(&spec.place, 1)).unwrap_or_default(),
             by: run.by.clone(),
             scheduled_ms: run.scheduled_ms,
             created_ms: run.created_ms,
@@ -286,7 +289,7 @@ impl<'a> JobDocument<'a> {
             verdict: self
                 .with_advice(verdict.with_detail(detail(run, message.clone())), Some(number)),
             notes: notes
-                .map(|(_, node, text)| format!("on node {}: {text}", names.of(*node)))
+                .map(|(_, node, text)| format!("on node {}: {text}", names.display_name(*node)))
                 .chain(self.planner.fleet().needs_of_others(self.service, run))
                 .collect(),
             message,
@@ -299,7 +302,7 @@ impl<'a> JobDocument<'a> {
         let nodes: BTreeSet<NodeId> = nodes.collect();
         let FleetState { reachability, names, .. } = self.planner.fleet();
         let warning = |node: &NodeId| {
-            Some(format!("node {}: {}", names.of(*node), reachability.warning(*node)?))
+            Some(format!("node {}: {}", names.display_name(*node), reachability.warning(*node)?))
         };
         nodes.iter().filter(|_| nodes.len() > 1).find_map(warning)
     }
@@ -343,7 +346,10 @@ impl<'a> JobDocument<'a> {
         if let Some(node) = nodes
             .find(|node| fleet.stalled().contains_key(node) && !fleet.view.not_ready.contains(node))
         {
-            return Some(format!("waiting for node {}, which is stalled", fleet.names.of(node)));
+            return Some(format!(
+                "waiting for node {}, which is stalled",
+                fleet.names.display_name(node)
+            ));
         }
         let current = self.job.current(self.service.job_spec()?);
         if !current.contains(&number) {
@@ -373,7 +379,7 @@ impl<'a> JobDocument<'a> {
         } else {
             "waiting for room".to_owned()
         };
-        let name_of = |node| self.planner.fleet().names.of(node);
+        let name_of = |node| self.planner.fleet().names.display_name(node);
         let avoided = self.avoided(number, run, &name_of).into_iter().next();
         let avoided =
             avoided.map(|node| format!("node {} is avoided: {}", node.node_name, node.text));

@@ -50,7 +50,7 @@ pub(super) fn items<'a>(
         if query.tasks {
             let run = job.runs.get(&job.last_run);
             let version = run.map_or(service.rollout.target(), |run| run.version);
-            let name_of = |node| planner.fleet().names.of(node);
+            let name_of = |node| planner.fleet().names.display_name(node);
             let rows = run.map(|run| rows(service, job.last_run, run, &name_of));
             let rows = item.tasks.insert(rows.unwrap_or_default());
             bytes += rows.len() * ROW_BYTES;

@@ -54,7 +54,7 @@ pub(crate) async fn from_feed(
 
 /// Return the service, the slot and the fence of each replica.
 fn assigned(state: &StateView, query: &NodeReplicasQuery) -> Vec<(Arc<ServiceRecord>, u32, u64)> {
-    let scope = Scope::of(query.project.as_deref());
+    let scope = Scope::new(query.project.as_deref());
     state.with_state(|state| {
         let items = state
             .assignments(query.node_id)

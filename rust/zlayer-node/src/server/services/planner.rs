@@ -438,7 +438,7 @@ impl SharedPlanner {
         facts: &ClusterFacts,
         project: Option<&str>,
     ) -> ClusterHealth {
-        let mut survey = survey.within(Scope::of(project));
+        let mut survey = survey.within(Scope::new(project));
         let all: Vec<Arc<ServiceRecord>> =
             state.with_state(|state| listed(state, project.or(Some("*")), "").cloned().collect());
         self.in_turns((state, leader, now), &all, |Leading { planner, tallies, .. }, service| {

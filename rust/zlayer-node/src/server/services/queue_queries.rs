@@ -151,7 +151,7 @@ fn entry(state: &State, service: &ServiceRecord, listed: Listed<'_>) -> Option<Q
         run: run.map(|_| queued.run),
         priority: job.map(|job| job.priority),
         preemptible: job.is_some_and(|job| job.preemptible),
-        resources: Amounts::of(&queued.demand, 1),
+        resources: Amounts::for_replicas(&queued.demand, 1),
         running,
         waiting,
         created_ms: run.map_or(version.at_ms, |run| run.created_ms),

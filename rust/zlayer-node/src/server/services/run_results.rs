@@ -24,7 +24,7 @@ pub(super) fn left(run: &RunRecord, names: &NodeNames) -> Option<LeftView> {
     let view = LeftView {
         files: present().map(|(_, lane)| u64::from(lane.files)).sum(),
         bytes: present().map(|(_, lane)| lane.bytes).fold(0, u64::saturating_add),
-        nodes: nodes.into_iter().take(NODES_MAX).map(|id| names.of(id)).collect(),
+        nodes: nodes.into_iter().take(NODES_MAX).map(|id| names.display_name(id)).collect(),
         task: sample.map_or(0, |sample| sample.task),
         names: sample.map(|sample| sample.names.clone()).unwrap_or_default(),
         deleted: run.left().any(|(_, lane)| lane.deleted),
@@ -42,12 +42,12 @@ pub(super) fn hold_up(
     let (hold_up, fence) = HoldUp::of(planner, service, number)?;
     let detail = &planner.fleet().statuses.get(&fence)?.detail;
     if hold_up == HoldUp::NodeFault {
-        let node = planner.fleet().names.of(run.node_of_lane(fence)?);
+        let node = planner.fleet().names.display_name(run.node_of_lane(fence)?);
         return Some(Explanation::new(format!("on node {node}: {detail}")));
     }
     let cancel = Advice::new(AdviceVerb::JobCancel, &service.name).with(number);
     if hold_up == HoldUp::OutputsWait {
-        let node = planner.fleet().names.of(run.node_of_lane(fence)?);
+        let node = planner.fleet().names.display_name(run.node_of_lane(fence)?);
         let text =
             format!("on node {node}: {detail}; {cancel} gives up, and leaves the files there");
         return Some(Explanation::new(text).advising(cancel));

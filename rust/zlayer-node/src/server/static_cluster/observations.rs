@@ -82,20 +82,20 @@ impl Observations {
         }
     }
 
-    /// See [`PeerView::good`].
+    /// See [`PeerView::record_success`].
     pub(super) fn record_success(&self, id: NodeId, at: MonoMs, leader: NodeId) {
         let mut view = self.view();
         if view.named_by(id) != Some(leader) {
             self.notify.notify_one();
         }
-        view.good(id, at, leader);
+        view.record_success(id, at, leader);
     }
 
-    /// See [`PeerView::bad`].
+    /// See [`PeerView::record_failure`].
     pub(super) fn record_failure(&self, id: NodeId, reason: &str) -> bool {
         let mut view = self.view();
         let had_leader = view.named_by(id).is_some();
-        let is_new = view.bad(id, reason);
+        let is_new = view.record_failure(id, reason);
         if had_leader || is_new {
             self.notify.notify_one();
         }

@@ -218,7 +218,7 @@ impl PeerProbe {
     fn may_count(&self, sent: MonoMs) -> bool {
         self.session.is_some()
             || !self.has_failed()
-            || self.cluster.observations.view().returned(self.target.id, sent)
+            || self.cluster.observations.view().record_return(self.target.id, sent)
     }
 
     fn may_count_early(&self) -> bool {

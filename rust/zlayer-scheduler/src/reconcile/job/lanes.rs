@@ -115,8 +115,8 @@ impl<'a> RunPlan<'a> {
         let View { quotas, reservations, .. } = self.around.view;
         let name = &self.service.name;
         let quota = quotas.beside(self.service, &self.change.start, &self.step.lanes);
-        let allowed =
-            quota.places(Holder::of(self.service, self.run.version, self.number), self.demand);
+        let allowed = quota
+            .places(Holder::charged_for(self.service, self.run.version, self.number), self.demand);
         let claimed = reservations.claim(position).map_or(0, |claim| claim.lanes);
         let is_behind =
             allowed < u32::MAX && reservations.ahead_for_quota(name, position).is_some();

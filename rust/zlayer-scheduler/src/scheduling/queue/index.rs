@@ -63,7 +63,7 @@ impl Queue {
             };
             let job = spec.job.as_deref();
             let age = (created, service.id, run);
-            let account = Account::of(service, version, run);
+            let account = Account::charged_for(service, version, run);
             let queued = Queued {
                 name: Arc::clone(&name),
                 run,

@@ -148,7 +148,7 @@ impl<'a> Round<'a> {
                 let count = quotas.places(account.holder(), demand).min(*missing);
                 if count >= *needed {
                     quotas.hold(account.holder(), demand, count);
-                    total.unplaced.add(&Amounts::of(demand, count));
+                    total.unplaced.add(&Amounts::for_replicas(demand, count));
                     total.unplaced_count += u64::from(count);
                 }
             }

@@ -107,7 +107,7 @@ pub(super) fn held_lanes<'a>(
 ) -> impl Iterator<Item = HeldLane<'a>> {
     let lane = move |run, version, grant, fence, stopping| {
         let spec = service.spec(version).ok()?;
-        let holder = Holder::of(service, version, run);
+        let holder = Holder::charged_for(service, version, run);
         Some(HeldLane { service, spec, run, holder, grant, fence, stopping })
     };
     let recorded = service.job.iter().flat_map(|_| service.lanes());

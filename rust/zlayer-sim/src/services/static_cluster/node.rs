@@ -109,17 +109,17 @@ impl Node {
         let sent = self.time(sent);
         let Some(process) = &mut self.process else { return };
         let liveness = self.journal.state().node(other).map(|node| node.liveness);
-        if liveness != Some(Liveness::Unreachable) || process.view.returned(other, sent) {
+        if liveness != Some(Liveness::Unreachable) || process.view.record_return(other, sent) {
             process.contacts.insert(other, now);
             self.journal.set_liveness(now, other, Liveness::Ready);
         }
-        process.view.good(other, time, leader);
+        process.view.record_success(other, time, leader);
     }
 
     /// Record that a probe of a peer has failed.
     pub(super) fn probe_failed(&mut self, now: Ms, other: NodeId) {
         let Some(process) = &mut self.process else { return };
-        process.view.bad(other, "no good answer");
+        process.view.record_failure(other, "no good answer");
         if self.journal.state().node(other).is_some_and(|node| node.liveness == Liveness::Ready) {
             self.journal.set_liveness(now, other, Liveness::Suspect);
         }
