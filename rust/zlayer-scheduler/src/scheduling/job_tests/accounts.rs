@@ -42,7 +42,7 @@ fn apply(spec: Spec) -> ServiceVerb {
 }
 
 #[test]
-fn each_version_runs_as_its_own_author_whatever_the_request_says() {
+fn each_version_runs_as_its_author_whatever_the_spec_claims() {
     let mut rig = lab(20);
     let claimed = Spec { owner: "ada".into(), ..job(1, array(1)) };
     for (caller, owner, user) in
@@ -54,12 +54,12 @@ fn each_version_runs_as_its_own_author_whatever_the_request_says() {
         rig.finish("lab..train", 1_000);
     }
     rig.caller = ("bob", false);
-    let why = rig.ask("lab..train", apply(Spec { user: Some("u-ada".into()), ..claimed }));
-    assert_eq!(why.unwrap_err(), "user: the work of token bob runs as u-bob: leave it out");
+    let result = rig.request("lab..train", apply(Spec { user: Some("u-ada".into()), ..claimed }));
+    assert_eq!(result.unwrap_err(), "user: the work of token bob runs as u-bob: leave it out");
 }
 
 #[test]
-fn a_token_of_the_whole_cluster_has_no_account() {
+fn cluster_wide_token_cannot_have_an_account() {
     let refused = create(&mut lab(20), "ops", "root", None);
     assert!(matches!(refused, Outcome::Refused { .. }), "{refused:?}");
 }
@@ -68,34 +68,35 @@ fn a_token_of_the_whole_cluster_has_no_account() {
 fn only_its_owner_or_an_admin_starts_a_version_again_even_with_force() {
     let mut rig = lab(60_000);
     rig.apply("lab..train", job(1, array(1)));
-    rig.tell("lab..train", JobVerb::Cancel { run: None }).unwrap();
+    rig.request_job("lab..train", JobVerb::Cancel { run: None }).unwrap();
     rig.finish("lab..train", 1_000);
     rig.apply("lab..web", Spec { job: None, ..job(0, array(1)) });
     rig.pass(200);
     let verbs = || {
-        let of_job = [JobVerb::Retry { run: Some(1) }, JobVerb::Trigger].map(ServiceVerb::Job);
-        let of_service = [ServiceVerb::Restart, ServiceVerb::Start, ServiceVerb::ScaleBy { by: 1 }];
-        let of_job = of_job.into_iter().map(|verb| ("lab..train", verb));
-        of_job.chain(of_service.map(|verb| ("lab..web", verb)))
+        let job_verbs = [JobVerb::Retry { run: Some(1) }, JobVerb::Trigger].map(ServiceVerb::Job);
+        let service_verbs =
+            [ServiceVerb::Restart, ServiceVerb::Start, ServiceVerb::ScaleBy { by: 1 }];
+        let job_verbs = job_verbs.into_iter().map(|verb| ("lab..train", verb));
+        job_verbs.chain(service_verbs.map(|verb| ("lab..web", verb)))
     };
     rig.caller = ("bob", true);
     for (name, verb) in verbs() {
-        let why = rig.ask(name, verb).unwrap_err();
+        let error = rig.request(name, verb).unwrap_err();
         assert!(
-            why.contains("runs as the account u-ada of token ada: only ada or an admin"),
-            "{why}"
+            error.contains("runs as the account u-ada of token ada: only ada or an admin"),
+            "{error}"
         );
     }
     rig.caller = ("admin", true);
     for (name, verb) in verbs() {
-        rig.ask(name, verb).unwrap();
+        rig.request(name, verb).unwrap();
         assert_eq!(account(&rig, name).1, "u-ada");
         rig.pass(200);
     }
 }
 
 #[test]
-fn a_member_enters_only_the_lanes_of_its_own_runs_of_a_shared_job() {
+fn member_can_exec_only_into_lanes_of_its_own_runs() {
     let mut rig = lab(20);
     for caller in ["ada", "bob"] {
         rig.caller = (caller, false);
@@ -103,7 +104,7 @@ fn a_member_enters_only_the_lanes_of_its_own_runs_of_a_shared_job() {
         rig.finish("lab..train", 1_000);
     }
     let (train, [first, second]) =
-        (rig.state.service("lab..train").unwrap(), [0, 1].map(|at| rig.starts[at].fence));
+        (rig.state.service("lab..train").unwrap(), [0, 1].map(|index| rig.starts[index].fence));
     assert_eq!(ADA.check_entry(train, first), Ok(Some(vec![first])));
     assert_eq!(BOB.check_entry(train, second), Ok(Some(vec![second])));
     let namesake = Member { user: Some("other"), ..ADA };
@@ -121,12 +122,12 @@ fn a_colleague_does_not_take_over_a_service_with_volumes() {
     rig.pass(200);
     rig.caller = ("bob", true);
     for verb in [apply(db), ServiceVerb::Remove] {
-        assert!(rig.ask("lab..db", verb).unwrap_err().ends_with("because it has volumes"));
+        assert!(rig.request("lab..db", verb).unwrap_err().ends_with("because it has volumes"));
     }
 }
 
 #[test]
-fn a_volume_stays_its_owners_when_it_is_no_longer_declared() {
+fn volume_keeps_its_owner_after_it_is_undeclared() {
     for shared in [false, true] {
         let mut rig = lab(20);
         let plain = Spec { job: None, ..job(0, array(1)) };
@@ -136,11 +137,11 @@ fn a_volume_stays_its_owners_when_it_is_no_longer_declared() {
         for verb in [apply(plain), ServiceVerb::Remove] {
             rig.pass(200);
             rig.caller = ("ada", false);
-            rig.ask("lab..db", verb).unwrap();
+            rig.request("lab..db", verb).unwrap();
             rig.pass(12_000);
             rig.caller = ("bob", true);
-            let why = rig.ask("lab..db", apply(db.clone())).unwrap_err();
-            assert!(why.contains("belongs to the account u-ada of token ada"), "{why}");
+            let error = rig.request("lab..db", apply(db.clone())).unwrap_err();
+            assert!(error.contains("belongs to the account u-ada of token ada"), "{error}");
         }
         assert!(rig.state.service("lab..db").is_none());
         rig.caller = ("ada", false);
@@ -149,7 +150,7 @@ fn a_volume_stays_its_owners_when_it_is_no_longer_declared() {
 }
 
 #[test]
-fn a_worker_of_an_earlier_release_gets_none_of_it() {
+fn old_worker_gets_no_job_that_runs_as_a_token_account() {
     let mut rig = lab(20);
     rig.lose(1_000);
     rig.add_node(4, Some(5));

@@ -45,7 +45,7 @@ fn outcomes_that_do_not_fit_into_one_entry_go_into_the_next() {
 }
 
 #[test]
-fn without_resources_and_without_parallel_there_is_one_task_for_each_core() {
+fn default_parallelism_is_one_task_per_core() {
     let mut rig = Rig::new(&[2, 3], 10_000);
     rig.apply("sleep", job(0, array(50)));
     rig.pass(200);
@@ -64,7 +64,7 @@ fn tasks_do_not_wait_behind_a_long_one_while_a_lane_is_idle() {
 }
 
 #[test]
-fn a_failed_task_backs_off_and_retry_runs_it_alone() {
+fn failed_tasks_back_off_and_a_retry_reruns_only_them() {
     let mut rig = Rig::new(&[2], 0);
     rig.program = Box::new(|start| match (start.task, start.attempt) {
         (3, 1) | (5 | 6, 1..=3) => (0, TaskEnd::Exit(1)),
@@ -80,10 +80,11 @@ fn a_failed_task_backs_off_and_retry_runs_it_alone() {
         (ranges(TaskEnd::Exit(1)), ranges(TaskEnd::TimedOut)),
         (&[(5, 6)][..], &[(8, 8)][..])
     );
-    let times: Vec<u64> = rig.starts.iter().filter(|one| one.task == 8).map(|one| one.at).collect();
+    let times: Vec<u64> =
+        rig.starts.iter().filter(|start| start.task == 8).map(|start| start.at).collect();
     assert!(times[1] - times[0] >= 100 && times[2] - times[1] >= 200, "{times:?}");
     rig.starts.clear();
-    rig.tell("flaky", JobVerb::Retry { run: None }).unwrap();
+    rig.request_job("flaky", JobVerb::Retry { run: None }).unwrap();
     assert_eq!(rig.finish("flaky", 1_000).state(), RunState::Succeeded);
     assert_eq!(rig.started("flaky"), [5, 6, 8]);
     assert!(rig.starts.iter().all(|start| (start.run, start.attempt) == (1, 4)));
@@ -117,11 +118,11 @@ fn a_drain_waits_for_the_running_task_and_a_forced_one_does_not() {
 #[test]
 fn a_run_whose_lanes_cannot_start_gives_up() {
     let mut rig = Rig::new(&[4], 0);
-    let why = "no matching distribution";
-    rig.workers.get_mut(&1_000).unwrap().refusal = Some(status(ReplicaState::Ended, why));
+    let detail = "no matching distribution";
+    rig.workers.get_mut(&1_000).unwrap().refusal = Some(status(ReplicaState::Ended, detail));
     rig.apply("typo", job(1, array(1_000_000)));
     let run = rig.finish("typo", 2_000);
-    assert_eq!((run.state(), run.halt), (RunState::Failed, Some(Halt::CannotStart(why.into()))));
+    assert_eq!((run.state(), run.halt), (RunState::Failed, Some(Halt::CannotStart(detail.into()))));
 }
 
 #[test]

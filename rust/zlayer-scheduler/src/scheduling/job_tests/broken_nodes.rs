@@ -32,7 +32,7 @@ fn avoided(rig: &Rig) -> Vec<NodeId> {
 }
 
 #[test]
-fn one_retry_is_enough_beside_a_broken_node() {
+fn one_retry_is_enough_to_avoid_a_broken_node() {
     for spec in [array(1), array(2), array(3), array(8), array(60), gang(2)] {
         for broken in [1_000, 1_001] {
             let mut rig = fleet(if spec.gang { 3 } else { 2 }, &[broken], FAILED, 300);
@@ -61,7 +61,7 @@ fn a_retry_does_not_wait_long_for_another_node() {
 }
 
 #[test]
-fn tasks_that_have_used_up_their_retries_get_them_back_when_the_nodes_are_blamed() {
+fn retries_are_refunded_when_the_nodes_are_blamed() {
     let mut rig = fleet(3, &[1_001, 1_002], FAILED, 40_000);
     rig.apply("work", job(1, retrying(1, array(8))));
     rig.pass(39_000);
@@ -76,13 +76,13 @@ fn tasks_that_have_used_up_their_retries_get_them_back_when_the_nodes_are_blamed
 }
 
 #[test]
-fn without_retries_a_failed_task_is_not_repeated_but_the_node_gets_no_more() {
+fn without_retries_a_broken_node_is_avoided_but_failed_tasks_are_not_rerun() {
     let mut rig = fleet(2, &[1_001], FAILED, 200);
     rig.apply("work", job(1, array(50)));
     let run = rig.finish("work", 20_000);
     assert_eq!(rig.started("work"), (0..50).collect::<Vec<_>>());
     assert!((3..15).contains(&run.failed()), "{} failed", run.failed());
-    rig.tell("work", JobVerb::Retry { run: None }).unwrap();
+    rig.request_job("work", JobVerb::Retry { run: None }).unwrap();
     assert_eq!(rig.finish("work", 20_000).state(), RunState::Succeeded);
     rig.assert_fences_rise();
 }
@@ -92,7 +92,7 @@ fn the_last_node_is_used_and_its_failures_count() {
     let mut rig = fleet(2, &[1_001], FAILED, 200);
     rig.apply("work", job(1, retrying(1, array(30))));
     rig.pass(1_000);
-    rig.shift(1_000, Liveness::Suspect, Reason::LeaseExpired);
+    rig.set_liveness(1_000, Liveness::Suspect, Reason::LeaseExpired);
     rig.pass(500);
     assert_eq!(avoided(&rig), [1_001], "the other node may be back in a moment");
     rig.lose(1_000);
@@ -109,7 +109,7 @@ fn tasks_that_fail_everywhere_get_their_retries_and_no_more() {
 }
 
 #[test]
-fn an_avoided_node_is_not_kept_from_other_jobs() {
+fn avoided_node_stays_available_to_other_jobs() {
     let mut rig = fleet(2, &[1_001], FAILED, 200);
     rig.apply("work", job(1, retrying(1, array(100))));
     rig.pass(1_000);
@@ -132,7 +132,7 @@ fn a_node_that_lacks_the_program_fails_no_task_of_a_run_that_works_elsewhere() {
 }
 
 #[test]
-fn a_program_that_no_node_has_fails_after_a_few_of_them() {
+fn missing_program_fails_the_run_after_a_few_nodes() {
     for (nodes, spec) in [(2, array(1)), (2, array(100_000)), (3, gang(2)), (40, array(1))] {
         let all: Vec<NodeId> = (1_000..).take(nodes).collect();
         let mut rig = fleet(nodes, &all, missing(), 0);
@@ -165,7 +165,7 @@ fn busy_beside_broken(holder: Spec) -> Rig {
 }
 
 #[test]
-fn tasks_that_could_not_start_keep_their_places_while_the_other_node_is_busy() {
+fn tasks_that_could_not_start_keep_their_queue_position() {
     let mut rig = busy_beside_broken(job(2, array(1)));
     let queue = [("one", job(2, array(1))), ("many", job(2, array(50))), ("gang", job(1, gang(2)))];
     for (name, spec) in queue.clone() {
@@ -186,7 +186,7 @@ fn tasks_that_could_not_start_keep_their_places_while_the_other_node_is_busy() {
 }
 
 #[test]
-fn a_task_that_could_not_start_does_not_wait_for_room_that_will_never_come() {
+fn task_that_could_not_start_fails_if_no_other_node_will_become_free() {
     let mut rig = busy_beside_broken(Spec { job: None, ..job(2, array(1)) });
     rig.apply("work", job(1, array(1)));
     assert_eq!(rig.finish("work", 1_000).state(), RunState::Failed, "a service fills the node");

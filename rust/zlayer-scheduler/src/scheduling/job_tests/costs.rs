@@ -20,7 +20,7 @@ fn settled(nodes: usize, replicas: u32) -> Rig {
     let mut rig = Rig::new(&vec![1; nodes], 0);
     rig.tick();
     for name in ["a", "b", "c"] {
-        rig.ask(name, apply(replicas)).unwrap();
+        rig.request(name, apply(replicas)).unwrap();
     }
     rig.pass(600);
     rig
@@ -31,10 +31,10 @@ fn first_node(rig: &Rig) -> NodeId {
 }
 
 /// Look at what is due, up to this weight, and return the names. Nothing has to be committed.
-fn looks(rig: &mut Rig, room: usize) -> Vec<String> {
+fn reconcile_due(rig: &mut Rig, budget: usize) -> Vec<String> {
     let now = MonoMs(rig.now);
     rig.planner.follow(&rig.state, now);
-    let drafts = rig.planner.take_some_due(&rig.state, now, room);
+    let drafts = rig.planner.take_some_due(&rig.state, now, budget);
     let names = drafts.iter().map(|draft| draft.service.name.clone()).collect();
     for draft in drafts {
         rig.proposed.extend(rig.planner.decide(draft, now));
@@ -45,11 +45,11 @@ fn looks(rig: &mut Rig, room: usize) -> Vec<String> {
 
 fn send(rig: &mut Rig, node: NodeId, report: NodeReport) -> Vec<String> {
     rig.planner.take_reports(&rig.state, MonoMs(rig.now), &[(node, report.packed())]);
-    looks(rig, usize::MAX)
+    reconcile_due(rig, usize::MAX)
 }
 
 #[test]
-fn a_report_concerns_only_the_services_for_which_it_has_news() {
+fn report_reconciles_only_the_services_that_it_changes() {
     let mut rig = settled(2, 4);
     let node = first_node(&rig);
     let healthy = rig.report_of(node);
@@ -70,15 +70,15 @@ fn a_report_concerns_only_the_services_for_which_it_has_news() {
 }
 
 #[test]
-fn the_same_report_is_news_after_a_loss() {
+fn repeated_report_is_processed_after_a_node_was_lost() {
     let mut rig = settled(2, 4);
     let node = first_node(&rig);
     let (healthy, now) = (rig.report_of(node), MonoMs(rig.now));
     let ready = |rig: &Rig| Tally::of(&rig.planner, rig.state.service("b").unwrap(), now).ready;
     rig.lose(node);
-    assert_eq!(looks(&mut rig, usize::MAX), ["a", "b", "c"]);
+    assert_eq!(reconcile_due(&mut rig, usize::MAX), ["a", "b", "c"]);
     rig.revive(node);
-    looks(&mut rig, usize::MAX);
+    reconcile_due(&mut rig, usize::MAX);
     assert_eq!(ready(&rig), 2);
     assert_eq!(send(&mut rig, node, healthy), ["a", "b", "c"]);
     assert_eq!(ready(&rig), 4);
@@ -100,9 +100,9 @@ fn a_packed_report_unpacks_to_the_same_replicas() {
 }
 
 #[test]
-fn a_large_service_gathers_its_reports_and_holds_up_no_other() {
+fn large_service_batches_its_reports_without_delaying_others() {
     let mut rig = settled(1, 1);
-    rig.ask("a", apply(300)).unwrap();
+    rig.request("a", apply(300)).unwrap();
     rig.pass(400);
     let node = first_node(&rig);
     let mut report = rig.report_of(node);
@@ -113,25 +113,25 @@ fn a_large_service_gathers_its_reports_and_holds_up_no_other() {
     assert_eq!(send(&mut rig, node, report), ["b"]);
     assert_eq!(rig.planner.next_reconcile_at(), Some(MonoMs(rig.now + 30)));
     rig.now += 30;
-    assert_eq!(looks(&mut rig, usize::MAX), ["a"]);
+    assert_eq!(reconcile_due(&mut rig, usize::MAX), ["a"]);
 }
 
 #[test]
-fn passes_with_little_room_take_the_services_in_turn() {
+fn passes_with_a_small_budget_take_services_round_robin() {
     let mut rig = settled(2, 4);
     let node_id = first_node(&rig);
     let mut order = Vec::new();
     for cordoned in [true, false, true, false] {
         // Each time, all three become due again.
         rig.commit(Command::SetCordoned { node_id, cordoned });
-        order.extend(looks(&mut rig, 1));
+        order.extend(reconcile_due(&mut rig, 1));
         assert!(rig.planner.next_reconcile_at().is_some_and(|at| at.0 <= rig.now));
     }
     assert_eq!(order, ["a", "b", "c", "a"]);
 }
 
 #[test]
-fn services_that_are_made_at_once_concern_no_other() {
+fn concurrently_created_services_do_not_reconcile_others() {
     let mut rig = settled(2, 4);
     rig.propose("d", apply(2)).unwrap();
     rig.propose("e", apply(4)).unwrap();
@@ -139,32 +139,33 @@ fn services_that_are_made_at_once_concern_no_other() {
         rig.commit(decision.command.clone());
         rig.planner.committed(&decision, &rig.state, MonoMs(rig.now));
     }
-    assert_eq!(looks(&mut rig, usize::MAX), ["d", "e"]);
+    assert_eq!(reconcile_due(&mut rig, usize::MAX), ["d", "e"]);
     for service in rig.state.services_after("") {
         for node in rig.workers.keys() {
-            let own = service.replicas().filter(|(_, one)| one.grant.node == *node).count();
-            assert_eq!(rig.planner.fleet().fleet.replicas_on(service.id, *node) as usize, own);
+            let expected =
+                service.replicas().filter(|(_, replica)| replica.grant.node == *node).count();
+            assert_eq!(rig.planner.fleet().fleet.replicas_on(service.id, *node) as usize, expected);
         }
     }
 }
 
 #[test]
-fn the_removal_of_a_node_concerns_only_its_services() {
+fn node_removal_reconciles_only_its_services() {
     let mut rig = settled(3, 1);
     let node_id = first_node(&rig);
     rig.lose(node_id);
     assert_eq!(rig.commit(Command::RemoveNode { node_id, force: true }), Outcome::Done);
-    assert_eq!(looks(&mut rig, usize::MAX), ["a"]);
+    assert_eq!(reconcile_due(&mut rig, usize::MAX), ["a"]);
     assert_eq!(rig.proposed.pop().unwrap().change.start.len(), 1);
 }
 
 #[test]
-fn all_services_are_looked_at_once_when_volumes_get_identities() {
+fn all_services_are_reconciled_once_when_volumes_get_identities() {
     let mut rig = settled(2, 4);
-    assert!(looks(&mut rig, usize::MAX).is_empty());
+    assert!(reconcile_due(&mut rig, usize::MAX).is_empty());
     assert_eq!(rig.commit(Command::RaiseFeatureLevel { to: 6 }), Outcome::Done);
-    assert_eq!(looks(&mut rig, usize::MAX), ["a", "b", "c"]);
-    assert!(looks(&mut rig, usize::MAX).is_empty());
+    assert_eq!(reconcile_due(&mut rig, usize::MAX), ["a", "b", "c"]);
+    assert!(reconcile_due(&mut rig, usize::MAX).is_empty());
 }
 
 #[test]

@@ -50,7 +50,7 @@ fn empty_slots(rig: &Rig) -> Vec<String> {
 }
 
 #[test]
-fn what_is_listed_as_down_before_and_after_is_what_goes_down() {
+fn preview_lists_exactly_the_replicas_that_go_down() {
     for (force, keep_serving, has_room, down) in [
         (false, false, false, &["first.0", "pinned.0", "single.0"][..]),
         (false, false, true, &["pinned.0"]),
@@ -103,7 +103,7 @@ fn nodes_that_are_drained_together_share_the_room_that_is_left() {
 }
 
 #[test]
-fn the_latest_drain_says_whether_to_keep_serving_unless_one_was_forced() {
+fn latest_drain_sets_keep_serving_unless_an_earlier_one_was_forced() {
     let mut rig = Rig::at_level(7, &[1], 0);
     for keep_serving in [false, true, false] {
         assert_eq!(drain(&mut rig, false, keep_serving), Outcome::Done);

@@ -66,9 +66,12 @@ fn after_a_restore_no_volume_is_made_until_each_node_has_reported_or_is_removed(
         let mut rig = cluster();
         restore(&mut rig);
         rig.lose(AWAY);
-        rig.ask("db", declare("data", shared)).unwrap();
-        let why = wait(&mut rig).unwrap();
-        assert!(why.contains("restore") && why.contains("`zlayerd node remove 1000`"), "{why}");
+        rig.request("db", declare("data", shared)).unwrap();
+        let reason = wait(&mut rig).unwrap();
+        assert!(
+            reason.contains("restore") && reason.contains("`zlayerd node remove 1000`"),
+            "{reason}"
+        );
         assert!(rig.state.may_have_data(AWAY) && !rig.state.may_have_data(OTHER));
         if returns {
             rig.revive(AWAY);
@@ -87,18 +90,18 @@ fn a_node_that_has_reported_since_the_restore_is_not_awaited_again() {
     rig.pass(500);
     rig.lose(AWAY);
     rig.fail_over(true);
-    rig.ask("db", declare("data", false)).unwrap();
+    rig.request("db", declare("data", false)).unwrap();
     assert_eq!(wait(&mut rig), None);
 }
 
 #[test]
-fn found_data_guards_its_name_and_its_node_under_a_leader_that_has_not_seen_it() {
+fn found_data_blocks_a_new_volume_and_node_removal_after_a_failover() {
     for shared in [false, true] {
         let mut rig = cluster();
         put_on_disk(&mut rig, AWAY, &[copy(shared)]);
         rig.lose(AWAY);
         rig.fail_over(true);
-        rig.ask("db", declare("data", shared)).unwrap();
+        rig.request("db", declare("data", shared)).unwrap();
         assert!(wait(&mut rig).unwrap().contains("data --node 1000"));
         assert!(remove(&mut rig, AWAY, false).unwrap_err().contains("found data"));
         remove(&mut rig, AWAY, true).unwrap();
@@ -119,7 +122,7 @@ fn found_data_follows_a_machine_that_enrols_again_and_ends_when_it_is_deleted() 
 }
 
 #[test]
-fn a_slot_beside_found_data_is_not_well_unless_a_move_has_left_that() {
+fn found_data_degrades_a_service_unless_a_move_left_it_behind() {
     let health = |rig: &Rig| {
         let service = rig.state.service("db").unwrap();
         ServiceFacts::of(&rig.planner, service, MonoMs(rig.now)).verdict().health
@@ -127,7 +130,7 @@ fn a_slot_beside_found_data_is_not_well_unless_a_move_has_left_that() {
     for shared in [false, true] {
         let mut rig = cluster();
         rig.lose(AWAY);
-        rig.ask("db", declare("data", shared)).unwrap();
+        rig.request("db", declare("data", shared)).unwrap();
         assert_eq!(wait(&mut rig), None);
         rig.revive(AWAY);
         let staged = DiskVolume { is_staged: true, ..copy(shared) };
@@ -136,8 +139,8 @@ fn a_slot_beside_found_data_is_not_well_unless_a_move_has_left_that() {
         assert_eq!((health(&rig), rig.state.may_have_data(AWAY)), (HealthState::Ok, false));
         put_on_disk(&mut rig, AWAY, &[copy(shared)]);
         assert_eq!(health(&rig), HealthState::Degraded);
-        let why = rig.planner.fleet().volume_trouble(rig.state.service("db").unwrap()).unwrap();
-        assert!(why.to_string().contains("data --node 1000"), "{why}");
+        let reason = rig.planner.fleet().volume_trouble(rig.state.service("db").unwrap()).unwrap();
+        assert!(reason.to_string().contains("data --node 1000"), "{reason}");
         put_on_disk(&mut rig, AWAY, &[]);
         assert_eq!(health(&rig), HealthState::Ok);
     }
@@ -151,7 +154,7 @@ fn the_records_of_a_disk_are_bounded_and_checked() {
     let entries = rig.entries;
     rig.pass(1_000);
     assert_eq!((rig.state.disk_records().on(AWAY).len(), rig.entries), (500, entries));
-    let found = vec![DiskVolume { name: "../data".into(), ..copy(false) }];
-    let disks = vec![DiskNote { node_id: OTHER, found, is_reported: true }];
+    let invalid = vec![DiskVolume { name: "../data".into(), ..copy(false) }];
+    let disks = vec![DiskNote { node_id: OTHER, found: invalid, is_reported: true }];
     assert!(matches!(rig.commit(Command::NoteDisks { disks }), Outcome::Refused { .. }));
 }

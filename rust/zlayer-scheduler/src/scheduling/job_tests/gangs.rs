@@ -10,7 +10,7 @@ use super::reasons::shortage;
 use super::rig::{Rig, gang, job};
 
 #[test]
-fn none_starts_until_all_can_and_each_gets_its_place() {
+fn gang_starts_only_when_all_members_fit_and_assigns_ranks() {
     let mut rig = Rig::new(&[2], 100);
     rig.apply("train", job(1, gang(3)));
     rig.pass(200);
@@ -30,7 +30,7 @@ fn none_starts_until_all_can_and_each_gets_its_place() {
 }
 
 #[test]
-fn one_failure_starts_all_again_until_no_retry_is_left() {
+fn one_failure_restarts_the_whole_gang_until_no_retry_is_left() {
     for (retries, state, succeeded) in [(1, RunState::Failed, 0), (2, RunState::Succeeded, 3)] {
         let mut rig = Rig::new(&[3], 0);
         rig.program = Box::new(|start| match (start.task, start.attempt) {
@@ -42,12 +42,12 @@ fn one_failure_starts_all_again_until_no_retry_is_left() {
         let run = rig.finish("train", 5_000);
         assert_eq!((run.state(), run.succeeded), (state, succeeded));
         assert_eq!(rig.starts.len() as u32, 3 * (retries + 1));
-        assert!(run.failures.iter().all(|one| (one.first.task, one.tasks.count()) == (1, 3)));
+        assert!(run.failures.iter().all(|group| (group.first.task, group.tasks.count()) == (1, 3)));
     }
 }
 
 #[test]
-fn of_members_that_are_reported_together_the_one_that_failed_first_is_blamed() {
+fn first_member_to_fail_is_blamed_when_failures_are_reported_together() {
     let mut rig = Rig::new(&[3], 0);
     rig.program = Box::new(|start| match start.task {
         2 => (101, TaskEnd::Exit(7)),
@@ -77,7 +77,7 @@ fn a_lost_node_costs_no_retry_though_the_other_members_fail_first() {
 }
 
 /// Change what a node has announced.
-fn refit(rig: &mut Rig, node_id: NodeId, change: impl FnOnce(&mut Inventory)) {
+fn change_inventory(rig: &mut Rig, node_id: NodeId, change: impl FnOnce(&mut Inventory)) {
     let mut inventory = rig.state.node(node_id).unwrap().inventory.clone();
     change(inventory.as_mut().unwrap());
     rig.commit(Command::NoteInventory { node_id, inventory });
@@ -86,7 +86,7 @@ fn refit(rig: &mut Rig, node_id: NodeId, change: impl FnOnce(&mut Inventory)) {
 #[test]
 fn rank_0_avoids_a_node_with_a_loopback_address() {
     let mut rig = Rig::new(&[1, 1], 100);
-    refit(&mut rig, 1_000, |inventory| inventory.address = "127.0.0.1".into());
+    change_inventory(&mut rig, 1_000, |inventory| inventory.address = "127.0.0.1".into());
     rig.apply("train", job(1, gang(2)));
     rig.finish("train", 1_000);
     let masters = rig.starts.iter().map(|start| &start.gang.as_ref().unwrap().master_addr);
@@ -94,10 +94,12 @@ fn rank_0_avoids_a_node_with_a_loopback_address() {
 }
 
 #[test]
-fn the_members_on_a_node_know_and_keep_each_others_devices_until_the_last_has_ended() {
+fn members_on_a_node_keep_all_their_devices_until_the_last_has_ended() {
     let mut rig = Rig::new(&[3], 0);
     let gpu = |id: &str| Device { kind: "gpu".into(), id: id.into() };
-    refit(&mut rig, 1_000, |inventory| inventory.devices = ["a", "b", "c"].map(gpu).into());
+    change_inventory(&mut rig, 1_000, |inventory| {
+        inventory.devices = ["a", "b", "c"].map(gpu).into()
+    });
     rig.program = Box::new(|start| (u64::from(start.task) * 1_000, TaskEnd::Succeeded));
     let mut spec = job(1, gang(3));
     spec.place.devices = vec![DeviceDemand { kind: "gpu".into(), thousandths: 1_000 }];

@@ -50,8 +50,8 @@ fn draw(seed: u64, load: u64) -> Vec<Submission> {
     let (mut jobs, mut asked) = (Vec::new(), 0);
     while asked < u64::from(NODES * GPUS) * WEEK * load / 100 {
         let mut kinds = KINDS.iter().flat_map(|kind| (0..kind.0).map(move |_| kind));
-        let &(_, gpus, cores, (least, most)) = kinds.nth(below(100) as usize).unwrap();
-        let takes_ms = (least + below(most - least)) * 60_000;
+        let &(_, gpus, cores, (shortest, longest)) = kinds.nth(below(100) as usize).unwrap();
+        let takes_ms = (shortest + below(longest - shortest)) * 60_000;
         let at = match below(2) {
             0 => below(5) * 24 * HOUR + 9 * HOUR + below(9 * HOUR),
             _ => below(WEEK),
@@ -68,9 +68,9 @@ fn draw(seed: u64, load: u64) -> Vec<Submission> {
 fn stranded(jobs: &[Submission], affinity: Affinity) -> f64 {
     let mut rig = Rig { checks_state: false, ..Rig::at_level(6, &[], 0) };
     (0..NODES).for_each(|_| _ = rig.add_gpu_node(CORES, GPUS, ""));
-    let of = |name: &str| name.parse::<usize>().unwrap();
+    let job_number = |name: &str| name.parse::<usize>().unwrap();
     let times: Vec<u64> = jobs.iter().map(|job| job.takes_ms).collect();
-    rig.program = Box::new(move |start| (times[of(&start.job)], TaskEnd::Succeeded));
+    rig.program = Box::new(move |start| (times[job_number(&start.job)], TaskEnd::Succeeded));
     // The numbers of the jobs that wait, and the node and the end of each that runs.
     let (mut waiting, mut running) = (Vec::<usize>::new(), BTreeMap::<usize, (NodeId, u64)>::new());
     let (mut next, mut sum) = (0, 0);
@@ -82,9 +82,10 @@ fn stranded(jobs: &[Submission], affinity: Affinity) -> f64 {
         for (number, (node, _)) in &running {
             free.entry(*node).and_modify(|free| *free -= jobs[*number].gpus);
         }
-        let (idle, most) = (free.values().sum::<u32>(), *free.values().max().unwrap());
-        let is_stranded =
-            waiting.iter().any(|number| (most + 1..=idle).contains(&jobs[*number].gpus));
+        let (idle, most_on_one_node) = (free.values().sum::<u32>(), *free.values().max().unwrap());
+        let is_stranded = waiting
+            .iter()
+            .any(|number| (most_on_one_node + 1..=idle).contains(&jobs[*number].gpus));
         rig.now = at.max(before);
         sum += u64::from(if is_stranded { idle } else { 0 }) * (rig.now - before);
         running.retain(|_, (_, end)| *end > rig.now);
@@ -99,7 +100,7 @@ fn stranded(jobs: &[Submission], affinity: Affinity) -> f64 {
         }
         settle(&mut rig);
         for start in rig.starts.drain(..) {
-            let number = of(&start.job);
+            let number = job_number(&start.job);
             waiting.retain(|other| *other != number);
             running.insert(number, (start.node, start.at + jobs[number].takes_ms));
         }

@@ -22,7 +22,7 @@ fn affinity(rig: &Rig, name: &str) -> Affinity {
 }
 
 #[test]
-fn small_tasks_leave_a_node_for_a_large_one_whatever_the_cores_do() {
+fn small_gpu_tasks_are_packed_to_leave_a_node_for_a_large_one() {
     let mut rig = Rig::at_level(6, &[], 600_000);
     let nodes = [0; 2].map(|_| rig.add_gpu_node(8, 2, ""));
     assert_eq!(start(&mut rig, "first", gpu_job(1, 1)), nodes[0]);
@@ -32,7 +32,7 @@ fn small_tasks_leave_a_node_for_a_large_one_whatever_the_cores_do() {
 }
 
 #[test]
-fn a_job_without_gpus_takes_a_node_with_some_only_when_the_others_are_full() {
+fn job_without_gpus_uses_a_gpu_node_only_when_the_others_are_full() {
     let mut rig = Rig::at_level(6, &[], 600_000);
     let (card, plain) = (rig.add_gpu_node(4, 2, ""), rig.add_gpu_node(4, 0, ""));
     let nodes = ["a", "b", "c"].map(|name| start(&mut rig, name, gpu_job(2, 0)));
@@ -76,7 +76,7 @@ fn a_selector_finds_the_model_of_a_nodes_gpus() {
 }
 
 #[test]
-fn a_run_that_no_node_can_hold_is_not_said_to_wait_for_quota() {
+fn oversized_run_reports_node_size_rather_than_quota() {
     let mut rig = Rig::at_level(6, &[], 600_000);
     (0..2).for_each(|_| _ = rig.add_gpu_node(4, 2, ""));
     let quota = Quota { devices: [("gpu".into(), 3_000)].into(), ..Quota::default() };
@@ -88,6 +88,9 @@ fn a_run_that_no_node_can_hold_is_not_said_to_wait_for_quota() {
     let (service, avoid) = (rig.state.service("lab..large").unwrap(), &[].into());
     let wanted =
         Wanted { service, spec: service.spec(1).unwrap(), slots: &[], run: Some(1), avoid };
-    let why = rig.planner.fleet().shortage(&wanted).unwrap().to_string();
-    assert!(why.starts_with("no node can run it") && why.ends_with("gpu: wants 3, has 2"), "{why}");
+    let reason = rig.planner.fleet().shortage(&wanted).unwrap().to_string();
+    assert!(
+        reason.starts_with("no node can run it") && reason.ends_with("gpu: wants 3, has 2"),
+        "{reason}"
+    );
 }

@@ -19,7 +19,7 @@ fn with_old_workers(task_ms: u64) -> Rig {
 }
 
 #[test]
-fn a_task_that_is_taken_from_its_node_starts_again_at_no_cost() {
+fn interrupted_task_restarts_without_using_a_retry() {
     type End = fn(&mut Rig);
     let ways: [(&str, End); 4] = [
         ("forced drain", |rig| rig.drain(1_000, true, true)),
@@ -57,14 +57,14 @@ fn cancel_remove_and_replace_record_no_success() {
         let mut rig = with_old_workers(60_000);
         rig.apply("fit", job(1, spec.clone()));
         rig.pass(100);
-        rig.tell("fit", JobVerb::Cancel { run: None }).unwrap();
+        rig.request_job("fit", JobVerb::Cancel { run: None }).unwrap();
         let run = rig.finish("fit", 500);
         assert_eq!((run.state(), run.succeeded), (RunState::Cancelled, 0));
         rig.apply("fit", job(1, JobSpec { schedule: schedule.clone(), ..spec }));
         rig.pass(3_000);
         assert!(rig.job("fit").totals.cancelled >= 3);
         assert!(rig.job("fit").runs.values().all(|run| run.succeeded == 0));
-        rig.tell("fit", JobVerb::Remove).unwrap();
+        rig.request_job("fit", JobVerb::Remove).unwrap();
         rig.pass(500);
         assert!(!rig.events("fit").contains(&EventKind::RunSucceeded));
         rig.assert_fences_rise();
@@ -90,14 +90,14 @@ fn a_cancelled_run_is_cancelled_though_its_task_had_just_succeeded() {
         rig.apply("fit", job(1, array(1)));
         rig.pass(40);
         rig.now += 100;
-        rig.tell("fit", JobVerb::Cancel { run: None }).unwrap();
+        rig.request_job("fit", JobVerb::Cancel { run: None }).unwrap();
         let run = rig.finish("fit", 500);
         assert_eq!((run.state(), run.succeeded), (state, 1), "a log of level 4 replays as it did");
     }
 }
 
 #[test]
-fn below_level_5_nothing_new_is_stored_and_a_run_goes_on_when_the_level_rises() {
+fn history_is_stored_only_from_level_5_and_runs_survive_the_upgrade() {
     let mut rig = Rig::at_level(4, &[1, 1], 100);
     rig.program = Box::new(|start| {
         (100, if start.attempt == 1 { TaskEnd::Exit(1) } else { TaskEnd::Succeeded })

@@ -68,7 +68,7 @@ fn half_released() -> Rig {
 }
 
 #[test]
-fn the_order_holds_through_an_election_at_any_moment() {
+fn needs_are_started_in_order_through_an_election_at_any_moment() {
     for election in 0..40 {
         let mut rig = cluster();
         release(&mut rig, 1);
@@ -86,7 +86,7 @@ fn the_order_holds_through_an_election_at_any_moment() {
 }
 
 #[test]
-fn a_failure_cancels_the_whole_chain_even_if_it_came_first() {
+fn failure_cancels_all_dependants_even_those_applied_later() {
     for head_start in [0, 1_000] {
         let mut rig = cluster();
         end_tasks_with(&mut rig, TaskEnd::Exit(1));
@@ -100,11 +100,11 @@ fn a_failure_cancels_the_whole_chain_even_if_it_came_first() {
 
         end_tasks_with(&mut rig, TaskEnd::Succeeded);
         rig.pass(100);
-        let refused = rig.tell("b", JobVerb::Retry { run: None }).err().unwrap();
+        let refused = rig.request_job("b", JobVerb::Retry { run: None }).err().unwrap();
         assert!(format!("{refused:?}").contains("run 1 of a failed"), "{refused:?}");
-        rig.tell("a", JobVerb::Retry { run: None }).unwrap();
+        rig.request_job("a", JobVerb::Retry { run: None }).unwrap();
         rig.apply("b", step(&["a"], 1));
-        rig.tell("c", JobVerb::Retry { run: None }).unwrap();
+        rig.request_job("c", JobVerb::Retry { run: None }).unwrap();
         assert_eq!(rig.finish("c", 2_000).state(), RunState::Succeeded);
     }
 }
@@ -121,16 +121,16 @@ fn an_unchanged_job_runs_again_only_if_a_needed_job_has() {
 }
 
 #[test]
-fn a_success_outlives_its_job_and_a_removal_before_it_cancels() {
+fn removing_a_needed_job_cancels_dependants_only_if_it_had_not_succeeded() {
     let mut rig = cluster();
     rig.apply("prep", step(&[], 1));
     rig.apply("huge", job(100, array(1)));
     rig.apply("report", step(&["prep", "huge"], 1));
     rig.pass(1_000);
-    rig.tell("prep", JobVerb::Remove).unwrap();
+    rig.request_job("prep", JobVerb::Remove).unwrap();
     rig.pass(100);
     assert!(rig.run("report").waits_for_needs());
-    rig.tell("huge", JobVerb::Remove).unwrap();
+    rig.request_job("huge", JobVerb::Remove).unwrap();
     assert_eq!(rig.finish("report", 100).failed_need(), Some("huge was removed"));
 }
 
@@ -152,45 +152,45 @@ fn cycles_and_unknown_names_are_refused() {
         rig.apply(name, step(needs, 1));
     }
     let cases = [("c", ": a needs c needs b needs a;"), ("a", ": a needs a;"), ("x", "or job x")];
-    for (need, told) in cases {
+    for (need, expected) in cases {
         let verb = ServiceVerb::Apply { replicas: None, spec: Box::new(step(&[need], 1)) };
-        let error = rig.ask("a", verb).unwrap_err();
-        assert!(error.contains(told), "{error}");
+        let error = rig.request("a", verb).unwrap_err();
+        assert!(error.contains(expected), "{error}");
     }
 }
 
 #[test]
-fn after_a_failed_migration_the_old_version_is_looked_after_until_a_retry_succeeds() {
+fn old_version_stays_manageable_after_a_failed_migration_until_a_retry_succeeds() {
     let mut rig = half_released();
     let verdict = ServiceFacts::of(&rig.planner, web(&rig), MonoMs(rig.now)).verdict();
     assert_eq!((verdict.health, verdict.alarm), (HealthState::Failed, false));
     assert_eq!(verdict.reason, "1 of 1 ready; version 2 was not started: run 2 of migrate failed");
-    rig.ask("web", ServiceVerb::Scale { replicas: 2 }).unwrap();
+    rig.request("web", ServiceVerb::Scale { replicas: 2 }).unwrap();
     assert_eq!(running(&rig), [1, 1]);
-    rig.ask("web", ServiceVerb::Restart).unwrap();
+    rig.request("web", ServiceVerb::Restart).unwrap();
     rig.pass(2_000);
     assert_eq!((running(&rig), web(&rig).spec(3)), (vec![3, 3], web(&rig).spec(1)));
-    rig.tell("migrate", JobVerb::Retry { run: None }).unwrap();
+    rig.request_job("migrate", JobVerb::Retry { run: None }).unwrap();
     rig.pass(2_000);
     assert_eq!(running(&rig), [2, 2]);
 }
 
 #[test]
-fn going_back_never_starts_the_version_whose_migration_failed() {
+fn rollback_never_starts_the_version_whose_migration_failed() {
     let again =
         ServiceVerb::Apply { replicas: None, spec: Box::new(server(&["db", "migrate"], 1)) };
     for verb in [again, ServiceVerb::RollBack { to: None }] {
         let mut rig = half_released();
         rig.apply("migrate", step(&["db"], 1));
         rig.pass(2_000);
-        rig.ask("web", verb).unwrap();
+        rig.request("web", verb).unwrap();
         rig.pass(2_000);
         assert_eq!((running(&rig), web(&rig).declared()), (vec![1], 1));
     }
 }
 
 #[test]
-fn a_failed_release_stops_its_own_jobs_but_no_single_command() {
+fn failed_release_cancels_dependent_jobs_but_not_one_off_commands() {
     let mut rig = half_released();
     rig.apply("smoke", step(&["web"], 1));
     assert_eq!(rig.finish("smoke", 100).failed_need(), Some("version 2 of web was not started"));
@@ -199,12 +199,14 @@ fn a_failed_release_stops_its_own_jobs_but_no_single_command() {
 }
 
 #[test]
-fn a_move_restarts_those_that_use_the_address_once() {
+fn moving_a_needed_service_restarts_its_address_users_once() {
     let mut rig = cluster();
     release(&mut rig, 1);
-    let mut own = server(&["db"], 1);
-    own.env.extend(["DB_HOST", "DB_PORT_SQL"].map(|name| (name.to_owned(), "own".to_owned())));
-    rig.apply("own", own);
+    let mut overriding = server(&["db"], 1);
+    overriding
+        .env
+        .extend(["DB_HOST", "DB_PORT_SQL"].map(|name| (name.to_owned(), "own".to_owned())));
+    rig.apply("own", overriding);
     rig.pass(2_000);
     let place = |rig: &Rig| rig.state.service("db").unwrap().slots[&0].replicas[0].grant.clone();
     rig.drain(place(&rig).node, true, false);
@@ -229,21 +231,24 @@ fn a_move_restarts_a_container_that_knows_the_service_only_by_its_name() {
         rig.commit(Command::NoteInventory { node_id: id, inventory });
     }
     release(&mut rig, 1);
-    let mut own = Spec { sandbox: true, ..server(&["db"], 1) };
-    own.env.extend(["DB_HOST", "DB_PORT_SQL"].map(|name| (name.to_owned(), "db".to_owned())));
-    rig.apply("own", own);
+    let mut container = Spec { sandbox: true, ..server(&["db"], 1) };
+    container.env.extend(["DB_HOST", "DB_PORT_SQL"].map(|name| (name.to_owned(), "db".to_owned())));
+    rig.apply("own", container);
     rig.pass(2_000);
     let node = |rig: &Rig| rig.state.service("db").unwrap().slots[&0].replicas[0].grant.node;
     rig.drain(node(&rig), true, false);
     rig.pass(4_000);
-    let own = rig.state.service("own").unwrap();
-    assert_eq!(own.newest(), 2);
-    assert_eq!(Some(&*own.address_hosts(2)["db"]), rig.state.node(node(&rig)).unwrap().address());
+    let container = rig.state.service("own").unwrap();
+    assert_eq!(container.newest(), 2);
+    assert_eq!(
+        Some(&*container.address_hosts(2)["db"]),
+        rig.state.node(node(&rig)).unwrap().address()
+    );
     assert!(web(&rig).address_hosts(2).is_empty(), "a plain process has the node's own file");
 }
 
 #[test]
-fn a_first_version_that_keeps_crashing_fails_its_dependants_after_its_time() {
+fn crashing_first_version_fails_its_dependants_after_healthy_within() {
     let mut rig = Rig::new(&[4], 200);
     rig.tick();
     let mut db = server(&[], 1);
@@ -257,9 +262,9 @@ fn a_first_version_that_keeps_crashing_fails_its_dependants_after_its_time() {
         rig.pass(1_000);
         assert!(restarts > 6 || rig.run("migrate").waits_for_needs());
     }
-    let why = Some("the first version of db keeps failing");
-    assert_eq!(rig.run("migrate").failed_need(), why);
-    assert_eq!(web(&rig).waiting.as_ref().unwrap().needs.failure(), why);
+    let expected = Some("the first version of db keeps failing");
+    assert_eq!(rig.run("migrate").failed_need(), expected);
+    assert_eq!(web(&rig).waiting.as_ref().unwrap().needs.failure(), expected);
     rig.workers.values_mut().for_each(|worker| worker.refusal = None);
     rig.pass(25_000);
     assert_eq!(running(&rig), [1]);

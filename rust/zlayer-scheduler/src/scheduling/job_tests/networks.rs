@@ -11,7 +11,7 @@ use zlayer_core::record::NodeId;
 use zlayer_core::resources::PortDemand;
 use zlayer_core::service::{Network, PublishedPort, Route, ServiceVerb, Spec};
 
-use super::releases::{SHOP, ask, of, release};
+use super::releases::{SHOP, release, release_verb, request_app};
 use super::rig::{Rig, array, gang, job, quick_service};
 use crate::network_map::{Neighbourhood, NetworkMap};
 use crate::scheduling::{ReplicaCause, ReplicaState};
@@ -96,29 +96,29 @@ fn peers(rig: &Rig, node: NodeId) -> Vec<NodeId> {
 }
 
 #[test]
-fn a_node_learns_only_of_its_own_networks_which_end_at_their_project() {
+fn node_maps_only_its_own_networks_which_are_scoped_to_a_project() {
     let mut rig = cluster();
     for (name, network, node) in
         [("web", "shop", A), ("db", "shop", B), ("red..db", "shop", C), ("wiki", "wiki", B)]
     {
         rig.roll_out(name, 1, member(network, Some(node)));
     }
-    let own = map(&rig, A);
+    let map_of_a = map(&rig, A);
     let members: BTreeSet<_> =
         ["web", "db"].iter().flat_map(|name| addresses(&rig, name)).collect();
-    assert_eq!((own.networks.len(), &own.networks["shop"].members), (1, &members));
-    assert_eq!(Vec::from_iter(own.peers[0].replicas.clone()), addresses(&rig, "db"));
+    assert_eq!((map_of_a.networks.len(), &map_of_a.networks["shop"].members), (1, &members));
+    assert_eq!(Vec::from_iter(map_of_a.peers[0].replicas.clone()), addresses(&rig, "db"));
     assert_eq!([A, B, C].map(|node| peers(&rig, node)), [vec![B], vec![A], vec![]]);
     rig.fail_over(true);
     rig.pass(400);
-    assert_eq!(map(&rig, A), own);
-    rig.ask("web", ServiceVerb::Remove).unwrap();
+    assert_eq!(map(&rig, A), map_of_a);
+    rig.request("web", ServiceVerb::Remove).unwrap();
     rig.pass(400);
     assert_eq!((map(&rig, A), peers(&rig, B)), (NetworkMap::default(), vec![]));
 }
 
 #[test]
-fn a_name_lasts_through_a_move_and_a_lost_lease_without_restarting_anybody() {
+fn service_address_survives_a_move_and_a_lost_node_without_restarts() {
     let mut rig = cluster();
     let web = Spec { needs: vec!["db".into()], ..member("shop", Some(A)) };
     release(&mut rig, &[("db", member("shop", Some(B))), ("web", web)]);
@@ -142,19 +142,19 @@ fn a_name_leads_to_starting_replicas_only_while_there_is_no_endpoint() {
     let first = addresses(&rig, "db");
     assert_eq!(resolve(&rig, A, "db").1, first);
     rig.pass(400);
-    rig.ask("db", ServiceVerb::Scale { replicas: 2 }).unwrap();
+    rig.request("db", ServiceVerb::Scale { replicas: 2 }).unwrap();
     assert_eq!((addresses(&rig, "db").len(), resolve(&rig, A, "db").1), (2, first));
     rig.pass(400);
     assert_eq!(resolve(&rig, A, "db").1, addresses(&rig, "db"));
 }
 
 #[test]
-fn a_published_port_goes_from_one_version_to_the_next_once_that_has_proved_itself() {
+fn published_port_switches_to_a_new_version_once_it_is_healthy() {
     let (mut rig, mut spec) = (cluster(), publishing(8080, None));
     spec.update.healthy_for_ms = 200;
     rig.roll_out("web", 1, spec);
     let old = addresses(&rig, "web")[0];
-    rig.ask("web", ServiceVerb::Restart).unwrap();
+    rig.request("web", ServiceVerb::Restart).unwrap();
     let new = addresses(&rig, "web")[1];
     let mut seen = Vec::new();
     for _ in 0..50 {
@@ -172,7 +172,7 @@ fn a_published_port_stays_on_a_node_that_has_no_room_for_two() {
     let (mut rig, mut spec) = (cluster(), publishing(8080, None));
     spec.place.cpu_millicores = 3_000;
     rig.roll_out("web", 1, spec);
-    rig.ask("web", ServiceVerb::Restart).unwrap();
+    rig.request("web", ServiceVerb::Restart).unwrap();
     rig.pass(1_000);
     let replicas = rig.state.service("web").unwrap().replicas();
     let placed: Vec<_> =
@@ -213,7 +213,7 @@ fn connections_leave_a_lost_node_if_the_service_has_another() {
 }
 
 #[test]
-fn a_dependant_outside_the_network_gets_what_is_published() {
+fn dependant_outside_the_network_gets_the_published_address() {
     for (address, host) in [(None, "10.0.0.1"), (Some(Ipv4Text(Ipv4Addr::LOCALHOST)), "127.0.0.1")]
     {
         let (mut rig, mut db) = (cluster(), publishing(8080, Some(A)));
@@ -237,7 +237,7 @@ fn a_service_publishes_the_port_that_it_had_on_the_host() {
 }
 
 #[test]
-fn an_ingress_reaches_the_ports_of_routes_and_says_if_it_cannot() {
+fn ingress_reaches_routed_ports_or_reports_a_fault() {
     let (mut rig, mut ingress) = (cluster(), quick_service(0));
     let poll = "http://127.0.0.1:1/api/v1/discovery/traefik";
     ingress.env.insert("TRAEFIK_PROVIDERS_HTTP_ENDPOINT".into(), poll.into());
@@ -254,13 +254,13 @@ fn an_ingress_reaches_the_ports_of_routes_and_says_if_it_cannot() {
     assert_eq!((routed.len(), routed[0].port, networks.len()), (1, 80, 0));
     announce(&mut rig, C, |network| network.support = NetworkSupport::NotRoot);
     assert!([A, C].iter().all(|node| map(&rig, *node).faults[0].1.contains("root")));
-    rig.ask("ingress", ServiceVerb::Remove).unwrap();
+    rig.request("ingress", ServiceVerb::Remove).unwrap();
     rig.roll_out("red..ingress", 1, ingress);
     assert_eq!([A, C].map(|node| map(&rig, node).faults.len()), [0, 1]);
 }
 
 #[test]
-fn a_node_without_support_gets_no_replica_and_one_that_differs_no_tunnel() {
+fn unsupported_node_gets_no_replica_and_mismatched_node_gets_no_tunnel() {
     let mut rig = cluster();
     announce(&mut rig, C, |network| network.support = NetworkSupport::NoTools);
     rig.roll_out("web", 3, member("shop", None));
@@ -289,7 +289,7 @@ fn a_reported_fault_degrades_the_service_and_stops_nothing() {
 }
 
 #[test]
-fn a_task_is_a_member_without_a_name() {
+fn task_joins_a_network_without_getting_a_name() {
     let mut rig = cluster();
     rig.roll_out("db", 1, member("shop", Some(A)));
     rig.apply("migrate", Spec { job: job(0, array(1)).job, ..member("shop", Some(B)) });
@@ -299,13 +299,13 @@ fn a_task_is_a_member_without_a_name() {
 }
 
 #[test]
-fn what_would_clash_is_refused_and_changes_nothing() {
+fn conflicting_ports_and_names_are_rejected_without_changes() {
     let mut rig = cluster();
     rig.apply("web", publishing(8080, Some(A)));
     rig.apply("db", aliased("shop", "store"));
     rig.apply("plain", on_host(9000));
     let before = rig.state.hash();
-    for (name, replicas, spec, why) in [
+    for (name, replicas, spec, expected) in [
         ("new", None, publishing(8080, None), "publish: port 8080 is taken by web"),
         ("red..new", None, publishing(8080, Some(A)), "taken by project default"),
         ("new", None, publishing(9000, None), "taken by plain"),
@@ -319,15 +319,17 @@ fn what_would_clash_is_refused_and_changes_nothing() {
         ("new", None, Spec { job: job(0, gang(2)).job, ..member("shop", None) }, "gang"),
         ("new", Some(30_000), member("shop", None), "is full"),
     ] {
-        let said =
-            rig.ask(name, ServiceVerb::Apply { replicas, spec: Box::new(spec) }).unwrap_err();
-        assert!(said.contains(why), "{said}");
+        let error =
+            rig.request(name, ServiceVerb::Apply { replicas, spec: Box::new(spec) }).unwrap_err();
+        assert!(error.contains(expected), "{error}");
     }
     assert!(
-        rig.ask("db", ServiceVerb::Scale { replicas: 30_000 }).unwrap_err().contains("is full")
+        rig.request("db", ServiceVerb::Scale { replicas: 30_000 }).unwrap_err().contains("is full")
     );
     let twins = [("left", publishing(81, None)), ("right", publishing(81, None))];
-    assert!(ask(&mut rig, SHOP, of(&twins, false)).unwrap_err().contains("taken"));
+    assert!(
+        request_app(&mut rig, SHOP, release_verb(&twins, false)).unwrap_err().contains("taken")
+    );
     assert_eq!(rig.state.hash(), before);
     rig.apply("elsewhere", publishing(8080, Some(B)));
     rig.apply("apart", aliased("wiki", "store"));

@@ -45,7 +45,7 @@ fn replacing() -> Spec {
 }
 
 #[test]
-fn only_the_runs_of_its_owner_push_a_run_out_except_in_default() {
+fn keep_runs_counts_per_owner_except_in_the_default_project() {
     for (name, expected) in [("lab..train", &[2, 3, 6][..]), ("train", &[6])] {
         let mut rig = lab(5, 20);
         for (caller, keep_runs) in [(("ada", false), 2), (BOB, 1)] {
@@ -53,7 +53,7 @@ fn only_the_runs_of_its_owner_push_a_run_out_except_in_default() {
             rig.apply(name, job(1, JobSpec { keep_runs, ..array(1) }));
             for _ in 0..2 {
                 rig.finish(name, 1_000);
-                rig.tell(name, JobVerb::Trigger).unwrap();
+                rig.request_job(name, JobVerb::Trigger).unwrap();
             }
             rig.finish(name, 1_000);
         }
@@ -62,11 +62,11 @@ fn only_the_runs_of_its_owner_push_a_run_out_except_in_default() {
 }
 
 #[test]
-fn a_run_is_kept_for_the_time_that_it_was_made_with_and_a_one_off_command_leaves_it() {
+fn run_keeps_its_own_retention_when_a_one_off_command_reuses_the_name() {
     let mut rig = lab(5, 20);
     rig.apply("lab..train", job(1, JobSpec { keep_for_ms: 3_000, ..array(1) }));
     rig.finish("lab..train", 1_000);
-    rig.tell("lab..train", JobVerb::Trigger).unwrap();
+    rig.request_job("lab..train", JobVerb::Trigger).unwrap();
     rig.finish("lab..train", 1_000);
     rig.caller = BOB;
     rig.apply("lab..train", job(1, JobSpec { keep_for_ms: 1, temporary: true, ..array(1) }));
@@ -102,11 +102,11 @@ fn a_run_that_a_colleague_waits_for_is_cancelled_only_by_force() {
     assert_eq!(notes, ["it takes run 1 of train, which belongs to ada"]);
     rig.caller = ("ada", false);
     for verb in [JobVerb::Cancel { run: None }, JobVerb::Remove] {
-        let why = rig.tell("lab..prep", verb).unwrap_err();
-        assert!(why.ends_with("report, which belongs to bob"), "{why}");
+        let error = rig.request_job("lab..prep", verb).unwrap_err();
+        assert!(error.ends_with("report, which belongs to bob"), "{error}");
     }
     rig.caller = ("ada", true);
-    rig.tell("lab..prep", JobVerb::Cancel { run: None }).unwrap();
+    rig.request_job("lab..prep", JobVerb::Cancel { run: None }).unwrap();
     rig.pass(500);
     assert_eq!(states(&rig, "lab..report"), [RunState::Cancelled]);
 }
@@ -124,7 +124,7 @@ fn a_run_waits_for_the_successor_of_a_run_that_a_colleagues_schedule_replaces() 
 }
 
 #[test]
-fn a_new_secret_takes_over_no_job_and_renews_nothing_that_the_project_has_withdrawn() {
+fn new_secret_keeps_the_job_owner_and_skips_outdated_versions() {
     let put = |rig: &mut Rig, number: u8| {
         let id = format!("{number:032x}");
         let value = SealedSecret {
@@ -146,7 +146,7 @@ fn a_new_secret_takes_over_no_job_and_renews_nothing_that_the_project_has_withdr
     let task = Spec { env_from_secret, ..job(0, array(1)) };
     let web = Box::new(Spec { job: None, ..task.clone() });
     rig.apply("lab..task", task);
-    rig.ask("lab..web", ServiceVerb::Apply { replicas: Some(0), spec: web }).unwrap();
+    rig.request("lab..web", ServiceVerb::Apply { replicas: Some(0), spec: web }).unwrap();
     let both = vec!["lab..task".to_owned(), "lab..web".to_owned()];
     assert_eq!(put(&mut rig, 2), (both.clone(), vec![]));
     assert_eq!(rig.state.service("lab..task").unwrap().target_owner(), "ada");
@@ -156,7 +156,7 @@ fn a_new_secret_takes_over_no_job_and_renews_nothing_that_the_project_has_withdr
 }
 
 #[test]
-fn a_preemption_is_an_event_once_all_servers_know_it() {
+fn preemption_is_an_event_from_level_6() {
     for (level, expected) in [(6, 1), (5, 0)] {
         let mut rig = lab(level, 60_000);
         rig.apply("low", job(1, JobSpec { preemptible: true, ..array(2) }));
@@ -166,7 +166,7 @@ fn a_preemption_is_an_event_once_all_servers_know_it() {
         let events = rig.state.events_after(0, usize::MAX).events;
         let events = events.iter().filter(|event| event.kind == EventKind::RunPreempted);
         let details: Vec<_> = events.map(|event| (&*event.service, &*event.detail)).collect();
-        let one = ("low", "run 1: 2 tasks stopped for a run with a higher priority");
-        assert_eq!(details, vec![one; expected]);
+        let preemption = ("low", "run 1: 2 tasks stopped for a run with a higher priority");
+        assert_eq!(details, vec![preemption; expected]);
     }
 }

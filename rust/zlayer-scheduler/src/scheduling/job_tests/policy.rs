@@ -37,7 +37,7 @@ fn service() -> Spec {
 }
 
 fn refusal(rig: &mut Rig, spec: Spec) -> String {
-    rig.ask("lab..x", ServiceVerb::Apply { replicas: None, spec: Box::new(spec) }).unwrap_err()
+    rig.request("lab..x", ServiceVerb::Apply { replicas: None, spec: Box::new(spec) }).unwrap_err()
 }
 
 fn lanes(rig: &Rig, name: &str) -> usize {
@@ -61,7 +61,7 @@ fn the_policy_waits_for_feature_level_6() {
 }
 
 #[test]
-fn a_job_gets_the_longest_time_and_the_defaults_unless_it_names_its_own() {
+fn job_gets_the_projects_time_limit_and_defaults_unless_it_sets_its_own() {
     let defaults = Defaults { cpu_millicores: Some(500), memory_bytes: Some(9) };
     let project =
         ProjectRecord { max_time_ms: Some(5_400_000), defaults, no_services: true, ..lab() };
@@ -75,8 +75,8 @@ fn a_job_gets_the_longest_time_and_the_defaults_unless_it_names_its_own() {
         let Spec { place, job, .. } = rig.state.service(name).unwrap().spec(1).unwrap().clone();
         assert_eq!((place.cpu_millicores, place.memory_bytes, job.unwrap().timeout_ms), expected);
     }
-    let why = refusal(&mut rig, job(1, timed(Some(2 * 86_400_000))));
-    assert_eq!(why, "timeout: at most 1h30m in project lab, got 2d");
+    let error = refusal(&mut rig, job(1, timed(Some(2 * 86_400_000))));
+    assert_eq!(error, "timeout: at most 1h30m in project lab, got 2d");
     assert_eq!(refusal(&mut rig, service()), "kind: project lab has no services: run it as a job");
 }
 
@@ -98,12 +98,12 @@ fn each_owner_holds_at_most_its_quota_also_after_a_failover_and_when_it_is_lower
     let (service, avoid) = (rig.state.service("lab..a2").unwrap(), &[].into());
     let wanted =
         Wanted { service, spec: service.spec(1).unwrap(), slots: &[], run: Some(1), avoid };
-    let why = rig.planner.fleet().shortage(&wanted).unwrap().to_string();
-    assert_eq!(why, "quota of owner ada in project lab: cpu: wants 1, 3 of 3 in use");
-    let why = refusal(&mut rig, job(4, array(1)));
+    let reason = rig.planner.fleet().shortage(&wanted).unwrap().to_string();
+    assert_eq!(reason, "quota of owner ada in project lab: cpu: wants 1, 3 of 3 in use");
+    let reason = refusal(&mut rig, job(4, array(1)));
     assert!(
-        why.contains("quota of each owner in project lab") && why.contains("--owner-quota"),
-        "{why}"
+        reason.contains("quota of each owner in project lab") && reason.contains("--owner-quota"),
+        "{reason}"
     );
     put(&mut rig, each_owner(1));
     rig.pass(3_000);
@@ -114,11 +114,11 @@ fn each_owner_holds_at_most_its_quota_also_after_a_failover_and_when_it_is_lower
 fn a_triggered_run_counts_against_the_owner_who_triggered_it() {
     let mut rig = cluster(each_owner(2), 60_000);
     rig.apply("lab..shared", job(1, array(9)));
-    rig.tell("lab..shared", JobVerb::Cancel { run: None }).unwrap();
+    rig.request_job("lab..shared", JobVerb::Cancel { run: None }).unwrap();
     rig.finish("lab..shared", 1_000);
     rig.caller = ("bob", false);
     rig.apply("lab..own", job(1, array(1)));
-    rig.tell("lab..shared", JobVerb::Trigger).unwrap();
+    rig.request_job("lab..shared", JobVerb::Trigger).unwrap();
     rig.pass(500);
     assert_eq!(lanes(&rig, "lab..shared"), 1);
 }
@@ -158,7 +158,7 @@ fn a_schedule_pauses_under_withdrawn_settings_but_not_under_new_defaults() {
 }
 
 #[test]
-fn a_need_that_moves_restarts_nothing_under_withdrawn_settings() {
+fn moving_a_needed_service_does_not_restart_outdated_versions() {
     for (is_withdrawn, versions) in [(false, 2), (true, 1)] {
         let (mut rig, mut db) = (cluster(lab(), 20), service());
         db.place.ports.push(PortDemand { name: "sql".into(), port: 0 });
@@ -175,21 +175,21 @@ fn a_need_that_moves_restarts_nothing_under_withdrawn_settings() {
 #[test]
 fn a_service_that_a_colleagues_run_waits_for_is_removed_only_by_force() {
     let mut rig = cluster(lab(), 20);
-    rig.ask("lab..db", ServiceVerb::Apply { replicas: Some(0), spec: Box::new(service()) })
+    rig.request("lab..db", ServiceVerb::Apply { replicas: Some(0), spec: Box::new(service()) })
         .unwrap();
     rig.caller = ("bob", false);
     rig.apply("lab..report", Spec { needs: vec!["db".into()], ..job(0, array(1)) });
     rig.pass(200);
     rig.caller = ("ada", false);
-    let why = rig.ask("lab..db", ServiceVerb::Remove).unwrap_err();
-    assert!(why.ends_with("run 1 of report, which belongs to bob"), "{why}");
+    let error = rig.request("lab..db", ServiceVerb::Remove).unwrap_err();
+    assert!(error.ends_with("run 1 of report, which belongs to bob"), "{error}");
     rig.caller = ("ada", true);
-    rig.ask("lab..db", ServiceVerb::Remove).unwrap();
+    rig.request("lab..db", ServiceVerb::Remove).unwrap();
     assert_eq!(rig.finish("lab..report", 1_000).state(), RunState::Cancelled);
 }
 
 #[test]
-fn the_longest_time_also_bounds_the_stop_of_a_job_and_outdates_no_earlier_version() {
+fn project_time_limit_caps_stop_within_of_new_versions_only() {
     let mut rig = cluster(lab(), 20);
     let stopping_within = |ms| {
         let mut spec = job(1, JobSpec { timeout_ms: Some(1_000), ..array(1) });
@@ -220,14 +220,14 @@ fn a_task_that_is_stopping_can_be_killed_by_its_owner_or_by_force() {
             let assigned = rig.state.assignments(node).unwrap().items().next().unwrap();
             assigned.stopping && assigned.lane.as_ref().unwrap().kill
         };
-        rig.tell("lab..a", first).unwrap();
-        assert!(rig.tell("lab..a", kill.clone()).unwrap_err().contains("0.4.0"));
+        rig.request_job("lab..a", first).unwrap();
+        assert!(rig.request_job("lab..a", kill.clone()).unwrap_err().contains("0.4.0"));
         rig.commit(Command::RaiseFeatureLevel { to: 7 });
         rig.caller = ("bob", false);
-        assert!(rig.tell("lab..a", kill.clone()).unwrap_err().contains("ada"));
+        assert!(rig.request_job("lab..a", kill.clone()).unwrap_err().contains("ada"));
         assert!(!is_killed(&rig));
         rig.caller = caller;
-        rig.tell("lab..a", kill).unwrap();
+        rig.request_job("lab..a", kill).unwrap();
         assert!(is_killed(&rig));
         rig.fail_over(true);
         assert!(is_killed(&rig));

@@ -35,7 +35,7 @@ fn plain() -> Spec {
 }
 
 fn refusal(rig: &mut Rig, name: &str, spec: Spec) -> String {
-    rig.ask(name, ServiceVerb::Apply { replicas: None, spec: Box::new(spec) }).unwrap_err()
+    rig.request(name, ServiceVerb::Apply { replicas: None, spec: Box::new(spec) }).unwrap_err()
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn a_declaration_gets_the_account_and_nodes_of_its_project_once() {
 }
 
 #[test]
-fn what_leaves_the_project_is_refused() {
+fn declarations_that_exceed_the_projects_settings_are_rejected() {
     let mut rig = cluster();
     let cases = [
         ("user", Spec { user: Some("root".into()), ..plain() }),
@@ -60,15 +60,15 @@ fn what_leaves_the_project_is_refused() {
         ("job.priority", job(1, JobSpec { priority: 4, ..array(1) })),
     ];
     for (field, spec) in cases {
-        let why = refusal(&mut rig, "red..a", spec);
-        assert!(why.starts_with(field), "{why}");
+        let error = refusal(&mut rig, "red..a", spec);
+        assert!(error.starts_with(field), "{error}");
     }
     assert_eq!(refusal(&mut rig, "green..a", plain()), "there is no project green");
     assert_eq!(rig.state.service_count(), 0);
 }
 
 #[test]
-fn a_hash_serves_only_the_project_that_uploaded_it_also_after_a_failover() {
+fn artifact_is_usable_only_by_the_project_that_uploaded_it() {
     let (mut rig, sha256) = (cluster(), "a".repeat(64));
     rig.commit(Command::NoteUpload { project: "red".into(), sha256: sha256.clone() });
     rig.fail_over(true);
@@ -84,25 +84,27 @@ fn a_version_from_before_stricter_settings_does_not_start_again() {
     let mut rig = cluster();
     rig.apply("red..a", plain());
     put(&mut rig, ProjectRecord { user: Some("other".into()), ..red() });
-    assert!(rig.tell("red..a", JobVerb::Trigger).unwrap_err().contains("apply its file again"));
-    rig.tell("red..a", JobVerb::Cancel { run: None }).unwrap();
+    assert!(
+        rig.request_job("red..a", JobVerb::Trigger).unwrap_err().contains("apply its file again")
+    );
+    rig.request_job("red..a", JobVerb::Cancel { run: None }).unwrap();
     rig.apply("red..a", plain());
-    rig.tell("red..a", JobVerb::Trigger).unwrap();
+    rig.request_job("red..a", JobVerb::Trigger).unwrap();
 }
 
 #[test]
-fn lists_and_events_have_one_project_though_names_are_alike() {
+fn listings_and_events_do_not_mix_projects_with_similar_names() {
     let mut rig = cluster();
     for name in ["red", "red.a", "red..a", "red..b", "red-2..a", "z"] {
         rig.apply(name, plain());
     }
     let names = |project, after| -> Vec<_> {
-        rig.state.services_in(project, after).map(|one| one.name.clone()).collect()
+        rig.state.services_in(project, after).map(|service| service.name.clone()).collect()
     };
     assert_eq!(names("default", ""), ["red", "red.a", "z"]);
     assert_eq!(names("red", ""), ["red..a", "red..b"]);
     assert_eq!(names("red", "red..a"), ["red..b"]);
     let newest = EventsQuery { before: Some(u64::MAX), limit: 2, ..EventsQuery::all() };
     let page = rig.state.events(&EventsQuery { project: Some("red".into()), ..newest });
-    assert!(page.events.iter().map(|one| &one.service).eq(["red..a", "red..b"]));
+    assert!(page.events.iter().map(|event| &event.service).eq(["red..a", "red..b"]));
 }

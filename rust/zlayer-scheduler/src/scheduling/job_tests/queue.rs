@@ -21,7 +21,7 @@ fn runs_go_by_priority_and_then_by_age() {
 }
 
 #[test]
-fn an_array_makes_room_between_two_tasks_for_a_higher_priority_and_for_a_service() {
+fn array_yields_between_tasks_to_a_higher_priority_and_to_a_service() {
     let mut rig = Rig::new(&[2], 300);
     rig.apply("bulk", job(1, array(40)));
     rig.pass(100);
@@ -85,7 +85,7 @@ fn lanes_that_never_end_do_not_keep_small_jobs_from_the_rest_of_their_node() {
 }
 
 #[test]
-fn small_jobs_use_what_a_waiting_run_does_not_need() {
+fn small_jobs_backfill_capacity_that_a_waiting_run_does_not_need() {
     let mut rig = Rig::new(&[5], 0);
     rig.program =
         Box::new(|start| (if start.job == "long" { 60_000 } else { 100 }, TaskEnd::Succeeded));
@@ -100,7 +100,7 @@ fn small_jobs_use_what_a_waiting_run_does_not_need() {
 }
 
 /// Make a gang wait for the node of `brief`. Its other node has two cores to spare: `last` has one, and `next` wants both.
-fn with_contested_rest(preemptible: bool) -> Rig {
+fn with_contested_cores(preemptible: bool) -> Rig {
     let mut rig = Rig::new(&[3], 0);
     rig.program = Box::new(|start| {
         (if start.job == "brief" { 3_000 } else { 3_600_000 }, TaskEnd::Succeeded)
@@ -116,16 +116,16 @@ fn with_contested_rest(preemptible: bool) -> Rig {
 }
 
 #[test]
-fn a_run_that_waits_for_a_yielding_lane_does_not_start_in_the_room_of_a_gang() {
-    let mut rig = with_contested_rest(false);
+fn later_run_does_not_use_a_gangs_reserved_capacity_while_a_lane_yields() {
+    let mut rig = with_contested_cores(false);
     assert_eq!(rig.started("next"), [0]);
     rig.pass(3_000);
     assert_eq!(rig.started("train"), [0, 1]);
 }
 
 #[test]
-fn nobody_waits_for_a_yielding_lane_that_the_gang_can_preempt() {
-    let mut rig = with_contested_rest(true);
+fn later_run_does_not_wait_for_a_lane_that_the_gang_can_preempt() {
+    let mut rig = with_contested_cores(true);
     assert_eq!(rig.started("next"), [0, 1]);
     rig.pass(12_000);
     assert_eq!(rig.started("train"), [0, 1]);

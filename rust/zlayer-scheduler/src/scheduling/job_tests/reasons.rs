@@ -45,7 +45,7 @@ fn submit(rig: &mut Rig, name: &str, spec: Spec) -> String {
 }
 
 #[test]
-fn the_busy_node_is_named_with_its_holders_and_not_the_one_that_is_too_small() {
+fn reason_names_the_busy_node_and_its_holders_rather_than_a_small_node() {
     let mut rig = named(&[1, 12]);
     for (name, cores) in [("w", 2), ("x", 4), ("y", 3), ("z", 2), ("idle", 0)] {
         rig.apply(name, if name == "x" { job(cores, array(1)) } else { service(cores) });
@@ -60,13 +60,13 @@ fn the_busy_node_is_named_with_its_holders_and_not_the_one_that_is_too_small() {
 }
 
 #[test]
-fn a_node_that_could_take_it_is_named_before_those_that_it_fills_itself() {
+fn reason_prefers_a_draining_node_to_one_that_the_service_itself_fills() {
     let mut rig = named(&[1, 1]);
     let mut spec = service(0);
     spec.place.ports = vec![PortDemand { name: "http".into(), port: 80 }];
     rig.drain(1_001, true, false);
     let apply = ServiceVerb::Apply { replicas: Some(2), spec: Box::new(spec.clone()) };
-    rig.ask("web", apply).unwrap();
+    rig.request("web", apply).unwrap();
     rig.pass(100);
     assert_eq!(shortage(&rig, "web"), "node b: draining");
     assert_eq!(submit(&mut rig, "other", spec), "node a: port 80 is in use, held by service web");
@@ -97,10 +97,10 @@ fn a_pinned_slot_names_its_own_node() {
 }
 
 #[test]
-fn a_gang_says_how_many_fit_and_who_is_in_the_way_of_the_rest() {
+fn gang_reason_says_how_many_members_fit_and_what_blocks_the_rest() {
     let mut rig = named(&[2, 2]);
     rig.apply("hog", job(1, JobSpec::default()));
-    let told = "3 would fit; for the next, node a: cpu: wants 1, free 0, held by job hog";
-    assert_eq!(submit(&mut rig, "train", job(1, gang(4))), told);
+    let expected = "3 would fit; for the next, node a: cpu: wants 1, free 0, held by job hog";
+    assert_eq!(submit(&mut rig, "train", job(1, gang(4))), expected);
     assert_eq!(submit(&mut named(&[]), "train", job(1, gang(4))), "there are no nodes");
 }

@@ -47,11 +47,14 @@ pub(super) fn newest_cluster() -> Rig {
     rig
 }
 
-pub(super) fn ask(rig: &mut Rig, name: &str, verb: ApplicationVerb) -> Result<(), String> {
+pub(super) fn request_app(rig: &mut Rig, name: &str, verb: ApplicationVerb) -> Result<(), String> {
     rig.commit_proposed();
     let (name, actor) = (name.to_owned(), rig.caller.0.to_owned());
-    let user =
-        rig.state.api_tokens().find(|one| one.name == actor).and_then(|one| one.user.clone());
+    let user = rig
+        .state
+        .api_tokens()
+        .find(|token| token.name == actor)
+        .and_then(|token| token.user.clone());
     let request = ApplicationRequest {
         name,
         verb,
@@ -71,7 +74,7 @@ pub(super) fn ask(rig: &mut Rig, name: &str, verb: ApplicationVerb) -> Result<()
     Ok(())
 }
 
-pub(super) fn of(parts: &[(&str, Spec)], prune: bool) -> ApplicationVerb {
+pub(super) fn release_verb(parts: &[(&str, Spec)], prune: bool) -> ApplicationVerb {
     let declare = |(name, spec): &(&str, Spec)| Declaration {
         name: (*name).to_owned(),
         replicas: None,
@@ -82,7 +85,7 @@ pub(super) fn of(parts: &[(&str, Spec)], prune: bool) -> ApplicationVerb {
 }
 
 pub(super) fn begin(rig: &mut Rig, parts: &[(&str, Spec)]) {
-    ask(rig, SHOP, of(parts, true)).unwrap();
+    request_app(rig, SHOP, release_verb(parts, true)).unwrap();
 }
 
 pub(super) fn release(rig: &mut Rig, parts: &[(&str, Spec)]) {
@@ -90,12 +93,12 @@ pub(super) fn release(rig: &mut Rig, parts: &[(&str, Spec)]) {
     rig.pass(3_000);
 }
 
-fn both(rig: &mut Rig, api: &str, worker: &str) {
+fn release_both(rig: &mut Rig, api: &str, worker: &str) {
     release(rig, &[("api", service(api)), ("worker", service(worker))]);
 }
 
 fn roll_back(rig: &mut Rig, to: Option<u64>) -> Result<(), String> {
-    ask(rig, SHOP, ApplicationVerb::RollBack { to }).map(|()| rig.pass(3_000))
+    request_app(rig, SHOP, ApplicationVerb::RollBack { to }).map(|()| rig.pass(3_000))
 }
 
 fn shop(rig: &Rig) -> &ApplicationRecord {
@@ -116,21 +119,21 @@ fn failure(app: &ApplicationRecord) -> &Failure {
 
 /// Return the replicas of all services, such as `api=1 worker=1`.
 pub(super) fn running(rig: &Rig) -> String {
-    let services = rig.state.services_after("").filter(|one| one.job.is_none());
-    let all = services.flat_map(|one| {
-        let tag = |version| format!("{}={}", one.name, one.spec(version).unwrap().env["TAG"]);
-        one.replicas().map(|(_, replica)| tag(replica.version)).collect::<BTreeSet<_>>()
+    let services = rig.state.services_after("").filter(|service| service.job.is_none());
+    let replicas = services.flat_map(|service| {
+        let tag =
+            |version| format!("{}={}", service.name, service.spec(version).unwrap().env["TAG"]);
+        service.replicas().map(|(_, replica)| tag(replica.version)).collect::<BTreeSet<_>>()
     });
-    all.collect::<Vec<_>>().join(" ")
+    replicas.collect::<Vec<_>>().join(" ")
 }
 
 fn health(rig: &Rig) -> HealthState {
     let facts = |name: &String| {
-        let found = rig
-            .state
-            .member(shop(rig), name)
-            .map(|one| (&**one, ServiceFacts::of(&rig.planner, one, MonoMs(rig.now)).verdict()));
-        MemberFacts::of(shop(rig), name, found)
+        let member = rig.state.member(shop(rig), name).map(|service| {
+            (&**service, ServiceFacts::of(&rig.planner, service, MonoMs(rig.now)).verdict())
+        });
+        MemberFacts::of(shop(rig), name, member)
     };
     crate::verdict::judge_application(
         shop(rig),
@@ -140,10 +143,10 @@ fn health(rig: &Rig) -> HealthState {
 }
 
 #[test]
-fn all_return_when_one_fails_through_an_election_at_any_moment() {
+fn failed_service_rolls_back_the_whole_release_through_an_election() {
     for election in 0..12 {
         let mut rig = cluster();
-        both(&mut rig, "1", "1");
+        release_both(&mut rig, "1", "1");
         assert_eq!((state(&rig), health(&rig)), (&ReleaseState::Succeeded, HealthState::Ok));
         let new = [("api", service("broken")), ("mail", service("2")), ("worker", service("2"))];
         begin(&mut rig, &new);
@@ -160,29 +163,29 @@ fn all_return_when_one_fails_through_an_election_at_any_moment() {
 }
 
 #[test]
-fn a_service_that_returns_for_the_failure_of_another_is_ok() {
+fn service_rolled_back_for_anothers_failure_is_healthy() {
     let mut rig = cluster();
-    both(&mut rig, "1", "1");
-    both(&mut rig, "broken", "2");
-    let of = |name| {
+    release_both(&mut rig, "1", "1");
+    release_both(&mut rig, "broken", "2");
+    let health_of = |name| {
         let service = rig.state.service(name).unwrap();
         let mut facts = ServiceFacts::of(&rig.planner, service, MonoMs(rig.now));
         let alone = facts.verdict().health;
         facts.excuse_return(&rig.state, service);
         (alone, facts.verdict().health)
     };
-    assert_eq!(of("api"), (HealthState::Failed, HealthState::Failed));
-    assert_eq!(of("worker"), (HealthState::Failed, HealthState::Ok));
+    assert_eq!(health_of("api"), (HealthState::Failed, HealthState::Failed));
+    assert_eq!(health_of("worker"), (HealthState::Failed, HealthState::Ok));
 }
 
 #[test]
 fn a_failed_first_release_stays_and_the_next_one_is_not_blocked() {
     let mut rig = cluster();
-    both(&mut rig, "broken", "1");
+    release_both(&mut rig, "broken", "1");
     assert_eq!(failure(shop(&rig)).returned_to, None);
     assert!(running(&rig).contains("worker=1") && rig.state.service("api").is_some());
     assert!(roll_back(&mut rig, None).unwrap_err().contains("no release of shop has succeeded"));
-    both(&mut rig, "2", "1");
+    release_both(&mut rig, "2", "1");
     assert_eq!((state(&rig), &*running(&rig)), (&ReleaseState::Succeeded, "api=2 worker=1"));
 }
 
@@ -204,9 +207,9 @@ fn only_a_success_prunes_and_a_rollback_brings_back_what_was_pruned() {
 #[test]
 fn rollbacks_go_back_past_releases_that_changed_nothing_and_never_forward() {
     let mut rig = cluster();
-    both(&mut rig, "1", "1");
-    both(&mut rig, "2", "1");
-    both(&mut rig, "3", "1");
+    release_both(&mut rig, "1", "1");
+    release_both(&mut rig, "2", "1");
+    release_both(&mut rig, "3", "1");
     roll_back(&mut rig, None).unwrap();
     roll_back(&mut rig, None).unwrap();
     assert_eq!(running(&rig), "api=1 worker=1");
@@ -216,7 +219,7 @@ fn rollbacks_go_back_past_releases_that_changed_nothing_and_never_forward() {
     for _ in 0..=RELEASES_KEPT {
         begin(&mut rig, &[("api", service("4")), ("worker", service("1"))]);
         rig.pass(600);
-        rig.ask("api", ServiceVerb::Restart).unwrap();
+        rig.request("api", ServiceVerb::Restart).unwrap();
         rig.pass(600);
     }
     assert_eq!(shop(&rig).releases.len(), RELEASES_KEPT);
@@ -225,11 +228,11 @@ fn rollbacks_go_back_past_releases_that_changed_nothing_and_never_forward() {
 }
 
 #[test]
-fn a_rollback_after_a_failure_does_not_give_up_the_good_release() {
+fn rollback_after_a_failed_release_does_not_skip_the_good_release() {
     let mut rig = cluster();
-    both(&mut rig, "1", "1");
-    both(&mut rig, "2", "2");
-    both(&mut rig, "broken", "3");
+    release_both(&mut rig, "1", "1");
+    release_both(&mut rig, "2", "2");
+    release_both(&mut rig, "broken", "3");
     assert!(roll_back(&mut rig, None).unwrap_err().contains("has returned to release 2 already"));
     assert!(roll_back(&mut rig, Some(3)).unwrap_err().ends_with("`--to` takes 2, 1"));
     roll_back(&mut rig, Some(2)).unwrap();
@@ -239,7 +242,7 @@ fn a_rollback_after_a_failure_does_not_give_up_the_good_release() {
 #[test]
 fn a_release_that_supersedes_another_returns_to_what_was_before_both() {
     let mut rig = cluster();
-    both(&mut rig, "1", "1");
+    release_both(&mut rig, "1", "1");
     begin(&mut rig, &[("mail", service("2")), ("worker", service("2")), ("api", service("1"))]);
     rig.tick();
     release(&mut rig, &[("api", service("broken")), ("worker", service("2"))]);
@@ -248,7 +251,7 @@ fn a_release_that_supersedes_another_returns_to_what_was_before_both() {
 }
 
 #[test]
-fn a_failed_migration_fails_the_release_and_no_return_runs_a_job() {
+fn failed_migration_fails_the_release_and_rollbacks_run_no_jobs() {
     let mut rig = cluster();
     let hourly = serde_json::from_str(r#"{"cron": "@hourly"}"#).unwrap();
     let parts = |tag| {
@@ -271,7 +274,7 @@ fn a_failed_migration_fails_the_release_and_no_return_runs_a_job() {
     assert_eq!((&*running(&rig), &*report(&rig)), ("api=1 worker=1", "1"));
     // The version that waited is withdrawn, so it does not start by itself.
     rig.program = Box::new(|_| (200, TaskEnd::Succeeded));
-    rig.tell("migrate", JobVerb::Retry { run: None }).unwrap();
+    rig.request_job("migrate", JobVerb::Retry { run: None }).unwrap();
     rig.pass(2_000);
     assert_eq!(running(&rig), "api=1 worker=1");
     release(&mut rig, &parts("2"));
@@ -283,7 +286,7 @@ fn a_failed_migration_fails_the_release_and_no_return_runs_a_job() {
 }
 
 #[test]
-fn the_same_files_retry_a_migration_that_failed() {
+fn reapplying_the_same_files_retries_a_failed_migration() {
     let mut rig = cluster();
     let parts = [("migrate", job(1, array(1))), ("api", tagged(service("1"), "1", &["migrate"]))];
     rig.program = Box::new(|_| (200, TaskEnd::Exit(1)));
@@ -295,7 +298,7 @@ fn the_same_files_retry_a_migration_that_failed() {
 }
 
 #[test]
-fn old_code_returns_with_the_newest_secret() {
+fn rollback_uses_the_newest_secret() {
     let put = |rig: &mut Rig, number: u8| {
         let (id, key_id) = (format!("{number:032x}"), "0".repeat(32));
         let sealed = Value(vec![number]);
@@ -310,7 +313,8 @@ fn old_code_returns_with_the_newest_secret() {
     };
     let value = |rig: &Rig| {
         let worker = rig.state.service("worker").unwrap();
-        let values = worker.replicas().map(|(_, one)| &worker.versions[&one.version].secrets["db"]);
+        let values =
+            worker.replicas().map(|(_, replica)| &worker.versions[&replica.version].secrets["db"]);
         values.map(|id| id.trim_start_matches('0')).collect::<String>()
     };
     let mut rig = cluster();
@@ -329,17 +333,19 @@ fn old_code_returns_with_the_newest_secret() {
 }
 
 #[test]
-fn what_was_done_by_hand_survives_a_failed_release() {
+fn manual_changes_survive_a_failed_release() {
     let mut rig = cluster();
     rig.apply("db", service("0"));
-    both(&mut rig, "1", "1");
+    release_both(&mut rig, "1", "1");
     rig.apply("worker", service("fix"));
-    rig.ask("worker", ServiceVerb::Scale { replicas: 2 }).unwrap();
+    rig.request("worker", ServiceVerb::Scale { replicas: 2 }).unwrap();
     rig.pass(2_000);
     begin(&mut rig, &[("api", service("broken")), ("worker", service("2")), ("db", service("2"))]);
     let late = ServiceVerb::Apply { replicas: None, spec: Box::new(service("late")) };
     for verb in [late, ServiceVerb::Remove] {
-        assert!(rig.ask("worker", verb).unwrap_err().contains("release 2 of application shop is"));
+        assert!(
+            rig.request("worker", verb).unwrap_err().contains("release 2 of application shop is")
+        );
     }
     rig.pass(3_000);
     assert_eq!(running(&rig), "api=1 db=0 worker=fix");
@@ -347,22 +353,22 @@ fn what_was_done_by_hand_survives_a_failed_release() {
 }
 
 #[test]
-fn a_service_that_is_rolled_back_by_hand_takes_the_release_along() {
+fn manual_rollback_of_a_service_rolls_back_its_release() {
     let mut rig = cluster();
-    both(&mut rig, "1", "1");
+    release_both(&mut rig, "1", "1");
     let mut slow = service("2");
     slow.update.healthy_for_ms = 60_000;
     release(&mut rig, &[("api", slow), ("worker", service("2"))]);
     assert_eq!(health(&rig), HealthState::Updating);
-    rig.ask("api", ServiceVerb::RollBack { to: None }).unwrap();
+    rig.request("api", ServiceVerb::RollBack { to: None }).unwrap();
     rig.pass(2_000);
     assert_eq!(running(&rig), "api=1 worker=1");
 }
 
 #[test]
-fn a_service_whose_policy_is_to_hold_stays_and_that_is_said() {
+fn service_with_on_failure_hold_is_not_rolled_back_and_is_reported() {
     let mut rig = cluster();
-    both(&mut rig, "1", "1");
+    release_both(&mut rig, "1", "1");
     let mut held = service("broken");
     held.update.on_failure = OnFailure::Hold;
     release(&mut rig, &[("api", held), ("worker", service("2"))]);
@@ -377,20 +383,20 @@ fn a_service_whose_policy_is_to_hold_stays_and_that_is_said() {
 }
 
 #[test]
-fn a_member_that_is_stopped_or_removed_is_not_ok_and_its_namesake_is_no_member() {
+fn stopped_or_removed_member_degrades_the_app_and_a_reused_name_is_no_member() {
     let mut rig = cluster();
-    both(&mut rig, "1", "1");
+    release_both(&mut rig, "1", "1");
     for verb in [ServiceVerb::Stop, ServiceVerb::Remove] {
-        rig.ask("worker", verb).unwrap();
+        rig.request("worker", verb).unwrap();
         rig.pass(1_000);
         assert_eq!(health(&rig), HealthState::Degraded);
     }
     rig.apply("worker", service("other"));
-    ask(&mut rig, SHOP, ApplicationVerb::Remove).unwrap();
+    request_app(&mut rig, SHOP, ApplicationVerb::Remove).unwrap();
     rig.pass(1_000);
     assert_eq!(running(&rig), "worker=other");
     assert_eq!(
-        ask(&mut rig, SHOP, ApplicationVerb::Remove).unwrap_err(),
+        request_app(&mut rig, SHOP, ApplicationVerb::Remove).unwrap_err(),
         "there is no application shop"
     );
 }
@@ -420,19 +426,23 @@ fn bad_input_changes_nothing() {
         (SHOP, vec![new("red..db")], "name: 1 to 63"),
         ("a b", vec![new("x")], "name: 1 to 63"),
     ];
-    for (app, parts, why) in cases {
+    for (app, parts, expected) in cases {
         rig.commit_proposed();
         let hash = rig.state.hash();
-        let refusal = ask(&mut rig, app, of(&parts, true)).unwrap_err();
-        assert!(refusal.contains(why), "{refusal}");
+        let refusal = request_app(&mut rig, app, release_verb(&parts, true)).unwrap_err();
+        assert!(refusal.contains(expected), "{refusal}");
         assert_eq!(rig.state.hash(), hash);
     }
     let mut old = Rig::new(&[1], 0);
-    assert!(ask(&mut old, SHOP, of(&[new("api")], false)).unwrap_err().contains("feature level 6"));
+    assert!(
+        request_app(&mut old, SHOP, release_verb(&[new("api")], false))
+            .unwrap_err()
+            .contains("feature level 6")
+    );
 }
 
 #[test]
-fn a_project_keeps_its_applications_and_its_new_settings() {
+fn project_settings_block_old_releases_and_applications_block_project_removal() {
     let mut rig = cluster();
     let put = |rig: &mut Rig, user: &str| {
         let project = ProjectRecord { user: Some(user.into()), ..ProjectRecord::new("red") };
@@ -440,14 +450,15 @@ fn a_project_keeps_its_applications_and_its_new_settings() {
     };
     put(&mut rig, "old");
     for tag in ["1", "2"] {
-        ask(&mut rig, "red..shop", of(&[("api", service(tag))], false)).unwrap();
+        request_app(&mut rig, "red..shop", release_verb(&[("api", service(tag))], false)).unwrap();
         rig.pass(1_000);
     }
     put(&mut rig, "new");
-    let refusal = ask(&mut rig, "red..shop", ApplicationVerb::RollBack { to: None }).unwrap_err();
+    let refusal =
+        request_app(&mut rig, "red..shop", ApplicationVerb::RollBack { to: None }).unwrap_err();
     assert!(refusal.contains("the settings of red have changed"), "{refusal}");
     assert_eq!(running(&rig), "red..api=2");
-    rig.ask("red..api", ServiceVerb::Remove).unwrap();
+    rig.request("red..api", ServiceVerb::Remove).unwrap();
     rig.pass(1_000);
     let Outcome::Refused { refusal } = rig.commit(Command::RemoveProject { name: "red".into() })
     else {
@@ -471,14 +482,14 @@ fn no_member_rolls_back_to_what_ran_as_another_account() {
             secret: ApiSecret { hash: format!("{:064x}", rig.entries), expires_ms: None },
         });
         rig.caller = (name, false);
-        ask(&mut rig, "red..shop", of(&[(part, service("1"))], true)).unwrap();
+        request_app(&mut rig, "red..shop", release_verb(&[(part, service("1"))], true)).unwrap();
         rig.pass(1_000);
     }
     let back = || ApplicationVerb::RollBack { to: None };
-    let refusal = ask(&mut rig, "red..shop", back()).unwrap_err();
+    let refusal = request_app(&mut rig, "red..shop", back()).unwrap_err();
     assert!(refusal.contains("old runs as the account u-ada"), "{refusal}");
     rig.caller = ("ada", false);
-    ask(&mut rig, "red..shop", back()).unwrap();
+    request_app(&mut rig, "red..shop", back()).unwrap();
     rig.pass(1_000);
     assert_eq!(running(&rig), "red..old=1");
 }
@@ -501,28 +512,31 @@ fn no_rollback_takes_a_shared_volume_from_another_account() {
 }
 
 #[test]
-fn a_service_remembers_its_file_and_no_version_does() {
+fn source_file_is_stored_on_the_service_and_not_on_its_versions() {
     let mut rig = cluster();
     let note = VersionNote { source: "1a/web.yaml".into(), ..VersionNote::default() };
     rig.apply("web", service("1"));
     rig.apply("web", Spec { note: Some(Box::new(note.clone())), ..service("1") });
     rig.apply("new", Spec { note: Some(Box::new(note)), ..service("1") });
     for name in ["web", "new"] {
-        let one = rig.state.service(name).unwrap();
-        assert_eq!((&*one.source, one.newest(), &one.versions[&1].note), ("1a/web.yaml", 1, &None));
+        let record = rig.state.service(name).unwrap();
+        assert_eq!(
+            (&*record.source, record.newest(), &record.versions[&1].note),
+            ("1a/web.yaml", 1, &None)
+        );
     }
 }
 
 #[test]
 fn a_restore_skips_the_numbers_that_lost_releases_may_have_had() {
     let mut rig = newest_cluster();
-    both(&mut rig, "1", "1");
+    release_both(&mut rig, "1", "1");
     rig.state = rig.state.clone().resumed(1, UnixMs(rig.now)).unwrap();
     rig.entries = rig.state.entry_index();
     rig.fail_over(false);
     rig.pass(3_000);
-    both(&mut rig, "2", "1");
-    both(&mut rig, "3", "1");
+    release_both(&mut rig, "2", "1");
+    release_both(&mut rig, "3", "1");
     let numbers: Vec<u64> = shop(&rig).releases.iter().map(|release| release.number).collect();
     assert_eq!(numbers, [1, 1_000_002, 1_000_003]);
 }
@@ -535,8 +549,12 @@ fn a_release_that_gives_a_version_its_first_replicas_is_judged_by_them() {
             let declarations =
                 vec![Declaration { name: "api".into(), replicas, spec: Box::new(service(tag)) }];
             let note = VersionNote::default();
-            ask(&mut rig, SHOP, ApplicationVerb::Release { declarations, note, prune: false })
-                .unwrap();
+            request_app(
+                &mut rig,
+                SHOP,
+                ApplicationVerb::Release { declarations, note, prune: false },
+            )
+            .unwrap();
             rig.pass(3_000);
         }
         assert_eq!(state(&rig) == &ReleaseState::Succeeded, succeeds, "{:?}", state(&rig));
@@ -547,12 +565,12 @@ fn a_release_that_gives_a_version_its_first_replicas_is_judged_by_them() {
 #[test]
 fn stopping_a_service_does_not_make_its_release_succeed() {
     let mut rig = newest_cluster();
-    both(&mut rig, "1", "1");
+    release_both(&mut rig, "1", "1");
     begin(&mut rig, &[("api", service("broken"))]);
-    rig.ask("api", ServiceVerb::Stop).unwrap();
+    rig.request("api", ServiceVerb::Stop).unwrap();
     rig.pass(3_000);
     assert_eq!((state(&rig), &*running(&rig)), (&ReleaseState::Rolling, "worker=1"));
-    rig.ask("api", ServiceVerb::Start).unwrap();
+    rig.request("api", ServiceVerb::Start).unwrap();
     rig.pass(3_000);
     assert_eq!((failure(shop(&rig)).returned_to, &*running(&rig)), (Some(1), "api=1 worker=1"));
 }

@@ -45,7 +45,7 @@ fn a_restart_keeps_the_rules_and_a_spec_without_packages_gets_none() {
     let (mut rig, plain) = (Rig::at_level(4, &[], 20), Spec::new(Run::Exec(vec!["serve".into()])));
     rig.apply("app", with("a", &plain));
     rig.commit(Command::RaiseFeatureLevel { to: 5 });
-    rig.ask("app", ServiceVerb::Restart).unwrap();
+    rig.request("app", ServiceVerb::Restart).unwrap();
     assert_eq!(current(&rig), (2, false));
     rig.apply("app", plain);
     assert_eq!(current(&rig), (3, false));
@@ -67,7 +67,7 @@ fn only_a_changed_declaration_has_to_be_reachable_after_an_upgrade() {
     rig.add_node(8, Some(6));
     assert_eq!(applied(&mut rig, "a"), (1, false), "the cluster is at level 5");
     rig.commit(Command::RaiseFeatureLevel { to: 6 });
-    rig.ask("app", ServiceVerb::Restart).unwrap();
+    rig.request("app", ServiceVerb::Restart).unwrap();
     assert_eq!(applied(&mut rig, "a"), (2, false), "it is restarted, and its file is unchanged");
     let old = rig.add_node(8, Some(5));
     assert_eq!(applied(&mut rig, "b"), (3, false), "a worker is too old");

@@ -68,7 +68,7 @@ fn may_create(rig: &mut Rig, spec: Spec) -> bool {
 }
 
 #[test]
-fn a_command_is_kept_for_its_files_and_otherwise_goes_as_before() {
+fn one_off_command_is_kept_longer_only_if_it_left_files() {
     let mut rig = trained();
     rig.apply("quiet", command());
     rig.fail_over(true);
@@ -90,7 +90,7 @@ fn outputs_keep_a_command_until_some_time_after_they_were_fetched() {
     let node = rig.run("train").traces[0].node;
     report_from(&mut rig, node, |report| report.outcomes[0].output = Some(output));
     rig.pass(2 * PLAIN_MS);
-    rig.tell("train", JobVerb::Fetched { run: None }).unwrap();
+    rig.request_job("train", JobVerb::Fetched { run: None }).unwrap();
     rig.pass(PLAIN_MS - 500);
     assert_eq!(rig.run("train").state(), RunState::Succeeded);
     rig.pass(1_000);
@@ -98,7 +98,7 @@ fn outputs_keep_a_command_until_some_time_after_they_were_fetched() {
 }
 
 #[test]
-fn its_name_is_free_after_the_plain_time_and_the_kept_run_stays_beside_the_new_one() {
+fn name_is_reusable_after_keep_for_while_the_old_run_is_kept() {
     let mut rig = trained();
     assert!(!may_create(&mut rig, command()));
     rig.pass(PLAIN_MS);
@@ -114,20 +114,20 @@ fn its_name_is_free_after_the_plain_time_and_the_kept_run_stays_beside_the_new_o
 }
 
 #[test]
-fn deleted_files_are_one_event_and_keep_nothing() {
+fn deleting_left_files_records_one_event_and_lets_the_run_expire() {
     let mut rig = trained();
     let deleted = LeftFiles { files: 0, bytes: 0, names: Vec::new(), deleted: true, ..model(&rig) };
     report_left(&mut rig, &deleted);
     let entries = rig.entries;
     report_left(&mut rig, &deleted);
-    let events = rig.events("train").into_iter().filter(|one| *one == EventKind::FilesDeleted);
+    let events = rig.events("train").into_iter().filter(|kind| *kind == EventKind::FilesDeleted);
     assert_eq!((events.count(), rig.entries), (1, entries));
     rig.pass(PLAIN_MS);
     assert!(rig.state.service("train").is_none());
 }
 
 #[test]
-fn only_the_node_of_a_lane_is_believed() {
+fn left_files_are_accepted_only_from_the_lanes_node() {
     let mut rig = rig();
     rig.apply("train", command());
     rig.finish("train", 1_000);
@@ -138,7 +138,7 @@ fn only_the_node_of_a_lane_is_believed() {
 }
 
 #[test]
-fn below_the_level_a_command_runs_and_is_kept_as_before() {
+fn below_the_results_level_left_files_do_not_keep_a_run() {
     let mut rig = Rig::new(&[1], 100);
     rig.apply("train", command());
     rig.finish("train", 1_000);
@@ -151,7 +151,7 @@ fn below_the_level_a_command_runs_and_is_kept_as_before() {
 }
 
 #[test]
-fn what_holds_up_a_task_is_an_alarm_for_as_long_as_that_lasts() {
+fn blocked_task_is_an_alarm_while_it_is_blocked() {
     let mut rig = Rig::at_level(RESULTS_LEVEL, &[1], 60_000);
     rig.apply("train", command());
     rig.pass(200);

@@ -40,7 +40,7 @@ fn saving(spec: JobSpec) -> Spec {
 fn resumed_from(rig: &Rig, task: u32) -> Vec<Option<usize>> {
     let starts: Vec<_> = rig.starts.iter().filter(|start| start.task == task).collect();
     let source =
-        |sha256: &str| starts.iter().position(|one| format!("{:064x}", one.fence) == sha256);
+        |sha256: &str| starts.iter().position(|start| format!("{:064x}", start.fence) == sha256);
     let sources = starts.iter().map(|start| {
         let checkpoint = start.checkpoint.as_ref()?;
         assert_eq!(checkpoint.size, u64::from(task), "it is another task's");
@@ -54,7 +54,7 @@ fn last_node(rig: &Rig) -> NodeId {
 }
 
 fn refusal(rig: &mut Rig, name: &str, spec: Spec) -> String {
-    rig.ask(name, ServiceVerb::Apply { replicas: None, spec: Box::new(spec) }).unwrap_err()
+    rig.request(name, ServiceVerb::Apply { replicas: None, spec: Box::new(spec) }).unwrap_err()
 }
 
 #[test]
@@ -71,10 +71,10 @@ fn a_checkpoint_outlasts_a_drain_a_lost_node_and_an_attempt_that_stores_none() {
     assert_eq!(rig.finish("train", 60_000).state(), RunState::Failed);
     assert_eq!(rig.state.service("train").unwrap().stored().count(), 1);
     set_storing(&mut rig, true);
-    rig.tell("train", RETRY).unwrap();
+    rig.request_job("train", RETRY).unwrap();
     rig.finish("train", 60_000);
     fail(&mut rig, "", &[]);
-    rig.tell("train", RETRY).unwrap();
+    rig.request_job("train", RETRY).unwrap();
     let run = rig.finish("train", 60_000);
     assert_eq!(resumed_from(&rig, 0), [None, Some(0), Some(0), Some(0), Some(3)]);
     assert!(run.history.unwrap().checkpoints.is_empty());
@@ -86,7 +86,7 @@ fn each_task_gets_its_own_checkpoint_and_a_new_run_gets_none() {
     fail(&mut rig, "sweep", &[3, 4]);
     rig.apply("sweep", saving(JobSpec { retries: 1, ..array(20) }));
     rig.finish("sweep", 60_000);
-    rig.tell("sweep", JobVerb::Trigger).unwrap();
+    rig.request_job("sweep", JobVerb::Trigger).unwrap();
     rig.finish("sweep", 60_000);
     for task in [3, 4] {
         assert_eq!(resumed_from(&rig, task), [None, Some(0), None, Some(2)]);
@@ -108,7 +108,7 @@ fn the_members_of_a_gang_keep_their_checkpoints_until_all_have_succeeded() {
 }
 
 #[test]
-fn a_checkpoint_needs_a_new_worker_and_a_folder_of_its_own() {
+fn checkpoint_needs_a_new_worker_and_excludes_workdir() {
     let mut rig = Rig::at_level(RESUME_LEVEL, &[4], 200);
     rig.apply("train", saving(array(1)));
     rig.pass(1_000);
@@ -173,18 +173,18 @@ fn tasks_that_a_cancelled_run_never_finished_do_not_count_as_succeeded() {
     let mut rig = cluster(1);
     rig.apply("sweep", sweep(1, None));
     rig.pass(300);
-    rig.tell("sweep", JobVerb::Cancel { run: None }).unwrap();
+    rig.request_job("sweep", JobVerb::Cancel { run: None }).unwrap();
     assert_eq!(rig.finish("sweep", 10_000).succeeded, 4);
     rig.apply("sweep", sweep(2, Some(Only::Tasks(vec![[9, 9]]))));
     let run = rig.finish("sweep", 10_000);
     assert_eq!((run.state(), run.succeeded, run.failed()), (RunState::Failed, 5, 5));
-    rig.tell("sweep", RETRY).unwrap();
+    rig.request_job("sweep", RETRY).unwrap();
     assert_eq!(rig.finish("sweep", 10_000).state(), RunState::Succeeded);
     assert_eq!(started_in(&rig, 2), [4, 5, 6, 7, 8, 9]);
 }
 
 #[test]
-fn a_choice_of_tasks_that_can_not_be_changes_nothing() {
+fn invalid_task_selection_is_rejected_without_changes() {
     let mut rig = cluster(1);
     let failed = || sweep(2, Some(Only::Failed));
     assert!(refusal(&mut rig, "sweep", failed()).contains("sweep has no run to take"));
@@ -193,7 +193,7 @@ fn a_choice_of_tasks_that_can_not_be_changes_nothing() {
     rig.finish("sweep", 10_000);
     let before = rig.state.service("sweep").cloned();
     let tasks = |ranges: &[[u32; 2]]| Some(Only::Tasks(ranges.to_vec()));
-    for (spec, why) in [
+    for (spec, expected) in [
         (failed(), "all tasks of run 1 of sweep succeeded"),
         (sweep(2, tasks(&[[1, 1], [10, 10]])), "there is no task 10: the job has tasks 0 to 9"),
         (sweep(2, tasks(&[[5, 3]])), "5-3 is backwards"),
@@ -205,7 +205,7 @@ fn a_choice_of_tasks_that_can_not_be_changes_nothing() {
         (job(1, JobSpec { only: tasks(&[[1, 1]]), ..gang(10) }), "can only run together"),
     ] {
         let error = refusal(&mut rig, "sweep", spec);
-        assert!(error.contains(why), "{error}");
+        assert!(error.contains(expected), "{error}");
     }
     assert_eq!(rig.state.service("sweep").cloned(), before);
 }
@@ -235,11 +235,11 @@ fn a_retry_revives_the_whole_pipeline_through_an_election_at_any_moment() {
     for election in 0..20 {
         let mut rig = broken_pipeline(cluster(1));
         assert_eq!(expected(&rig, "a"), [("b".into(), 1), ("c".into(), 1)]);
-        rig.tell("a", RETRY).unwrap();
+        rig.request_job("a", RETRY).unwrap();
         rig.pass(1_000);
         assert_eq!((order(&rig), rig.run("c").state()), ("aa".into(), RunState::Cancelled));
         fail(&mut rig, "", &[]);
-        rig.tell("a", RETRY).unwrap();
+        rig.request_job("a", RETRY).unwrap();
         for tick in 0..100 {
             if tick == election {
                 rig.fail_over(election % 2 == 0);
@@ -251,21 +251,21 @@ fn a_retry_revives_the_whole_pipeline_through_an_election_at_any_moment() {
 }
 
 #[test]
-fn a_run_comes_back_once_all_its_failed_needs_are_retried_and_never_after_a_cancel() {
+fn run_is_revived_once_all_failed_needs_are_retried_unless_a_user_cancelled_it() {
     let mut rig = cluster(1);
     rig.program = Box::new(|_| (200, TaskEnd::Exit(1)));
     for (name, needs) in [("a", &[][..]), ("b", &[]), ("c", &["a", "b"]), ("d", &["a"])] {
         rig.apply(name, step(needs));
     }
-    rig.tell("d", JobVerb::Cancel { run: None }).unwrap();
+    rig.request_job("d", JobVerb::Cancel { run: None }).unwrap();
     rig.pass(1_000);
     fail(&mut rig, "", &[]);
     assert_eq!(expected(&rig, "a"), []);
-    rig.tell("a", RETRY).unwrap();
+    rig.request_job("a", RETRY).unwrap();
     rig.pass(1_000);
     assert_eq!(rig.job("c").totals.cancelled, 1);
     assert_eq!(expected(&rig, "b"), [("c".into(), 1)]);
-    rig.tell("b", RETRY).unwrap();
+    rig.request_job("b", RETRY).unwrap();
     rig.pass(1_000);
     assert_eq!(
         (rig.run("c").state(), rig.run("d").state()),
@@ -274,13 +274,13 @@ fn a_run_comes_back_once_all_its_failed_needs_are_retried_and_never_after_a_canc
 }
 
 #[test]
-fn only_the_newest_cancelled_run_comes_back_and_takes_the_run_that_was_retried() {
+fn only_the_newest_cancelled_run_is_revived_and_binds_the_retried_run() {
     let mut rig = broken_pipeline(cluster(1));
-    rig.tell("b", JobVerb::Trigger).unwrap();
+    rig.request_job("b", JobVerb::Trigger).unwrap();
     fail(&mut rig, "", &[]);
-    rig.tell("a", JobVerb::Trigger).unwrap();
+    rig.request_job("a", JobVerb::Trigger).unwrap();
     rig.pass(1_000);
-    rig.tell("a", JobVerb::Retry { run: Some(1) }).unwrap();
+    rig.request_job("a", JobVerb::Retry { run: Some(1) }).unwrap();
     rig.pass(1_000);
     assert_eq!(rig.starts_of("b").iter().map(|start| start.run).collect::<Vec<_>>(), [2]);
     assert_eq!(rig.run("b").needs.as_ref().unwrap().bound["a"].number, 1);
@@ -292,12 +292,12 @@ fn a_script_that_retries_each_step_itself_still_works_and_runs_each_once() {
         let mut rig = broken_pipeline(cluster(1));
         fail(&mut rig, "", &[]);
         for name in ["a", "b", "c"] {
-            rig.tell(name, RETRY).unwrap();
+            rig.request_job(name, RETRY).unwrap();
             rig.pass(pause_ms);
         }
         rig.pass(2_000);
         assert_eq!(order(&rig), "aabc");
-        assert!(rig.tell("c", RETRY).unwrap_err().contains("succeeded"));
+        assert!(rig.request_job("c", RETRY).unwrap_err().contains("succeeded"));
     }
 }
 
@@ -305,7 +305,7 @@ fn a_script_that_retries_each_step_itself_still_works_and_runs_each_once() {
 fn an_upgrade_revives_nothing_by_itself() {
     let mut rig = broken_pipeline(Rig::new(&[4], 200));
     fail(&mut rig, "", &[]);
-    rig.tell("a", RETRY).unwrap();
+    rig.request_job("a", RETRY).unwrap();
     rig.pass(1_000);
     rig.commit(zlayer_core::command::Command::RaiseFeatureLevel { to: RESUME_LEVEL });
     rig.fail_over(true);

@@ -19,8 +19,8 @@ fn fleet() -> Rig {
     rig.commit(Command::JoinPeer { id: 1, name: "one".into(), labels: Labels::new() });
     rig.lose(1_000);
     rig.lose(lost);
-    rig.shift(left, Liveness::Left, Reason::Leaving);
-    rig.shift(1, Liveness::Left, Reason::Leaving);
+    rig.set_liveness(left, Liveness::Left, Reason::Leaving);
+    rig.set_liveness(1, Liveness::Left, Reason::Leaving);
     rig
 }
 
@@ -37,7 +37,7 @@ fn after(led_ms: u64, time: u64) -> Moment {
 }
 
 #[test]
-fn workers_that_are_gone_for_long_go_unless_their_replicas_may_run() {
+fn long_gone_workers_are_removed_unless_their_replicas_may_run() {
     assert_eq!(overdue(0, after(29 * DAY, 29 * DAY)), []);
     assert_eq!(
         overdue(0, after(31 * DAY, 31 * DAY)),
@@ -52,7 +52,7 @@ fn a_new_leader_waits_an_hour() {
 }
 
 #[test]
-fn nothing_is_removed_on_doubt_or_by_a_clock_that_has_jumped() {
+fn nothing_is_removed_if_the_time_is_in_doubt_or_the_clock_jumped() {
     assert_eq!(overdue(0, Moment { is_in_doubt: true, ..after(31 * DAY, 31 * DAY) }), []);
     assert_eq!(overdue(0, after(2 * HOUR, 400 * DAY)), []);
 }

@@ -151,12 +151,12 @@ impl Rig {
         node_id
     }
 
-    pub(super) fn shift(&mut self, node_id: NodeId, to: Liveness, reason: Reason) {
-        self.shift_process(node_id, to, reason, 1);
+    pub(super) fn set_liveness(&mut self, node_id: NodeId, to: Liveness, reason: Reason) {
+        self.set_liveness_as(node_id, to, reason, 1);
     }
 
     /// Change a node's liveness, as reported by the worker process with this incarnation.
-    pub(super) fn shift_process(
+    pub(super) fn set_liveness_as(
         &mut self,
         node_id: NodeId,
         to: Liveness,
@@ -181,13 +181,13 @@ impl Rig {
     /// Start a node with nothing on it.
     pub(super) fn revive(&mut self, node: NodeId) {
         self.workers.insert(node, Worker::default());
-        self.shift(node, Liveness::Ready, Reason::SessionOpened);
+        self.set_liveness(node, Liveness::Ready, Reason::SessionOpened);
     }
 
     /// End a node's lease, and everything on it.
     pub(super) fn lose(&mut self, node: NodeId) {
         self.workers.remove(&node);
-        self.shift(node, Liveness::Unreachable, Reason::LeaseExpired);
+        self.set_liveness(node, Liveness::Unreachable, Reason::LeaseExpired);
     }
 
     pub(super) fn drain(&mut self, node_id: NodeId, draining: bool, force: bool) {
@@ -229,7 +229,7 @@ impl Rig {
         }
     }
 
-    pub(super) fn ask(&mut self, name: &str, verb: ServiceVerb) -> Result<(), String> {
+    pub(super) fn request(&mut self, name: &str, verb: ServiceVerb) -> Result<(), String> {
         self.commit_proposed();
         self.propose(name, verb)?;
         self.commit_proposed();
@@ -254,27 +254,28 @@ impl Rig {
             submission: None,
         };
         let now = self.follow();
-        let draft = self.planner.draft(&self.state, &request, now).map_err(|why| match why {
-            Undecided::Refused(refusal) => refusal.to_string(),
-            Undecided::Busy => "busy".to_owned(),
-        })?;
+        let draft =
+            self.planner.draft(&self.state, &request, now).map_err(|error| match error {
+                Undecided::Refused(refusal) => refusal.to_string(),
+                Undecided::Busy => "busy".to_owned(),
+            })?;
         self.proposed.extend(self.planner.decide(draft, now));
         Ok(())
     }
 
     pub(super) fn apply(&mut self, name: &str, spec: Spec) {
-        self.ask(name, ServiceVerb::Apply { replicas: None, spec: Box::new(spec) }).unwrap();
+        self.request(name, ServiceVerb::Apply { replicas: None, spec: Box::new(spec) }).unwrap();
     }
 
     /// Apply a service, and give its replicas time to start.
     pub(super) fn roll_out(&mut self, name: &str, replicas: u32, spec: Spec) {
-        self.ask(name, ServiceVerb::Apply { replicas: Some(replicas), spec: Box::new(spec) })
+        self.request(name, ServiceVerb::Apply { replicas: Some(replicas), spec: Box::new(spec) })
             .unwrap();
         self.pass(400);
     }
 
-    pub(super) fn tell(&mut self, name: &str, verb: JobVerb) -> Result<(), String> {
-        self.ask(name, ServiceVerb::Job(verb))
+    pub(super) fn request_job(&mut self, name: &str, verb: JobVerb) -> Result<(), String> {
+        self.request(name, ServiceVerb::Job(verb))
     }
 
     pub(super) fn tick(&mut self) {

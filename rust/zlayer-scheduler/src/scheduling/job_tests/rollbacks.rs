@@ -24,7 +24,7 @@ fn carry_out(rig: &mut Rig, word: &str) -> Result<(), String> {
     spec.place.cpu_millicores = if word == "!" { 9_000 } else { 0 };
     if word == "?" {
         rig.apply("db", spec.clone());
-        rig.ask("db", ServiceVerb::Stop)?;
+        rig.request("db", ServiceVerb::Stop)?;
         spec.needs.push("db".into());
     }
     let verb = match (word, word.parse::<u64>()) {
@@ -33,7 +33,7 @@ fn carry_out(rig: &mut Rig, word: &str) -> Result<(), String> {
         ("restart", _) => ServiceVerb::Restart,
         _ => ServiceVerb::Apply { replicas: None, spec: Box::new(spec) },
     };
-    rig.ask("web", verb)
+    rig.request("web", verb)
 }
 
 fn after(level: u32, words: &str) -> Rig {
@@ -78,18 +78,18 @@ fn a_rollback_undoes_the_last_change_of_settings_and_no_more() {
         rig.pass(200);
         assert_eq!(web(&rig).rollback(), rollback, "{words}");
         let fence = web(&rig).highest_fence;
-        let asked = carry_out(&mut rig, "back");
+        let result = carry_out(&mut rig, "back");
         rig.pass(1_000);
         assert_eq!(running(&rig), runs, "{words}");
         match rollback.version() {
-            Some(version) => assert_eq!((asked, web(&rig).declared()), (Ok(()), version)),
+            Some(version) => assert_eq!((result, web(&rig).declared()), (Ok(()), version)),
             None => assert_eq!(web(&rig).highest_fence, fence, "{words} restarts nothing"),
         }
     }
 }
 
 #[test]
-fn a_second_rollback_never_goes_forward_and_names_the_way_further_back() {
+fn second_rollback_is_rejected_and_suggests_an_explicit_version() {
     let mut rig = after(6, "A B C restart");
     carry_out(&mut rig, "back").unwrap();
     for phase in [Phase::Rolling, Phase::Done] {
@@ -101,12 +101,12 @@ fn a_second_rollback_never_goes_forward_and_names_the_way_further_back() {
 }
 
 #[test]
-fn an_unfinished_restart_and_a_paused_return_are_reversed() {
+fn rollback_reverses_an_unfinished_restart_or_a_paused_rollback() {
     let mut rig = after(6, "A B");
     carry_out(&mut rig, "restart").unwrap();
     assert_eq!(web(&rig).rollback(), Rollback::Reverses(2));
     carry_out(&mut rig, "1").unwrap();
-    rig.ask("web", ServiceVerb::Pause).unwrap();
+    rig.request("web", ServiceVerb::Pause).unwrap();
     assert_eq!(web(&rig).rollback(), Rollback::Reverses(2));
 }
 
@@ -118,7 +118,7 @@ fn restarts_do_not_push_out_the_version_before_them() {
 }
 
 #[test]
-fn beside_older_servers_nothing_new_is_stored_and_nothing_is_guessed() {
+fn below_level_6_rollback_stores_no_history_and_does_not_guess() {
     for (words, rollback) in [
         ("A B", Rollback::Reverses(1)),
         ("A B restart", Rollback::OnlyRestarts),

@@ -5,7 +5,9 @@ use zlayer_core::resources::PortDemand;
 use zlayer_core::rollout::Stage;
 use zlayer_core::service::{Route, ServiceVerb, Spec};
 
-use super::releases::{SHOP, ask, begin, newest_cluster, of, release, running, service, state};
+use super::releases::{
+    SHOP, begin, newest_cluster, release, release_verb, request_app, running, service, state,
+};
 use super::rig::Rig;
 use crate::scheduling::ApplicationVerb;
 
@@ -29,10 +31,10 @@ fn with_web() -> Rig {
 fn pass_without_gap(rig: &mut Rig) {
     for tick in 0..200 {
         rig.tick();
-        let seen = &rig.planner.fleet().view.replicas;
+        let observed = &rig.planner.fleet().view.replicas;
         let is_served = rig.state.services_after("").any(|service| {
             service.replicas().any(|(_, replica)| {
-                let stage = seen.get(&replica.fence).map(|seen| seen.stage);
+                let stage = observed.get(&replica.fence).map(|observed| observed.stage);
                 matches!(stage, Some(Stage::Healthy { .. }))
                     && !replica.stopping
                     && service.routes().next().is_some()
@@ -57,7 +59,7 @@ fn a_route_moves_to_a_slow_service_and_back_without_a_gap() {
         pass_without_gap(&mut rig);
         let expected = if keeps_web { "db=2 front=2 web=2" } else { "db=2 front=2" };
         assert_eq!((state(&rig), &*running(&rig)), (&ReleaseState::Succeeded, expected));
-        ask(&mut rig, SHOP, ApplicationVerb::RollBack { to: None }).unwrap();
+        request_app(&mut rig, SHOP, ApplicationVerb::RollBack { to: None }).unwrap();
         pass_without_gap(&mut rig);
         assert_eq!((state(&rig), &*running(&rig)), (&ReleaseState::Succeeded, "web=1"));
     }
@@ -81,17 +83,17 @@ fn services_that_swap_routes_do_not_wait_for_each_other() {
 }
 
 #[test]
-fn a_route_that_is_not_given_up_cannot_be_taken() {
+fn route_cannot_be_taken_while_another_service_keeps_it() {
     let mut rig = with_web();
     let parts = [("front", routed("2", "/", &[])), ("web", routed("2", "/", &[]))];
     for (app, count, prune) in [(SHOP, 1, false), (SHOP, 2, true), ("other", 1, true)] {
-        let refusal = ask(&mut rig, app, of(&parts[..count], prune)).unwrap_err();
+        let refusal = request_app(&mut rig, app, release_verb(&parts[..count], prune)).unwrap_err();
         assert!(refusal.contains("shop.test/ leads to service web"), "{refusal}");
     }
 }
 
 #[test]
-fn each_way_in_which_a_path_loses_its_password_is_named() {
+fn changes_that_remove_a_paths_middleware_are_warned_about() {
     let apply = |spec| ServiceVerb::Apply { replicas: None, spec: Box::new(spec) };
     let cases = [
         (ServiceVerb::Remove, true),
@@ -109,10 +111,10 @@ fn each_way_in_which_a_path_loses_its_password_is_named() {
             rig.pass(1_000);
         }
         let before = rig.state.clone();
-        rig.ask("admin", verb).unwrap();
+        rig.request("admin", verb).unwrap();
         let route = rig.state.service("admin").unwrap().declared_route();
-        let said = before.exposed_paths(&[("admin", route)].into()).concat();
-        assert_eq!(!said.is_empty(), is_exposed, "{said}");
-        assert_eq!(said.contains("/admin go to web, and no longer pass staff:"), is_exposed);
+        let warnings = before.exposed_paths(&[("admin", route)].into()).concat();
+        assert_eq!(!warnings.is_empty(), is_exposed, "{warnings}");
+        assert_eq!(warnings.contains("/admin go to web, and no longer pass staff:"), is_exposed);
     }
 }

@@ -18,14 +18,14 @@ fn states(rig: &Rig, name: &str) -> Vec<RunState> {
 }
 
 #[test]
-fn the_same_declaration_does_not_run_again_and_a_new_one_replaces_what_has_not_begun() {
+fn unchanged_job_does_not_rerun_and_a_changed_one_replaces_queued_runs() {
     let mut rig = Rig::new(&[1], 100);
     rig.apply("work", job(9, array(1)));
     rig.apply("work", job(1, array(1)));
     rig.finish("work", 1_000);
     rig.apply("work", job(1, array(1)));
     assert_eq!(states(&rig, "work"), [RunState::Cancelled, RunState::Succeeded]);
-    rig.tell("work", JobVerb::Trigger).unwrap();
+    rig.request_job("work", JobVerb::Trigger).unwrap();
     rig.apply("work", job(0, array(1)));
     assert_eq!(states(&rig, "work")[2..], [RunState::Running, RunState::Queued]);
     rig.finish("work", 1_000);
@@ -38,20 +38,20 @@ fn cancel_stops_the_tasks_and_remove_forgets_the_job() {
     for (name, spec) in [("array", array(9)), ("gang", gang(4))] {
         rig.apply(name, job(1, spec));
         rig.pass(100);
-        rig.tell(name, JobVerb::Cancel { run: None }).unwrap();
+        rig.request_job(name, JobVerb::Cancel { run: None }).unwrap();
         assert_eq!(rig.run(name).state(), RunState::Cancelling);
         assert_eq!(rig.finish(name, 200).state(), RunState::Cancelled);
-        rig.tell(name, JobVerb::Retry { run: Some(1) }).unwrap();
+        rig.request_job(name, JobVerb::Retry { run: Some(1) }).unwrap();
         rig.pass(100);
         assert_eq!(rig.starts_of(name).len(), 8);
-        rig.tell(name, JobVerb::Remove).unwrap();
+        rig.request_job(name, JobVerb::Remove).unwrap();
         rig.pass(200);
         assert!(rig.state.service(name).is_none());
     }
 }
 
 #[test]
-fn what_cannot_be_is_refused_and_changes_nothing() {
+fn invalid_job_requests_are_rejected_without_changes() {
     let mut rig = Rig::new(&[1], 0);
     rig.apply("done", job(1, array(1)));
     rig.finish("done", 500);
@@ -61,7 +61,7 @@ fn what_cannot_be_is_refused_and_changes_nothing() {
     let wrong_zone = Some(Schedule { zone: "Mars".into(), ..Schedule::new("@daily") });
     let retry = |run| ServiceVerb::Job(JobVerb::Retry { run });
     let before = rig.entries;
-    for (name, verb, why) in [
+    for (name, verb, expected) in [
         ("new", apply(job(0, array(0))), "job.count: 1 to 10000000, got 0"),
         ("new", apply(job(0, array(COUNT_MAX + 1))), "job.count"),
         ("new", apply(job(0, JobSpec { parallel: 2, ..gang(3) })), "job.parallel"),
@@ -75,14 +75,14 @@ fn what_cannot_be_is_refused_and_changes_nothing() {
         ("done", retry(Some(7)), "done has no run 7"),
         ("waits", retry(None), "has not ended"),
     ] {
-        let refusal = rig.ask(name, verb).unwrap_err();
-        assert!(refusal.contains(why), "{refusal}");
+        let refusal = rig.request(name, verb).unwrap_err();
+        assert!(refusal.contains(expected), "{refusal}");
     }
     assert_eq!(rig.entries, before);
 }
 
 #[test]
-fn each_instant_gets_one_run_whoever_leads() {
+fn each_scheduled_time_gets_one_run_across_failovers() {
     let mut rig = Rig::new(&[1], 0);
     rig.apply("cron", job(1, each_second(Overlap::Skip)));
     for tick in 0..330 {
@@ -110,7 +110,7 @@ fn a_schedule_waits_until_the_servers_agree_on_the_time() {
 }
 
 #[test]
-fn overlap_says_what_becomes_of_a_run_that_is_due_beside_another() {
+fn overlap_policy_decides_about_a_run_that_is_due_during_another() {
     use RunState::{Cancelled, Queued, Running};
     for (overlap, expected, skipped) in [
         (Overlap::Skip, &[Running][..], 2),
@@ -135,7 +135,7 @@ fn finished_runs_are_kept_by_count_and_age_and_a_temporary_job_goes_with_its_las
     let kept = JobSpec { keep_runs: 2, keep_for_ms: 2_000, ..array(1) };
     rig.apply("once", job(1, JobSpec { temporary: true, ..kept.clone() }));
     rig.apply("work", job(1, kept));
-    (0..3).for_each(|_| rig.tell("work", JobVerb::Trigger).unwrap());
+    (0..3).for_each(|_| rig.request_job("work", JobVerb::Trigger).unwrap());
     rig.pass(1_500);
     assert_eq!(rig.job("work").runs.keys().collect::<Vec<_>>(), [&3, &4]);
     assert_eq!(rig.run("once").state(), RunState::Succeeded);
@@ -151,14 +151,14 @@ fn a_lane_is_listed_as_long_as_its_run() {
     let first = rig.finish("work", 1_000).traces[0].fence;
     rig.pass(200);
     assert!(rig.state.service("work").unwrap().lists_lane(first));
-    rig.tell("work", JobVerb::Trigger).unwrap();
+    rig.request_job("work", JobVerb::Trigger).unwrap();
     rig.pass(500);
     let work = rig.state.service("work").unwrap();
     assert!(!work.lists_lane(first) && work.lists_lane(rig.run("work").traces[0].fence));
 }
 
 #[test]
-fn finished_jobs_are_not_looked_at_again_for_new_ones_or_for_time_that_passes() {
+fn finished_jobs_are_not_reconciled_again() {
     let mut rig = Rig::new(&[2], 100);
     rig.apply("old", job(1, JobSpec { temporary: true, ..array(1) }));
     rig.pass(1_000);
@@ -186,7 +186,7 @@ fn the_last_failed_runs_outlive_newer_successes_until_they_are_too_old() {
         (0, if [1, 2, 4].contains(&start.run) { TaskEnd::Exit(1) } else { TaskEnd::Succeeded })
     });
     rig.apply("work", job(1, JobSpec { keep_runs: 2, keep_for_ms: 5_000, ..array(1) }));
-    (0..9).for_each(|_| rig.tell("work", JobVerb::Trigger).unwrap());
+    (0..9).for_each(|_| rig.request_job("work", JobVerb::Trigger).unwrap());
     rig.pass(3_000);
     let missing = rig.job("work").describe_missing("work", 3);
     assert_eq!(missing, "work has no run 3; it has runs 2, 4, 9 to 10");
@@ -196,7 +196,7 @@ fn the_last_failed_runs_outlive_newer_successes_until_they_are_too_old() {
 }
 
 #[test]
-fn a_restored_cluster_runs_what_the_backup_has_not_recorded() {
+fn restored_cluster_reruns_tasks_that_the_backup_has_not_recorded() {
     let mut rig = Rig::new(&[2], 100);
     rig.apply("work", job(1, array(10)));
     rig.pass(300);
@@ -284,7 +284,7 @@ fn a_request_that_found_a_job_busy_comes_before_its_next_outcomes() {
 }
 
 #[test]
-fn a_job_goes_on_if_that_request_does_not_come_back() {
+fn job_continues_if_the_busy_request_is_not_retried() {
     let mut rig = busy_job_that_was_asked();
     rig.pass(100);
     let before = rig.run("sweep").succeeded;

@@ -20,7 +20,7 @@ fn put(rig: &mut Rig, name: &str, number: u8, for_job: bool) -> bool {
 }
 
 #[test]
-fn a_run_follows_the_end_that_it_needs() {
+fn needs_end_decides_whether_a_dependent_run_starts() {
     use RunState::{Cancelled, Succeeded};
     for (verb, end, expected) in [
         (None, NeededEnd::Any, Succeeded),
@@ -39,14 +39,14 @@ fn a_run_follows_the_end_that_it_needs() {
         rig.pass(200);
         assert!(rig.starts_of("next").is_empty());
         if let Some(verb) = verb.clone() {
-            rig.tell("prep", verb).unwrap();
+            rig.request_job("prep", verb).unwrap();
         }
         assert_eq!(rig.finish("next", 3_000).state(), expected, "{verb:?} {end:?}");
     }
 }
 
 #[test]
-fn the_secret_of_a_job_is_its_owners_and_goes_with_it() {
+fn job_secret_is_private_to_its_owner_and_removed_with_the_job() {
     let mut rig = Rig::at_level(6, &[1], 20);
     assert!(put(&mut rig, "own", 1, true) && put(&mut rig, "own", 1, true));
     assert!(put(&mut rig, "lost", 1, true) && put(&mut rig, "plain", 1, false));
@@ -55,18 +55,19 @@ fn the_secret_of_a_job_is_its_owners_and_goes_with_it() {
     rig.apply("script", spec.clone());
     rig.finish("script", 1_000);
     rig.caller = ("bob", false);
-    let why = rig.ask("other", ServiceVerb::Apply { replicas: None, spec: Box::new(spec) });
-    assert!(why.unwrap_err().ends_with("holds the variables of another owner's job"));
-    let names = |rig: &Rig| rig.state.secrets().map(|one| one.name.clone()).collect::<Vec<_>>();
+    let result = rig.request("other", ServiceVerb::Apply { replicas: None, spec: Box::new(spec) });
+    assert!(result.unwrap_err().ends_with("holds the variables of another owner's job"));
+    let names =
+        |rig: &Rig| rig.state.secrets().map(|secret| secret.name.clone()).collect::<Vec<_>>();
     rig.now += 2 * 3_600_000;
     assert!(put(&mut rig, "new", 1, true));
     assert_eq!(names(&rig), ["new", "own", "plain"]);
-    rig.tell("script", JobVerb::Remove).unwrap();
+    rig.request_job("script", JobVerb::Remove).unwrap();
     assert_eq!(names(&rig), ["new", "plain"]);
 }
 
 #[test]
-fn a_secret_that_jobs_share_goes_with_the_last_of_them() {
+fn shared_job_secret_is_removed_with_the_last_job() {
     let mut rig = Rig::at_level(7, &[1], 20);
     let spec = Spec { env_from_secret: [("ALL".into(), "own".into())].into(), ..job(1, array(1)) };
     for name in ["first", "second"] {
@@ -77,13 +78,13 @@ fn a_secret_that_jobs_share_goes_with_the_last_of_them() {
     rig.fail_over(true);
     for name in ["first", "second"] {
         assert_eq!((rig.state.secrets().count(), rig.job(name).last_run), (1, 1));
-        rig.tell(name, JobVerb::Remove).unwrap();
+        rig.request_job(name, JobVerb::Remove).unwrap();
     }
     assert_eq!(rig.state.secrets().count(), 0);
 }
 
 #[test]
-fn tasks_keep_to_the_listed_nodes_and_hold_up_nobody_on_others() {
+fn tasks_stay_on_listed_nodes_and_do_not_block_other_nodes() {
     let mut rig = Rig::at_level(7, &[2, 2, 2], 60_000);
     let (mut spread, mut barred) = (job(1, gang(2)), job(2, array(1)));
     (spread.place.nodes, spread.place.max_per_node) = ([1_001, 1_002].into(), 1);

@@ -18,7 +18,7 @@ const LARGE: usize = STARTS_MAX * 5 / 2;
 
 fn declare(rig: &mut Rig, program: &str, replicas: usize) {
     let spec = Box::new(Spec::new(Run::Exec(vec![program.into()])));
-    rig.ask("web", ServiceVerb::Apply { replicas: Some(replicas as u32), spec }).unwrap();
+    rig.request("web", ServiceVerb::Apply { replicas: Some(replicas as u32), spec }).unwrap();
 }
 
 /// Make a cluster that has committed the first entry of a large service.
@@ -99,7 +99,7 @@ fn a_large_change_ends_evenly_after_a_refused_entry_a_reload_or_a_failover() {
 #[test]
 fn a_request_during_a_large_change_frees_its_remaining_places() {
     let mut rig = begun();
-    rig.ask("web", ServiceVerb::Stop).unwrap();
+    rig.request("web", ServiceVerb::Stop).unwrap();
     assert_eq!(placed(&rig).values().sum::<usize>(), STARTS_MAX);
     rig.pass(100);
     assert_eq!(placed(&rig).values().sum::<usize>(), 0);
@@ -131,12 +131,12 @@ fn a_failing_version_ends_a_large_change_even_during_a_commit() {
 
 /// Let time pass without reports until the planner decides something; return the time that it took, and the number of looks.
 fn until_decision(rig: &mut Rig, longest_ms: u64) -> (u64, usize) {
-    let (begin, mut looks) = (rig.now, 0);
+    let (begin, mut polls) = (rig.now, 0);
     while rig.now - begin < longest_ms && decide(rig).is_none() {
         rig.now = rig.planner.next_reconcile_at().unwrap().0;
-        looks += 1;
+        polls += 1;
     }
-    (rig.now - begin, looks)
+    (rig.now - begin, polls)
 }
 
 /// Make a cluster whose service has one healthy replica; return its node too.
@@ -150,13 +150,13 @@ fn serving() -> (Rig, NodeId) {
 }
 
 #[test]
-fn a_lost_replica_is_given_up_on_time_with_few_looks() {
+fn lost_replica_is_given_up_on_time_with_few_reconciliations() {
     let (mut rig, node) = serving();
     rig.lose(node);
     let due = rig.state.service("web").unwrap().spec(1).unwrap().given_up_after_ms().unwrap();
-    let (took, looks) = until_decision(&mut rig, 2 * due);
+    let (took, polls) = until_decision(&mut rig, 2 * due);
     assert!((due..=due + 200).contains(&took), "{took} of {due}");
-    assert!(looks as u64 <= due / 10_000 + 2, "{looks}");
+    assert!(polls as u64 <= due / 10_000 + 2, "{polls}");
 }
 
 #[test]
@@ -180,10 +180,10 @@ fn an_election_does_not_restart_the_wait_for_a_lost_node_except_for_a_singleton(
 }
 
 #[test]
-fn an_update_that_waits_for_a_silent_worker_is_seldom_looked_at() {
+fn update_that_waits_for_a_silent_worker_is_reconciled_rarely() {
     let (mut rig, node) = serving();
     rig.workers.remove(&node);
-    rig.shift(node, Liveness::Suspect, Reason::ConnectionLost);
+    rig.set_liveness(node, Liveness::Suspect, Reason::ConnectionLost);
     declare(&mut rig, "new", 1);
     rig.pass(11_000);
     // Count from a look on.
@@ -221,7 +221,7 @@ fn a_per_node_service_returns_to_a_worker_that_was_shut_down() {
 }
 
 #[test]
-fn a_report_counts_that_arrives_before_the_leader_has_applied_the_start() {
+fn report_counts_if_it_arrives_before_the_leader_has_applied_the_start() {
     for (is_replaced, lag_ms, counts) in
         [(false, 50, true), (true, 50, false), (false, 60_000, false)]
     {
@@ -246,7 +246,8 @@ fn a_report_counts_that_arrives_before_the_leader_has_applied_the_start() {
         let now = MonoMs(rig.now + lag_ms);
         rig.planner.follow(&rig.state, now);
         rig.planner.committed(&decision, &rig.state, now);
-        let stage = rig.planner.fleet().view.replicas.get(&replica.fence).map(|seen| seen.stage);
+        let stage =
+            rig.planner.fleet().view.replicas.get(&replica.fence).map(|observed| observed.stage);
         assert_eq!(matches!(stage, Some(Stage::Healthy { .. })), counts, "{stage:?}");
     }
 }

@@ -20,7 +20,7 @@ fn a_replica_out_of_contact_serves_only_through_an_announced_restart() {
         rig.roll_out("web", 1, quick_service(1));
         let (report, now) = (NodeReport { restarting, ..rig.report_of(1_000) }, rig.follow());
         rig.planner.take_reports(&rig.state, now, &[(1_000, report)]);
-        rig.shift(1_000, Liveness::Suspect, Reason::ConnectionLost);
+        rig.set_liveness(1_000, Liveness::Suspect, Reason::ConnectionLost);
         let silent = facts(&mut rig);
         assert_eq!(silent.all_serving(), usize::from(restarting));
         assert_eq!(silent.verdict().alarm, !restarting);
@@ -31,13 +31,13 @@ fn a_replica_out_of_contact_serves_only_through_an_announced_restart() {
 }
 
 #[test]
-fn a_new_leader_does_not_take_a_start_after_a_reboot_for_the_first() {
+fn new_leader_does_not_mistake_a_restart_after_a_reboot_for_a_first_start() {
     // With the longer time, the first rollout has not ended.
     for healthy_for_ms in [0, 10_000] {
         let mut rig = Rig::at_level(7, &[1], 0);
         let mut spec = Box::new(quick_service(1));
         spec.update.healthy_for_ms = healthy_for_ms;
-        rig.ask("web", ServiceVerb::Apply { replicas: Some(1), spec }).unwrap();
+        rig.request("web", ServiceVerb::Apply { replicas: Some(1), spec }).unwrap();
         rig.pass(400);
         assert_eq!(facts(&mut rig).serving, 1);
         rig.fail_over(true);
@@ -53,7 +53,7 @@ fn a_new_leader_does_not_take_a_start_after_a_reboot_for_the_first() {
 }
 
 #[test]
-fn a_surplus_replica_serves_but_makes_its_service_neither_well_nor_done() {
+fn surplus_replica_serves_but_its_service_is_degraded_and_not_done() {
     let mut rig = Rig::at_level(7, &[1, 1], 0);
     rig.roll_out("web", 2, quick_service(1));
     let scaled =
@@ -92,7 +92,7 @@ fn a_crash_looping_replica_does_not_justify_the_stop_of_the_only_serving_one() {
     let looping = rig.state.service("web").unwrap().slots[&0].replicas[0].fence;
     crash_loop(&mut rig, looping, 6);
     assert_eq!(facts(&mut rig).serving, 1);
-    rig.ask("web", ServiceVerb::Scale { replicas: 1 }).unwrap();
+    rig.request("web", ServiceVerb::Scale { replicas: 1 }).unwrap();
     crash_loop(&mut rig, looping, 20);
     assert_eq!(facts(&mut rig).surplus, 1);
 }
@@ -102,11 +102,11 @@ fn a_new_leader_tells_a_first_start_from_a_start_after_a_reboot() {
     for has_rebooted in [false, true] {
         let mut rig = Rig::at_level(8, &[1], 0);
         let spec = Box::new(quick_service(1));
-        rig.ask("web", ServiceVerb::Apply { replicas: Some(1), spec }).unwrap();
+        rig.request("web", ServiceVerb::Apply { replicas: Some(1), spec }).unwrap();
         rig.fail_over(true);
         rig.follow();
         if has_rebooted {
-            rig.shift_process(1_000, Liveness::Ready, Reason::SessionOpened, 2);
+            rig.set_liveness_as(1_000, Liveness::Ready, Reason::SessionOpened, 2);
         }
         let fence = rig.state.last_fence();
         let status =
@@ -130,7 +130,7 @@ fn a_manual_rollback_to_a_version_that_crashes_returns_to_the_serving_version() 
             rig.roll_out("web", 2, spec);
             rig.pass(8_000);
         }
-        rig.ask("web", ServiceVerb::RollBack { to: None }).unwrap();
+        rig.request("web", ServiceVerb::RollBack { to: None }).unwrap();
         rig.pass(1_000);
         let newest = rig.state.last_fence();
         crash_loop(&mut rig, newest, 30);

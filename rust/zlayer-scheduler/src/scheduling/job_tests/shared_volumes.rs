@@ -45,8 +45,8 @@ fn apply(replicas: u32, spec: Spec) -> ServiceVerb {
 /// Return the node of each replica and lane, once things have settled.
 fn settled(rig: &mut Rig) -> Vec<NodeId> {
     rig.pass(3_000);
-    let replicas = rig.state.services_after("").flat_map(|one| one.replicas());
-    replicas.map(|(_, one)| one.grant.node).collect()
+    let replicas = rig.state.services_after("").flat_map(|service| service.replicas());
+    replicas.map(|(_, replica)| replica.grant.node).collect()
 }
 
 fn change(rig: &mut Rig, key: &str, change: VolumeChange) {
@@ -55,7 +55,7 @@ fn change(rig: &mut Rig, key: &str, change: VolumeChange) {
 }
 
 #[test]
-fn users_that_are_placed_at_once_get_one_node_which_outlasts_them() {
+fn concurrently_placed_users_share_one_node_and_the_volume_outlives_them() {
     let mut rig = cluster(60_000);
     rig.propose("web", apply(3, service("n in (1,2)", &["media"]))).unwrap();
     rig.propose("cron", apply(0, sharing(job(1, array(2)), "", &["media"]))).unwrap();
@@ -63,15 +63,15 @@ fn users_that_are_placed_at_once_get_one_node_which_outlasts_them() {
     assert_eq!(rig.state.volumes_holding(1_001), ["media"]);
     rig.fail_over(true);
     rig.pass(100);
-    rig.ask("web", ServiceVerb::Remove).unwrap();
+    rig.request("web", ServiceVerb::Remove).unwrap();
     assert_eq!(settled(&mut rig), [1_001; 2]);
     assert_eq!(rig.state.volume_use("_media", 0, "media"), VolumeUse::InUse);
-    rig.tell("cron", zlayer_core::job::JobVerb::Remove).unwrap();
+    rig.request_job("cron", zlayer_core::job::JobVerb::Remove).unwrap();
     assert_eq!(settled(&mut rig), Vec::<NodeId>::new());
     assert_eq!(rig.state.volume_use("_media", 0, "media"), VolumeUse::Unused);
     let refused = rig.commit(Command::RemoveNode { node_id: 1_001, force: false });
     assert!(format!("{refused:?}").contains("has the volumes media:"), "{refused:?}");
-    rig.ask("other", apply(2, service("", &["media"]))).unwrap();
+    rig.request("other", apply(2, service("", &["media"]))).unwrap();
     assert_eq!(settled(&mut rig), [1_001; 2]);
 }
 
@@ -87,11 +87,16 @@ fn the_log_refuses_a_second_node_for_a_new_volume() {
 #[test]
 fn an_update_starts_first_and_a_drain_waits() {
     let mut rig = cluster(0);
-    rig.ask("web", apply(2, service("", &["media"]))).unwrap();
+    rig.request("web", apply(2, service("", &["media"]))).unwrap();
     let node = settled(&mut rig)[0];
-    rig.ask("web", ServiceVerb::Restart).unwrap();
+    rig.request("web", ServiceVerb::Restart).unwrap();
     assert_eq!(
-        rig.state.service("web").unwrap().replicas().filter(|(_, one)| !one.stopping).count(),
+        rig.state
+            .service("web")
+            .unwrap()
+            .replicas()
+            .filter(|(_, replica)| !replica.stopping)
+            .count(),
         3
     );
     assert_eq!(settled(&mut rig), [node; 2]);
@@ -109,27 +114,27 @@ fn users_that_cannot_be_on_one_node_are_refused() {
         spec
     };
     let user = |name: &str, spec: Spec| Spec { user: Some(name.into()), ..spec };
-    let own = |mut spec: Spec| {
+    let with_own_volume = |mut spec: Spec| {
         spec.volumes.insert("data".into(), Volume::default());
         spec
     };
-    rig.ask("a", apply(1, user("ada", port(service("n=0", &["media"]))))).unwrap();
-    rig.ask("b", apply(1, service("n=1", &["static"]))).unwrap();
-    rig.ask("db", apply(1, own(service("n=2", &[])))).unwrap();
-    rig.ask("idle", apply(0, service("role=x", &["new"]))).unwrap();
+    rig.request("a", apply(1, user("ada", port(service("n=0", &["media"]))))).unwrap();
+    rig.request("b", apply(1, service("n=1", &["static"]))).unwrap();
+    rig.request("db", apply(1, with_own_volume(service("n=2", &[])))).unwrap();
+    rig.request("idle", apply(0, service("role=x", &["new"]))).unwrap();
     let before = settled(&mut rig);
-    for (name, replicas, spec, why) in [
+    for (name, replicas, spec, expected) in [
         ("c", 1, service("n=1", &["media"]), "which c does not select"),
         ("c", 1, service("", &["media", "static"]), "run `zlayerd volume move static --to 1000"),
-        ("db", 1, own(service("", &["media"])), "volume db.0.data on node"),
+        ("db", 1, with_own_volume(service("", &["media"])), "volume db.0.data on node"),
         ("c", 1, service("role=y", &["new"]), "c, idle share volumes"),
         ("c", 1, port(service("", &["media"])), "a runs on the same node, and has port 80"),
         ("c", 2, port(service("", &["static"])), "a fixed port can't be used twice"),
         ("c", 1, user("bob", service("", &["media"])), "a has it as the account ada"),
         ("c", 0, Spec { kind: Kind::PerNode, ..service("", &["media"]) }, "per_node"),
     ] {
-        let refusal = rig.ask(name, apply(replicas, spec)).unwrap_err();
-        assert!(refusal.contains(why), "{refusal}");
+        let refusal = rig.request(name, apply(replicas, spec)).unwrap_err();
+        assert!(refusal.contains(expected), "{refusal}");
     }
     assert_eq!(settled(&mut rig), before);
 }
@@ -147,15 +152,15 @@ fn a_new_volume_goes_where_its_announced_users_can_run() {
     };
     assert!(announce(&mut rig, ["n=0", "n=2"]).unwrap_err().contains("none suits them all"));
     announce(&mut rig, ["", "n=2"]).unwrap();
-    rig.ask("a", apply(1, service("", &["media"]))).unwrap();
+    rig.request("a", apply(1, service("", &["media"]))).unwrap();
     assert_eq!(settled(&mut rig), [1_002]);
 }
 
 #[test]
 fn a_move_stops_all_users_and_switches_all_tied_volumes_or_none() {
     let mut rig = cluster(10_000);
-    rig.ask("web", apply(2, service("", &["media", "static"]))).unwrap();
-    rig.ask("proxy", apply(1, service("n!=1", &["static"]))).unwrap();
+    rig.request("web", apply(2, service("", &["media", "static"]))).unwrap();
+    rig.request("proxy", apply(1, service("n!=1", &["static"]))).unwrap();
     rig.apply("cron", sharing(job(1, array(1)), "", &["media"]));
     assert_eq!(settled(&mut rig), [1_000; 4]);
     let plan = |to| rig.planner.fleet().shared_move(&rig.state, ("_media", 0), to).unwrap();
@@ -172,7 +177,7 @@ fn a_move_stops_all_users_and_switches_all_tied_volumes_or_none() {
     change(&mut rig, "_media", VolumeChange::Hold);
     assert_eq!(settled(&mut rig), [1_000]);
     assert_ne!(rig.commit(switch()), Outcome::Done);
-    assert!(rig.state.volumes().slots().all(|(.., own)| own.node == 1_000));
+    assert!(rig.state.volumes().slots().all(|(.., record)| record.node == 1_000));
     change(&mut rig, "_static", VolumeChange::Hold);
     assert_eq!(settled(&mut rig), Vec::<NodeId>::new());
     assert_eq!([rig.commit(switch()), rig.commit(switch())], [Outcome::Done, Outcome::Done]);
@@ -181,7 +186,7 @@ fn a_move_stops_all_users_and_switches_all_tied_volumes_or_none() {
 }
 
 #[test]
-fn a_job_goes_on_when_a_hold_is_not_renewed() {
+fn job_resumes_when_a_hold_is_not_renewed() {
     let mut rig = cluster(5_000);
     rig.apply("cron", sharing(job(1, array(1)), "", &["media"]));
     rig.pass(200);
@@ -192,18 +197,18 @@ fn a_job_goes_on_when_a_hold_is_not_renewed() {
 }
 
 #[test]
-fn a_worker_of_an_earlier_release_gets_no_user() {
+fn old_worker_gets_no_user_of_a_shared_volume() {
     let mut rig = Rig::at_level(6, &[4], 0);
     rig.tick();
     assert_eq!(service("", &["media"]).min_level(), 6);
-    rig.ask("web", apply(1, service("", &["media"]))).unwrap();
+    rig.request("web", apply(1, service("", &["media"]))).unwrap();
     assert_eq!(settled(&mut rig), Vec::<NodeId>::new());
     let node = rig.add_node(4, Some(6));
     assert_eq!(settled(&mut rig), [node]);
 }
 
 #[test]
-fn a_service_is_no_user_once_new_secrets_have_pushed_out_its_version() {
+fn service_stops_using_a_volume_once_new_secrets_push_out_that_version() {
     let put = |rig: &mut Rig, number: u8| {
         let (id, key_id) = (format!("{number:032x}"), "0".repeat(32));
         let sealed = Value(vec![number]);
@@ -215,7 +220,7 @@ fn a_service_is_no_user_once_new_secrets_have_pushed_out_its_version() {
     let env_from_secret = [("PASSWORD".to_owned(), "db".to_owned())].into();
     let last = Spec { env_from_secret, ..service("", &[]) };
     for spec in [service("", &["media"]), service("", &[]), last] {
-        rig.ask("web", apply(1, spec)).unwrap();
+        rig.request("web", apply(1, spec)).unwrap();
         rig.pass(1_000);
     }
     assert_eq!(rig.state.users_of("_media").count(), 1);
@@ -224,12 +229,12 @@ fn a_service_is_no_user_once_new_secrets_have_pushed_out_its_version() {
 }
 
 #[test]
-fn a_service_is_no_user_once_its_version_has_gone_with_a_node() {
+fn service_stops_using_a_volume_once_that_versions_node_is_removed() {
     let mut rig = cluster(0);
-    rig.ask("web", apply(1, service("n=0", &["media"]))).unwrap();
+    rig.request("web", apply(1, service("n=0", &["media"]))).unwrap();
     // No worker reports meanwhile, so the first replica stays.
     for number in 10..30 {
-        rig.ask("web", apply(1, service(&format!("n={number}"), &[]))).unwrap();
+        rig.request("web", apply(1, service(&format!("n={number}"), &[]))).unwrap();
     }
     assert_eq!(rig.state.users_of("_media").count(), 1);
     rig.lose(1_000);

@@ -54,13 +54,13 @@ fn an_array_follows_its_quota_up_and_down_and_loses_no_task() {
 }
 
 #[test]
-fn what_can_never_fit_the_quota_is_refused() {
+fn request_that_can_never_fit_the_quota_is_rejected() {
     let mut rig = Rig::new(&[8], 300);
     limit(&mut rig, "red", 2);
     let web = Spec { job: None, ..job(1, array(1)) };
     for (replicas, spec) in [(None, job(3, array(1))), (None, job(1, gang(3))), (Some(3), web)] {
-        let why = rig.ask("red..a", ServiceVerb::Apply { replicas, spec: Box::new(spec) });
-        assert!(why.unwrap_err().contains("quota of project red: cpu: wants 3, quota 2"));
+        let result = rig.request("red..a", ServiceVerb::Apply { replicas, spec: Box::new(spec) });
+        assert!(result.unwrap_err().contains("quota of project red: cpu: wants 3, quota 2"));
     }
     assert_eq!(rig.state.service_count(), 0);
 }
@@ -71,9 +71,9 @@ fn a_service_that_fills_its_quota_is_updated_one_replica_at_a_time() {
     limit(&mut rig, "red", 3);
     let mut spec = Box::new(Spec { job: None, ..job(1, array(1)) });
     spec.update.healthy_for_ms = 0;
-    rig.ask("red..web", ServiceVerb::Apply { replicas: Some(3), spec }).unwrap();
+    rig.request("red..web", ServiceVerb::Apply { replicas: Some(3), spec }).unwrap();
     rig.pass(500);
-    rig.ask("red..web", ServiceVerb::Restart).unwrap();
+    rig.request("red..web", ServiceVerb::Restart).unwrap();
     for _ in 0..200 {
         rig.tick();
         assert!((2..=3).contains(&replicas(&rig, "red..web")));
@@ -83,7 +83,7 @@ fn a_service_that_fills_its_quota_is_updated_one_replica_at_a_time() {
 }
 
 #[test]
-fn a_run_that_waits_for_quota_keeps_no_node_from_others_and_is_no_demand_for_nodes() {
+fn run_that_waits_for_quota_reserves_no_node_and_is_not_unplaced() {
     let mut rig = busy(&[2, 2]);
     limit(&mut rig, "red", 2);
     rig.apply("red..long", job(2, array(1)));
@@ -92,7 +92,7 @@ fn a_run_that_waits_for_quota_keeps_no_node_from_others_and_is_no_demand_for_nod
     rig.pass(200);
     assert_eq!(replicas(&rig, "other"), 2);
     let totals = rig.planner.project_totals(&rig.state, MonoMs(rig.now));
-    assert!(totals.iter().map(|one| (one.waiting, one.unplaced_count)).eq([(1, 3), (1, 0)]));
+    assert!(totals.iter().map(|total| (total.waiting, total.unplaced_count)).eq([(1, 3), (1, 0)]));
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn starts_beside_a_restart(affinity: Affinity) -> Vec<u32> {
     rig.apply("low", preemptible(array(1)));
     rig.apply("urgent", urgent(2));
     rig.pass(2 * MIN_RUN_MS);
-    rig.ask("database", ServiceVerb::Restart).unwrap();
+    rig.request("database", ServiceVerb::Restart).unwrap();
     rig.pass(3_000);
     let rollout = &rig.state.service("database").unwrap().rollout;
     assert_eq!((rollout.phase, rollout.target()), (Phase::Done, 2));
@@ -133,7 +133,7 @@ fn nothing_is_preempted_for_room_that_a_service_is_about_to_take_back() {
 }
 
 #[test]
-fn nothing_is_preempted_for_a_run_that_would_lose_the_node_to_one_that_gets_the_quota() {
+fn nothing_is_preempted_if_an_earlier_run_would_take_the_freed_node() {
     let mut rig = busy(&[4]);
     limit(&mut rig, "red", 4);
     rig.apply("firm", job(1, array(1)));
@@ -142,7 +142,7 @@ fn nothing_is_preempted_for_a_run_that_would_lose_the_node_to_one_that_gets_the_
     rig.apply("urgent", urgent(3));
     rig.pass(2 * MIN_RUN_MS);
     assert_eq!((replicas(&rig, "red..low"), rig.started("red..low")), (1, vec![0]));
-    rig.tell("firm", JobVerb::Remove).unwrap();
+    rig.request_job("firm", JobVerb::Remove).unwrap();
     rig.pass(3_000);
     assert_eq!(rig.started("red..large"), [0]);
 }
@@ -155,7 +155,7 @@ fn a_gang_is_preempted_whole_but_not_for_a_run_that_would_not_fit() {
     rig.apply("large", urgent(3));
     rig.pass(2 * MIN_RUN_MS);
     assert_eq!(replicas(&rig, "low"), 2);
-    rig.tell("large", JobVerb::Remove).unwrap();
+    rig.request_job("large", JobVerb::Remove).unwrap();
     rig.apply("urgent", urgent(1));
     rig.finish("urgent", 1_000);
     rig.pass(200);
@@ -172,14 +172,15 @@ fn runs_start_in_the_order_that_the_queue_shows_and_their_usage_outlives_them() 
     rig.apply("urgent", urgent(1));
     rig.pass(100);
     let (listed, _) = rig.planner.list_queue(&rig.state, MonoMs(rig.now), &|_, _| true, 9);
-    let shown: Vec<_> = listed.iter().map(|one| one.queued.name.to_string()).collect();
+    let shown: Vec<_> = listed.iter().map(|entry| entry.queued.name.to_string()).collect();
     assert_eq!(shown, ["a", "urgent", "red..a", "b", "c"]);
     rig.fail_over(true);
     rig.finish("c", 30_000);
     assert!(rig.starts.iter().map(|start| &start.job).eq(&shown));
-    rig.tell("red..a", JobVerb::Remove).unwrap();
+    rig.request_job("red..a", JobVerb::Remove).unwrap();
     rig.fail_over(true);
     let used = rig.state.ledger().used(UnixMs(0), UnixMs(rig.now));
-    let used: Vec<_> = used.map(|(of, one)| (&*of.project, one.cpu_seconds() as u64)).collect();
+    let used: Vec<_> =
+        used.map(|(account, usage)| (&*account.project, usage.cpu_seconds() as u64)).collect();
     assert_eq!(used, [("default", 20), ("red", 5)]);
 }

@@ -31,15 +31,16 @@ fn restarts(rig: &Rig, task: u32) -> Vec<u32> {
 
 fn after_tasks(tasks: [u32; 2], end: Option<NeededEnd>) -> Spec {
     let needs_end = end.map(|end| ("a".to_owned(), end)).into_iter().collect();
-    let own = JobSpec { needs_tasks: [("a".into(), vec![tasks])].into(), needs_end, ..array(1) };
-    Spec { needs: vec!["a".into()], ..job(0, own) }
+    let job_spec =
+        JobSpec { needs_tasks: [("a".into(), vec![tasks])].into(), needs_end, ..array(1) };
+    Spec { needs: vec!["a".into()], ..job(0, job_spec) }
 }
 
 #[test]
-fn a_task_is_cancelled_while_it_runs_is_handed_ahead_or_waits() {
+fn task_can_be_cancelled_while_running_prefetched_or_pending() {
     for task in [0, 1, 3] {
         let mut rig = running(&[1], array(5));
-        rig.tell("a", cancel(&[[task, task]])).unwrap();
+        rig.request_job("a", cancel(&[[task, task]])).unwrap();
         rig.fail_over(true);
         let run = rig.finish("a", 8_000);
         assert_eq!((run.state(), run.succeeded), (RunState::Cancelled, 4));
@@ -47,7 +48,7 @@ fn a_task_is_cancelled_while_it_runs_is_handed_ahead_or_waits() {
         assert_eq!(run.timeline.unwrap().restarts, 0);
         let expected: Vec<u32> = (0..5).filter(|other| *other != task || task == 0).collect();
         assert_eq!(rig.started("a"), expected);
-        rig.tell("a", JobVerb::Retry { run: None }).unwrap();
+        rig.request_job("a", JobVerb::Retry { run: None }).unwrap();
         assert_eq!(rig.finish("a", 2_000).state(), RunState::Succeeded);
     }
 }
@@ -57,7 +58,7 @@ fn a_cancelled_task_hides_no_failure_and_undoes_no_success() {
     let mut rig = running(&[1], array(4));
     rig.program = Box::new(|_| (1_000, TaskEnd::Exit(1)));
     rig.pass(1_000);
-    rig.tell("a", cancel(&[[0, 0], [3, 3]])).unwrap();
+    rig.request_job("a", cancel(&[[0, 0], [3, 3]])).unwrap();
     let run = rig.finish("a", 4_000);
     assert_eq!((run.state(), run.succeeded, run.failures.len()), (RunState::Failed, 1, 2));
 }
@@ -66,10 +67,10 @@ fn a_cancelled_task_hides_no_failure_and_undoes_no_success() {
 fn only_the_lane_of_a_killed_task_is_killed() {
     let mut rig = running(&[2], array(4));
     let tasks = vec![[1, 3]];
-    rig.tell("a", JobVerb::CancelTasks { run: None, tasks, now: true }).unwrap();
+    rig.request_job("a", JobVerb::CancelTasks { run: None, tasks, now: true }).unwrap();
     let lanes = rig.state.service("a").unwrap().lanes();
-    let told: Vec<_> = lanes.map(|(_, replica, lane)| (replica.stop_cause, lane.kill)).collect();
-    assert_eq!(told, [(None, false), (Some(StopCause::Cancelled), true)]);
+    let stops: Vec<_> = lanes.map(|(_, replica, lane)| (replica.stop_cause, lane.kill)).collect();
+    assert_eq!(stops, [(None, false), (Some(StopCause::Cancelled), true)]);
 }
 
 #[test]
@@ -81,13 +82,13 @@ fn verbs_on_tasks_are_refused_with_their_reason() {
         (gang(2), cancel(&[[1, 1]]), "only run together"),
         (array(9), requeue(8), "none of these tasks"),
     ] {
-        let why = running(&[2], tasks).tell("a", verb).unwrap_err();
-        assert!(why.contains(reason), "{why}");
+        let error = running(&[2], tasks).request_job("a", verb).unwrap_err();
+        assert!(error.contains(reason), "{error}");
     }
 }
 
 #[test]
-fn they_need_level_7_and_the_owner() {
+fn task_verbs_need_level_7_and_the_owner() {
     for verb in [cancel(&[[0, 0]]), requeue(0)] {
         let mut rig = Rig::at_level(6, &[1], 9_000);
         let project = Box::new(ProjectRecord::new("lab"));
@@ -95,19 +96,19 @@ fn they_need_level_7_and_the_owner() {
         rig.apply("lab..a", job(1, array(2)));
         rig.pass(100);
         assert_eq!(rig.run("lab..a").timeline, None);
-        assert!(rig.tell("lab..a", verb.clone()).unwrap_err().contains("level 7"));
+        assert!(rig.request_job("lab..a", verb.clone()).unwrap_err().contains("level 7"));
         rig.commit(Command::RaiseFeatureLevel { to: 7 });
         rig.caller = ("bob", false);
-        assert!(rig.tell("lab..a", verb.clone()).unwrap_err().contains("ada"));
+        assert!(rig.request_job("lab..a", verb.clone()).unwrap_err().contains("ada"));
         rig.caller = ("ada", false);
-        rig.tell("lab..a", verb).unwrap();
+        rig.request_job("lab..a", verb).unwrap();
     }
 }
 
 #[test]
 fn only_a_task_that_had_started_counts_a_restart() {
     let interruptions: [fn(&mut Rig); 3] = [
-        |rig| rig.tell("a", requeue(0)).unwrap(),
+        |rig| rig.request_job("a", requeue(0)).unwrap(),
         |rig| rig.drain(1_000, true, true),
         |rig| rig.lose(1_000),
     ];
@@ -163,23 +164,23 @@ fn a_gang_that_runs_out_of_memory_fails_whichever_member_ends_first() {
 }
 
 #[test]
-fn a_cancelled_task_stays_so_when_its_run_is_revived() {
+fn cancelled_task_stays_cancelled_when_its_run_is_revived() {
     let mut rig = Rig::at_level(7, &[1], 0);
     rig.program = Box::new(|_| (500, TaskEnd::Exit(1)));
     rig.apply("a", job(1, array(1)));
     rig.apply("next", Spec { needs: vec!["a".into()], ..job(1, array(3)) });
     rig.pass(200);
-    rig.tell("next", cancel(&[[1, 1]])).unwrap();
+    rig.request_job("next", cancel(&[[1, 1]])).unwrap();
     assert_eq!(rig.finish("next", 3_000).state(), RunState::Cancelled);
     rig.program = Box::new(|_| (100, TaskEnd::Succeeded));
-    rig.tell("a", JobVerb::Retry { run: None }).unwrap();
+    rig.request_job("a", JobVerb::Retry { run: None }).unwrap();
     rig.pass(3_000);
     assert_eq!(rig.started("next"), [0, 2]);
     assert_eq!((rig.run("next").state(), rig.run("next").succeeded), (RunState::Cancelled, 2));
 }
 
 #[test]
-fn a_task_that_always_asks_fails_in_the_end() {
+fn task_that_always_requeues_fails_at_the_limit() {
     let mut rig = Rig::at_level(7, &[1], 0);
     rig.checks_state = false;
     rig.program = Box::new(|_| (0, TaskEnd::Exit(75)));
@@ -191,7 +192,7 @@ fn a_task_that_always_asks_fails_in_the_end() {
 }
 
 #[test]
-fn only_the_newest_run_has_times_and_only_a_small_one() {
+fn task_times_are_kept_only_for_the_newest_run_if_it_is_small() {
     let mut rig = running(&[1], array(2));
     let timeline = rig.finish("a", 3_000).timeline.unwrap();
     let [first, second] = timeline.within(0, 1) else { panic!("{timeline:?}") };
@@ -257,8 +258,8 @@ fn a_job_can_need_a_thousand_others() {
     assert_eq!(rig.starts[1_000].job, "last");
     needs.push("last".into());
     let spec = Box::new(Spec { needs, ..job(0, array(1)) });
-    let why = rig.ask("more", ServiceVerb::Apply { replicas: None, spec }).unwrap_err();
-    assert!(why.starts_with("needs: at most 1000 names"), "{why}");
+    let error = rig.request("more", ServiceVerb::Apply { replicas: None, spec }).unwrap_err();
+    assert!(error.starts_with("needs: at most 1000 names"), "{error}");
 }
 
 proptest! {
@@ -281,10 +282,10 @@ proptest! {
             rig.pass(40 + pause_ms);
             match action {
                 0 | 1 => {
-                    rig.tell("a", cancel(&[[first, first + more]])).unwrap();
+                    rig.request_job("a", cancel(&[[first, first + more]])).unwrap();
                     cancelled.push((first..=first + more, rig.starts.len()));
                 }
-                2 => drop(rig.tell("a", JobVerb::Requeue { run: None, tasks: None })),
+                2 => drop(rig.request_job("a", JobVerb::Requeue { run: None, tasks: None })),
                 3 => rig.fail_over(more > 1),
                 _ => {
                     rig.lose(1_000);

@@ -67,7 +67,7 @@ fn serving() -> (Rig, NodeReport) {
 }
 
 #[test]
-fn a_worker_is_stalled_from_30_s_after_an_assignment_until_it_takes_it_up() {
+fn worker_is_stalled_from_30_s_after_an_assignment_until_it_acknowledges_it() {
     for (level, events) in [(6, vec![]), (7, vec![Stalled, StallEnded])] {
         let (mut rig, worker) = frozen(level, &[4, 1]);
         rig.pass(29_900);
@@ -139,14 +139,16 @@ fn a_new_leader_knows_of_a_stall_at_once_or_finds_it_again_below_level_7() {
 }
 
 #[test]
-fn these_are_no_stalls() {
+fn slow_disconnected_embedded_or_progressing_workers_are_not_stalled() {
     type Situation = fn(&mut Rig);
     let situations: [(&str, Situation); 4] = [
         ("a slow preparation", |rig| {
             let worker = rig.workers.entry(FIRST).or_default();
             worker.refusal = Some(status(ReplicaState::Installing, ""));
         }),
-        ("a lost connection", |rig| rig.shift(FIRST, Liveness::Suspect, Reason::LeaseExpired)),
+        ("a lost connection", |rig| {
+            rig.set_liveness(FIRST, Liveness::Suspect, Reason::LeaseExpired)
+        }),
         ("a program that embeds the worker", |rig| {
             let mut inventory = rig.state.node(FIRST).unwrap().inventory.clone();
             inventory.as_mut().unwrap().attached.push("embedder".into());
@@ -203,7 +205,7 @@ fn a_silent_daemon_is_stalled_without_a_new_assignment() {
 }
 
 #[test]
-fn each_deferred_deletion_is_one_event_whoever_leads() {
+fn each_deferred_deletion_is_one_event_across_failovers() {
     let (mut rig, mut report) = serving();
     for folder in ["/tmp/a", "/tmp/b"] {
         let deletion = DeferredDeletion { folder: folder.into(), mount: format!("{folder}/in") };
@@ -250,7 +252,7 @@ fn an_update_is_neither_held_nor_rolled_back_for_a_stalled_worker() {
 }
 
 #[test]
-fn the_death_of_a_guard_is_one_event_whoever_leads() {
+fn guard_death_is_one_event_across_failovers() {
     let (mut rig, mut report) = serving();
     let death = GuardDeath { count: 1, pid: 77, replicas: 1 };
     report.guard_death = Some(death);

@@ -30,7 +30,7 @@ fn training(level: u32) -> Rig {
 }
 
 #[test]
-fn a_large_step_names_its_cause_once() {
+fn equal_stop_causes_are_run_length_encoded() {
     let mut step = ServiceStep {
         stop: (1..=1_000).collect(),
         forget: vec![2_000, 2_001, 2_002],
@@ -69,7 +69,7 @@ fn lost_and_cancelled_tasks_have_causes_from_level_7_on() {
         rig.pass(600);
         assert_eq!(traced(&rig), expected([NodeLost, GangBroken]));
         let mut rig = training(level);
-        rig.tell("train", JobVerb::Cancel { run: None }).unwrap();
+        rig.request_job("train", JobVerb::Cancel { run: None }).unwrap();
         rig.finish("train", 600);
         assert_eq!(traced(&rig), expected([Cancelled, Cancelled]));
         assert_eq!(rig.state.service("train").unwrap().has_causes(), level == 7);
@@ -104,7 +104,7 @@ fn a_former_replica_and_its_event_say_why_it_ended() {
     let cases: [(&str, Act); 6] = [
         ("update", |rig| rig.apply("web", quick_service(2))),
         ("scale_down", |rig| rig.roll_out("web", 0, quick_service(1))),
-        ("service_stopped", |rig| rig.ask("web", ServiceVerb::Stop).unwrap()),
+        ("service_stopped", |rig| rig.request("web", ServiceVerb::Stop).unwrap()),
         ("drain", |rig| rig.drain(1_000, true, false)),
         ("forced_drain", |rig| rig.drain(1_000, true, true)),
         ("replaced", |rig| rig.lose(1_000)),

@@ -43,7 +43,7 @@ fn a_rollback_finds_the_capacity_that_the_smaller_version_left() {
         rig.pass(3_000);
         assert_eq!(progress(&rig), (Phase::Rolling, vec![2]));
         assert!(rig.started("report").is_empty());
-        rig.ask("db", ServiceVerb::RollBack { to: None }).unwrap();
+        rig.request("db", ServiceVerb::RollBack { to: None }).unwrap();
         rig.pass(10_000);
         assert_eq!(progress(&rig), (Phase::RolledBack, vec![1]));
     }

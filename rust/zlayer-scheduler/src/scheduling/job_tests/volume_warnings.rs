@@ -1,6 +1,6 @@
 //! The warnings about volumes that a declaration or a release leaves unused.
 
-use super::releases::{SHOP, ask, newest_cluster, of, release, service};
+use super::releases::{SHOP, newest_cluster, release, release_verb, request_app, service};
 use super::rig::Rig;
 use crate::scheduling::ApplicationVerb;
 use zlayer_core::service::{Run, ServiceVerb, Spec, Volume};
@@ -21,16 +21,16 @@ fn database(volumes: &[&str]) -> Spec {
 }
 
 /// Return the warnings about a declaration of `db`.
-fn of_apply(rig: &mut Rig, replicas: u32, spec: Spec) -> Vec<String> {
+fn apply_warnings(rig: &mut Rig, replicas: u32, spec: Spec) -> Vec<String> {
     rig.commit_proposed();
     rig.propose("db", ServiceVerb::Apply { replicas: Some(replicas), spec: spec.into() }).unwrap();
     let after = &rig.proposed.last().unwrap().service;
     rig.state.volume_warnings(after).into_iter().map(|warning| warning.text).collect()
 }
 
-fn of_release(rig: &mut Rig, app: &str, verb: ApplicationVerb) -> Vec<String> {
+fn release_warnings(rig: &mut Rig, app: &str, verb: ApplicationVerb) -> Vec<String> {
     let before = rig.state.clone();
-    ask(rig, app, verb).unwrap();
+    request_app(rig, app, verb).unwrap();
     let warnings = before.release_volume_warnings(&rig.state, app);
     rig.pass(3_000);
     warnings.into_iter().map(|warning| warning.text).collect()
@@ -72,7 +72,7 @@ fn a_declaration_names_every_volume_that_it_leaves_unused() {
     for ((old_replicas, old_volumes), (replicas, volumes), expected) in cases {
         let mut rig = newest_cluster();
         rig.roll_out("db", old_replicas, database(old_volumes));
-        assert_begin_with(&of_apply(&mut rig, replicas, database(volumes)), expected);
+        assert_begin_with(&apply_warnings(&mut rig, replicas, database(volumes)), expected);
     }
 }
 
@@ -81,8 +81,8 @@ fn renamed_services_get_the_commands_for_their_own_data() {
     let mut rig = newest_cluster();
     let (cache, database) = (program("redis", &["data"]), database(&["data"]));
     release(&mut rig, &[("cache", cache.clone()), ("db", database.clone())]);
-    let renamed = of(&[("postgres", database), ("redis", cache)], true);
-    let warnings = of_release(&mut rig, SHOP, renamed);
+    let renamed = release_verb(&[("postgres", database), ("redis", cache)], true);
+    let warnings = release_warnings(&mut rig, SHOP, renamed);
     assert_eq!(
         warnings[1],
         "volume postgres.0.data starts empty, and db.0.data is left unused. If postgres.0.data needs that data, run \
@@ -91,7 +91,7 @@ fn renamed_services_get_the_commands_for_their_own_data() {
     );
     assert_begin_with(&warnings[..1], &["volume redis.0.data starts empty, and cache.0.data"]);
 
-    let warnings = of_release(&mut rig, SHOP, ApplicationVerb::RollBack { to: None });
+    let warnings = release_warnings(&mut rig, SHOP, ApplicationVerb::RollBack { to: None });
     assert_begin_with(&warnings, &["volume db.0.data has its own", "volume cache.0.data has its"]);
     assert!(warnings.iter().all(|text| !text.contains("--yes")), "an import over data asks first");
 }
@@ -101,10 +101,10 @@ fn a_release_warns_of_a_rename_without_pruning_and_of_pruning_without_a_rename()
     let mut rig = newest_cluster();
     release(&mut rig, &[("db", database(&["data"]))]);
     let renamed = [("postgres", database(&["data"]))];
-    let warnings = of_release(&mut rig, SHOP, of(&renamed, false));
+    let warnings = release_warnings(&mut rig, SHOP, release_verb(&renamed, false));
     assert_begin_with(&warnings, &["volume postgres.0.data starts empty, and db.0.data keeps"]);
-    assert_begin_with(&of_release(&mut rig, SHOP, of(&renamed, false)), &[]);
-    let warnings = of_release(&mut rig, SHOP, of(&renamed, true));
+    assert_begin_with(&release_warnings(&mut rig, SHOP, release_verb(&renamed, false)), &[]);
+    let warnings = release_warnings(&mut rig, SHOP, release_verb(&renamed, true));
     assert_begin_with(&warnings, &["volume db.0.data is left unused."]);
 }
 
@@ -113,10 +113,10 @@ fn a_shared_volume_is_unused_only_when_its_last_user_drops_it() {
     let mut rig = newest_cluster();
     let with = |volumes| [("web", database(volumes)), ("worker", database(volumes))];
     release(&mut rig, &with(&["_media"]));
-    let warnings = of_release(&mut rig, SHOP, of(&with(&["_files"]), true));
+    let warnings = release_warnings(&mut rig, SHOP, release_verb(&with(&["_files"]), true));
     assert_begin_with(&warnings, &["volume files starts empty, and media is left unused."]);
     let moved = [("thumbnails", database(&["_files"]))];
-    assert_begin_with(&of_release(&mut rig, SHOP, of(&moved, true)), &[]);
+    assert_begin_with(&release_warnings(&mut rig, SHOP, release_verb(&moved, true)), &[]);
 }
 
 #[test]
@@ -129,14 +129,15 @@ fn no_command_copies_the_data_of_another_application() {
     ] {
         let mut rig = newest_cluster();
         let name = if is_removed { "db" } else { "posts" };
-        of_release(&mut rig, "blog", of(&[(name, database(&[blogs]))], true));
+        release_warnings(&mut rig, "blog", release_verb(&[(name, database(&[blogs]))], true));
         if is_removed {
-            of_release(&mut rig, "blog", ApplicationVerb::Remove);
+            release_warnings(&mut rig, "blog", ApplicationVerb::Remove);
         }
         if let Some(first) = first {
             release(&mut rig, &[("db", database(&[first]))]);
         }
-        let warnings = of_release(&mut rig, SHOP, of(&[("db", database(&[second]))], true));
+        let warnings =
+            release_warnings(&mut rig, SHOP, release_verb(&[("db", database(&[second]))], true));
         let [warning] = &warnings[..] else { panic!("{blogs}: {warnings:?}") };
         assert!(warning.contains("starts empty") && !warning.contains("export"), "{warning}");
     }

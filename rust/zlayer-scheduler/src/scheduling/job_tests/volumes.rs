@@ -20,22 +20,22 @@ fn apply(program: &str, replicas: u32) -> ServiceVerb {
 fn settled(rig: &mut Rig) -> Vec<(NodeId, u64)> {
     rig.pass(3_000);
     let replicas = rig.state.service("db").into_iter().flat_map(|db| db.replicas());
-    replicas.map(|(_, one)| (one.grant.node, one.version)).collect()
+    replicas.map(|(_, replica)| (replica.grant.node, replica.version)).collect()
 }
 
 fn running() -> (Rig, NodeId) {
     let mut rig = Rig::new(&[1; 3], 0);
     rig.tick();
-    rig.ask("db", apply("one", 1)).unwrap();
+    rig.request("db", apply("one", 1)).unwrap();
     let node = settled(&mut rig)[0].0;
     (rig, node)
 }
 
 #[test]
-fn a_volume_holds_up_a_drain_and_an_update_that_could_not_start() {
+fn volume_blocks_a_drain_and_an_update_that_could_not_start() {
     let (mut rig, node) = running();
     rig.drain(node, true, false);
-    rig.ask("db", apply("two", 1)).unwrap();
+    rig.request("db", apply("two", 1)).unwrap();
     assert_eq!(settled(&mut rig), [(node, 1)]);
     assert_eq!(rig.state.volumes_holding(node), ["db.0.data"]);
     rig.drain(node, true, true);
@@ -62,7 +62,7 @@ fn a_slot_waits_for_a_removed_node_until_its_volume_is_removed() {
 fn upgraded() -> (Rig, NodeId) {
     let (mut rig, node) = running();
     rig.commit(Command::RaiseFeatureLevel { to: 6 });
-    rig.ask("db", apply("one", 1)).unwrap();
+    rig.request("db", apply("one", 1)).unwrap();
     settled(&mut rig);
     (rig, node)
 }
@@ -89,7 +89,7 @@ fn a_volume_from_before_the_upgrade_is_recorded_as_made_and_keeps_its_node_in_th
 #[test]
 fn a_hold_stops_the_slot_and_lets_only_its_holder_switch() {
     let (mut rig, node) = upgraded();
-    let other = *rig.workers.keys().find(|one| **one != node).unwrap();
+    let other = *rig.workers.keys().find(|id| **id != node).unwrap();
     let switch = || VolumeChange::Switch { node_id: other, ids: [("data".into(), 7)].into() };
     assert!(change(&mut rig, 1, VolumeChange::Hold) && !change(&mut rig, 2, VolumeChange::Hold));
     assert!(!change(&mut rig, 1, switch()), "its replica still runs");
@@ -100,14 +100,14 @@ fn a_hold_stops_the_slot_and_lets_only_its_holder_switch() {
 }
 
 #[test]
-fn a_hold_that_is_not_renewed_ends_and_voids_its_mark_but_a_restore_does_not() {
+fn expired_hold_counts_as_a_failed_move_but_a_restore_does_not() {
     let (mut rig, node) = upgraded();
     assert!(change(&mut rig, 1, VolumeChange::Hold) && change(&mut rig, 1, VolumeChange::HandOver));
     rig.pass(9_000);
     assert_eq!(settled(&mut rig), []);
     let restored = rig.state.clone().resumed(1, rig.state.stamp()).unwrap();
-    let own = restored.volumes().of_slot("db", 0).unwrap();
-    assert_eq!((own.hold, own.failed_moves), (None, 0));
+    let record = restored.volumes().of_slot("db", 0).unwrap();
+    assert_eq!((record.hold, record.failed_moves), (None, 0));
     rig.pass(3_000);
     assert_eq!(settled(&mut rig), [(node, 1)]);
     assert!(!change(&mut rig, 1, VolumeChange::Renew));
@@ -124,13 +124,13 @@ proptest! {
         let (mut rig, first) = running();
         let nodes: Vec<NodeId> = rig.workers.keys().copied().collect();
         let mut homes = BTreeMap::from([(0, first)]);
-        for (what, number, ticks) in steps {
+        for (action, number, ticks) in steps {
             let node = nodes[number as usize];
-            match what {
+            match action {
                 // A service that is being removed refuses.
-                0 | 1 => drop(rig.ask("db", apply(&ticks.to_string(), number + 1))),
-                2 => drop(rig.ask("db", ServiceVerb::Remove)),
-                3 => drop(rig.ask("db", ServiceVerb::Rebalance { max_moves: 3 })),
+                0 | 1 => drop(rig.request("db", apply(&ticks.to_string(), number + 1))),
+                2 => drop(rig.request("db", ServiceVerb::Remove)),
+                3 => drop(rig.request("db", ServiceVerb::Rebalance { max_moves: 3 })),
                 4 if rig.workers.contains_key(&node) => rig.lose(node),
                 4 => rig.revive(node),
                 5 => rig.drain(node, true, ticks % 2 == 0),
@@ -153,7 +153,7 @@ proptest! {
             }
         }
         settled(&mut rig);
-        rig.ask("db", apply("last", 3)).unwrap();
+        rig.request("db", apply("last", 3)).unwrap();
         let last = settled(&mut rig);
         prop_assert_eq!(last.len(), 3);
         prop_assert!(homes.iter().all(|(slot, node)| last[*slot as usize].0 == *node));

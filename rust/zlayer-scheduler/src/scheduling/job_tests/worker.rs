@@ -84,17 +84,18 @@ impl Worker {
                 });
                 continue;
             }
-            let own = self.lanes.entry(fence).or_default();
+            let running_lane = self.lanes.entry(fence).or_default();
             if let Some(lane) = &item.lane {
                 let service = state.service_by_id(item.service).unwrap();
-                own.advance(
+                running_lane.advance(
                     item,
                     lane,
                     now,
                     &mut |seq, task, TaskRange { attempt, restarts, .. }| {
                         let (job, run, gang) = (service.name.clone(), lane.run, lane.gang.clone());
-                        let saved = service.checkpoints_of(lane).find(|(of, _)| *of == seq);
-                        let checkpoint = saved.map(|(_, one)| one.clone());
+                        let saved =
+                            service.checkpoints_of(lane).find(|(saved_seq, _)| *saved_seq == seq);
+                        let checkpoint = saved.map(|(_, checkpoint)| checkpoint.clone());
                         starts.push(Start {
                             job,
                             run,
@@ -111,23 +112,26 @@ impl Worker {
                     },
                 );
             }
-            if let Some((task, _)) = own.running.take_if(|_| item.stopping) {
+            if let Some((task, _)) = running_lane.running.take_if(|_| item.stopping) {
                 let is_fooled = self.takes_stop_for_success;
                 let end = if is_fooled { TaskEnd::Succeeded } else { TaskEnd::Interrupted };
-                own.outcomes.push(TaskOutcome { end, ..task });
+                running_lane.outcomes.push(TaskOutcome { end, ..task });
             }
-            own.has_ended |=
-                item.stopping && now >= *own.stopping_since.get_or_insert(now) + self.stop_ms;
-            for outcome in
-                own.outcomes.iter_mut().filter(|one| self.stores && one.end != TaskEnd::Returned)
+            running_lane.has_ended |= item.stopping
+                && now >= *running_lane.stopping_since.get_or_insert(now) + self.stop_ms;
+            for outcome in running_lane
+                .outcomes
+                .iter_mut()
+                .filter(|outcome| self.stores && outcome.end != TaskEnd::Returned)
             {
                 let archive =
                     Some(Output { sha256: format!("{fence:064x}"), size: outcome.first.into() });
                 outcome.checkpoint = archive.clone().filter(|_| outcome.end != TaskEnd::Succeeded);
                 outcome.output = archive;
             }
-            report.outcomes.extend(own.outcomes.iter().cloned());
-            let state = if own.has_ended { ReplicaState::Ended } else { ReplicaState::Healthy };
+            report.outcomes.extend(running_lane.outcomes.iter().cloned());
+            let state =
+                if running_lane.has_ended { ReplicaState::Ended } else { ReplicaState::Healthy };
             report.replicas.push(ReplicaStatus { fence, ..status(state, "") });
         }
         report
