@@ -1,4 +1,4 @@
-//! Members whose tokens have accounts of their own.
+//! Tests of project members whose tokens have their own accounts.
 
 use zlayer_core::access::api_token::{ApiScope, ApiSecret};
 use zlayer_core::command::{Command, Outcome};

@@ -1,4 +1,4 @@
-//! Tasks that are independent of each other: hand-out, retries, losses and drains.
+//! Tests of array jobs, whose tasks are independent: assignment, retries, lost nodes and drains.
 
 use zlayer_core::events::record::EventKind;
 use zlayer_core::job::{COUNT_MAX, Halt, JobSpec, JobVerb, RunState, TaskEnd};
@@ -160,7 +160,8 @@ fn a_worker_that_is_too_old_gets_no_task() {
 #[test]
 fn retries_end_on_a_worker_that_is_slower_than_the_leader() {
     let (mut rig, mut spec) = (Rig::new(&[1], 0), job(1, JobSpec { retries: 2, ..array(6) }));
-    // All tasks fail in the first lane. The second must then close for some retries, while it could still run others.
+    // All tasks fail in the first lane. The second must then close for some retries, while it could
+    // still run others.
     spec.restart.delay_ms = 2_000;
     rig.program = Box::new(|start| match start.attempt {
         1 => (0, TaskEnd::Exit(1)),
@@ -169,7 +170,7 @@ fn retries_end_on_a_worker_that_is_slower_than_the_leader() {
     });
     for _ in 0..600 {
         let workers = std::mem::take(&mut rig.workers);
-        // Any request makes the leader look at the job again.
+        // Any request makes the leader reconcile the job again.
         rig.apply("work", spec.clone());
         rig.pass(100);
         rig.workers = workers;

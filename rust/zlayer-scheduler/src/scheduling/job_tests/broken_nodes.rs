@@ -1,4 +1,4 @@
-//! Nodes on which the tasks of a run fail, while they succeed on others.
+//! Tests of nodes on which a run's tasks fail, while they succeed on other nodes.
 
 use zlayer_core::job::{JobSpec, JobVerb, RunState, TaskEnd};
 use zlayer_core::record::{Liveness, NodeId, Reason};
@@ -14,7 +14,8 @@ fn missing() -> TaskEnd {
     TaskEnd::NotStarted("no such program".into())
 }
 
-/// Make nodes of one core. Tasks end like this at once on the `broken` ones, and succeed after `task_ms` on the others.
+/// Create nodes with one core each. Tasks end with `end` immediately on the `broken` nodes, and
+/// succeed after `task_ms` on the others.
 fn fleet(nodes: usize, broken: &[NodeId], end: TaskEnd, task_ms: u64) -> Rig {
     let (mut rig, broken) = (Rig::new(&vec![1; nodes], 0), broken.to_vec());
     rig.program = Box::new(move |start| {

@@ -1,4 +1,4 @@
-//! A change costs what it changes: which services the planner looks at, and when.
+//! Tests that the planner reconciles only the services that a change affects.
 
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::NodeId;
@@ -15,7 +15,8 @@ fn apply(replicas: u32) -> ServiceVerb {
     ServiceVerb::Apply { replicas: Some(replicas), spec }
 }
 
-/// Make a cluster of this many nodes, on which the services `a`, `b` and `c` have all their replicas.
+/// Make a cluster of this many nodes, on which the services `a`, `b` and `c` have all their
+/// replicas.
 fn settled(nodes: usize, replicas: u32) -> Rig {
     let mut rig = Rig::new(&vec![1; nodes], 0);
     rig.tick();
@@ -30,7 +31,8 @@ fn first_node(rig: &Rig) -> NodeId {
     *rig.workers.keys().next().unwrap()
 }
 
-/// Look at what is due, up to this weight, and return the names. Nothing has to be committed.
+/// Reconcile the due services, up to this total weight, and return their names. Nothing is
+/// committed.
 fn reconcile_due(rig: &mut Rig, budget: usize) -> Vec<String> {
     let now = MonoMs(rig.now);
     rig.planner.follow(&rig.state, now);
@@ -62,7 +64,7 @@ fn report_reconciles_only_the_services_that_it_changes() {
     assert!(send(&mut rig, node, sick).is_empty());
     assert_eq!(send(&mut rig, node, healthy.clone()), ["a"]);
 
-    // What is not listed has ended.
+    // A replica that is missing from a report has ended.
     let mut short = healthy;
     let fence = short.replicas.pop().unwrap().fence;
     assert_eq!(send(&mut rig, node, short), ["c"]);

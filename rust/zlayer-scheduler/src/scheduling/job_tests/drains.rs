@@ -1,4 +1,4 @@
-//! The preview of a drain agrees with what the drain then does.
+//! Tests that the preview of a drain agrees with what the drain then does.
 
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::NodeId;
@@ -17,7 +17,7 @@ fn plain(nodes: &[NodeId]) -> DrainQuery {
     DrainQuery { nodes: nodes.to_vec(), ..DrainQuery::default() }
 }
 
-/// Return the replicas that the preview lists as down, or as awaited.
+/// Return the replicas that the preview lists as down, or with `down` false, as blocking the drain.
 fn listed(rig: &mut Rig, query: &DrainQuery, down: bool) -> Vec<String> {
     let now = rig.follow();
     let items = rig.planner.preview_drain(&rig.state, query, now).unwrap().items.into_iter();

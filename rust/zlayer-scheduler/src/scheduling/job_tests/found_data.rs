@@ -1,4 +1,5 @@
-//! Data that the log has no volume for: after a restore, a new enrolment, or a changed declaration.
+//! Tests of found data: volume copies without a record in the log, after a restore, a new
+//! enrolment, or a changed declaration.
 
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::NodeId;

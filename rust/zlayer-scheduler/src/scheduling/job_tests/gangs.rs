@@ -1,4 +1,4 @@
-//! Gangs start, fail and succeed as a whole.
+//! Tests that gangs start, fail and succeed as a whole.
 
 use zlayer_core::assignment::{Desired, Update};
 use zlayer_core::command::Command;
@@ -76,7 +76,7 @@ fn a_lost_node_costs_no_retry_though_the_other_members_fail_first() {
     assert!(rig.starts.len() == 4 && rig.starts.iter().all(|start| start.attempt == 1));
 }
 
-/// Change what a node has announced.
+/// Change a node's inventory.
 fn change_inventory(rig: &mut Rig, node_id: NodeId, change: impl FnOnce(&mut Inventory)) {
     let mut inventory = rig.state.node(node_id).unwrap().inventory.clone();
     change(inventory.as_mut().unwrap());

@@ -1,7 +1,9 @@
-//! A week of a research group's jobs on 8 nodes of 4 GPUs, through the real planner and in simulated time.
+//! A week of a research group's jobs on 8 nodes of 4 GPUs, through the real planner and in
+//! simulated time.
 //!
-//! It measures *stranded* GPU-hours: those that idle while a job waits which they could serve if they were on one node. The
-//! baseline is the same week with `spread`, which was the default of jobs up to 0.2.0. docs/performance.md has the figures.
+//! It measures *stranded* GPU-hours: GPUs that are idle while a job waits that they could serve if
+//! they were on one node. The baseline is the same week with `spread`, which was the default of
+//! jobs up to 0.2.0. docs/performance.md has the figures.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +20,8 @@ const GPUS: u32 = 4;
 const CORES: u32 = 32;
 const OWNERS: [&str; 6] = ["ada", "bob", "cem", "dee", "eli", "fay"];
 
-/// Each kind of job: how many of a hundred, its GPUs and cores, and its shortest and longest time in minutes.
+/// Each kind of job: its percentage of all jobs, its GPUs and cores, and its shortest and longest
+/// time in minutes.
 const KINDS: [(u64, u32, u32, (u64, u64)); 5] = [
     (30, 1, 4, (10, 60)),
     (30, 1, 4, (60, 720)),
@@ -109,7 +112,7 @@ fn stranded(jobs: &[Submission], affinity: Affinity) -> f64 {
     sum as f64 / HOUR as f64
 }
 
-/// Go on until the planner has nothing more to decide.
+/// Tick until the planner has nothing more to decide.
 fn settle(rig: &mut Rig) {
     let mut quiet = 0;
     while quiet < 2 {
@@ -118,7 +121,8 @@ fn settle(rig: &mut Rig) {
     }
 }
 
-/// Print the figures of some weeks at one load, and return the share of the baseline that is left.
+/// Print the figures of some weeks at one load, and return the ratio of stranded hours to the
+/// baseline.
 #[allow(clippy::print_stdout, reason = "it prints its figures")]
 fn compare(weeks: u64, load: u64) -> f64 {
     let (mut all_spread, mut all_auto) = (0.0, 0.0);
@@ -139,7 +143,7 @@ fn compare(weeks: u64, load: u64) -> f64 {
     auto / spread
 }
 
-/// The goal is a ratio of 0.5. This week has 0.53, so the bound only keeps what has been reached.
+/// The goal is a ratio of 0.5. This week has 0.53, so the bound only guards against regressions.
 #[test]
 #[ignore = "a benchmark of some 20 seconds; it prints the figure of the manual"]
 fn one_week_strands_fewer_gpu_hours_than_with_spread() {

@@ -1,4 +1,4 @@
-//! Placement that keeps GPUs usable, and the label of their model.
+//! Tests of placement that keeps GPUs usable, and of the label for the GPU model.
 
 use zlayer_core::command::Command;
 use zlayer_core::job::RunState;

@@ -1,4 +1,5 @@
-//! Random histories of faults. The control state checks after each entry that every task is in one place.
+//! Random histories of faults. The control state checks after each entry that every task is in one
+//! place.
 
 use std::collections::BTreeSet;
 

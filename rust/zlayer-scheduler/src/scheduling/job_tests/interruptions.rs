@@ -1,4 +1,4 @@
-//! Tasks that are ended from outside: none has succeeded, and each starts again under a higher fence.
+//! Tests that an interrupted task never counts as succeeded, and restarts under a higher fence.
 
 use zlayer_core::command::Command;
 use zlayer_core::events::record::EventKind;
@@ -8,7 +8,8 @@ use zlayer_core::time::UnixMs;
 
 use super::rig::{Rig, array, gang, job};
 
-/// Make a cluster of three nodes whose workers report a task that they stop as succeeded, as those of level 4 may.
+/// Make a cluster of three nodes whose workers report a task that they stop as succeeded, as those
+/// of level 4 may.
 fn with_old_workers(task_ms: u64) -> Rig {
     let mut rig = Rig::new(&[], task_ms);
     for _ in 0..3 {

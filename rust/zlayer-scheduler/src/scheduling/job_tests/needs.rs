@@ -1,4 +1,4 @@
-//! Runs and versions that wait for their needs, and the addresses of needed services.
+//! Tests of runs and versions that wait for their needs, and of the addresses of needed services.
 
 use zlayer_core::command::Command;
 use zlayer_core::job::{JobSpec, JobVerb, RunState, TaskEnd};

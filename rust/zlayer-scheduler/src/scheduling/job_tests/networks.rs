@@ -1,4 +1,4 @@
-//! Private networks: addresses, the maps of nodes, and what is refused.
+//! Tests of private networks: addresses, the maps of nodes, and rejected declarations.
 
 use core::net::Ipv4Addr;
 use std::collections::BTreeSet;
@@ -84,7 +84,7 @@ fn addresses(rig: &Rig, name: &str) -> Vec<Ipv4Addr> {
     replicas.map(|(_, replica)| reachability.address_of(replica).parse().unwrap()).collect()
 }
 
-/// Return the address that a name has on a node, and where that leads.
+/// Return the address that a name resolves to on a node, and its targets.
 fn resolve(rig: &Rig, node: NodeId, name: &str) -> (Ipv4Addr, Vec<Ipv4Addr>) {
     let NetworkMap { networks, services, .. } = map(rig, node);
     let address = networks["shop"].names[name];

@@ -1,4 +1,4 @@
-//! Colleagues in one project, whose jobs have the same names.
+//! Tests of several owners in one project, whose jobs have the same names.
 
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::events::record::EventKind;

@@ -1,4 +1,4 @@
-//! The policy of a project: longest time, defaults, the quota of each owner, and settings that were withdrawn.
+//! Tests of a project's policy: time limit, defaults, owner quotas, and changed settings.
 
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::job::{JobSpec, JobVerb, RunState};

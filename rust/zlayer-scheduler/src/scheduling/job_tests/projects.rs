@@ -1,4 +1,4 @@
-//! Projects: what they admit, whose runs may be ended, and what they keep apart.
+//! Tests of projects: which declarations they admit, and their isolation from each other.
 
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::job::{JobSpec, JobVerb};

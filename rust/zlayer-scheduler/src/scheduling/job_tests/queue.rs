@@ -1,4 +1,4 @@
-//! Who gets room first.
+//! Tests of the order in which waiting work gets capacity.
 
 use zlayer_core::job::{JobSpec, RunState, TaskEnd};
 use zlayer_core::rollout::Order;
@@ -51,7 +51,8 @@ fn a_stream_of_small_jobs_does_not_starve_a_gang() {
     rig.finish("small-29", 10_000);
 }
 
-/// Make a node of four cores whose lanes are slow to stop, with a large run that waits among small ones.
+/// Make a node of four cores whose lanes are slow to stop, with a large run that waits among small
+/// ones.
 fn crowded(stop_ms: u64, large: &Spec) -> Rig {
     let mut rig = Rig::new(&[4], 300);
     rig.workers.values_mut().for_each(|worker| worker.stop_ms = stop_ms);
@@ -99,7 +100,8 @@ fn small_jobs_backfill_capacity_that_a_waiting_run_does_not_need() {
     assert_eq!(rig.run("train").state(), RunState::Queued);
 }
 
-/// Make a gang wait for the node of `brief`. Its other node has two cores to spare: `last` has one, and `next` wants both.
+/// Make a gang wait for the node of `brief`. Its other node has two cores to spare: `last` has one,
+/// and `next` wants both.
 fn with_contested_cores(preemptible: bool) -> Rig {
     let mut rig = Rig::new(&[3], 0);
     rig.program = Box::new(|start| {

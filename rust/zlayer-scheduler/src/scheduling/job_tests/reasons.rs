@@ -1,4 +1,4 @@
-//! What services and runs say while they wait for room.
+//! Tests of the reasons that services and runs show while they wait for capacity.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Applications: releases, their failures, rollbacks and removal.
+//! Tests of applications: releases, their failures, rollbacks and removal.
 
 use std::collections::BTreeSet;
 
@@ -215,7 +215,7 @@ fn rollbacks_go_back_past_releases_that_changed_nothing_and_never_forward() {
     assert_eq!(running(&rig), "api=1 worker=1");
     assert!(roll_back(&mut rig, None).unwrap_err().contains("no earlier release that differs"));
     assert!(roll_back(&mut rig, Some(1)).unwrap_err().contains("as in release 1 already"));
-    // Neither the versions of the service nor the releases that are kept reach back that far by their age.
+    // By now, both the service's versions and the retained releases are all newer than release 1.
     for _ in 0..=RELEASES_KEPT {
         begin(&mut rig, &[("api", service("4")), ("worker", service("1"))]);
         rig.pass(600);

@@ -1,4 +1,4 @@
-//! Which versions get the exact rules for their packages, and the check of their route, through an upgrade.
+//! Tests of which versions get `exact_requirements` and `reachable_route` during an upgrade.
 
 use zlayer_core::command::Command;
 use zlayer_core::resources::PortDemand;

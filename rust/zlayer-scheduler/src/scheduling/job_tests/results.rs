@@ -1,4 +1,4 @@
-//! Files that tasks leave, outputs that wait or are gone, and how long they keep a run.
+//! Tests of the files and outputs that tasks leave, and of how long they keep a run from expiring.
 
 use zlayer_core::access::scope::Scope;
 use zlayer_core::events::record::EventKind;

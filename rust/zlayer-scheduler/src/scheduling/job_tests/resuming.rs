@@ -1,4 +1,4 @@
-//! Going on instead of starting over: checkpoints, runs of only some tasks, and retries through a pipeline.
+//! Tests of resuming work: checkpoints, runs of only some tasks, and retries through a pipeline.
 
 use zlayer_core::job::{JobSpec, JobVerb, Only, RESUME_LEVEL, RunState, TaskEnd};
 use zlayer_core::record::NodeId;

@@ -1,4 +1,5 @@
-//! Workers that have long been gone are removed, but never on doubt, and never from under their work.
+//! Tests that long-gone workers are removed, unless the time is uncertain or they may still run
+//! replicas.
 
 use zlayer_core::command::Command;
 use zlayer_core::record::{Labels, Liveness, NodeId, Reason};
@@ -10,7 +11,8 @@ use super::rig::{Rig, array, job};
 const HOUR: u64 = 3_600_000;
 const DAY: u64 = 24 * HOUR;
 
-/// Worker 1000 was lost with a task, 1001 was lost idle, 1002 has left and 1003 is ready; node 1 is a server's, and has left.
+/// Worker 1000 was lost with a task, 1001 was lost idle, 1002 has left and 1003 is ready; node 1 is
+/// a server's, and has left.
 fn fleet() -> Rig {
     let mut rig = Rig::new(&[1], DAY);
     rig.apply("work", job(1, array(1)));

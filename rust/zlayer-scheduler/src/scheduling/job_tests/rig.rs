@@ -1,4 +1,4 @@
-//! A leader, its log and some workers, in steps of a few milliseconds.
+//! The test rig: a leader, its log and model workers, advanced in ticks of a few milliseconds.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use zlayer_core::time::{MonoMs, UnixMs};
 use super::worker::{Program, Start, Worker};
 use crate::scheduling::{Decision, NodeReport, Planner, ServiceRequest, Undecided};
 
-/// Length of a step, milliseconds. A decision takes one to be committed.
+/// Length of a tick, in milliseconds. A decision takes one tick to be committed.
 pub(super) const TICK: u64 = 20;
 
 pub(super) struct Rig {
@@ -31,7 +31,7 @@ pub(super) struct Rig {
     pub(super) program: Program,
     pub(super) starts: Vec<Start>,
     pub(super) proposed: Vec<Decision>,
-    /// Who makes the requests, and whether they are forced.
+    /// The actor of requests, and whether they are forced.
     pub(super) caller: (&'static str, bool),
     /// The whole state is checked after each entry. That is too slow for a long history.
     pub(super) checks_state: bool,
@@ -56,7 +56,7 @@ pub(super) fn gpu_job(cores: u32, gpus: u32) -> Spec {
     spec
 }
 
-/// Declare a service whose replicas take this many cores each, and count as soon as they are healthy.
+/// Declare a service whose replicas take this many cores each, with `update.healthy_for` set to 0.
 pub(super) fn quick_service(cores: u32) -> Spec {
     let mut spec = Spec::new(Run::Exec(vec!["serve".into()]));
     spec.place.cpu_millicores = cores * 1_000;
@@ -78,7 +78,7 @@ impl Rig {
         Self::at_level(5, cores, task_ms)
     }
 
-    /// The same, with this active feature level.
+    /// Like [`Rig::new`], with this active feature level.
     pub(super) fn at_level(level: u32, cores: &[u32], task_ms: u64) -> Self {
         let mut rig = Self {
             state: State::new("zl-test".into()),
@@ -178,13 +178,13 @@ impl Rig {
         self.commit(Command::Transition { items: vec![item] });
     }
 
-    /// Start a node with nothing on it.
+    /// Start a node with a fresh worker.
     pub(super) fn revive(&mut self, node: NodeId) {
         self.workers.insert(node, Worker::default());
         self.set_liveness(node, Liveness::Ready, Reason::SessionOpened);
     }
 
-    /// End a node's lease, and everything on it.
+    /// Expire a node's lease, and drop its worker.
     pub(super) fn lose(&mut self, node: NodeId) {
         self.workers.remove(&node);
         self.set_liveness(node, Liveness::Unreachable, Reason::LeaseExpired);
@@ -200,7 +200,8 @@ impl Rig {
         });
     }
 
-    /// Go on with another leader, which has only a snapshot. What was proposed is lost, or committed unnoticed.
+    /// Switch to a new leader, which starts from a snapshot. Pending proposals are lost, or with
+    /// `commits`, committed without its knowledge.
     pub(super) fn fail_over(&mut self, commits: bool) {
         for decision in std::mem::take(&mut self.proposed).into_iter().filter(|_| commits) {
             self.commit(decision.command);
@@ -229,6 +230,7 @@ impl Rig {
         }
     }
 
+    /// Decide on a request and commit it. Return the refusal as text.
     pub(super) fn request(&mut self, name: &str, verb: ServiceVerb) -> Result<(), String> {
         self.commit_proposed();
         self.propose(name, verb)?;
@@ -237,7 +239,7 @@ impl Rig {
         Ok(())
     }
 
-    /// Decide on a request, and leave its entry on the way into the log.
+    /// Decide on a request, and leave its entry uncommitted.
     pub(super) fn propose(&mut self, name: &str, verb: ServiceVerb) -> Result<(), String> {
         let (name, actor, force) = (name.to_owned(), self.caller.0.to_owned(), self.caller.1);
         let token = self.state.api_tokens().find(|token| token.name == actor);
@@ -313,11 +315,13 @@ impl Rig {
         worker.tick((&self.state, node, self.now), &self.program, &mut self.starts)
     }
 
+    /// Tick for this many milliseconds.
     pub(super) fn pass(&mut self, ms: u64) {
         (0..ms / TICK).for_each(|_| self.tick());
     }
 
-    /// Go on until a job has no run and no lane left to wait for; that must be within this time.
+    /// Tick until a job has no unfinished run and no lane, and return its newest run. Panics after
+    /// `within_ms`.
     #[track_caller]
     pub(super) fn finish(&mut self, name: &str, within_ms: u64) -> RunRecord {
         let end = self.now + within_ms;

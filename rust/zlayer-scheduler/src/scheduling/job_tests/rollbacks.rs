@@ -1,4 +1,4 @@
-//! Rollbacks that name no version.
+//! Tests of rollbacks without an explicit version.
 
 use zlayer_core::rollout::Phase;
 use zlayer_core::service::{Rollback, Run, ServiceRecord, ServiceVerb, Spec, VERSIONS_KEPT};
@@ -16,7 +16,8 @@ fn running(rig: &Rig) -> String {
     words.concat()
 }
 
-/// Carry out a word: a capital applies that release, `!` one that fits on no node, and `?` one whose need is stopped.
+/// Carry out one step of a history. A capital letter applies that version, `!` a version that fits
+/// on no node, and `?` a version whose need is stopped.
 fn carry_out(rig: &mut Rig, word: &str) -> Result<(), String> {
     let mut spec = Spec::new(Run::Exec(vec![word.into()]));
     (spec.update.healthy_for_ms, spec.update.healthy_within_ms) = (40, 400);

@@ -1,4 +1,4 @@
-//! Routes that move between the services of a release, or fall to a shorter path.
+//! Tests of routes that move between the services of a release, or fall back to a shorter path.
 
 use zlayer_core::application::ReleaseState;
 use zlayer_core::resources::PortDemand;

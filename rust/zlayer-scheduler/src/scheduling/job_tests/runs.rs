@@ -1,4 +1,4 @@
-//! Where runs come from and where they go: verbs, schedules, retention and restores.
+//! Tests of the lifecycle of runs: verbs, schedules, retention and restores.
 
 use zlayer_core::events::record::EventKind;
 use zlayer_core::job::{COUNT_MAX, JobSpec, JobVerb, RunState, TaskEnd};
@@ -163,7 +163,7 @@ fn finished_jobs_are_not_reconciled_again() {
     rig.apply("old", job(1, JobSpec { temporary: true, ..array(1) }));
     rig.pass(1_000);
     rig.planner.take_changed(&rig.state, MonoMs(rig.now), |_| true);
-    // Both are decided on with one id.
+    // Both new jobs are planned with the same provisional id.
     for name in ["a", "b"] {
         let spec = Box::new(job(1, array(1)));
         rig.propose(name, ServiceVerb::Apply { replicas: None, spec }).unwrap();

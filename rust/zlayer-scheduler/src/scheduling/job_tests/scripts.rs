@@ -1,4 +1,5 @@
-//! What batch scripts rely on: needs that do not ask for success, lists of nodes, and a secret that belongs to its job.
+//! Tests of the features that batch scripts rely on: needs on any end of a run, lists of nodes, and
+//! secrets that belong to a job.
 
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::job::{JobSpec, JobVerb, NeededEnd, RunState, TaskEnd};

@@ -1,4 +1,5 @@
-//! Services beside the jobs: changes that take several entries, and how often waiting ones are looked at.
+//! Tests of services: changes that take several entries, and how often waiting services are
+//! reconciled.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -129,7 +130,8 @@ fn a_failing_version_ends_a_large_change_even_during_a_commit() {
     assert!(placed(&rig).values().sum::<usize>() <= 2 * STARTS_MAX);
 }
 
-/// Let time pass without reports until the planner decides something; return the time that it took, and the number of looks.
+/// Let time pass without reports until the planner decides something. Return the elapsed time and
+/// the number of reconciliations.
 fn until_decision(rig: &mut Rig, longest_ms: u64) -> (u64, usize) {
     let (begin, mut polls) = (rig.now, 0);
     while rig.now - begin < longest_ms && decide(rig).is_none() {
@@ -186,17 +188,17 @@ fn update_that_waits_for_a_silent_worker_is_reconciled_rarely() {
     rig.set_liveness(node, Liveness::Suspect, Reason::ConnectionLost);
     declare(&mut rig, "new", 1);
     rig.pass(11_000);
-    // Count from a look on.
+    // Start counting right after a reconciliation.
     until_decision(&mut rig, 1);
     assert_eq!(until_decision(&mut rig, 1_000_000), (1_000_000, 100));
 
-    // A node with new room is no reason for a look.
+    // A node with new capacity does not trigger a reconciliation.
     rig.add_node(1, Some(4));
     let now = MonoMs(rig.now - 1);
     rig.planner.follow(&rig.state, now);
     assert!(rig.planner.take_due(&rig.state, now).is_empty());
 
-    // The worker's return is: its replica is gone.
+    // The worker's return does trigger one, and its replica is gone.
     rig.revive(node);
     let revision = rig.state.assignments(node).unwrap().revision();
     let report = NodeReport { revision, ..NodeReport::default() };

@@ -1,4 +1,4 @@
-//! Which replicas count as ready.
+//! Tests of which replicas count as serving.
 
 use zlayer_core::record::{Liveness, Reason};
 use zlayer_core::rollout::{Order, Phase};
@@ -70,7 +70,8 @@ fn surplus_replica_serves_but_its_service_is_degraded_and_not_done() {
     );
 }
 
-/// Pass time while the worker reports that the replica with this fence is healthy, and restarts every two seconds.
+/// Pass time while the worker reports that the replica with this fence is healthy, and restarts
+/// every two seconds.
 fn crash_loop(rig: &mut Rig, fence: u64, seconds: u32) {
     let mut worker = rig.workers.remove(&1_000).unwrap();
     for _ in 0..seconds * 10 {

@@ -1,4 +1,4 @@
-//! Shared volumes: all their users run on one node, or not at all.
+//! Tests of shared volumes: all their users run on one node, or not at all.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Quotas, preemption, usage, and what the queue shows.
+//! Tests of quotas, preemption, usage and the listing of the queue.
 
 use zlayer_core::command::Command;
 use zlayer_core::job::{JobSpec, JobVerb, RunState, TaskEnd};
@@ -111,7 +111,8 @@ fn only_as_much_is_preempted_as_is_needed_and_it_costs_no_retry() {
     }
 }
 
-/// Restart a service on a node that a run could have only if the service left. Return the starts of the task beside it.
+/// Restart a service on a node that a run could have only if the service left. Return the starts of
+/// the task beside it.
 fn starts_beside_a_restart(affinity: Affinity) -> Vec<u32> {
     let (mut rig, mut database) = (busy(&[2]), quick_service(1));
     database.place.affinity = affinity;

@@ -1,4 +1,4 @@
-//! Cancelling, requeuing and needing single tasks, and the count of their restarts.
+//! Tests of cancelling, requeuing and needing single tasks, and of their restart counts.
 
 use proptest::prelude::*;
 use zlayer_core::command::Command;

@@ -1,4 +1,4 @@
-//! Workers that hold their leases but do no work, and guards that die.
+//! Tests of workers that hold their leases but make no progress, and of guards that die.
 
 use zlayer_core::command::Command;
 use zlayer_core::events::incident::{DeferredDeletion, GuardDeath, Incident, Stall};
@@ -24,7 +24,8 @@ fn service() -> Spec {
     Spec::new(Run::Exec(vec!["serve".into()]))
 }
 
-/// Make a cluster whose first worker hangs with a task that it has not taken up. Return that worker too.
+/// Create a cluster whose first worker hangs before it has acknowledged a task. Return that worker
+/// too.
 fn frozen(level: u32, cores: &[u32]) -> (Rig, Worker) {
     let mut rig = Rig::at_level(level, cores, 1_000);
     rig.tick();
@@ -56,7 +57,8 @@ fn send(rig: &mut Rig, report: &NodeReport) {
     rig.planner.take_reports(&rig.state, now, &[(FIRST, report.clone())]);
 }
 
-/// Make a cluster with a service on the first node, whose reports the test sends. Return its last one too.
+/// Create a cluster with a service on the first node, whose reports the test sends itself. Return
+/// that node's last report too.
 fn serving() -> (Rig, NodeReport) {
     let mut rig = Rig::at_level(8, &[2, 2], 0);
     rig.apply("web", service());
@@ -86,7 +88,7 @@ fn worker_is_stalled_from_30_s_after_an_assignment_until_it_acknowledges_it() {
 fn a_worker_of_a_large_fleet_has_time_to_reconnect_before_it_is_stalled() {
     let (mut rig, _) = frozen(7, &[4]);
     rig.checks_state = false;
-    // So many reconnect within 4 s.
+    // The reconnects of this many workers are spread over 4 s.
     for _ in 0..2_000 {
         rig.add_node(1, Some(7));
     }

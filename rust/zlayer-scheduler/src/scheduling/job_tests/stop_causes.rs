@@ -1,4 +1,5 @@
-//! The cause of a stop reaches the worker, the events and the records that outlast the replica.
+//! Tests that the cause of a stop reaches the worker, the events and the records of former
+//! replicas.
 
 use zlayer_core::command::Command;
 use zlayer_core::events::record::EventKind;

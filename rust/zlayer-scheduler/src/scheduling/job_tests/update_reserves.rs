@@ -1,4 +1,4 @@
-//! An update keeps the capacity that its successors and its rollback need.
+//! Tests that an update keeps the capacity that its successors and its rollback need.
 
 use zlayer_core::rollout::{Order, Phase};
 use zlayer_core::service::{ServiceVerb, Spec};

@@ -1,4 +1,4 @@
-//! The warnings about volumes that a declaration or a release leaves unused.
+//! Tests of the warnings about volumes that a declaration or a release leaves unused.
 
 use super::releases::{SHOP, newest_cluster, release, release_verb, request_app, service};
 use super::rig::Rig;
@@ -121,7 +121,8 @@ fn a_shared_volume_is_unused_only_when_its_last_user_drops_it() {
 
 #[test]
 fn no_command_copies_the_data_of_another_application() {
-    // The volume of the application `blog`, whether that is removed, and the volumes of two releases of the shop.
+    // The volume of the application `blog`, whether that is removed, and the volumes of two
+    // releases of the shop.
     for (blogs, is_removed, first, second) in [
         ("posts", true, None, "orders"),
         ("data", true, Some("data"), "orders"),

@@ -1,4 +1,4 @@
-//! Slots with named volumes: they run where their data is, alone, or not at all.
+//! Tests of named volumes: a slot runs only on the node that has its data, and never twice.
 
 use std::collections::BTreeMap;
 
@@ -58,7 +58,7 @@ fn a_slot_waits_for_a_removed_node_until_its_volume_is_removed() {
     assert_ne!(settled(&mut rig)[0].0, node);
 }
 
-/// A cluster of level 6 whose worker knows no identities, as during an upgrade.
+/// Create a cluster of level 6 whose worker predates volume identities, as during an upgrade.
 fn upgraded() -> (Rig, NodeId) {
     let (mut rig, node) = running();
     rig.commit(Command::RaiseFeatureLevel { to: 6 });

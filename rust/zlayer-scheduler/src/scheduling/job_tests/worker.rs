@@ -1,4 +1,4 @@
-//! A worker that runs lanes as the protocol asks.
+//! A model worker that runs lanes according to the protocol.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,15 +43,16 @@ struct RunningLane {
 #[derive(Default)]
 pub(super) struct Worker {
     lanes: BTreeMap<u64, RunningLane>,
-    /// No lane can be started, for this reason.
+    /// If set, no lane starts, and each is reported with this status.
     pub(super) refusal: Option<ReplicaStatus>,
-    /// It reports a task that it stops as succeeded.
+    /// Whether it reports a stopped task as succeeded.
     pub(super) takes_stop_for_success: bool,
-    /// It reports the outputs and the checkpoint of each attempt. Their hash is the lane's fence, and their size the task's index.
+    /// Whether it reports the outputs and the checkpoint of each attempt. Their hash is the lane's
+    /// fence, and their size the task's index.
     pub(super) stores: bool,
     /// Time that a lane takes to stop.
     pub(super) stop_ms: u64,
-    /// What it reports of its disk.
+    /// The volumes that it reports.
     pub(super) volumes: Vec<DiskVolume>,
 }
 
