@@ -14,8 +14,11 @@ const BOB: Member<'_> = Member { name: "bob", user: Some("u-bob") };
 
 fn create(rig: &mut Rig, name: &str, user: &str, project: Option<&str>) -> Outcome {
     let secret = ApiSecret { hash: format!("{:064x}", rig.entries), expires_ms: None };
-    let (name, user, project) = (name.into(), Some(user.into()), project.map(str::to_owned));
-    let (scope, grants) = (ApiScope::Operate, Vec::new());
+    let name = name.into();
+    let user = Some(user.into());
+    let project = project.map(str::to_owned);
+    let scope = ApiScope::Operate;
+    let grants = Vec::new();
     rig.commit(Command::CreateApiToken { name, scope, grants, project, user, secret })
 }
 
@@ -103,8 +106,8 @@ fn member_can_exec_only_into_lanes_of_its_own_runs() {
         rig.apply("lab..train", job(1, array(1)));
         rig.finish("lab..train", 1_000);
     }
-    let (train, [first, second]) =
-        (rig.state.service("lab..train").unwrap(), [0, 1].map(|index| rig.starts[index].fence));
+    let train = rig.state.service("lab..train").unwrap();
+    let [first, second] = [0, 1].map(|index| rig.starts[index].fence);
     assert_eq!(ADA.check_entry(train, first), Ok(Some(vec![first])));
     assert_eq!(BOB.check_entry(train, second), Ok(Some(vec![second])));
     let namesake = Member { user: Some("other"), ..ADA };

@@ -159,7 +159,8 @@ fn a_worker_that_is_too_old_gets_no_task() {
 
 #[test]
 fn retries_end_on_a_worker_that_is_slower_than_the_leader() {
-    let (mut rig, mut spec) = (Rig::new(&[1], 0), job(1, JobSpec { retries: 2, ..array(6) }));
+    let mut rig = Rig::new(&[1], 0);
+    let mut spec = job(1, JobSpec { retries: 2, ..array(6) });
     // All tasks fail in the first lane. The second must then close for some retries, while it could
     // still run others.
     spec.restart.delay_ms = 2_000;

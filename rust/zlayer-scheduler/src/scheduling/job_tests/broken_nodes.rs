@@ -17,7 +17,8 @@ fn missing() -> TaskEnd {
 /// Create nodes with one core each. Tasks end with `end` immediately on the `broken` nodes, and
 /// succeed after `task_ms` on the others.
 fn fleet(nodes: usize, broken: &[NodeId], end: TaskEnd, task_ms: u64) -> Rig {
-    let (mut rig, broken) = (Rig::new(&vec![1; nodes], 0), broken.to_vec());
+    let mut rig = Rig::new(&vec![1; nodes], 0);
+    let broken = broken.to_vec();
     rig.program = Box::new(move |start| {
         if broken.contains(&start.node) { (0, end.clone()) } else { (task_ms, TaskEnd::Succeeded) }
     });

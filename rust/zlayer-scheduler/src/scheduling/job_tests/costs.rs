@@ -75,7 +75,8 @@ fn report_reconciles_only_the_services_that_it_changes() {
 fn repeated_report_is_processed_after_a_node_was_lost() {
     let mut rig = settled(2, 4);
     let node = first_node(&rig);
-    let (healthy, now) = (rig.report_of(node), MonoMs(rig.now));
+    let healthy = rig.report_of(node);
+    let now = MonoMs(rig.now);
     let ready = |rig: &Rig| Tally::of(&rig.planner, rig.state.service("b").unwrap(), now).ready;
     rig.lose(node);
     assert_eq!(reconcile_due(&mut rig, usize::MAX), ["a", "b", "c"]);
@@ -172,10 +173,12 @@ fn all_services_are_reconciled_once_when_volumes_get_identities() {
 
 #[test]
 fn a_tally_is_kept_until_its_service_changes() {
-    let (mut rig, mut tallies) = (settled(2, 4), Tallies::default());
+    let mut rig = settled(2, 4);
+    let mut tallies = Tallies::default();
     let mut counted = |rig: &Rig| {
         let is_counted = |name: &&str| {
-            let (service, now) = (rig.state.service(name).unwrap(), MonoMs(rig.now));
+            let service = rig.state.service(name).unwrap();
+            let now = MonoMs(rig.now);
             let (tally, is_counted) = tallies.get(&rig.planner, service, now);
             assert_eq!(tally, Tally::of(&rig.planner, service, now));
             is_counted

@@ -60,7 +60,8 @@ fn preview_lists_exactly_the_replicas_that_go_down() {
         (false, true, true, &[]),
     ] {
         let mut rig = Rig::at_level(7, &[8], 0);
-        let (mut first, mut pinned) = (quick_service(1), quick_service(1));
+        let mut first = quick_service(1);
+        let mut pinned = quick_service(1);
         first.update.order = Order::StopFirst;
         pinned.place.affinity = Affinity::Pin;
         rig.roll_out("first", 1, first);

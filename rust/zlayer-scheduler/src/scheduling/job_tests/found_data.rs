@@ -28,7 +28,8 @@ fn declare(name: &str, shared: bool) -> ServiceVerb {
 }
 
 fn copy(shared: bool) -> DiskVolume {
-    let (service, name) = (if shared { "_data" } else { "db" }.into(), "data".into());
+    let service = if shared { "_data" } else { "db" }.into();
+    let name = "data".into();
     DiskVolume { service, slot: 0, name, id: 7, superseded_at: None, is_staged: false }
 }
 

@@ -50,7 +50,8 @@ fn draw(seed: u64, load: u64) -> Vec<Submission> {
             state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (state >> 24) % bound
     };
-    let (mut jobs, mut asked) = (Vec::new(), 0);
+    let mut jobs = Vec::new();
+    let mut asked = 0;
     while asked < u64::from(NODES * GPUS) * WEEK * load / 100 {
         let mut kinds = KINDS.iter().flat_map(|kind| (0..kind.0).map(move |_| kind));
         let &(_, gpus, cores, (shortest, longest)) = kinds.nth(below(100) as usize).unwrap();
@@ -75,8 +76,10 @@ fn stranded(jobs: &[Submission], affinity: Affinity) -> f64 {
     let times: Vec<u64> = jobs.iter().map(|job| job.takes_ms).collect();
     rig.program = Box::new(move |start| (times[job_number(&start.job)], TaskEnd::Succeeded));
     // The numbers of the jobs that wait, and the node and the end of each that runs.
-    let (mut waiting, mut running) = (Vec::<usize>::new(), BTreeMap::<usize, (NodeId, u64)>::new());
-    let (mut next, mut sum) = (0, 0);
+    let mut waiting = Vec::<usize>::new();
+    let mut running = BTreeMap::<usize, (NodeId, u64)>::new();
+    let mut next = 0;
+    let mut sum = 0;
     loop {
         let before = rig.now;
         let arrival = jobs.get(next).map(|job| job.at);
@@ -85,7 +88,8 @@ fn stranded(jobs: &[Submission], affinity: Affinity) -> f64 {
         for (number, (node, _)) in &running {
             free.entry(*node).and_modify(|free| *free -= jobs[*number].gpus);
         }
-        let (idle, most_on_one_node) = (free.values().sum::<u32>(), *free.values().max().unwrap());
+        let idle = free.values().sum::<u32>();
+        let most_on_one_node = *free.values().max().unwrap();
         let is_stranded = waiting
             .iter()
             .any(|number| (most_on_one_node + 1..=idle).contains(&jobs[*number].gpus));
@@ -96,7 +100,8 @@ fn stranded(jobs: &[Submission], affinity: Affinity) -> f64 {
             let mut spec = gpu_job(jobs[next].cores, jobs[next].gpus);
             spec.job =
                 Some(Box::new(JobSpec { temporary: true, keep_for_ms: 1, ..JobSpec::default() }));
-            (spec.place.affinity, rig.caller) = (affinity, (jobs[next].owner, false));
+            spec.place.affinity = affinity;
+            rig.caller = (jobs[next].owner, false);
             rig.apply(&next.to_string(), spec);
             waiting.push(next);
             next += 1;
@@ -125,17 +130,21 @@ fn settle(rig: &mut Rig) {
 /// baseline.
 #[allow(clippy::print_stdout, reason = "it prints its figures")]
 fn compare(weeks: u64, load: u64) -> f64 {
-    let (mut all_spread, mut all_auto) = (0.0, 0.0);
+    let mut all_spread = 0.0;
+    let mut all_auto = 0.0;
     for seed in 1..=weeks {
         let jobs = draw(seed, load);
-        let (spread, auto) = (stranded(&jobs, Affinity::Spread), stranded(&jobs, Affinity::Auto));
+        let spread = stranded(&jobs, Affinity::Spread);
+        let auto = stranded(&jobs, Affinity::Auto);
         println!(
             "load {load}%, seed {seed}, {} jobs: spread {spread:.0}, auto {auto:.0}",
             jobs.len()
         );
-        (all_spread, all_auto) = (all_spread + spread, all_auto + auto);
+        all_spread += spread;
+        all_auto += auto;
     }
-    let (spread, auto) = (all_spread / weeks as f64, all_auto / weeks as f64);
+    let spread = all_spread / weeks as f64;
+    let auto = all_auto / weeks as f64;
     println!(
         "load {load}%, a mean week: spread {spread:.0}, auto {auto:.0}, ratio {:.2}",
         auto / spread

@@ -34,7 +34,8 @@ fn small_gpu_tasks_are_packed_to_leave_a_node_for_a_large_one() {
 #[test]
 fn job_without_gpus_uses_a_gpu_node_only_when_the_others_are_full() {
     let mut rig = Rig::at_level(6, &[], 600_000);
-    let (card, plain) = (rig.add_gpu_node(4, 2, ""), rig.add_gpu_node(4, 0, ""));
+    let card = rig.add_gpu_node(4, 2, "");
+    let plain = rig.add_gpu_node(4, 0, "");
     let nodes = ["a", "b", "c"].map(|name| start(&mut rig, name, gpu_job(2, 0)));
     assert_eq!(nodes, [plain, plain, card]);
 }
@@ -58,7 +59,8 @@ fn a_job_from_before_the_upgrade_keeps_spread_until_its_file_changes() {
 
 #[test]
 fn a_job_that_names_zones_is_spread_over_them() {
-    let (mut rig, mut spec) = (Rig::at_level(6, &[4], 20), gpu_job(1, 1));
+    let mut rig = Rig::at_level(6, &[4], 20);
+    let mut spec = gpu_job(1, 1);
     spec.place.over = "zone".into();
     rig.apply("train", spec);
     assert_eq!(affinity(&rig, "train"), Affinity::Spread);
@@ -66,7 +68,8 @@ fn a_job_that_names_zones_is_spread_over_them() {
 
 #[test]
 fn a_selector_finds_the_model_of_a_nodes_gpus() {
-    let (mut rig, mut spec) = (Rig::at_level(6, &[], 600_000), gpu_job(1, 1));
+    let mut rig = Rig::at_level(6, &[], 600_000);
+    let mut spec = gpu_job(1, 1);
     let nodes = ["T4", "L40S"].map(|model| rig.add_gpu_node(4, 1, model));
     spec.place.selector = "zlayer.io/gpu-model=L40S".parse().unwrap();
     assert_eq!(start(&mut rig, "train", spec), nodes[1]);
@@ -85,7 +88,8 @@ fn oversized_run_reports_node_size_rather_than_quota() {
     start(&mut rig, "lab..small", gpu_job(1, 1));
     rig.apply("lab..large", gpu_job(1, 3));
     rig.pass(200);
-    let (service, avoid) = (rig.state.service("lab..large").unwrap(), &[].into());
+    let service = rig.state.service("lab..large").unwrap();
+    let avoid = &[].into();
     let wanted =
         Wanted { service, spec: service.spec(1).unwrap(), slots: &[], run: Some(1), avoid };
     let reason = rig.planner.fleet().shortage(&wanted).unwrap().to_string();

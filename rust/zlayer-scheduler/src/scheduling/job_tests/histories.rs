@@ -67,7 +67,8 @@ proptest! {
         }
         for (name, _, spec) in jobs {
             prop_assert_eq!(rig.finish(name, 30_000).state(), RunState::Succeeded);
-            let (starts, mut again) = (rig.starts_of(name), BTreeSet::new());
+let starts = rig.starts_of(name);
+let mut again = BTreeSet::new();
             for start in starts.iter().rev() {
                 let is_last = again.insert((start.task, start.attempt));
                 prop_assert!(is_last || spec.gang || disturbed.contains(&start.node), "{:?}", start);

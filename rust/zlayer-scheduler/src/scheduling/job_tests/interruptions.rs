@@ -161,7 +161,8 @@ fn many_retries_of_short_tasks_take_few_lanes_and_entries() {
     let before = rig.entries;
     let run = rig.finish("many", 5_000);
     assert_eq!((run.state(), rig.starts.len()), (RunState::Succeeded, 20_800));
-    let (entries, lanes) = (rig.entries - before, run.traces.len());
+    let entries = rig.entries - before;
+    let lanes = run.traces.len();
     assert!(entries < 100 && lanes < 25, "{entries} entries, {lanes} lanes");
     assert!(serde_json::to_vec(&run.history).unwrap().len() < 100);
     rig.assert_fences_rise();

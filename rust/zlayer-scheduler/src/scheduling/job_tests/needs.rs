@@ -77,7 +77,8 @@ fn needs_are_started_in_order_through_an_election_at_any_moment() {
                 rig.fail_over(election % 2 == 0);
             }
             rig.tick();
-            let (db, migration) = (rig.state.service("db").unwrap(), rig.run("migrate").state());
+            let db = rig.state.service("db").unwrap();
+            let migration = rig.run("migrate").state();
             assert!(migration == RunState::Queued || !db.rollout.is_updating());
             assert!(migration == RunState::Succeeded || running(&rig).is_empty());
         }
@@ -213,7 +214,8 @@ fn moving_a_needed_service_restarts_its_address_users_once() {
     rig.pass(2_000);
     rig.fail_over(true);
     rig.pass(2_000);
-    let (variables, place) = (web(&rig).address_variables(2), place(&rig));
+    let variables = web(&rig).address_variables(2);
+    let place = place(&rig);
     assert_eq!(Some(&*variables["DB_HOST"]), rig.state.node(place.node).unwrap().address());
     assert_eq!(variables["DB_PORT_SQL"], place.ports[0].to_string());
     assert_eq!((running(&rig), rig.state.service("own").unwrap().newest()), (vec![2], 1));

@@ -22,11 +22,13 @@ const B: NodeId = 1_001;
 const C: NodeId = 1_002;
 
 fn announce(rig: &mut Rig, node_id: NodeId, change: fn(&mut NodeNetwork)) {
-    let (support, range) = (NetworkSupport::Ready, Ipv4Text([10, 199, 0, 0].into()));
+    let support = NetworkSupport::Ready;
+    let range = Ipv4Text([10, 199, 0, 0].into());
     let mut network = NodeNetwork { support, range, port: 3672, key: format!("{node_id:042}A=") };
     change(&mut network);
     let mut inventory = rig.state.node(node_id).unwrap().inventory.clone().unwrap();
-    (inventory.containers, inventory.network) = (ContainerSupport::Images, Some(Box::new(network)));
+    inventory.containers = ContainerSupport::Images;
+    inventory.network = Some(Box::new(network));
     let inventory = Some(inventory);
     assert_eq!(rig.commit(Command::NoteInventory { node_id, inventory }), Outcome::Done);
 }
@@ -72,7 +74,8 @@ fn on_host(port: u16) -> Spec {
 }
 
 fn map(rig: &Rig, node: NodeId) -> NetworkMap {
-    let (around, fleet) = (Neighbourhood::of(&rig.state, node), rig.planner.fleet());
+    let around = Neighbourhood::of(&rig.state, node);
+    let fleet = rig.planner.fleet();
     let endpoints = |service| fleet.reachability.endpoints(service, &fleet.view);
     around.map(&around.services().flat_map(endpoints).collect())
 }
@@ -150,7 +153,8 @@ fn a_name_leads_to_starting_replicas_only_while_there_is_no_endpoint() {
 
 #[test]
 fn published_port_switches_to_a_new_version_once_it_is_healthy() {
-    let (mut rig, mut spec) = (cluster(), publishing(8080, None));
+    let mut rig = cluster();
+    let mut spec = publishing(8080, None);
     spec.update.healthy_for_ms = 200;
     rig.roll_out("web", 1, spec);
     let old = addresses(&rig, "web")[0];
@@ -169,7 +173,8 @@ fn published_port_switches_to_a_new_version_once_it_is_healthy() {
 
 #[test]
 fn a_published_port_stays_on_a_node_that_has_no_room_for_two() {
-    let (mut rig, mut spec) = (cluster(), publishing(8080, None));
+    let mut rig = cluster();
+    let mut spec = publishing(8080, None);
     spec.place.cpu_millicores = 3_000;
     rig.roll_out("web", 1, spec);
     rig.request("web", ServiceVerb::Restart).unwrap();
@@ -182,7 +187,8 @@ fn a_published_port_stays_on_a_node_that_has_no_room_for_two() {
 
 #[test]
 fn a_version_that_cannot_publish_neither_closes_nor_moves_the_port() {
-    let (mut rig, mut spec) = (cluster(), publishing(8080, None));
+    let mut rig = cluster();
+    let mut spec = publishing(8080, None);
     rig.roll_out("web", 1, spec.clone());
     let before = map(&rig, A).published.remove(0);
     spec.network.as_mut().unwrap().publish[0].address = Some(Ipv4Text([192, 0, 2, 9].into()));
@@ -190,10 +196,12 @@ fn a_version_that_cannot_publish_neither_closes_nor_moves_the_port() {
     rig.apply("web", spec);
     for _ in 0..200 {
         rig.commit_proposed();
-        let (mut report, now) = (rig.report_of(A), rig.follow());
+        let mut report = rig.report_of(A);
+        let now = rig.follow();
         report.unpack();
         for new in report.replicas.iter_mut().filter(|status| status.fence > before.fences[0]) {
-            (new.state, new.cause) = (ReplicaState::Ended, Some(ReplicaCause::Unsupported));
+            new.state = ReplicaState::Ended;
+            new.cause = Some(ReplicaCause::Unsupported);
         }
         rig.planner.take_reports(&rig.state, now, &[(A, report)]);
         assert_eq!(map(&rig, A).published[0], before);
@@ -216,7 +224,8 @@ fn connections_leave_a_lost_node_if_the_service_has_another() {
 fn dependant_outside_the_network_gets_the_published_address() {
     for (address, host) in [(None, "10.0.0.1"), (Some(Ipv4Text(Ipv4Addr::LOCALHOST)), "127.0.0.1")]
     {
-        let (mut rig, mut db) = (cluster(), publishing(8080, Some(A)));
+        let mut rig = cluster();
+        let mut db = publishing(8080, Some(A));
         db.network.as_mut().unwrap().publish[0].address = address;
         release(&mut rig, &[("db", db), ("web", Spec { needs: vec!["db".into()], ..on_host(0) })]);
         let variables = rig.state.service("web").unwrap().address_variables(1);
@@ -238,7 +247,8 @@ fn a_service_publishes_the_port_that_it_had_on_the_host() {
 
 #[test]
 fn ingress_reaches_routed_ports_or_reports_a_fault() {
-    let (mut rig, mut ingress) = (cluster(), quick_service(0));
+    let mut rig = cluster();
+    let mut ingress = quick_service(0);
     let poll = "http://127.0.0.1:1/api/v1/discovery/traefik";
     ingress.env.insert("TRAEFIK_PROVIDERS_HTTP_ENDPOINT".into(), poll.into());
     ingress.place.node = Some(C);
@@ -246,7 +256,8 @@ fn ingress_reaches_routed_ports_or_reports_a_fault() {
     assert!(!serde_json::to_string(&rig.state).unwrap().contains("address_book"));
     rig.roll_out("db", 1, member("shop", Some(B)));
     assert_eq!(map(&rig, C), NetworkMap::default());
-    let (hosts, port) = (vec!["shop.test".into()], "http".into());
+    let hosts = vec!["shop.test".into()];
+    let port = "http".into();
     let route = Some(Box::new(Route { hosts, path: "/".into(), port, middlewares: vec![] }));
     rig.roll_out("web", 1, Spec { route, ..member("shop", Some(A)) });
     assert_eq!([A, B, C].map(|node| peers(&rig, node)), [vec![B, C], vec![A], vec![A]]);
@@ -279,7 +290,8 @@ fn a_reported_fault_degrades_the_service_and_stops_nothing() {
     for (cause, health) in
         [(Some(ReplicaCause::Network), HealthState::Degraded), (None, HealthState::Ok)]
     {
-        let (mut report, now) = (rig.report_of(A), rig.follow());
+        let mut report = rig.report_of(A);
+        let now = rig.follow();
         report.unpack();
         report.replicas[0].cause = cause;
         rig.planner.take_reports(&rig.state, now, &[(A, report)]);

@@ -95,7 +95,8 @@ fn each_owner_holds_at_most_its_quota_also_after_a_failover_and_when_it_is_lower
         rig.tick();
         assert_eq!(held(&rig), (3, 3), "tick {tick}");
     }
-    let (service, avoid) = (rig.state.service("lab..a2").unwrap(), &[].into());
+    let service = rig.state.service("lab..a2").unwrap();
+    let avoid = &[].into();
     let wanted =
         Wanted { service, spec: service.spec(1).unwrap(), slots: &[], run: Some(1), avoid };
     let reason = rig.planner.fleet().shortage(&wanted).unwrap().to_string();
@@ -160,7 +161,8 @@ fn a_schedule_pauses_under_withdrawn_settings_but_not_under_new_defaults() {
 #[test]
 fn moving_a_needed_service_does_not_restart_outdated_versions() {
     for (is_withdrawn, versions) in [(false, 2), (true, 1)] {
-        let (mut rig, mut db) = (cluster(lab(), 20), service());
+        let mut rig = cluster(lab(), 20);
+        let mut db = service();
         db.place.ports.push(PortDemand { name: "sql".into(), port: 0 });
         rig.apply("lab..db", db.clone());
         rig.apply("lab..web", Spec { needs: vec!["db".into()], ..service() });
@@ -212,7 +214,8 @@ fn a_task_that_is_stopping_can_be_killed_by_its_owner_or_by_force() {
     for (first, caller) in
         [(JobVerb::Cancel { run: None }, ("ada", false)), (JobVerb::Remove, ("admin", true))]
     {
-        let (mut rig, kill) = (cluster(lab(), 60_000), JobVerb::Kill { run: None });
+        let mut rig = cluster(lab(), 60_000);
+        let kill = JobVerb::Kill { run: None };
         rig.apply("lab..a", job(1, array(1)));
         rig.pass(100);
         let node = rig.run("lab..a").traces[0].node;

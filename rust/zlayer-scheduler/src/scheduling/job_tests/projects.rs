@@ -69,7 +69,8 @@ fn declarations_that_exceed_the_projects_settings_are_rejected() {
 
 #[test]
 fn artifact_is_usable_only_by_the_project_that_uploaded_it() {
-    let (mut rig, sha256) = (cluster(), "a".repeat(64));
+    let mut rig = cluster();
+    let sha256 = "a".repeat(64);
     rig.commit(Command::NoteUpload { project: "red".into(), sha256: sha256.clone() });
     rig.fail_over(true);
     let artifact = Some(Artifact { sha256, size: 1, name: "a.tar".into(), url: None });

@@ -154,7 +154,8 @@ fn a_retry_and_a_new_task_do_not_both_take_the_one_core_that_a_gang_leaves() {
 
 #[test]
 fn a_replica_that_is_replaced_on_its_own_node_leaves_a_gang_its_reservation() {
-    let (mut rig, mut database) = (Rig::new(&[1], 3_600_000), quick_service(1));
+    let mut rig = Rig::new(&[1], 3_600_000);
+    let mut database = quick_service(1);
     database.update.order = Order::StopFirst;
     rig.roll_out("database", 1, database.clone());
     rig.add_node(2, Some(5));

@@ -49,7 +49,8 @@ pub(super) fn newest_cluster() -> Rig {
 
 pub(super) fn request_app(rig: &mut Rig, name: &str, verb: ApplicationVerb) -> Result<(), String> {
     rig.commit_proposed();
-    let (name, actor) = (name.to_owned(), rig.caller.0.to_owned());
+    let name = name.to_owned();
+    let actor = rig.caller.0.to_owned();
     let user = rig
         .state
         .api_tokens()
@@ -300,7 +301,8 @@ fn reapplying_the_same_files_retries_a_failed_migration() {
 #[test]
 fn rollback_uses_the_newest_secret() {
     let put = |rig: &mut Rig, number: u8| {
-        let (id, key_id) = (format!("{number:032x}"), "0".repeat(32));
+        let id = format!("{number:032x}");
+        let key_id = "0".repeat(32);
         let sealed = Value(vec![number]);
         let value = SealedSecret { id, key_id, is_text: true, for_job: false, sealed };
         rig.commit(Command::PutSecret { name: "db".into(), value });
@@ -409,7 +411,8 @@ fn bad_input_changes_nothing() {
     for (variable, name) in [("KEY", "none"), ("SAME", "none"), ("TOKEN", "ci"), ("USER", "a")] {
         secret.env_from_secret.insert(variable.into(), name.into());
     }
-    let (new, needy) = (|name| (name, service("2")), ("api", tagged(service("2"), "2", &["db"])));
+    let new = |name| (name, service("2"));
+    let needy = ("api", tagged(service("2"), "2", &["db"]));
     let names: Vec<String> = (0..=PARTS_MAX).map(|number| format!("s{number}")).collect();
     let cases = [
         ("blog", vec![new("blog"), new("api")], "api belongs to application shop"),

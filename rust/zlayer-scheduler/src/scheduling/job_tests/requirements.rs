@@ -42,7 +42,8 @@ fn a_changed_declaration_gets_the_exact_rules_once_the_upgrade_is_complete() {
 
 #[test]
 fn a_restart_keeps_the_rules_and_a_spec_without_packages_gets_none() {
-    let (mut rig, plain) = (Rig::at_level(4, &[], 20), Spec::new(Run::Exec(vec!["serve".into()])));
+    let mut rig = Rig::at_level(4, &[], 20);
+    let plain = Spec::new(Run::Exec(vec!["serve".into()]));
     rig.apply("app", with("a", &plain));
     rig.commit(Command::RaiseFeatureLevel { to: 5 });
     rig.request("app", ServiceVerb::Restart).unwrap();

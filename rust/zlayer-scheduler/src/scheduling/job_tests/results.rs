@@ -16,7 +16,8 @@ const RESULTS_MS: u64 = 10_000;
 
 /// The job of `zlayerd run`.
 fn command() -> Spec {
-    let (keep_for_ms, keep_results_for_ms) = (PLAIN_MS, Some(RESULTS_MS));
+    let keep_for_ms = PLAIN_MS;
+    let keep_results_for_ms = Some(RESULTS_MS);
     job(1, JobSpec { temporary: true, keep_for_ms, keep_results_for_ms, ..array(1) })
 }
 
@@ -25,7 +26,9 @@ fn rig() -> Rig {
 }
 
 fn model(rig: &Rig) -> LeftFiles {
-    let (job, fence, names) = ("train".into(), rig.run("train").traces[0].fence, vec!["m".into()]);
+    let job = "train".into();
+    let fence = rig.run("train").traces[0].fence;
+    let names = vec!["m".into()];
     LeftFiles { job, fence, files: 1, bytes: 9, names, ..LeftFiles::default() }
 }
 
@@ -52,7 +55,9 @@ fn trained() -> Rig {
 
 fn may_create(rig: &mut Rig, spec: Spec) -> bool {
     let verb = ServiceVerb::Apply { replicas: None, spec: Box::new(spec) };
-    let (name, actor, if_revision) = ("train".into(), "ada".into(), Some(0));
+    let name = "train".into();
+    let actor = "ada".into();
+    let if_revision = Some(0);
     let request = ServiceRequest {
         name,
         verb,
@@ -74,7 +79,8 @@ fn one_off_command_is_kept_longer_only_if_it_left_files() {
     rig.fail_over(true);
     rig.pass(RESULTS_MS - 1_000);
     assert!(rig.state.service("quiet").is_none());
-    let (train, run) = (rig.state.service("train").unwrap(), rig.run("train"));
+    let train = rig.state.service("train").unwrap();
+    let run = rig.run("train");
     assert_eq!(train.kept_until(run).unwrap().0, run.ended_ms.unwrap().0 + RESULTS_MS);
     rig.pass(1_500);
     assert!(rig.state.service("train").is_none());
@@ -131,7 +137,8 @@ fn left_files_are_accepted_only_from_the_lanes_node() {
     let mut rig = rig();
     rig.apply("train", command());
     rig.finish("train", 1_000);
-    let (other, left) = (rig.add_node(1, Some(RESULTS_LEVEL)), model(&rig));
+    let other = rig.add_node(1, Some(RESULTS_LEVEL));
+    let left = model(&rig);
     report_from(&mut rig, other, |report| report.left.push(left));
     rig.pass(100);
     assert!(!rig.run("train").has_left_files());

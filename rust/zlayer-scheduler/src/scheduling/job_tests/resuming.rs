@@ -156,7 +156,8 @@ fn only_some_tasks_run_and_the_results_of_the_others_outlive_their_run() {
     assert_eq!((started_in(&rig, 3), third.version), (vec![2, 7], 2));
     assert_eq!(third.state(), RunState::Succeeded);
     rig.pass(100);
-    let (old, new) = (first.history.unwrap().outputs, third.history.unwrap().outputs);
+    let old = first.history.unwrap().outputs;
+    let new = third.history.unwrap().outputs;
     assert_eq!((0..10).filter(|task| old[task] != new[task]).collect::<Vec<_>>(), [0, 2, 6, 7]);
     assert_eq!(*rig.run("report").needed_outputs["sweep"], new);
     let service = rig.state.service("sweep").unwrap();

@@ -28,8 +28,8 @@ fn fleet() -> Rig {
 
 /// Judge all nodes under a retention of 30 days, by a leader that was elected at `began`.
 fn overdue(began: u64, moment: Moment) -> Vec<(NodeId, Overdue)> {
-    let (rig, retention) =
-        (fleet(), Retention { keep_ms: 30 * DAY, began: (MonoMs(0), UnixMs(began)) });
+    let rig = fleet();
+    let retention = Retention { keep_ms: 30 * DAY, began: (MonoMs(0), UnixMs(began)) };
     let judge = |id| Some((id, retention.judge(&rig.state, id, moment)?));
     rig.state.nodes().filter_map(|node| judge(node.id)).collect()
 }

@@ -125,7 +125,9 @@ impl Rig {
             key_hash: format!("{:064x}", self.entries),
             not_after_ms: UnixMs(86_400_000),
         };
-        let (jti, name, profile) = ("0".repeat(32), String::new(), Profile::default());
+        let jti = "0".repeat(32);
+        let name = String::new();
+        let profile = Profile::default();
         let redeem = Command::Redeem { jti, name, labels: Labels::new(), profile, certificate };
         let Outcome::Redeemed { node_id, .. } = self.commit(redeem) else { panic!("not enrolled") };
         let inventory = Some(Inventory {
@@ -163,7 +165,8 @@ impl Rig {
         reason: Reason,
         incarnation: u64,
     ) {
-        let (epoch, detail) = (self.state.node(node_id).unwrap().epoch, String::new());
+        let epoch = self.state.node(node_id).unwrap().epoch;
+        let detail = String::new();
         let item = Transition {
             node_id,
             epoch,
@@ -241,9 +244,12 @@ impl Rig {
 
     /// Decide on a request, and leave its entry uncommitted.
     pub(super) fn propose(&mut self, name: &str, verb: ServiceVerb) -> Result<(), String> {
-        let (name, actor, force) = (name.to_owned(), self.caller.0.to_owned(), self.caller.1);
+        let name = name.to_owned();
+        let actor = self.caller.0.to_owned();
+        let force = self.caller.1;
         let token = self.state.api_tokens().find(|token| token.name == actor);
-        let (user, is_admin) = (token.and_then(|token| token.user.clone()), actor == "admin");
+        let user = token.and_then(|token| token.user.clone());
+        let is_admin = actor == "admin";
         let request = ServiceRequest {
             name,
             verb,

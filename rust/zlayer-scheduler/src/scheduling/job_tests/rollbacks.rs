@@ -20,7 +20,8 @@ fn running(rig: &Rig) -> String {
 /// on no node, and `?` a version whose need is stopped.
 fn carry_out(rig: &mut Rig, word: &str) -> Result<(), String> {
     let mut spec = Spec::new(Run::Exec(vec![word.into()]));
-    (spec.update.healthy_for_ms, spec.update.healthy_within_ms) = (40, 400);
+    spec.update.healthy_for_ms = 40;
+    spec.update.healthy_within_ms = 400;
     spec.update.max_failures = 0;
     spec.place.cpu_millicores = if word == "!" { 9_000 } else { 0 };
     if word == "?" {

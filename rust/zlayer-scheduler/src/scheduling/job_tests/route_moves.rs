@@ -15,7 +15,8 @@ fn routed(tag: &str, path: &str, middlewares: &[&str]) -> Spec {
     let mut spec = service(tag);
     spec.place.ports.push(PortDemand { name: "http".into(), port: 0 });
     let middlewares = middlewares.iter().map(|name| (*name).to_owned()).collect();
-    let (hosts, port) = (vec!["shop.test".into()], "http".into());
+    let hosts = vec!["shop.test".into()];
+    let port = "http".into();
     spec.route = Some(Box::new(Route { hosts, path: path.into(), port, middlewares }));
     spec
 }

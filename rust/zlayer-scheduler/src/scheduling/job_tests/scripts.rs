@@ -87,8 +87,10 @@ fn shared_job_secret_is_removed_with_the_last_job() {
 #[test]
 fn tasks_stay_on_listed_nodes_and_do_not_block_other_nodes() {
     let mut rig = Rig::at_level(7, &[2, 2, 2], 60_000);
-    let (mut spread, mut barred) = (job(1, gang(2)), job(2, array(1)));
-    (spread.place.nodes, spread.place.max_per_node) = ([1_001, 1_002].into(), 1);
+    let mut spread = job(1, gang(2));
+    let mut barred = job(2, array(1));
+    spread.place.nodes = [1_001, 1_002].into();
+    spread.place.max_per_node = 1;
     barred.place.exclude = [1_000].into();
     assert_eq!((barred.min_level(), barred.for_workers().min_level()), (7, 4));
     for (name, spec) in [("spread", spread), ("barred", barred), ("free", job(2, array(1)))] {

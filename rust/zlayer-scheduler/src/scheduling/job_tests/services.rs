@@ -120,7 +120,8 @@ fn a_large_change_passes_over_a_node_that_is_drained_meanwhile() {
 fn a_failing_version_ends_a_large_change_even_during_a_commit() {
     let mut rig = begun();
     let decision = decide(&mut rig).unwrap();
-    let (first, now) = (rig.state.assigned_nodes().next().unwrap(), MonoMs(rig.now));
+    let first = rig.state.assigned_nodes().next().unwrap();
+    let now = MonoMs(rig.now);
     let mut report = rig.report_of(first);
     report.replicas[0].state = ReplicaState::Ended;
     rig.planner.take_reports(&rig.state, now, &[(first, report)]);
@@ -133,7 +134,8 @@ fn a_failing_version_ends_a_large_change_even_during_a_commit() {
 /// Let time pass without reports until the planner decides something. Return the elapsed time and
 /// the number of reconciliations.
 fn until_decision(rig: &mut Rig, longest_ms: u64) -> (u64, usize) {
-    let (begin, mut polls) = (rig.now, 0);
+    let begin = rig.now;
+    let mut polls = 0;
     while rig.now - begin < longest_ms && decide(rig).is_none() {
         rig.now = rig.planner.next_reconcile_at().unwrap().0;
         polls += 1;
@@ -231,14 +233,17 @@ fn report_counts_if_it_arrives_before_the_leader_has_applied_the_start() {
         rig.tick();
         let spec = Box::new(Spec::new(Run::Exec(vec!["serve".into()])));
         rig.propose("web", ServiceVerb::Apply { replicas: Some(1), spec }).unwrap();
-        let (decision, behind) = (rig.proposed.pop().unwrap(), rig.state.clone());
+        let decision = rig.proposed.pop().unwrap();
+        let behind = rig.state.clone();
         rig.commit(decision.command.clone());
         let replica = rig.state.service("web").unwrap().replicas().next().unwrap().1.clone();
         let report = |state| {
-            let (fence, detail) = (replica.fence, String::new());
+            let fence = replica.fence;
+            let detail = String::new();
             let status =
                 ReplicaStatus { fence, state, restarts: 0, detail, cause: None, successor: None };
-            let (revision, replicas) = (rig.state.applied_index(), vec![status]);
+            let revision = rig.state.applied_index();
+            let replicas = vec![status];
             (replica.grant.node, NodeReport { revision, replicas, ..NodeReport::default() })
         };
         let mut reports = vec![report(ReplicaState::Healthy)];

@@ -18,7 +18,8 @@ fn a_replica_out_of_contact_serves_only_through_an_announced_restart() {
     for restarting in [false, true] {
         let mut rig = Rig::at_level(7, &[1], 0);
         rig.roll_out("web", 1, quick_service(1));
-        let (report, now) = (NodeReport { restarting, ..rig.report_of(1_000) }, rig.follow());
+        let report = NodeReport { restarting, ..rig.report_of(1_000) };
+        let now = rig.follow();
         rig.planner.take_reports(&rig.state, now, &[(1_000, report)]);
         rig.set_liveness(1_000, Liveness::Suspect, Reason::ConnectionLost);
         let silent = facts(&mut rig);

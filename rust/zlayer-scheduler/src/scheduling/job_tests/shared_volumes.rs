@@ -30,7 +30,8 @@ fn cluster(task_ms: u64) -> Rig {
 fn sharing(mut spec: Spec, select: &str, volumes: &[&str]) -> Spec {
     let volume = Volume { shared: true, ..Volume::default() };
     spec.volumes.extend(volumes.iter().map(|name| ((*name).to_owned(), volume.clone())));
-    (spec.place.selector, spec.update.healthy_for_ms) = (select.parse().unwrap(), 0);
+    spec.place.selector = select.parse().unwrap();
+    spec.update.healthy_for_ms = 0;
     spec
 }
 
@@ -210,7 +211,8 @@ fn old_worker_gets_no_user_of_a_shared_volume() {
 #[test]
 fn service_stops_using_a_volume_once_new_secrets_push_out_that_version() {
     let put = |rig: &mut Rig, number: u8| {
-        let (id, key_id) = (format!("{number:032x}"), "0".repeat(32));
+        let id = format!("{number:032x}");
+        let key_id = "0".repeat(32);
         let sealed = Value(vec![number]);
         let value = SealedSecret { id, key_id, is_text: true, for_job: false, sealed };
         rig.commit(Command::PutSecret { name: "db".into(), value });

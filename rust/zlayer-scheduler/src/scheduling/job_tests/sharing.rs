@@ -114,7 +114,8 @@ fn only_as_much_is_preempted_as_is_needed_and_it_costs_no_retry() {
 /// Restart a service on a node that a run could have only if the service left. Return the starts of
 /// the task beside it.
 fn starts_beside_a_restart(affinity: Affinity) -> Vec<u32> {
-    let (mut rig, mut database) = (busy(&[2]), quick_service(1));
+    let mut rig = busy(&[2]);
+    let mut database = quick_service(1);
     database.place.affinity = affinity;
     rig.roll_out("database", 1, database);
     rig.apply("low", preemptible(array(1)));

@@ -101,7 +101,8 @@ fn a_worker_of_a_large_fleet_has_time_to_reconnect_before_it_is_stalled() {
 
 #[test]
 fn a_stalled_worker_degrades_the_cluster() {
-    let (rig, mut survey) = (Rig::new(&[1], 0), Survey::new(&[]));
+    let rig = Rig::new(&[1], 0);
+    let mut survey = Survey::new(&[]);
     let facts =
         NodeFacts { connected: Some(true), stall: Some(Stall::Guard), ..NodeFacts::default() };
     survey.node(rig.state.node(FIRST).unwrap(), &facts);

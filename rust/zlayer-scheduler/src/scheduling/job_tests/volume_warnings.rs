@@ -79,7 +79,8 @@ fn a_declaration_names_every_volume_that_it_leaves_unused() {
 #[test]
 fn renamed_services_get_the_commands_for_their_own_data() {
     let mut rig = newest_cluster();
-    let (cache, database) = (program("redis", &["data"]), database(&["data"]));
+    let cache = program("redis", &["data"]);
+    let database = database(&["data"]);
     release(&mut rig, &[("cache", cache.clone()), ("db", database.clone())]);
     let renamed = release_verb(&[("postgres", database), ("redis", cache)], true);
     let warnings = release_warnings(&mut rig, SHOP, renamed);

@@ -12,7 +12,8 @@ use super::rig::Rig;
 fn apply(program: &str, replicas: u32) -> ServiceVerb {
     let mut spec = Spec::new(Run::Exec(vec![program.into()]));
     spec.volumes.insert("data".into(), Volume::default());
-    (spec.disconnect.lost_after_ms, spec.update.healthy_for_ms) = (100, 0);
+    spec.disconnect.lost_after_ms = 100;
+    spec.update.healthy_for_ms = 0;
     ServiceVerb::Apply { replicas: Some(replicas), spec: Box::new(spec) }
 }
 

@@ -77,7 +77,8 @@ impl Worker {
             }
             let spec = state.service_by_id(item.service).unwrap().spec(item.version).unwrap();
             if spec.env.get("TAG").is_some_and(|tag| tag == "broken") {
-                let (cause, ended) = (Some(ReplicaCause::Version), ReplicaState::Ended);
+                let cause = Some(ReplicaCause::Version);
+                let ended = ReplicaState::Ended;
                 report.replicas.push(ReplicaStatus {
                     fence,
                     cause,
@@ -93,7 +94,9 @@ impl Worker {
                     lane,
                     now,
                     &mut |seq, task, TaskRange { attempt, restarts, .. }| {
-                        let (job, run, gang) = (service.name.clone(), lane.run, lane.gang.clone());
+                        let job = service.name.clone();
+                        let run = lane.run;
+                        let gang = lane.gang.clone();
                         let saved =
                             service.checkpoints_of(lane).find(|(saved_seq, _)| *saved_seq == seq);
                         let checkpoint = saved.map(|(_, checkpoint)| checkpoint.clone());
@@ -159,7 +162,8 @@ impl RunningLane {
         }
         for range in &lane.tasks {
             for (seq, first) in (range.seq..).zip(range.first..range.first + range.count) {
-                let (fence, end) = (item.fence, TaskEnd::Returned);
+                let fence = item.fence;
+                let end = TaskEnd::Returned;
                 let returned = TaskOutcome::new(fence, seq, first, 1, end);
                 if seq < self.cursor {
                     continue;
