@@ -56,7 +56,7 @@ pub struct Neighbourhood<'a> {
 
 impl<'a> Neighbourhood<'a> {
     /// Build the neighbourhood from a node's assignments.
-    pub fn of(state: &'a State, node: NodeId) -> Self {
+    pub fn new(state: &'a State, node: NodeId) -> Self {
         let mut networks = BTreeMap::new();
         let mut routed = Vec::new();
         let mut ingresses = Vec::new();

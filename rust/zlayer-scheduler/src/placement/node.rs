@@ -55,7 +55,7 @@ pub enum Availability {
 impl Node {
     /// Describe a member of the cluster. `drains`: whether the node is being drained, by an
     /// operator or because its worker is shutting down.
-    pub fn of(record: &NodeRecord, drains: bool) -> Self {
+    pub fn from_record(record: &NodeRecord, drains: bool) -> Self {
         let inventory = record.inventory.clone();
         let availability = match record.liveness {
             _ if inventory.is_none() => Availability::RunsNothing,

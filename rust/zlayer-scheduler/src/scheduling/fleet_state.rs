@@ -303,7 +303,7 @@ impl FleetState {
             self.restart_deadlines(state, id, now);
         }
         let drains = record.draining || self.view.shutting_down.contains(&id);
-        self.fleet.set_node(&Node::of(record, drains));
+        self.fleet.set_node(&Node::from_record(record, drains));
         if drains {
             self.view.draining.insert(id);
         } else {

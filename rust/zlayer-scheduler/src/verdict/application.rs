@@ -42,7 +42,7 @@ pub struct MemberFacts {
 impl MemberFacts {
     /// Gather the facts of a name that the application or its release has. `member` is its record
     /// and verdict, if it exists.
-    pub fn of(
+    pub fn gather(
         app: &ApplicationRecord,
         name: &str,
         member: Option<(&ServiceRecord, Verdict)>,

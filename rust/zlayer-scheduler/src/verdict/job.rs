@@ -28,7 +28,7 @@ pub enum HoldUp {
 
 impl HoldUp {
     /// Return the worst hold-up of a run, with the fence of an affected lane.
-    pub fn of(planner: &Planner, service: &ServiceRecord, run: u64) -> Option<(Self, u64)> {
+    pub fn worst(planner: &Planner, service: &ServiceRecord, run: u64) -> Option<(Self, u64)> {
         let lanes = service.lanes_of(run).filter(|(.., lane)| !lane.tasks.is_empty());
         let held = lanes.filter_map(|(_, replica, _)| {
             let status = planner.fleet().statuses.get(&replica.fence)?;
@@ -67,7 +67,12 @@ pub struct RunFacts {
 
 impl RunFacts {
     /// Gather the facts of a run of a job.
-    pub fn of(planner: &Planner, service: &ServiceRecord, number: u64, run: &RunRecord) -> Self {
+    pub fn gather(
+        planner: &Planner,
+        service: &ServiceRecord,
+        number: u64,
+        run: &RunRecord,
+    ) -> Self {
         let state = run.state();
         let count = run.count;
         let failed = run.failed();
@@ -76,7 +81,8 @@ impl RunFacts {
         if run.ended_ms.is_some() {
             return facts;
         }
-        let hold_up = HoldUp::of(planner, service, number).filter(|_| state == RunState::Running);
+        let hold_up =
+            HoldUp::worst(planner, service, number).filter(|_| state == RunState::Running);
         facts.hold_up = hold_up.map(|(kind, _)| kind);
         let fleet = planner.fleet();
         let mut busy = 0;
@@ -149,10 +155,11 @@ pub struct JobFacts {
 
 impl JobFacts {
     /// Gather the facts of a job; `None` if the service is not a job.
-    pub fn of(planner: &Planner, service: &ServiceRecord, now: MonoMs) -> Option<Self> {
+    pub fn gather(planner: &Planner, service: &ServiceRecord, now: MonoMs) -> Option<Self> {
         let job = service.job.as_ref()?;
         let spec = service.job_spec()?;
-        let facts = |(number, run): (u64, &RunRecord)| RunFacts::of(planner, service, number, run);
+        let facts =
+            |(number, run): (u64, &RunRecord)| RunFacts::gather(planner, service, number, run);
         let newest_first = || job.runs.iter().rev().map(|(number, run)| (*number, run.as_ref()));
         let is_result = |(_, run): &(u64, &RunRecord)| {
             matches!(run.state(), RunState::Succeeded | RunState::Failed)

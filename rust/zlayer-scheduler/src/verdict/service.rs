@@ -92,7 +92,7 @@ enum Standing {
 
 impl ServiceFacts {
     /// Gather the facts of a service that is not a job.
-    pub fn of(planner: &Planner, service: &ServiceRecord, now: MonoMs) -> Self {
+    pub fn gather(planner: &Planner, service: &ServiceRecord, now: MonoMs) -> Self {
         let fleet = planner.fleet();
         let rollout = &service.rollout;
         let spec = service.spec(rollout.target()).ok();

@@ -26,12 +26,12 @@ pub struct Tally {
 
 impl Tally {
     /// Count the replicas of a service that is not a job.
-    pub fn of(planner: &Planner, service: &ServiceRecord, now: MonoMs) -> Self {
+    pub fn count(planner: &Planner, service: &ServiceRecord, now: MonoMs) -> Self {
         let fleet = planner.fleet();
         let moves =
             |(_, replica): &(u32, &ReplicaRecord)| replica.leaving && has_lease(fleet, replica);
         Self {
-            facts: ServiceFacts::of(planner, service, now),
+            facts: ServiceFacts::gather(planner, service, now),
             ready: ready_slots(fleet, service),
             moving: service.replicas().filter(moves).count(),
         }
@@ -88,7 +88,7 @@ impl Tallies {
         {
             return (cached.clone(), false);
         }
-        let tally = Tally::of(planner, service, now);
+        let tally = Tally::count(planner, service, now);
         if let Some(key) = key.filter(|_| tally.is_cacheable(planner.fleet(), service, now)) {
             self.0.insert(service.name.clone(), (key, tally.clone()));
         }

@@ -104,7 +104,7 @@ impl Leader {
 
     /// Return the other fields of `service ls`, computed by the same function as in the API.
     pub(super) fn status(&self, now: Ms) -> Checked<Status> {
-        let facts = ServiceFacts::of(&self.planner, self.service()?, MonoMs(now));
+        let facts = ServiceFacts::gather(&self.planner, self.service()?, MonoMs(now));
         let verdict = facts.verdict();
         Ok(Status {
             health: verdict.health,

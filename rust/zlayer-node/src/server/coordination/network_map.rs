@@ -89,7 +89,7 @@ fn compute_map(
 ) -> Option<NetworkMap> {
     let state = &services.common.state;
     let select = |state: &State| {
-        let around = Neighbourhood::of(state, node);
+        let around = Neighbourhood::new(state, node);
         ServiceSelection::named(around.services().map(|service| service.name.as_str()))
     };
     let selection = state.with_state(select);
@@ -100,7 +100,7 @@ fn compute_map(
     }
     // The feed is locked before the state, so the two can't be read together.
     state.with_state(|state| {
-        selection.covers(&select(state)).then(|| Neighbourhood::of(state, node).map(&endpoints))
+        selection.covers(&select(state)).then(|| Neighbourhood::new(state, node).map(&endpoints))
     })
 }
 

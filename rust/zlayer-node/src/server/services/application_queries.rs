@@ -100,7 +100,7 @@ fn view(
                 JobDocument::new(planner, record, now).and_then(|job| job.verdict(None));
             (record, job_verdict.unwrap_or_else(|| judge.service(record).0))
         });
-        let member_facts = MemberFacts::of(app, name, judged);
+        let member_facts = MemberFacts::gather(app, name, judged);
         let is_job = record.map_or_else(
             || parts().any(|part| part.name == name && part.spec.is_job()),
             |record| record.job.is_some(),

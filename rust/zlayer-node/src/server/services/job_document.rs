@@ -98,7 +98,8 @@ impl<'a> JobDocument<'a> {
     /// The verdict on the job, with the details of the run that caused it. `shown` is a run whose
     /// summary has been built already.
     pub(super) fn verdict(&self, shown: Option<&RunSummary>) -> Option<Verdict> {
-        let (verdict, cause_run) = JobFacts::of(self.planner, self.service, self.now)?.verdict();
+        let (verdict, cause_run) =
+            JobFacts::gather(self.planner, self.service, self.now)?.verdict();
         let detail = cause_run.and_then(|number| {
             let run = self.job.runs.get(&number)?;
             let shown =
@@ -247,7 +248,7 @@ impl<'a> JobDocument<'a> {
             let traced = run.traces.iter().filter(|_| failed > 0).map(|trace| trace.node);
             self.gang_warning(nodes.chain(traced))
         });
-        let verdict = RunFacts::of(self.planner, self.service, number, run).verdict();
+        let verdict = RunFacts::gather(self.planner, self.service, number, run).verdict();
         let names = &self.planner.fleet().names;
         let remarks = self.memory.into_iter().flat_map(|memory| &memory.remarks);
         let notes = remarks.filter(|(run_number, ..)| *run_number == number);

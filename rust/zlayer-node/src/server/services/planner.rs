@@ -442,7 +442,7 @@ impl SharedPlanner {
         let all: Vec<Arc<ServiceRecord>> =
             state.with_state(|state| listed(state, project.or(Some("*")), "").cloned().collect());
         self.in_turns((state, leader, now), &all, |Leading { planner, tallies, .. }, service| {
-            if let Some(job) = JobFacts::of(planner, service, now) {
+            if let Some(job) = JobFacts::gather(planner, service, now) {
                 survey.job(&service.name, &job);
                 return service.weight();
             }

@@ -39,7 +39,7 @@ pub(super) fn hold_up(
     number: u64,
 ) -> Option<Explanation> {
     let run = service.job.as_ref()?.runs.get(&number).filter(|run| run.halt.is_none())?;
-    let (hold_up, fence) = HoldUp::of(planner, service, number)?;
+    let (hold_up, fence) = HoldUp::worst(planner, service, number)?;
     let detail = &planner.fleet().statuses.get(&fence)?.detail;
     if hold_up == HoldUp::NodeFault {
         let node = planner.fleet().names.display_name(run.node_of_lane(fence)?);

@@ -46,7 +46,7 @@ impl<'a> Judge<'a> {
 
     /// Return the verdict on a service that is not a job.
     pub(super) fn service(&self, service: &ServiceRecord) -> Judged {
-        self.service_with_tally(service, Tally::of(self.planner, service, self.now))
+        self.service_with_tally(service, Tally::count(self.planner, service, self.now))
     }
 
     /// As [`Judge::service`], with the replicas already counted.

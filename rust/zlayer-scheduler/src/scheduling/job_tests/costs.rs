@@ -77,7 +77,7 @@ fn repeated_report_is_processed_after_a_node_was_lost() {
     let node = first_node(&rig);
     let healthy = rig.report_of(node);
     let now = MonoMs(rig.now);
-    let ready = |rig: &Rig| Tally::of(&rig.planner, rig.state.service("b").unwrap(), now).ready;
+    let ready = |rig: &Rig| Tally::count(&rig.planner, rig.state.service("b").unwrap(), now).ready;
     rig.lose(node);
     assert_eq!(reconcile_due(&mut rig, usize::MAX), ["a", "b", "c"]);
     rig.revive(node);
@@ -180,7 +180,7 @@ fn a_tally_is_kept_until_its_service_changes() {
             let service = rig.state.service(name).unwrap();
             let now = MonoMs(rig.now);
             let (tally, is_counted) = tallies.get(&rig.planner, service, now);
-            assert_eq!(tally, Tally::of(&rig.planner, service, now));
+            assert_eq!(tally, Tally::count(&rig.planner, service, now));
             is_counted
         };
         ["a", "b", "c"].into_iter().filter(is_counted).collect::<Vec<_>>()

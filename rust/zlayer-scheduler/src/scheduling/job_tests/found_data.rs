@@ -127,7 +127,7 @@ fn found_data_follows_a_machine_that_enrols_again_and_ends_when_it_is_deleted() 
 fn found_data_degrades_a_service_unless_a_move_left_it_behind() {
     let health = |rig: &Rig| {
         let service = rig.state.service("db").unwrap();
-        ServiceFacts::of(&rig.planner, service, MonoMs(rig.now)).verdict().health
+        ServiceFacts::gather(&rig.planner, service, MonoMs(rig.now)).verdict().health
     };
     for shared in [false, true] {
         let mut rig = cluster();

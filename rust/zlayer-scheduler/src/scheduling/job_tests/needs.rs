@@ -163,7 +163,7 @@ fn cycles_and_unknown_names_are_refused() {
 #[test]
 fn old_version_stays_manageable_after_a_failed_migration_until_a_retry_succeeds() {
     let mut rig = half_released();
-    let verdict = ServiceFacts::of(&rig.planner, web(&rig), MonoMs(rig.now)).verdict();
+    let verdict = ServiceFacts::gather(&rig.planner, web(&rig), MonoMs(rig.now)).verdict();
     assert_eq!((verdict.health, verdict.alarm), (HealthState::Failed, false));
     assert_eq!(verdict.reason, "1 of 1 ready; version 2 was not started: run 2 of migrate failed");
     rig.request("web", ServiceVerb::Scale { replicas: 2 }).unwrap();

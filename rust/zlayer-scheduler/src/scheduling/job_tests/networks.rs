@@ -74,7 +74,7 @@ fn on_host(port: u16) -> Spec {
 }
 
 fn map(rig: &Rig, node: NodeId) -> NetworkMap {
-    let around = Neighbourhood::of(&rig.state, node);
+    let around = Neighbourhood::new(&rig.state, node);
     let fleet = rig.planner.fleet();
     let endpoints = |service| fleet.reachability.endpoints(service, &fleet.view);
     around.map(&around.services().flat_map(endpoints).collect())
@@ -295,7 +295,7 @@ fn a_reported_fault_degrades_the_service_and_stops_nothing() {
         report.unpack();
         report.replicas[0].cause = cause;
         rig.planner.take_reports(&rig.state, now, &[(A, report)]);
-        let facts = ServiceFacts::of(&rig.planner, rig.state.service("web").unwrap(), now);
+        let facts = ServiceFacts::gather(&rig.planner, rig.state.service("web").unwrap(), now);
         assert_eq!((facts.verdict().health, facts.serving), (health, 1));
     }
 }

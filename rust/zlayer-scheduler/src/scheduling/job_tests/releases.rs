@@ -132,9 +132,9 @@ pub(super) fn running(rig: &Rig) -> String {
 fn health(rig: &Rig) -> HealthState {
     let facts = |name: &String| {
         let member = rig.state.member(shop(rig), name).map(|service| {
-            (&**service, ServiceFacts::of(&rig.planner, service, MonoMs(rig.now)).verdict())
+            (&**service, ServiceFacts::gather(&rig.planner, service, MonoMs(rig.now)).verdict())
         });
-        MemberFacts::of(shop(rig), name, member)
+        MemberFacts::gather(shop(rig), name, member)
     };
     crate::verdict::judge_application(
         shop(rig),
@@ -170,7 +170,7 @@ fn service_rolled_back_for_anothers_failure_is_healthy() {
     release_both(&mut rig, "broken", "2");
     let health_of = |name| {
         let service = rig.state.service(name).unwrap();
-        let mut facts = ServiceFacts::of(&rig.planner, service, MonoMs(rig.now));
+        let mut facts = ServiceFacts::gather(&rig.planner, service, MonoMs(rig.now));
         let alone = facts.verdict().health;
         facts.excuse_return(&rig.state, service);
         (alone, facts.verdict().health)

@@ -172,7 +172,7 @@ fn blocked_task_is_an_alarm_while_it_is_blocked() {
     ] {
         report_from(&mut rig, node, |report| report.replicas[0].cause = cause);
         let facts =
-            JobFacts::of(&rig.planner, rig.state.service("train").unwrap(), MonoMs(rig.now));
+            JobFacts::gather(&rig.planner, rig.state.service("train").unwrap(), MonoMs(rig.now));
         let (verdict, _) = facts.unwrap().verdict();
         assert_eq!((verdict.health, verdict.alarm), (health, cause.is_some()));
         assert!(verdict.reason.ends_with(reason), "{verdict:?}");

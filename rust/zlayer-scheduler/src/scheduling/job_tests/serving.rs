@@ -10,7 +10,7 @@ use crate::verdict::{HealthState, ServiceFacts};
 
 fn facts(rig: &mut Rig) -> ServiceFacts {
     let now = rig.follow();
-    ServiceFacts::of(&rig.planner, rig.state.service("web").unwrap(), now)
+    ServiceFacts::gather(&rig.planner, rig.state.service("web").unwrap(), now)
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn surplus_replica_serves_but_its_service_is_degraded_and_not_done() {
         ServiceRecord { wanted: 1, ..ServiceRecord::clone(rig.state.service("web").unwrap()) };
     rig.lose(scaled.last_node(0).unwrap());
     let now = rig.follow();
-    let facts = ServiceFacts::of(&rig.planner, &scaled, now);
+    let facts = ServiceFacts::gather(&rig.planner, &scaled, now);
     assert_eq!((facts.verdict().health, facts.done_in_ms), (HealthState::Degraded, None));
     assert_eq!(facts.verdict().reason, "1 of 1 ready, 1 of them kept after scaling down");
     let fleet = rig.planner.fleet();

@@ -49,7 +49,7 @@ fn nodes_of(rig: &Rig, name: &str) -> Vec<NodeId> {
 
 fn health(rig: &Rig, name: &str) -> HealthState {
     let service = rig.state.service(name).unwrap();
-    ServiceFacts::of(&rig.planner, service, MonoMs(rig.now)).verdict().health
+    ServiceFacts::gather(&rig.planner, service, MonoMs(rig.now)).verdict().health
 }
 
 fn send(rig: &mut Rig, report: &NodeReport) {

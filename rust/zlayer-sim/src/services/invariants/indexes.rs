@@ -27,8 +27,8 @@ impl Invariant for Indexes {
         let now = MonoMs(context.now);
         for service in context.state.services_after("").filter(|service| service.job.is_none()) {
             let (cached, is_counted) = self.tallies.get(planner, service, now);
-            if !is_counted && cached != Tally::of(planner, service, now) {
-                let counted = Tally::of(planner, service, now);
+            if !is_counted && cached != Tally::count(planner, service, now) {
+                let counted = Tally::count(planner, service, now);
                 return Err(format!("{} is kept as {cached:?}, but is {counted:?}", service.name));
             }
         }

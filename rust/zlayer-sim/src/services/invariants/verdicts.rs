@@ -196,7 +196,7 @@ impl Invariant for Verdicts {
             survey.node(&record, &facts);
         }
         for service in services(context) {
-            let mut facts = ServiceFacts::of(planner, service, MonoMs(now));
+            let mut facts = ServiceFacts::gather(planner, service, MonoMs(now));
             self.apply_bug(service, &mut facts);
             let name = &service.name;
             let verdict = facts.verdict();

@@ -22,7 +22,7 @@ pub(super) fn fresh_placement(
 ) -> Vec<NodeId> {
     let mut fleet = Fleet::default();
     for record in state.nodes() {
-        fleet.set_node(&Node::of(record, Some(record.id) == without));
+        fleet.set_node(&Node::from_record(record, Some(record.id) == without));
     }
     let grants = fleet.place(1, &scenario.spec.place, scenario.replicas, &BTreeMap::new());
     grants.into_iter().map(|grant| grant.node).collect()

@@ -231,7 +231,7 @@ fn check_reason_names_fix(cluster: &Cluster) -> Checked {
     let wanted = Wanted { service, spec, slots, run: None, avoid: &[].into() };
     let reason = planner.fleet().volume_trouble(service).map(|trouble| trouble.to_string());
     let reason = reason.or_else(|| Some(planner.fleet().shortage(&wanted)?.to_string()));
-    let health = ServiceFacts::of(planner, service, now).verdict().health;
+    let health = ServiceFacts::gather(planner, service, now).verdict().health;
     let names_fix = reason.as_ref().is_some_and(|reason| {
         reason.contains("`zlayerd volume") || reason.contains("`zlayerd node remove")
     });
