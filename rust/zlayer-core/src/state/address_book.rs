@@ -1,4 +1,4 @@
-//! The private addresses that no service's record holds.
+//! The private addresses of nodes, and the allocator of all private addresses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,12 +17,13 @@ pub(super) struct AddressBook {
     /// The number allocated last. Allocation is cyclic, so that a number is reused as late as
     /// possible.
     pub(super) last: u16,
-    /// Of each node that has been in a network: the two ends of the link between the host and its hub.
+    /// The addresses of both ends of the link between a host and its hub, for each node that has
+    /// been in a network.
     pub(super) nodes: BTreeMap<NodeId, [HostNumber; 2]>,
 }
 
 impl AddressBook {
-    /// Whether no address was ever given.
+    /// Whether no address has ever been allocated.
     pub(super) fn is_empty(&self) -> bool {
         self.last == 0
     }

@@ -30,7 +30,7 @@ impl State {
         }
     }
 
-    /// Apply one command at the present index, and add it to the hash.
+    /// Apply one command at the current index, and add its outcome to the digest.
     fn hashed(&mut self, apply: impl FnOnce(&mut Self) -> Applied) -> Outcome {
         self.digest.fold(&(self.applied_index, self.now));
         let outcome = apply(self).unwrap_or_else(|refusal| Outcome::Refused { refusal });

@@ -15,13 +15,13 @@ const CHANGES_MAX: usize = 65_536;
 #[derive(Debug, Clone, Default)]
 pub(super) struct AssignmentIndex {
     nodes: BTreeMap<NodeId, Arc<NodeAssignments>>,
-    /// Index of the entry and node of each change after `forgotten`.
+    /// The entry index and the node of each change after `truncated_at`.
     changes: VecDeque<(u64, NodeId)>,
     forgotten: u64,
 }
 
 impl AssignmentIndex {
-    /// Make the index of a snapshot.
+    /// Build the index from a snapshot.
     ///
     /// # Arguments
     /// * `revisions` - the index of the last change of each node that ever had one.

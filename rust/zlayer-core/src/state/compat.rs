@@ -1,4 +1,5 @@
-//! What the first release (2d6d296) left in the state: the records of its tokens, and its single ring of events.
+//! Compatibility with the first release (2d6d296): its token records, and its single ring of
+//! events.
 
 use super::control_state::State;
 use super::events::Dropped;
@@ -34,13 +35,14 @@ impl State {
         has_all_later
     }
 
-    /// Return whether a rotation of the CA was ever begun.
+    /// Return whether a CA rotation was ever started.
     pub fn has_begun_ca_rotation(&self) -> bool {
         self.ca_rotation.is_some() || !self.ca_certificate.is_empty()
     }
 }
 
-/// Return what a snapshot of the first release has dropped, by class. It kept the newest events of all classes together.
+/// Return the dropped events of each class for a snapshot of the first release, which kept a single
+/// ring for all classes.
 ///
 /// The classes of the dropped events are unknown, so they count as changes of liveness, which most
 /// events are.

@@ -1,6 +1,6 @@
-//! Checks of a state that was read from a file which anybody may have written: a backup.
+//! Validation of a state that was read from an untrusted file, such as a backup.
 //!
-//! Each record is held to the rules of the commands that make such records.
+//! Each record must satisfy the rules of the commands that create such records.
 
 use thiserror::Error;
 
@@ -34,7 +34,7 @@ const COUNTER_MAX: u64 = 1 << 62;
 /// Maximum number of characters of a record's name that an error repeats.
 const ECHO_MAX: usize = 64;
 
-/// A record that no command would have made.
+/// A record that no command could have created.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{record}: {why}")]
 pub struct ContentsError {
@@ -129,8 +129,8 @@ impl State {
         Ok(())
     }
 
-    /// Return a hash of all records, computed from them. Not cryptographic: it names a state, and proves nothing about
-    /// where it comes from.
+    /// Compute a hash from all records. The hash is not cryptographic: it identifies a state, but
+    /// does not authenticate it.
     pub fn contents_hash(&self) -> u64 {
         let mut digest = Digest::default();
         digest.fold(self);
@@ -179,7 +179,7 @@ fn check_node(node: &NodeRecord) -> Result<(), Refusal> {
     check_certificates(&node.certificates)?;
     rules::check_grants(&node.grants)?;
     node.inventory.as_ref().map_or(Ok(()), check_inventory)?;
-    // A server that is a node itself came without a token.
+    // A server's own node enrols without a token.
     if node.token_jti.is_empty() { Ok(()) } else { rules::check_jti(&node.token_jti) }
 }
 

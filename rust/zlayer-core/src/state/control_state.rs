@@ -1,4 +1,4 @@
-//! The control state itself: its records, and how they are read.
+//! The `State` type: its records, and the methods that read them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
@@ -40,7 +40,8 @@ pub struct State {
     pub(super) cluster_id: String,
     /// Index of the command applied last. Revisions and fences are taken from it.
     pub(super) applied_index: u64,
-    /// By how much `applied_index` is ahead of the log: a batch is one entry, and takes an index for each write.
+    /// Offset of `applied_index` from the log index. A batch is one log entry, but uses one index
+    /// per write.
     pub(super) extra_indexes: u64,
     /// Newest timestamp, clamped to be non-decreasing; only `CorrectClock` sets it back.
     pub(super) now: UnixMs,
@@ -60,16 +61,16 @@ pub struct State {
     pub(super) secrets: BTreeMap<String, Arc<SecretRecord>>,
     pub(super) secret_references: SecretReferences,
     pub(super) secret_totals: SecretTotals,
-    /// The rotation of the CA that is under way.
+    /// The CA rotation in progress.
     pub(super) ca_rotation: Option<Arc<CaRotation>>,
-    /// Certificate of the only CA since the last rotation, PEM; empty if there was none.
+    /// PEM certificate of the CA that the last rotation left; empty if there was no rotation.
     pub(super) ca_certificate: String,
     /// The active feature level.
     pub(super) feature_level: FeatureLevel,
     /// Whether an operator holds the feature level.
     pub(super) feature_level_held: bool,
     pub(super) servers: BTreeMap<NodeId, Arc<ServerRecord>>,
-    /// Ids of servers that were nodes themselves and were removed. They are below the counted ids of workers.
+    /// Ids of removed nodes that were servers. These ids are below the range allotted to workers.
     pub(super) peers_removed: BTreeSet<NodeId>,
     pub(super) keys: KeyIndex,
     pub(super) values: ValueStore,
@@ -86,13 +87,14 @@ pub struct State {
     pub(super) assignments: AssignmentIndex,
     pub(super) volumes: Volumes,
     pub(super) disks: Arc<DiskRecords>,
-    /// Names of the services and jobs that keep a version with a shared volume, by its key. Derived from the services.
+    /// For each shared volume's key, the services and jobs that have a version which uses it.
+    /// Derived from the services.
     pub(super) sharers: BTreeMap<String, BTreeSet<String>>,
     pub(super) address_book: Arc<AddressBook>,
     /// The services and jobs that keep a version which uses private networks. Derived from the services.
     pub(super) network_users: BTreeSet<ServiceId>,
     pub(super) ledger: Ledger,
-    /// Changes of desired state, in mode `static`.
+    /// The change history of each item of desired state, in mode `static`.
     pub(super) lineages: BTreeMap<ItemKey, Lineage>,
     /// The declaration that lost a conflict, by service name, kept until the service is changed
     /// again.
@@ -154,7 +156,7 @@ impl State {
         &self.cluster_id
     }
 
-    /// Return what each project and owner has used.
+    /// Return the resource usage of each project and owner.
     pub fn ledger(&self) -> &Ledger {
         &self.ledger
     }
@@ -184,8 +186,8 @@ impl State {
         FIRST_WORKER_ID..self.next_node_id
     }
 
-    /// Return whether `id` was allotted and its node or client was removed. Needs no list, since ids are never given twice; only
-    /// for servers that are nodes themselves a list is kept.
+    /// Return whether `id` was allotted and its node or client has been removed. Ids are never
+    /// reused, so only the nodes of servers need a list of removals.
     pub fn is_removed(&self, id: NodeId) -> bool {
         self.peers_removed.contains(&id)
             || self.allotted().contains(&id) && self.identity(id).is_none()
@@ -207,7 +209,7 @@ impl State {
         self.events(&EventsQuery { after: revision, limit: max, ..EventsQuery::default() })
     }
 
-    /// Return the events that are asked for, oldest first.
+    /// Return the events that match a query, oldest first.
     pub fn events(&self, query: &EventsQuery) -> EventsPage {
         self.events.read(query)
     }
@@ -218,7 +220,7 @@ impl State {
         self.events.repack();
     }
 
-    /// Return how much of each class of events is kept.
+    /// Return the numbers of retained and dropped events of each class.
     pub fn event_counts(&self) -> [ClassCount; EventClass::ALL.len()] {
         self.events.counts()
     }
@@ -245,8 +247,9 @@ impl State {
         self.now
     }
 
-    /// Return the hash of all that was applied: of each entry its index, its stamp, every record and event that it
-    /// changed, and its outcome. Not cryptographic: it shows that servers diverged.
+    /// Return the rolling hash of all applied entries. It covers each entry's index, timestamp and
+    /// outcome, and every record and event that the entry changed. The hash is not cryptographic;
+    /// it detects that servers have diverged.
     pub fn hash(&self) -> u64 {
         self.digest.value()
     }

@@ -1,8 +1,9 @@
 //! The rolling hash of serialisable values, without an intermediate encoding.
 //!
-//! A value is walked as serde sees it and each leaf is mixed in with a tag of its kind, so that equal values
-//! hash equal on every machine, and a field that is added to a record is covered without a line here.
-//! Mixing is one round of xxHash64 for each word (Yann Collet's algorithm, public description).
+//! The hasher is a serde serializer that mixes in each leaf with a type tag. Equal values therefore
+//! have equal hashes on every machine, and a field that is added to a record is covered
+//! automatically. Mixing is one round of xxHash64 for each word (Yann Collet's algorithm, public
+//! description).
 
 use std::fmt::{self, Display};
 
@@ -31,7 +32,8 @@ impl Default for Digest {
 impl Digest {
     /// Mix a value in.
     pub(super) fn fold(&mut self, value: &(impl Serialize + ?Sized)) {
-        // Only a value that can't be serialised at all gets here, and it mixes in the same everywhere.
+        // Only a value that can't be serialised fails, and it fails in the same way on every
+        // server.
         if value.serialize(&mut *self).is_err() {
             self.word(PRIME_2);
         }
@@ -344,7 +346,7 @@ mod tests {
 
     #[test]
     fn is_pinned() {
-        // Servers of different builds compare it: a change here is a change of format.
+        // Servers of different builds compare hashes, so changing this value changes the format.
         assert_eq!(hash(&("zlayer", 1_000_u64, Some(false))), PINNED);
     }
 

@@ -1,4 +1,5 @@
-//! The event log: a ring of events for each class, under revisions without gaps over all of them.
+//! The event log: one ring buffer per class of events. Revisions are consecutive across all
+//! classes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use crate::time::UnixMs;
 /// Minimum number of events retained per class: about 2 MiB, or weeks of a quiet fleet.
 pub const EVENTS_KEPT_MIN: usize = 10_000;
 
-/// Events of each class that are kept in the largest fleet. One for each node.
+/// Maximum number of events retained per class: one for each node of the largest fleet.
 pub const EVENTS_KEPT_MAX: usize = NODES_MAX;
 
 /// Number of events retained per class and node. This covers the enrolment, or the node-by-node
@@ -24,7 +25,7 @@ pub fn events_kept(nodes: usize) -> usize {
     nodes.saturating_mul(EVENTS_KEPT_PER_NODE).clamp(EVENTS_KEPT_MIN, EVENTS_KEPT_MAX)
 }
 
-/// A stretch of the event log.
+/// A page of the event log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EventsPage {
     /// Oldest first.
@@ -64,10 +65,10 @@ impl EventsQuery {
     }
 }
 
-/// How much of one class is kept.
+/// The numbers of retained and dropped events of one class.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClassCount {
-    /// Class.
+    /// The class that is counted.
     pub class: EventClass,
     /// Events that are kept.
     pub kept: u64,
@@ -75,13 +76,13 @@ pub struct ClassCount {
     pub dropped: u64,
 }
 
-/// What was dropped of one class.
+/// A summary of the dropped events of one class.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Dropped {
     /// Number of events.
     pub(super) count: u64,
-    /// Revision of the newest.
+    /// Revision of the newest dropped event.
     pub(super) revision: u64,
 }
 
@@ -115,8 +116,8 @@ pub(super) struct EventLog {
 }
 
 impl EventLog {
-    /// Make an event log from a snapshot. Returns `None` unless the revisions grow and agree with `last_revision` and
-    /// with what was dropped.
+    /// Build an event log from a snapshot. Returns `None` unless the revisions increase and agree
+    /// with `last_revision` and `dropped`.
     pub(super) fn from_parts(
         events: Vec<EventRecord>,
         dropped: [Dropped; EventClass::ALL.len()],
@@ -137,7 +138,7 @@ impl EventLog {
         log.is_consistent().then_some(log)
     }
 
-    /// Whether the events that are kept and those that were dropped are together as many as there are revisions.
+    /// Whether the retained and dropped events together account for every revision.
     pub(super) fn is_consistent(&self) -> bool {
         let mut count: u64 = 0;
         for ring in &self.rings {
@@ -153,7 +154,7 @@ impl EventLog {
         count == self.last_revision && newest == self.last_revision
     }
 
-    /// Return what was dropped, by class.
+    /// Return the summary of dropped events for each class.
     pub(super) fn dropped(&self) -> [Dropped; EventClass::ALL.len()] {
         self.rings.each_ref().map(|ring| ring.dropped)
     }
@@ -162,7 +163,7 @@ impl EventLog {
     pub(super) fn kept(&self) -> Vec<&EventRecord> {
         let mut kept: Vec<_> =
             self.rings.iter().flat_map(|ring| &ring.events).map(AsRef::as_ref).collect();
-        // Sorted runs, which a stable sort merges.
+        // Each ring is already sorted, so the stable sort only merges them.
         kept.sort_by_key(|event| event.revision);
         kept
     }
@@ -184,7 +185,7 @@ impl EventLog {
         self.last_revision
     }
 
-    /// Free all events, and allocate them again side by side. See [`super::State::repack_events`].
+    /// Free all events, and reallocate them contiguously. See [`super::State::repack_events`].
     pub(super) fn repack(&mut self) {
         fn texts(event: &mut EventRecord) -> [&mut String; 4] {
             [&mut event.node_name, &mut event.service, &mut event.detail, &mut event.actor]
@@ -207,7 +208,8 @@ impl EventLog {
         }
     }
 
-    /// Append an event and set its revision. Of its class, at most `capacity` are kept.
+    /// Append an event and assign its revision. At most `capacity` events of its class are
+    /// retained.
     pub(super) fn push(&mut self, mut event: EventRecord, capacity: usize) -> &EventRecord {
         self.last_revision += 1;
         event.revision = self.last_revision;

@@ -1,11 +1,12 @@
-//! Index of public keys: each belongs to one node for as long as a certificate of it may be valid.
+//! Index of public keys. A key belongs to one node for as long as a certificate for that key may be
+//! valid.
 
 use super::limits::NODES_MAX;
 use crate::record::{CERTIFICATES_KEPT, NodeId};
 use crate::state::shared_map::SharedMap;
 use crate::time::UnixMs;
 
-/// Maximum number of keys, held and remembered. All certificates of a full fleet, and one more for
+/// Maximum number of keys, held and remembered: all certificates of a full fleet, and one more for
 /// each node.
 pub const KEYS_MAX: usize = NODES_MAX * (CERTIFICATES_KEPT + 1);
 
@@ -45,7 +46,7 @@ pub(super) fn format(key: &KeyHash) -> String {
     })
 }
 
-/// A key that no record holds any more, while a certificate of it may still be valid.
+/// A key that is no longer in any record, but whose certificate may still be valid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct RememberedKey {
     /// When the last certificate for the key expires.
@@ -58,7 +59,8 @@ pub(super) struct RememberedKey {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct KeyOwner {
     node_id: NodeId,
-    /// End of the last certificate of the key; `None` while a recorded certificate of the node has it.
+    /// Expiry of the key's last certificate; `None` while the node's record still has a certificate
+    /// for the key.
     until: Option<UnixMs>,
 }
 
@@ -85,7 +87,7 @@ impl KeyIndex {
         self.owners.get(key) == Some(&KeyOwner { node_id, until: None })
     }
 
-    /// Bind a key to a node that records a certificate of it.
+    /// Bind a key to a node whose record has a certificate for it.
     pub(super) fn hold(&mut self, key: KeyHash, node_id: NodeId) {
         let before = self.owners.insert(key, KeyOwner { node_id, until: None });
         if let Some(KeyOwner { node_id, until: Some(until) }) = before {
@@ -93,13 +95,14 @@ impl KeyIndex {
         }
     }
 
-    /// Note that the node's record dropped the certificate of this key, which is valid until `until`.
+    /// Record that the node's record no longer has this key's certificate, which is valid until
+    /// `until`.
     pub(super) fn release(&mut self, key: KeyHash, node_id: NodeId, until: UnixMs) {
         self.owners.insert(key, KeyOwner { node_id, until: Some(until) });
         self.remembered.insert(RememberedKey { until, key, node_id }, ());
     }
 
-    /// Forget some of the keys whose certificates have all ended.
+    /// Forget up to [`FORGET_MAX`] keys whose certificates have all expired.
     pub(super) fn forget_expired(&mut self, now: UnixMs) {
         for _ in 0..FORGET_MAX {
             let first = self.remembered.keys().next().copied();

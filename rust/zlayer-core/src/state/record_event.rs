@@ -10,7 +10,7 @@ use crate::events::record::{EventClass, EventKind, EventRecord};
 use crate::project::is_qualified;
 use crate::record::{NodeId, Reason};
 
-/// Bytes of an event's detail; the rest is cut.
+/// Maximum size in bytes of an event's detail; the rest is truncated.
 const DETAIL_MAX: usize = 256;
 
 /// Check the texts of an event.
@@ -46,7 +46,7 @@ impl State {
         Outcome::Done
     }
 
-    /// Return the kept events of workers' incidents, the oldest first.
+    /// Return the retained events about incidents on workers, oldest first.
     pub fn incidents(&self) -> impl Iterator<Item = &EventRecord> {
         self.events.of_class(EventClass::Liveness).0.filter(|event| {
             matches!(

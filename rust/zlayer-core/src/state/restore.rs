@@ -28,7 +28,8 @@ pub const RESUME_MARGIN_SERVERS: u64 = 50;
 /// The gap for run and release numbers, which users type. It covers one a minute for two years.
 const RESUME_MARGIN_RUNS: u64 = 1_000_000;
 
-// A `per_node` service takes a node's id as its slot, which has 32 bits: they must last as long as the ids of servers.
+// A `per_node` service uses a node's id as its 32-bit slot number, so node ids must fit for as many
+// restores as server ids allow.
 const _: () =
     assert!((LAST_SERVER_ID / RESUME_MARGIN_SERVERS + 1) * RESUME_MARGIN_NODES < u32::MAX as u64);
 
@@ -72,7 +73,8 @@ impl State {
         Ok(self)
     }
 
-    /// Return the lowest id of a service that was made after the last restore; 0 if there was no restore.
+    /// Return the lowest id of any service created after the last restore; 0 if there was no
+    /// restore.
     ///
     /// A singleton with a lower id may have moved to any node after the backup. So it has no replica until the nodes have
     /// stopped what ran before.
@@ -80,7 +82,8 @@ impl State {
         self.next_service_id - self.next_service_id % RESUME_MARGIN
     }
 
-    /// Skip the ids and fences that may have been given since the backup, and assign the replicas again.
+    /// Skip the ids and fences that may have been issued since the backup, and assign the replicas
+    /// again.
     fn restore_services(&mut self, now: UnixMs) {
         // Earlier releases reject this field, and an operator holds the level to allow a downgrade.
         let may_skip_runs = self.feature_level() >= 5 || !self.is_feature_level_held();
@@ -101,7 +104,8 @@ impl State {
             if !holds_causes {
                 service.forget_causes();
             }
-            // The lost cluster may have started these runs, and a scheduled time gets one at most.
+            // The lost cluster may have started these runs, and each scheduled time gets at most
+            // one run.
             if let Some(missed) = missed_until(service, now) {
                 service.fire(missed, false, now);
             }
@@ -130,7 +134,8 @@ impl State {
         }
     }
 
-    /// Record the next servers as removed: they may have joined, and have certificates that are valid.
+    /// Record the next server ids as removed. Servers may have joined under these ids since the
+    /// backup, and may still have valid certificates.
     fn skip_server_ids(&mut self, own: NodeId) {
         let last = self.servers.last_key_value().map_or(own, |(last, _)| own.max(*last));
         for id in last + 1..=LAST_SERVER_ID.min(last + RESUME_MARGIN_SERVERS) {
@@ -190,7 +195,7 @@ impl State {
         self.restore_services(now);
         self.skip_release_numbers();
         for service in self.services.values_mut() {
-            // No node of the new cluster has their output.
+            // No node of the new cluster has the output of former replicas.
             Arc::make_mut(service).former.clear();
         }
         self.correct_clock(now);

@@ -1,4 +1,4 @@
-//! Which workers are removed because they have been gone for long: `cluster.node_retention`.
+//! Removal of workers that have been gone for longer than `cluster.node_retention`.
 //!
 //! Only the leader removes nodes, and it waits first: a machine that starts together with its
 //! servers needs time to connect, and a temporarily wrong clock must not remove a node.
@@ -13,7 +13,7 @@ const SETTLE_MS: u64 = 3_600_000;
 /// The retention of nodes during one leadership.
 #[derive(Debug, Clone, Copy)]
 pub struct Retention {
-    /// How long a worker that is gone is kept, milliseconds.
+    /// How long an absent worker is retained, in milliseconds.
     pub keep_ms: u64,
     /// When the leadership began, by the monotonic clock and in the cluster's time.
     pub began: (MonoMs, UnixMs),
@@ -30,7 +30,7 @@ pub struct Moment {
     pub is_in_doubt: bool,
 }
 
-/// What becomes of a worker that is past the retention.
+/// The decision about a worker that has been absent for longer than the retention.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Overdue {
     /// The worker is removed.
@@ -41,10 +41,11 @@ pub enum Overdue {
 }
 
 impl Retention {
-    /// Decide about a node; none if it is not past the retention, may have data of volumes, or if that is in doubt.
+    /// Decide whether to remove a node. Returns `None` if the node is within the retention, may
+    /// have volume data, or the leader is in doubt.
     pub fn judge(&self, state: &State, id: NodeId, moment: Moment) -> Option<Overdue> {
         let led_ms = moment.now.since(self.began.0);
-        // A server's node ends with the server.
+        // A server's node is removed together with the server.
         if moment.is_in_doubt || led_ms < SETTLE_MS.min(self.keep_ms) || id < FIRST_WORKER_ID {
             return None;
         }

@@ -11,10 +11,10 @@ use crate::record::{CertificateRecord, LAST_SERVER_ID, Labels, NodeId, Profile};
 use super::key_index::{self, KeyHash};
 use super::limits::NODES_MAX;
 
-/// Maximum number of uses of one token. As many as there may be nodes.
+/// Maximum number of uses of one token, which equals the maximum number of nodes.
 pub const USES_MAX_LIMIT: u32 = NODES_MAX as u32;
 
-/// Maximum size in bytes of one text of a profile.
+/// Maximum size in bytes of one string in a profile.
 pub const PROFILE_TEXT_MAX: usize = 128;
 
 /// Hex digits of a serial number: 20 octets, by RFC 5280 section 4.1.2.2.
@@ -33,7 +33,7 @@ pub(super) fn invalid(field: impl Into<String>, why: impl Into<String>) -> Refus
     Refusal::Invalid { field: field.into(), why: why.into() }
 }
 
-/// Cut a text to at most `max` bytes, between characters.
+/// Truncate a string to at most `max` bytes, at a character boundary.
 pub(super) fn cut(text: &str, max: usize) -> &str {
     let mut end = max.min(text.len());
     while !text.is_char_boundary(end) {
@@ -56,7 +56,7 @@ pub(super) fn check_name(name: &str) -> Result<(), Refusal> {
     if name.is_empty() || is_name(name) { Ok(()) } else { Err(invalid("name", NAME_RULE)) }
 }
 
-/// Check the id of a server, or of a node that is no worker.
+/// Check the id of a server, or of a node that is not a worker.
 pub(super) fn check_server_id(id: NodeId) -> Result<(), Refusal> {
     if (1..=LAST_SERVER_ID).contains(&id) {
         Ok(())
@@ -122,7 +122,7 @@ fn not_permitted(key: &str, why: &str) -> Refusal {
     Refusal::LabelNotPermitted { key: cut(key, ECHO_MAX).to_owned(), why: why.to_owned() }
 }
 
-/// Checks one label's key.
+/// Check one label's key.
 fn check_label_key(key: &str) -> Result<(), Refusal> {
     if key.starts_with(RESERVED_PREFIX) {
         return Err(not_permitted(key, "the prefix zlayer.io/ is reserved"));
@@ -130,7 +130,7 @@ fn check_label_key(key: &str) -> Result<(), Refusal> {
     if is_label_key(key) { Ok(()) } else { Err(invalid("labels", format!("a key is {KEY_RULE}"))) }
 }
 
-/// Checks the shape of labels: how many, keys, values.
+/// Check the number of labels, and their keys and values.
 pub(super) fn check_labels(labels: &Labels) -> Result<(), Refusal> {
     check_count("labels", labels.len())?;
     for (key, value) in labels {
@@ -142,13 +142,14 @@ pub(super) fn check_labels(labels: &Labels) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Checks the keys that a token allows.
+/// Check the label keys that a token allows.
 pub(super) fn check_allowed(keys: &[String]) -> Result<(), Refusal> {
     check_count("labels_allowed", keys.len())?;
     keys.iter().try_for_each(|key| check_label_key(key))
 }
 
-/// Check the grants of a token or an identity: how many there are. Their form is checked as they are read.
+/// Check the number of grants of a token or an identity. Their syntax is checked when they are
+/// parsed.
 pub(super) fn check_grants(grants: &[Grant]) -> Result<(), Refusal> {
     if grants.len() <= GRANTS_MAX {
         return Ok(());
@@ -192,7 +193,7 @@ mod tests {
 
     use super::*;
 
-    /// The table that Python's rule is held to as well.
+    /// Test cases that are shared with the Python implementation of these rules.
     const TABLE: &str = include_str!("../../../../tests/contract/golden/labels.json");
 
     fn check_table(kind: &str, rule: impl Fn(&str) -> bool) {

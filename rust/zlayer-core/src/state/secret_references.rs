@@ -6,11 +6,12 @@ use crate::project::sibling;
 use crate::service::ServiceRecord;
 use crate::state::shared_map::SharedMap;
 
-/// The number of places in all kept versions that name each secret, by its qualified name. Derived from the services.
+/// The number of references to each secret from all retained versions, by qualified name. Derived
+/// from the services.
 #[derive(Debug, Clone, Default)]
 pub(super) struct SecretReferences(SharedMap<String, usize>);
 
-/// Return the qualified name of the secret at each place where a version names one.
+/// Return the qualified secret name of each reference in a service's versions.
 pub(super) fn named_by(service: &ServiceRecord) -> impl Iterator<Item = String> {
     let uses = service.versions.values().flat_map(|version| version.spec.secret_uses());
     uses.map(|used| sibling(&service.name, used.secret))
@@ -30,7 +31,7 @@ impl SecretReferences {
         self.0.contains_key(name)
     }
 
-    /// Follow the change of a service.
+    /// Update the counts after a service has changed.
     pub(super) fn replace(
         &mut self,
         before: Option<&ServiceRecord>,

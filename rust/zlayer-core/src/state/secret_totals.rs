@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use super::secret_references::SecretReferences;
 use crate::record::secret::SecretRecord;
 
-/// Derived from the secrets, and from the services that name them.
+/// Totals that are derived from the secrets and from the services that refer to them.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct SecretTotals {
-    /// Number and bytes of the ordinary secrets, and of those of jobs.
+    /// Count and total bytes: first of ordinary secrets, then of job secrets.
     used: [(usize, usize); 2],
-    /// Names of the secrets of jobs that no job names.
+    /// Names of the job secrets that no job refers to.
     pub(super) unclaimed: BTreeSet<String>,
 }
 
@@ -31,7 +31,7 @@ impl SecretTotals {
         totals
     }
 
-    /// Return the number and the bytes of the secrets of jobs, or of the others.
+    /// Return the count and total bytes of job secrets, or of ordinary secrets.
     pub(super) fn used(&self, for_job: bool) -> (usize, usize) {
         self.used[usize::from(for_job)]
     }
@@ -50,7 +50,7 @@ impl SecretTotals {
         self.unclaimed.remove(&secret.name);
     }
 
-    /// Follow a change of the services that name a secret.
+    /// Update `unclaimed` after the references to a secret have changed.
     pub(super) fn note_claim(&mut self, secret: &SecretRecord, references: &SecretReferences) {
         if secret.value.for_job && !references.contains(&secret.name) {
             self.unclaimed.insert(secret.name.clone());

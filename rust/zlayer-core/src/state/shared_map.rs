@@ -1,4 +1,4 @@
-//! An ordered map whose clone shares its parts, so that copying a large state takes no longer than copying a small one.
+//! An ordered copy-on-write map. Clones share their chunks, so cloning even a large state is cheap.
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
@@ -9,13 +9,14 @@ use std::sync::Arc;
 /// first change after a clone copies a chunk, and a clone copies one pointer per chunk.
 const CHUNK_MAX: usize = 256;
 
-/// Entries up to which a chunk is joined to its neighbour.
+/// A chunk with at most this many entries is merged into its neighbour.
 const CHUNK_MIN: usize = CHUNK_MAX / 8;
 
 /// An ordered map of shared chunks.
 #[derive(Debug, Clone)]
 pub(super) struct SharedMap<K, V> {
-    /// Chunks by a bound that is at most their first key, and above all keys of the chunk before.
+    /// Each chunk is keyed by a lower bound: at most its first key, and above all keys of the
+    /// previous chunk.
     chunks: BTreeMap<K, Arc<BTreeMap<K, V>>>,
     len: usize,
 }
@@ -57,7 +58,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         self.get(key).is_some()
     }
 
-    /// Return the value of a key, to be changed.
+    /// Return a mutable reference to the value of a key.
     pub(super) fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
@@ -71,7 +72,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         Arc::make_mut(chunk).get_mut(key)
     }
 
-    /// Set the value of a key; return the one before.
+    /// Set the value of a key, and return the previous value.
     pub(super) fn insert(&mut self, key: K, value: V) -> Option<V> {
         if self.chunks.first_key_value().is_none_or(|(first, _)| key < *first) {
             let first = self.chunks.pop_first().map(|(_, chunk)| chunk);
@@ -111,7 +112,8 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         removed
     }
 
-    /// Join a short chunk to the one before, if both have room in one, so that their number follows that of the entries.
+    /// Merge a short chunk into the previous one if both fit, so that the number of chunks stays
+    /// proportional to the number of entries.
     fn join(&mut self, bound: &K) {
         let Some(chunk) = self.chunks.get(bound).cloned() else { return };
         if chunk.is_empty() {
@@ -164,7 +166,8 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         self.iter().map(|(_, value)| value)
     }
 
-    /// Return all values, by key, to be changed. Copies all that a clone shares.
+    /// Return mutable references to all values, in key order. Copies every chunk that is shared
+    /// with a clone.
     pub(super) fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
         self.chunks.values_mut().flat_map(|chunk| Arc::make_mut(chunk).values_mut())
     }

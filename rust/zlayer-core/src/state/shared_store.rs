@@ -18,7 +18,8 @@ pub(super) const fn with_reserve(limit: usize) -> usize {
     limit + limit / RESERVE_SHARE
 }
 
-/// Return the most bytes that one project may keep on a disk, given those that it has there and those that are free.
+/// Return the most bytes that one project may keep on a disk, given the bytes that it holds there
+/// and the bytes that are free.
 pub const fn share_of_disk(held: u64, free: u64) -> u64 {
     let available = held.saturating_add(free);
     available - available / (RESERVE_SHARE as u64 + 1)
@@ -27,11 +28,11 @@ pub const fn share_of_disk(held: u64, free: u64) -> u64 {
 /// A store that all projects share.
 #[derive(Debug, Clone, Copy)]
 pub struct SharedStore {
-    /// What is counted, as a refusal names it.
+    /// The name of the counted resource, for refusals.
     pub what: &'static str,
-    /// Its size without the reserve.
+    /// The store's capacity without the reserve.
     pub limit: usize,
-    /// How much of it all projects use.
+    /// The amount that all projects use together.
     pub used: usize,
 }
 

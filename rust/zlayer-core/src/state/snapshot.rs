@@ -1,4 +1,4 @@
-//! The form of a snapshot: all fields that can't be derived from others.
+//! The snapshot format: all fields of the state that can't be derived from others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -106,7 +106,7 @@ fn first_service_id() -> ServiceId {
     1
 }
 
-/// The level of a state that names none.
+/// The feature level of a snapshot that has no such field.
 fn first_level() -> FeatureLevel {
     1
 }
@@ -141,7 +141,8 @@ struct StateSnapshotRef<'a> {
     locks: Vec<&'a LockRecord>,
     feature_level: FeatureLevel,
     feature_level_held: bool,
-    // Left out while there was no service: the hash of a backup that was made before there were any stays the same.
+    // Omitted while there are no services, so that the hash of a backup from before services
+    // existed stays the same.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     services: Vec<&'a ServiceRecord>,
     #[serde(skip_serializing_if = "is_first_service_id")]
@@ -227,7 +228,8 @@ enum StateSnapshotError {
 }
 
 impl State {
-    /// Return a copy that is only fit to be serialised. It shares its records with this state.
+    /// Return a copy that is only suitable for serialisation. It shares its records with this
+    /// state.
     ///
     /// The copy omits the assignments, which a reader derives from the services. If it shared them
     /// too, this state would copy those of each node that changes while the snapshot is being
@@ -345,7 +347,7 @@ impl TryFrom<StateSnapshot> for State {
         } else {
             snapshot.events_dropped
         };
-        // Classes were added at the end.
+        // Newer classes come last, so an older snapshot fills a prefix.
         let mut dropped = [Dropped::default(); EventClass::ALL.len()];
         for (to, from) in dropped.iter_mut().zip(written) {
             *to = from;

@@ -69,7 +69,7 @@ impl Log {
         outcome
     }
 
-    /// Applies what must be refused, and checks that nothing has changed.
+    /// Apply a command that must be refused, and check that nothing has changed.
     fn refused(&mut self, command: Command) -> Refusal {
         let before = serde_json::to_value(&self.state).unwrap();
         let refusal = match self.apply(command) {
@@ -84,13 +84,13 @@ impl Log {
         refusal
     }
 
-    /// Makes token `number`, which lives an hour.
+    /// Create token `number`, which is valid for an hour.
     fn token(&mut self, number: u64, uses_max: u32) {
         let token = Token { uses_max, ..Token::new(number, self.now + HOUR) };
         assert_eq!(self.apply(token.create()), Outcome::Done);
     }
 
-    /// Redeems, and must be admitted.
+    /// Redeem a token, which must succeed.
     fn enrol(&mut self, token: u64, key: u64) -> NodeId {
         match self.apply(redeem(token, key)) {
             Outcome::Redeemed { node_id, first: true, .. } => node_id,
@@ -106,7 +106,7 @@ impl Log {
         (log, id)
     }
 
-    /// Changes a node's liveness on its present epoch.
+    /// Change a node's liveness at its current epoch.
     fn shift(&mut self, id: NodeId, to: Liveness, reason: Reason, incarnation: u64) {
         let epoch = self.state.node(id).unwrap().epoch;
         let item = Transition { incarnation, ..transition(id, epoch, to, reason) };
@@ -168,7 +168,7 @@ fn certificate(key: u64, serial: u64, not_after: u64) -> CertificateRecord {
     }
 }
 
-/// The certificate that a node of `key` gets at first: valid for a day.
+/// The first certificate for `key`, valid for a day.
 fn first_certificate(key: u64) -> CertificateRecord {
     certificate(key, key, 24 * HOUR)
 }

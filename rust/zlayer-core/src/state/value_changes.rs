@@ -1,7 +1,7 @@
-//! The latest changes of values, for those who watch them.
+//! The recent changes of values, for watches.
 //!
-//! Each server keeps its own: they are in no snapshot, and no part of what servers must agree on. A watch that asks for older
-//! ones begins anew with the values as they are.
+//! Each server keeps its own history. It is not in snapshots, and servers need not agree on it. A
+//! watch that asks for older changes restarts with a full listing.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,23 +13,24 @@ use crate::record::ValueRecord;
 /// interruption.
 const CHANGES_MAX: usize = 10_000;
 
-/// Bytes of the kept changes' keys and values.
+/// Maximum size in bytes of the keys and values of the retained changes.
 const BYTES_MAX: usize = 16 << 20;
 
 /// One change of one key.
 #[derive(Debug, Clone)]
 pub struct ValueChange {
-    /// Index of the log entry that made it. Changes of one transaction have the same.
+    /// Index of the log entry that made the change. All changes of one transaction share it.
     pub revision: u64,
     /// The key.
     pub key: Arc<str>,
-    /// What was put; none if the key was deleted.
+    /// The new record; `None` if the key was deleted.
     pub record: Option<Arc<ValueRecord>>,
     /// The amount that this change adds to the mark (checksum) of any watch that covers its key.
     pub(super) mark_step: u64,
 }
 
-/// Return a number that tells a record from one that was written under the same revision in another history.
+/// Return a checksum that distinguishes a record from one written under the same revision in
+/// another history.
 pub(super) fn checksum(record: &ValueRecord) -> u64 {
     let mut digest = Digest::default();
     digest.fold(&(&record.key, record.revision, record.changed_ms, record.value.0.len()));
@@ -37,7 +38,7 @@ pub(super) fn checksum(record: &ValueRecord) -> u64 {
 }
 
 impl ValueChange {
-    /// Make the change that puts a record in place of another one, or of none.
+    /// Create the change that writes `record`, replacing `before` if there is one.
     pub(super) fn put(record: &Arc<ValueRecord>, before: Option<&ValueRecord>) -> Self {
         Self {
             revision: record.revision,
@@ -47,7 +48,7 @@ impl ValueChange {
         }
     }
 
-    /// Make the change that deletes a record, by the entry with this index.
+    /// Create the change that deletes a record at `revision`.
     pub(super) fn deletion(record: &ValueRecord, revision: u64) -> Self {
         let mark_step = checksum(record).wrapping_neg();
         Self { revision, key: record.key.as_str().into(), record: None, mark_step }
@@ -89,7 +90,8 @@ impl ValueChanges {
         self.changes.back().map_or(self.complete_after, |change| change.revision)
     }
 
-    /// Return the changes above `revision`, oldest first; none if some of them are not kept.
+    /// Return the changes after `revision`, oldest first; `None` if some of them are no longer
+    /// retained.
     pub(super) fn since(&self, revision: u64) -> Option<impl Iterator<Item = &ValueChange>> {
         if revision < self.complete_after {
             return None;

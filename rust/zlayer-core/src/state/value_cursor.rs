@@ -1,4 +1,5 @@
-//! A watch of values: a position in their changes, and what is still to be sent up to there.
+//! The cursor of a watch: its position in the history of values, and the changes that are still to
+//! be sent.
 //!
 //! A revision alone does not say what a reader has: a cluster that is restored from a copy of its data folder gives out the
 //! same revisions again. So a position has a *mark*, too: the sum of the checksums of the watched records. It covers only
@@ -15,7 +16,7 @@ use super::value_changes::{ValueChange, checksum};
 use crate::record::{Binding, ValueRecord};
 use crate::state::shared_map::SharedMap;
 
-/// Mark of no values at all. Not 0, which stands for a reader without a mark.
+/// The mark of an empty set of values. It is not 0, which means that a reader has no mark.
 const EMPTY_MARK: u64 = 1;
 
 /// Bytes that are counted for a change in addition to its strings. This is more than its numbers
@@ -25,7 +26,7 @@ const CHANGE_BYTES: usize = 96;
 /// One batch of updates for a watch.
 #[derive(Debug, Clone, Default)]
 pub struct ValuesNews {
-    /// In order.
+    /// The changes, oldest first.
     pub changes: Vec<ValueChange>,
     /// Revision up to which the reader has all changes once the last part has arrived.
     pub revision: u64,
@@ -58,7 +59,8 @@ pub struct ValueCursor {
 }
 
 impl ValueCursor {
-    /// Begin a watch for a reader that knows all changes up to `revision`, with the `mark` that it got there, or 0.
+    /// Start a watch for a reader that has all changes up to `revision`. `mark` is the mark that it
+    /// received with that revision, or 0.
     ///
     /// The watch starts with a full listing if `revision` is 0, too old, or from another history.
     /// `state` must have everything that was committed when the reader asked.
@@ -72,7 +74,7 @@ impl ValueCursor {
         cursor
     }
 
-    /// Return the mark that this state had at the cursor's revision, if it can tell.
+    /// Return the mark that this state had at the cursor's revision, if the history is long enough.
     fn mark_in(&self, state: &State) -> Option<u64> {
         if self.revision == 0 || self.revision > state.applied_index() {
             return None;
@@ -94,7 +96,7 @@ impl ValueCursor {
         &self.prefix
     }
 
-    /// Return the revision up to which changes were looked at.
+    /// Return the revision up to which changes have been collected.
     pub fn revision(&self) -> u64 {
         self.revision
     }

@@ -1,4 +1,4 @@
-//! Values by key, with the number of their bytes, what they are bound to, and their latest changes.
+//! Storage of values by key, with their total size, their bindings and their recent changes.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::time::UnixMs;
 pub(super) struct ValueStore {
     pub(super) records: SharedMap<String, Arc<ValueRecord>>,
     pub(super) bytes: usize,
-    /// Keys by what they are bound to.
+    /// Index of keys by the lease or lock that they are bound to.
     bound: SharedMap<(Binding, String), ()>,
     pub(super) changes: ValueChanges,
 }
@@ -46,7 +46,7 @@ impl ValueStore {
         self.changes.push(ValueChange::put(&record, before.as_deref()));
     }
 
-    /// Remove a key, by the entry with this index.
+    /// Remove a key at `revision`.
     pub(super) fn remove(&mut self, key: &str, revision: u64) {
         if let Some(before) = self.records.remove(key) {
             self.forget(&before);
@@ -54,7 +54,7 @@ impl ValueStore {
         }
     }
 
-    /// Take a record that was replaced or removed out of the sum of bytes and the index of bindings.
+    /// Subtract a replaced or removed record from the total size and the index of bindings.
     fn forget(&mut self, record: &ValueRecord) {
         self.bytes -= size(record);
         if let Some(binding) = &record.binding {
@@ -62,14 +62,14 @@ impl ValueStore {
         }
     }
 
-    /// Return the keys that are bound to this, in order.
+    /// Return the keys that are bound to `binding`, in order.
     pub(super) fn bound_to(&self, binding: &Binding) -> Vec<String> {
         let first = (binding.clone(), String::new());
         let bound = self.bound.range_from(Bound::Included(&first)).map(|(bound, ())| bound);
         bound.take_while(|(to, _)| to == binding).map(|(_, key)| key.clone()).collect()
     }
 
-    /// Return everything that values are bound to.
+    /// Return every lease and lock that a value is bound to.
     pub(super) fn bindings(&self) -> impl Iterator<Item = &Binding> {
         let mut last = None;
         let bindings = self.bound.keys().map(|(binding, _)| binding);

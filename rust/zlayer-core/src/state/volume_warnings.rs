@@ -46,16 +46,16 @@ struct Mount<'a> {
 #[derive(Debug)]
 struct Source<'a> {
     mount: Mount<'a>,
-    /// Its slots that have data.
+    /// The volume's slots that have data.
     slots: Vec<u32>,
-    /// Nothing declares it after the change.
+    /// Whether no service declares the volume after the change.
     is_unused: bool,
-    /// Its data may be another application's, so no command copies it.
+    /// Whether the data may belong to another application, in which case no copy is suggested.
     is_foreign: bool,
 }
 
 impl<'a> Mount<'a> {
-    /// Return the mounts of the version that was asked for last.
+    /// Return the mounts of the service's most recently declared version.
     fn all_of(service: &'a ServiceRecord) -> impl Iterator<Item = Self> {
         let spec = service.spec(service.declared()).ok();
         spec.into_iter().flat_map(move |spec| {
@@ -148,7 +148,9 @@ impl State {
         self.warn_of_volumes(self.application(name).map(AsRef::as_ref), &changes, &left_over)
     }
 
-    /// `left_over` are the members of `app` that have left its files and stay: they may have been renamed without pruning.
+    /// Warn about the volumes that `changes` leave unused. `left_over` are the members of `app`
+    /// that are no longer in its files but keep running: they may have been renamed without
+    /// pruning.
     fn warn_of_volumes(
         &self,
         app: Option<&ApplicationRecord>,
@@ -209,7 +211,8 @@ impl State {
         slots.filter(|(_, own)| own.names.contains_key(mount.name)).map(|(slot, _)| slot).collect()
     }
 
-    /// `is_declared`: a service that the change concerns still declares the volume afterwards.
+    /// Describe an old volume as a possible source of data. `is_declared` tells whether a changed
+    /// service still declares the volume afterwards.
     fn source<'a>(
         &self,
         app: Option<&ApplicationRecord>,
@@ -230,7 +233,8 @@ impl State {
         Source { slots: self.slots_with_data(&mount), mount, is_unused, is_foreign }
     }
 
-    /// Whether a volume is known to be older than an application and all of its members, which then found it by its name.
+    /// Whether a volume is known to be older than an application and all of its members, which
+    /// means that they reused it by name.
     fn is_older_than(&self, mount: &Mount<'_>, app: &ApplicationRecord) -> bool {
         let slots = self.volumes().slots_of(&mount.key);
         let created = slots.filter_map(|(_, own)| own.names.get(mount.name)).min();
@@ -312,8 +316,9 @@ impl State {
         target.warning(format!("volume {new} {start}, and {old} {fate}. {advice}"))
     }
 
-    /// Warn of a new service that starts empty beside the volumes of a removed one of its name. The cluster does not record
-    /// which application those belonged to, so it suggests no copy.
+    /// Warn about a new service that starts empty although a removed service of the same name left
+    /// volumes. The cluster does not record which application those belonged to, so the warning
+    /// suggests no copy.
     fn namesake_warning(&self, new: &Mount<'_>) -> Option<VolumeWarning> {
         let service = &new.service.name;
         let mut recorded = self.volumes().slots_of(service).flat_map(|(_, own)| own.names.keys());

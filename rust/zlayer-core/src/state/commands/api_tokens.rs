@@ -1,4 +1,4 @@
-//! Rules of API tokens, and of the admin secrets that servers make for their own machines.
+//! Commands for API tokens, and for the admin secrets that servers create for their own machines.
 
 use std::sync::Arc;
 
@@ -163,7 +163,7 @@ impl State {
         self.record_api_token(token.clone());
     }
 
-    /// Record the hash of the admin secret of a server's machine; an empty one for none.
+    /// Record the hash of the admin secret of a server's machine. An empty hash clears it.
     pub(in crate::state) fn note_server_secret(&mut self, id: NodeId, hash: &str) -> Applied {
         if !hash.is_empty() {
             check_hash(hash)?;

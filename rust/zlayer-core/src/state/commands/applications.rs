@@ -1,4 +1,5 @@
-//! Rules of applications: one entry changes all of their services and jobs, or none. The planner places their replicas afterwards.
+//! Commands for applications. One entry changes all of an application's services and jobs, or none.
+//! The planner places their replicas afterwards.
 
 mod members;
 mod route_moves;
@@ -21,7 +22,8 @@ use crate::state::control_state::{Applied, State};
 use crate::state::rules;
 use crate::state::shared_store::SharedStore;
 
-/// A service or job as a release leaves it, with what the release declares of it.
+/// The record of a service or job after a release, with the spec and replica count that the release
+/// declares.
 struct Released {
     service: ServiceRecord,
     spec: Arc<Spec>,
@@ -70,7 +72,7 @@ impl State {
         self.applications.values()
     }
 
-    /// Forget an application in a copy of the state, in which the leader tries out a release.
+    /// Remove an application from a copy of the state, in which the leader dry-runs a release.
     pub fn set_aside_application(&mut self, name: &str) {
         self.applications.remove(name);
     }
@@ -202,7 +204,7 @@ impl State {
         }
     }
 
-    /// Record a release with what it replaces, and then change its services and jobs.
+    /// Record a release and the state that it replaces, then change its services and jobs.
     fn begin(
         &mut self,
         app: &mut ApplicationRecord,
@@ -259,7 +261,7 @@ impl State {
         for name in &prune {
             self.remove_member(app, name, &detail);
         }
-        // A rollback that an operator has asked for is no failure of the service.
+        // A rollback that an operator requested does not count as a failure of the service.
         let members = self.members(app).filter(|one| one.waiting.is_none());
         let withdrawn: Vec<_> = members.filter(|one| one.withdraws_update()).cloned().collect();
         for mut service in withdrawn.into_iter().map(Arc::unwrap_or_clone) {
@@ -366,7 +368,8 @@ pub fn check_names<'a>(app: &str, parts: impl Iterator<Item = &'a str>) -> Resul
     })
 }
 
-/// Remember what a release is about to replace, unless a release that it supersedes has done so.
+/// Save the state that a release is about to replace, unless a superseded release has already saved
+/// it.
 fn note_before(
     app: &mut ApplicationRecord,
     known: &ServiceRecord,

@@ -1,5 +1,5 @@
-//! Rules of a CA rotation: how it starts, which members must follow before it advances, and how it
-//! ends.
+//! Rules of a CA rotation: how it starts, which members must catch up before it advances, and how
+//! it ends.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::time::UnixMs;
 /// matches the Enrollment service.
 const RENEWABLE_MS: u64 = 7 * 24 * 3_600_000;
 
-/// Maximum size in bytes of a certificate or a sealed key. Ours have some 700.
+/// Maximum size in bytes of a certificate or a sealed key. Ours have about 700.
 const TEXT_MAX: usize = 4_096;
 
 /// A token recorded within this many milliseconds after a stage was applied may have been signed
@@ -39,7 +39,7 @@ fn none_under_way() -> Refusal {
     rules::invalid("ca", "no rotation is at this stage")
 }
 
-/// Check the texts of a rotation.
+/// Check the certificates, the sealed key and the spread of a rotation.
 pub(in crate::state) fn check_rotation(rotation: &CaRotation) -> Result<(), Refusal> {
     for (field, text) in [
         ("previous", &rotation.previous),
@@ -57,12 +57,13 @@ pub(in crate::state) fn check_rotation(rotation: &CaRotation) -> Result<(), Refu
 }
 
 impl State {
-    /// Return the rotation of the CA that is under way.
+    /// Return the CA rotation in progress, if any.
     pub fn ca_rotation(&self) -> Option<&CaRotation> {
         self.ca_rotation.as_deref()
     }
 
-    /// Return the certificate of the only CA since the last rotation, PEM; empty if there was none.
+    /// Return the PEM certificate of the CA that the last rotation left; empty if there was no
+    /// rotation.
     pub fn ca_certificate(&self) -> &str {
         &self.ca_certificate
     }
@@ -150,7 +151,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Advance to the next stage. Nodes and clients that have not followed yet are left behind.
+    /// Advance to the next stage, without waiting for nodes and clients that have not renewed yet.
     pub(in crate::state) fn advance_ca_rotation(&mut self, from: CaStage) -> Applied {
         let Some(rotation) = self.ca_rotation().filter(|rotation| rotation.stage == from) else {
             return Err(none_under_way());
@@ -211,7 +212,7 @@ impl State {
         Outcome::Done
     }
 
-    /// Note that a node or client gets a new certificate.
+    /// Record that a node or client is issued a new certificate.
     pub(in crate::state) fn note_renewed(&mut self, id: NodeId) {
         if self.is_stage_taken()
             && let Some(rotation) = &mut self.ca_rotation
@@ -222,8 +223,8 @@ impl State {
         }
     }
 
-    /// Return whether a node or client whose certificate expires at `not_after` has followed the
-    /// rotation, but is not yet recorded as confirmed.
+    /// Return whether a node or client whose certificate expires at `not_after` has renewed it for
+    /// the rotation, but is not yet recorded as confirmed.
     pub fn is_unconfirmed(&self, id: NodeId, not_after: UnixMs) -> bool {
         let newest = self.identity(id).and_then(|node| node.certificates.last());
         let follows = |it: &CaRotation| it.renewed.contains(&id) && !it.confirmed.contains(&id);

@@ -25,10 +25,10 @@ impl State {
         self.clients.contains_key(&id)
     }
 
-    /// Check that a worker or a client may do what needs this grant.
+    /// Check that a worker or a client has a grant.
     ///
     /// # Errors
-    /// [`Refusal::NotGranted`], also where there is no such identity.
+    /// [`Refusal::NotGranted`], also if the identity does not exist.
     pub fn check_grant(&self, node_id: NodeId, needed: Grant) -> Result<(), Refusal> {
         if self.identity(node_id).is_some_and(|record| allows(&record.grants, &needed)) {
             return Ok(());
@@ -60,7 +60,7 @@ impl State {
         Outcome::Done
     }
 
-    /// Remember the keys of a node or client that was removed until their certificates end.
+    /// Keep the keys of a removed node or client reserved until their certificates expire.
     pub(in crate::state) fn release_keys(&mut self, removed: &NodeRecord) {
         for held in &removed.certificates {
             if let Some(key) = key_index::parse(&held.key_hash) {

@@ -1,4 +1,4 @@
-//! Setting the cluster's time back after a clock that was ahead has stamped entries.
+//! Correction of the cluster's time after a clock that ran ahead has timestamped entries.
 
 use std::sync::Arc;
 

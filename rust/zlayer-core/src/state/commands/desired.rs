@@ -1,4 +1,4 @@
-//! Rules of desired state that comes from another node in mode `static`.
+//! Commands that replicate desired state between nodes in mode `static`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +23,8 @@ const FENCES_OF_LEADER: u64 = 1 << 17;
 const FENCES_OF_ROUND: u64 = FENCES_OF_LEADER << 10;
 
 impl State {
-    /// Apply a command that this leader has decided, and note the change in the lineage of what it concerns.
+    /// Apply a command that a leader has decided, and advance the lineage of each item that it
+    /// changes.
     pub(in crate::state) fn apply_by_leader(
         &mut self,
         (leader, is_backed): (NodeId, bool),
@@ -129,7 +130,7 @@ impl State {
         }
     }
 
-    /// Replace a service by another node's copy. The id and the revision stay this node's own.
+    /// Replace a service by another node's copy, but keep the local id and revision.
     fn replace_service(&mut self, name: &str, record: Option<&ServiceRecord>) {
         let index = self.applied_index;
         let before = self.service(name).cloned();
@@ -199,8 +200,8 @@ impl State {
         }
     }
 
-    /// Retain the declaration that lost a conflict: this node's if `other_counts`, else the other
-    /// node's.
+    /// Retain the declaration that lost a conflict: the local one if `remote_wins`, otherwise the
+    /// remote one.
     fn keep_superseded(&mut self, other: &DesiredItem, leader: NodeId, other_counts: bool) {
         let DesiredItem::Service { name, record: other, .. } = other else { return };
         let own = self.service(name).map(AsRef::as_ref);
@@ -208,7 +209,7 @@ impl State {
             if other_counts { (other.as_deref(), own) } else { (own, other.as_deref()) };
         let lost = Superseded::from_record(lost, leader, self.now);
         let kept = Superseded::from_record(kept, leader, self.now);
-        // Otherwise they differ in replicas alone, which nobody declared.
+        // Equal declarations differ only in their replicas, which the user did not declare.
         if lost != kept {
             self.superseded.insert(name.clone(), lost);
         }
@@ -236,7 +237,7 @@ impl State {
         self.superseded.get(service)
     }
 
-    /// Return a hash of the lineages of all desired state: nodes with the same one have the same desired state.
+    /// Return a hash of all lineages. Nodes with equal hashes have the same desired state.
     pub fn desired_digest(&self) -> u64 {
         let mut digest = Digest::default();
         digest.fold(&self.lineages.iter().collect::<Vec<_>>());
@@ -276,7 +277,8 @@ impl State {
         if newest == Some(revision) { self.assignments_hash(node) } else { 0 }
     }
 
-    /// Return the revision of a node's assignments here that [`State::shared_revision`] stands for; 0 if it is not the newest.
+    /// Translate a [`State::shared_revision`] back into the local revision of a node's assignments.
+    /// Returns 0 if the revision is not the newest.
     pub fn own_revision(&self, node: NodeId, shared: u64) -> u64 {
         let newest = self.assignments(node).map_or(0, |assigned| assigned.revision());
         if shared == self.assignments_hash(node) { newest } else { 0 }
@@ -332,7 +334,8 @@ pub fn key_of(command: &Command) -> Option<ItemKey> {
         | Command::RotateApiToken { name, .. }
         | Command::RevokeApiToken { name } => Some(ItemKey::ApiToken(name.clone())),
         Command::By { command, .. } | Command::ByLeader { command, .. } => key_of(command),
-        // In mode static these stay on the node that gets them, or are refused.
+        // In mode `static`, these commands are either local to the node that receives them or
+        // rejected.
         Command::CreateToken { .. }
         | Command::RevokeToken { .. }
         | Command::Redeem { .. }
@@ -384,7 +387,7 @@ pub fn key_of(command: &Command) -> Option<ItemKey> {
     }
 }
 
-/// Return the items that a command changes beside that of [`key_of`].
+/// Return the items that a command changes in addition to the one from [`key_of`].
 pub fn further_keys_of(command: &Command) -> Vec<ItemKey> {
     match command {
         Command::ChangeService { name, step, .. } => {
@@ -402,7 +405,7 @@ pub fn further_keys_of(command: &Command) -> Vec<ItemKey> {
     }
 }
 
-/// The replicas of a service by fence, as their nodes get them.
+/// Return the node and the assignment of each replica of a service, by fence.
 fn assigned(service: Option<&ServiceRecord>) -> BTreeMap<u64, (NodeId, Assignment)> {
     let Some(service) = service else { return BTreeMap::new() };
     let replicas = service.replicas();

@@ -1,4 +1,5 @@
-//! Rules of found data: the leader records it, and it stays until its worker no longer has it or its node is removed.
+//! Records of volume data that workers find on their disks. The leader records the data, and the
+//! record stays until the worker no longer has the data or its node is removed.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use crate::state::control_state::{Applied, State};
 use crate::state::rules;
 
 impl State {
-    /// Return what is recorded of the workers' disks.
+    /// Return the records of the workers' disks.
     pub fn disk_records(&self) -> &Arc<DiskRecords> {
         &self.disks
     }

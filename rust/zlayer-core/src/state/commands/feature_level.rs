@@ -22,12 +22,12 @@ impl State {
             && (self.lineages().is_empty() || inventories.all(|it| it.feature_level >= Some(level)))
     }
 
-    /// Return whether an operator holds the active feature level.
+    /// Return whether an operator has put a hold on the feature level.
     pub fn is_feature_level_held(&self) -> bool {
         self.feature_level_held
     }
 
-    /// Check that a command is of no higher level than the active one.
+    /// Check that a command needs no feature level above the active one.
     ///
     /// # Errors
     /// [`Refusal::FeatureLevelTooLow`].
@@ -71,8 +71,8 @@ impl State {
             .map(|server| (server.id, server.levels))
     }
 
-    /// Return the level that a command raises the active one to, if applying it would. A server
-    /// that does not support that level must stop instead.
+    /// Return the new feature level if applying this command would raise it. A server that does not
+    /// support that level must stop instead of applying the command.
     pub fn level_raised_by(&self, command: &Command) -> Option<FeatureLevel> {
         let to = command.raises_to()?;
         let raises = to > self.feature_level && self.check_raise(to).is_ok();

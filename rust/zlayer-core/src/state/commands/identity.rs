@@ -28,7 +28,7 @@ pub(in crate::state) struct RedeemRequest<'a> {
     pub(in crate::state) certificate: &'a CertificateRecord,
 }
 
-/// Return the record of a node or a client, to be changed.
+/// Return a mutable reference to the record of a node or a client.
 fn find<'a>(
     nodes: &'a mut SharedMap<NodeId, Arc<NodeRecord>>,
     clients: &'a mut SharedMap<NodeId, Arc<NodeRecord>>,
@@ -38,8 +38,8 @@ fn find<'a>(
 }
 
 impl State {
-    /// Count a use and add a node or a client, as the token says; for a key that this token
-    /// admitted already, return the same node.
+    /// Redeem a join token: count a use, and add a node or a client according to the token's role.
+    /// If the token has already admitted this key, return the same node.
     ///
     /// Details of a refusal are given only for a valid token: for all others it is `TokenInvalid`.
     pub(in crate::state) fn redeem(&mut self, request: &RedeemRequest<'_>) -> Applied {
@@ -102,7 +102,8 @@ impl State {
             readmitted: false,
         };
         if let Some(token) = self.tokens.get_mut(request.jti) {
-            // In place unless a snapshot shares the record: a copy would cost as much as the token has uses.
+            // This updates the record in place, unless a snapshot shares it. A copy would cost
+            // O(uses).
             Arc::make_mut(token).uses.insert(request.certificate.key_hash.clone(), id);
         }
         self.keys.hold(key, id);
@@ -138,8 +139,9 @@ impl State {
         Ok(Outcome::Redeemed { node_id, name, labels, first: false })
     }
 
-    /// Record the successor of a certificate: the first key that asks for one is its successor, and
-    /// gets it again after a lost response. A second key proves that the identity was copied.
+    /// Record the successor of a certificate. The first key that requests a renewal becomes the
+    /// successor, and may retry after a lost response. A second key proves that the identity was
+    /// copied.
     pub(in crate::state) fn renew_certificate(
         &mut self,
         node_id: NodeId,
@@ -178,7 +180,8 @@ impl State {
         }
     }
 
-    /// Renew a certificate for one use of a token. The node keeps its labels and grants.
+    /// Renew a certificate in exchange for one use of a token. The node keeps its labels and
+    /// grants.
     pub(in crate::state) fn readmit(
         &mut self,
         jti: &str,
@@ -273,7 +276,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Refuse a key of another node. A node may use a key of its own again.
+    /// Reject a key that belongs to another node. A node may reuse its own keys.
     fn check_may_hold(&self, node_id: NodeId, key: &KeyHash) -> Result<(), Refusal> {
         match self.keys.owner(key, self.now) {
             Some(owner) if owner == node_id => Ok(()),

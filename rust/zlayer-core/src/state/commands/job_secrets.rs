@@ -6,8 +6,8 @@ use crate::service::ServiceRecord;
 use crate::state::control_state::State;
 use crate::state::secret_references::named_by;
 
-/// Time after which such a secret is removed if no job names it, milliseconds. This happens when a
-/// client dies between storing the secret and submitting the job.
+/// Time after which a job secret is removed if no job refers to it, in milliseconds. This happens
+/// when a client dies between storing the secret and submitting the job.
 const ABANDONED_MS: u64 = 3_600_000;
 
 impl State {

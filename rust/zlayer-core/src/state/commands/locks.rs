@@ -1,5 +1,5 @@
-//! Rules of locks: holder, fence and queue of each. The leader decides in memory when the lease of a holder or of a waiter
-//! ends, and then proposes its release.
+//! Commands for locks, each with a holder, a fence and a queue. The leader tracks the leases of
+//! holders and waiters in memory, and proposes a release when a lease expires.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub const LOCK_TTL_MS_MIN: u64 = 1_000;
 /// Longest lease of a lock, milliseconds: an hour.
 pub const LOCK_TTL_MS_MAX: u64 = 3_600_000;
 
-/// Bytes of an owner's description.
+/// Maximum size in bytes of an owner's description.
 const OWNER_BYTES_MAX: usize = 128;
 
 /// Check the fields of a lock that its holder chooses.
@@ -64,7 +64,8 @@ fn check_waiters(count: usize) -> Result<(), Refusal> {
 }
 
 impl State {
-    /// Grant a lock that is free to `wanted`, whose fence is not set yet; or let it wait if `queue`.
+    /// Grant the lock to `request` if it is free; otherwise enqueue the request if `queue` is set.
+    /// This function assigns the request's fence.
     pub(in crate::state) fn acquire_lock(
         &mut self,
         name: &str,
@@ -170,7 +171,8 @@ impl State {
         self.locks.values().map(AsRef::as_ref)
     }
 
-    /// Return the index of the entry that changed the locks last. After a restart it may be larger than that.
+    /// Return the index of the last entry that changed the locks. After a restart, the result may
+    /// be higher.
     pub fn locks_revision(&self) -> u64 {
         self.locks_revision
     }

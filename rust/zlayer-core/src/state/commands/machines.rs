@@ -11,7 +11,8 @@ use crate::state::control_state::{Applied, State};
 use crate::state::rules;
 
 impl State {
-    /// Record a node's machine, unless its machine or its liveness has changed since that was decided.
+    /// Record a node's machine, unless the node's machine or liveness has changed since the claim
+    /// was decided.
     pub(in crate::state) fn claim_node(
         &mut self,
         node_id: NodeId,
@@ -70,7 +71,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Settle which of two machines is the node. The other one stays refused.
+    /// Decide which of two machines is the node. The other machine stays rejected.
     pub(in crate::state) fn choose_machine(
         &mut self,
         node_id: NodeId,

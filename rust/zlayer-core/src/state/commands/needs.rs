@@ -1,4 +1,5 @@
-//! Rules of needs that look at several services: names, cycles, and the outputs that a run takes over.
+//! Checks of `needs` that span several services: unknown names, cycles, and the outputs that a run
+//! inherits.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use crate::state::rules;
 use crate::workload::needs::{Needs, NeedsStep};
 
 impl State {
-    /// Return the service or job that a name in `needs` stands for, unless it is being removed.
+    /// Return the service or job that a name in `needs` refers to, unless it is being removed.
     pub fn needed(&self, by: &ServiceRecord, name: &str) -> Option<&ServiceRecord> {
         let found = self.service(&sibling(&by.name, name)).map(Arc::as_ref);
         found.filter(|one| one.intent != Intent::Remove)
@@ -29,7 +30,8 @@ impl State {
             .map(|one| local_name(&one.name))
     }
 
-    /// Check the needs of a declaration. A dry run may name what an earlier file of the same command would make.
+    /// Check the needs of a declaration. A dry run may refer to a service that an earlier file of
+    /// the same command would create.
     ///
     /// # Errors
     /// [`Refusal::Invalid`] that names the cycle, or the unknown need.

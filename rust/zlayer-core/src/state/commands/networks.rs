@@ -1,4 +1,4 @@
-//! Rules of private networks: who may have a name or publish a port, and the addresses.
+//! Rules of private networks: conflicts over names and published ports, and address allocation.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use crate::state::control_state::State;
 use crate::state::rules;
 use crate::state::shared_store::SharedStore;
 
-/// Addresses that services may ask for. With the reserve, a /16 keeps 15,000 for nodes, tasks and
-/// `per_node` services.
+/// Maximum number of addresses that services may request. With the reserve, a /16 keeps 15,000 for
+/// nodes, tasks and `per_node` services.
 const ADDRESSES_MAX: usize = 40_000;
 
 impl ServiceRecord {
@@ -24,13 +24,14 @@ impl ServiceRecord {
         self.pending_specs().chain(running.into_iter().filter_map(|number| self.spec(number).ok()))
     }
 
-    /// Return the names by which it is known in a network; a job has none.
+    /// Return the service's names in a network; a job has none.
     pub fn names_in<'a>(&'a self, network: &'a Network) -> impl Iterator<Item = &'a str> {
         let own = self.job.is_none().then(|| local_name(&self.name));
         own.into_iter().chain(network.aliases.iter().map(String::as_str))
     }
 
-    /// Count the addresses that it may need at once: its own, and two for a slot during an update.
+    /// Count the addresses that the service may need at the same time: its own, and two per slot
+    /// during an update.
     fn addresses_wanted(&self) -> usize {
         let has_network = self.pending_specs().any(|spec| spec.network.is_some());
         usize::from(has_network && self.job.is_none()) * (1 + 2 * self.wanted as usize)
@@ -42,7 +43,7 @@ impl ServiceRecord {
 }
 
 impl State {
-    /// Return the services and jobs that keep a version which uses private networks, the newest first.
+    /// Return the services and jobs that have a version which uses private networks, newest first.
     pub fn network_users(&self) -> impl Iterator<Item = &Arc<ServiceRecord>> {
         self.network_users.iter().rev().filter_map(|id| self.services.get(id))
     }
@@ -52,7 +53,8 @@ impl State {
         self.address_book.nodes.get(&node).copied()
     }
 
-    /// Refuse a verb that would give a service the name or the port of another one, or more addresses than there are.
+    /// Reject a verb that would give a service another service's name or port, or more addresses
+    /// than are available.
     ///
     /// # Errors
     /// The refusal, which names the conflict or the limit.
@@ -104,7 +106,8 @@ impl State {
             })
     }
 
-    /// Give a service that is about to be stored, its replicas and their nodes the addresses that they lack.
+    /// Allocate the missing addresses of a service that is about to be stored, of its replicas and
+    /// of their nodes.
     pub(super) fn give_addresses(&mut self, service: &mut ServiceRecord) {
         if !service.uses_networks() {
             service.host_number = None;
@@ -113,7 +116,8 @@ impl State {
         let versions = service.versions.iter();
         let private = versions.filter(|(_, version)| version.spec.network.is_some());
         let private: BTreeSet<u64> = private.map(|(number, _)| *number).collect();
-        // An ingress alone changes nothing, so that a state below the level stays as it was.
+        // An ingress alone allocates nothing, so that a state at an earlier feature level stays
+        // unchanged.
         if private.is_empty() && self.address_book.is_empty() {
             return;
         }
@@ -180,7 +184,8 @@ fn check_names((service, own): Declared<'_>, (other, theirs): Declared<'_>) -> R
     Ok(())
 }
 
-/// Placement does not know published ports, so each belongs to one service wherever that may run.
+/// Reject a port conflict. Placement ignores published ports, so each port belongs to one service
+/// on every node where that service may run.
 fn check_ports((service, own): Declared<'_>, (other, theirs): Declared<'_>) -> Result<(), Refusal> {
     if own.place.node.zip(theirs.place.node).is_some_and(|(own, theirs)| own != theirs) {
         return Ok(());

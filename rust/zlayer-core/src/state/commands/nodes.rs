@@ -34,7 +34,8 @@ impl State {
         Ok(Outcome::Transitioned { epochs })
     }
 
-    /// Apply one change. Returns the new epoch, or `None` if the decision was made on another epoch than the recorded.
+    /// Apply one liveness change. Returns the new epoch, or `None` if the change was decided at a
+    /// different epoch.
     fn transition_one(&mut self, item: &Transition) -> Option<u64> {
         // In mode `static`, fences are counted by another node.
         let records_start =
@@ -71,7 +72,8 @@ impl State {
         Some(epoch)
     }
 
-    /// Begin a drain, or change how a node drains. A repeat without a reason changes nothing.
+    /// Start a drain, or change its options. Repeating the request without a reason changes
+    /// nothing.
     ///
     /// A forced drain stays forced. `keep_serving` follows the latest request, so a plain drain
     /// always ends.
@@ -84,7 +86,8 @@ impl State {
         by: &str,
     ) -> Applied {
         rules::check_reason(reason)?;
-        // In mode `static`, an older node would refuse the copy, and so not know of the drain.
+        // In mode `static`, an older node would reject the copied record, and so not learn of the
+        // drain.
         if keep_serving && !self.all_hold(KEEP_SERVING_LEVEL) {
             let why = "needs version 0.4.0 on all servers: upgrade them, or drain without it";
             return Err(rules::invalid("keep_serving", why));
@@ -240,7 +243,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Add the node of a server that is a node itself, or change its name.
+    /// Add the node of a server that also runs replicas, or rename that node.
     pub(in crate::state) fn join_peer(
         &mut self,
         id: NodeId,
@@ -333,13 +336,13 @@ impl State {
         self.record_event(EventKind::Enrolled, Some(id), Some(Reason::Enrolled), "");
     }
 
-    /// Return the lowest id of `own` and the nodes that are alive: the leader of a cluster in mode
-    /// `static`. Nodes that see the same nodes alive choose the same leader.
+    /// Return the lowest id of `own_id` and the nodes that are alive: the leader of a cluster in
+    /// mode `static`. Nodes that see the same nodes alive choose the same leader.
     pub fn lowest_alive(&self, own: NodeId) -> NodeId {
         self.nodes().find(|node| is_alive(node, own)).map_or(own, |node| node.id)
     }
 
-    /// Return the number of nodes that are alive; `own` always is.
+    /// Return the number of nodes that are alive; `own_id` always is.
     pub fn alive(&self, own: NodeId) -> usize {
         self.nodes().filter(|node| is_alive(node, own)).count().max(1)
     }
@@ -351,12 +354,12 @@ impl State {
     }
 }
 
-/// Whether a node is alive from the point of view of the node `own`.
+/// Whether a node is alive from the point of view of the node `own_id`.
 fn is_alive(node: &NodeRecord, own: NodeId) -> bool {
     node.id == own || matches!(node.liveness, Liveness::Ready | Liveness::Suspect)
 }
 
-/// Return the kind of event of a liveness change, if it has one.
+/// Return the kind of event that a liveness change causes, if any.
 fn event_of(before: &NodeRecord, item: &Transition) -> Option<EventKind> {
     let is_new = item.incarnation != 0 && item.incarnation != before.incarnation;
     match item.to {

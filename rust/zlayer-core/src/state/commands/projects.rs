@@ -50,7 +50,8 @@ impl State {
         self.project(name).ok_or_else(missing)
     }
 
-    /// Return the project that a key, a lock or an election counts for: that of its prefix `PROJECT/`, or else `default`.
+    /// Return the project that a key, a lock or an election counts against: the one in its prefix
+    /// `PROJECT/`, or else `default`.
     pub(super) fn project_of_key<'a>(&self, key: &'a str) -> &'a str {
         let prefix = key.split_once('/').map(|(prefix, _)| prefix);
         prefix.filter(|prefix| self.projects.contains_key(*prefix)).unwrap_or(DEFAULT)
@@ -86,8 +87,9 @@ impl State {
             .filter_map(|(_, id)| self.services.get(id))
     }
 
-    /// Say why a version of a service or job must not start anew: its project's settings have changed, or the token whose account
-    /// it runs as is gone. None if it may.
+    /// Return the reason why a version of a service or job must not be started again: its project's
+    /// settings have changed, or the token whose account it runs as was revoked. `None` if it may
+    /// start.
     pub fn outdated(&self, service: &ServiceRecord, version: u64) -> Option<String> {
         let project = self.project(project_of(&service.name)).filter(|one| one.name != DEFAULT)?;
         let (spec, name) = (service.spec(version).ok()?, local_name(&service.name));
@@ -114,8 +116,8 @@ impl State {
         self.artifacts_of(project).any(|(own, _)| own == sha256)
     }
 
-    /// Return the hashes of the artifacts that a project has uploaded or produced, some more than once, with their sizes where
-    /// those are recorded.
+    /// Return the hashes of the artifacts that a project has uploaded or produced, with their sizes
+    /// where recorded. A hash may appear more than once.
     pub fn artifacts_of<'a>(
         &'a self,
         project: &'a str,
@@ -208,7 +210,8 @@ impl State {
     }
 }
 
-/// Name the first few of a kind, such as `jobs (a, b, c and 4 more)`; none if there are none.
+/// Format the first few names of a kind, such as `jobs (a, b, c and 4 more)`; `None` if there are
+/// no names.
 fn listed<'a>(kind: &str, mut names: impl Iterator<Item = &'a String>) -> Option<String> {
     let first = names.by_ref().take(NAMED_MAX).map(|name| local_name(name));
     let first = first.collect::<Vec<_>>().join(", ");

@@ -10,19 +10,20 @@ use crate::state::control_state::State;
 use crate::state::rules;
 
 impl ServiceRecord {
-    /// Return the route of each version that serves requests, or may come to do so without an operator.
+    /// Return the route of each version that serves requests, or may start to without an operator's
+    /// action.
     pub fn routes(&self) -> impl Iterator<Item = &Route> {
         let serves = self.job.is_none() && self.intent != Intent::Remove;
         let specs = serves.then(|| self.current_specs()).into_iter().flatten();
         specs.filter_map(|spec| spec.route.as_deref())
     }
 
-    /// Return the route that it has once its declared version has rolled out.
+    /// Return the service's route once its declared version has rolled out.
     pub fn declared_route(&self) -> Option<&Route> {
         self.spec(self.declared()).ok()?.route.as_deref().filter(|_| self.intent != Intent::Remove)
     }
 
-    /// Whether it is to serve a host and path that the replicas of another service serve now.
+    /// Whether this service declares a host and path that the replicas of `other` serve now.
     pub fn takes_route_of(&self, other: &Self) -> bool {
         let served = other.spec(other.rollout.target()).ok().and_then(|spec| spec.route.as_deref());
         self.name != other.name
@@ -34,7 +35,7 @@ impl ServiceRecord {
     }
 }
 
-/// Refuse a route that has a host and the path of this route of another service.
+/// Reject `declared` if it has the same host and path as `route`, which belongs to `other`.
 pub(super) fn check_path(own: &Route, route: &Route, other: &ServiceRecord) -> Result<(), Refusal> {
     route.common_host(own).filter(|_| route.path == own.path).map_or(Ok(()), |host| {
         let (path, name) = (&route.path, local_name(&other.name));
@@ -47,7 +48,7 @@ fn taken(why: &str) -> Refusal {
 }
 
 impl State {
-    /// Refuse a verb that would give a service the requests of another one.
+    /// Reject a verb that would route another service's requests to this service.
     ///
     /// # Errors
     /// The refusal, which names the route.
@@ -91,8 +92,8 @@ impl State {
         Ok(())
     }
 
-    /// Warn of each path whose requests will go to another route, which lacks some of its middlewares. `changes` has the new
-    /// route of each service that changes, by its qualified name.
+    /// Warn about each path whose requests will go to another route that omits some of its
+    /// middlewares. `changes` maps the qualified name of each changed service to its new route.
     pub fn exposed_paths(&self, changes: &BTreeMap<&str, Option<&Route>>) -> Vec<String> {
         let mut warnings = Vec::new();
         for (&name, &new) in changes {
@@ -126,7 +127,8 @@ impl State {
         warnings
     }
 
-    /// In mode `static` each node has its own level. An older one would keep the route as it was, without its middlewares.
+    /// Check that every node supports middlewares. In mode `static` each node has its own feature
+    /// level, and an older node would keep serving the route without its middlewares.
     fn check_all_know_middlewares(&self) -> Result<(), Refusal> {
         let is_older = |node: &&NodeRecord| {
             node.inventory.as_ref().is_some_and(|one| one.feature_level < Some(MIDDLEWARES_LEVEL))

@@ -9,7 +9,8 @@ use crate::service::ServiceRecord;
 use crate::state::control_state::State;
 
 impl State {
-    /// Record what one entry, or the copy of another node, has done to the runs of a job.
+    /// Record events for the changes that one entry, or another node's copy, has made to a job's
+    /// runs.
     pub(super) fn record_run_events(&mut self, name: &str, before: &JobRecord, after: &JobRecord) {
         let missed = after.totals.missed.saturating_sub(before.totals.missed);
         if missed > 0 {
@@ -39,7 +40,7 @@ impl State {
         }
     }
 
-    /// Record an event for each node that has begun to delete the files of lanes.
+    /// Record an event for each node that has started to delete the files that tasks left.
     fn record_deletions(
         &mut self,
         name: &str,
@@ -87,7 +88,7 @@ impl State {
         };
         let (succeeded, count) = (run.succeeded, run.count);
         let failed = match run.failures.iter().max_by_key(|group| group.tasks.count()) {
-            // All members of a gang count as failed, so the task that ended like this is named.
+            // All members of a gang count as failed, so name the task that caused the failure.
             Some(FailureGroup { first, .. }) if run.history.is_some() => {
                 format!(", {} failed (task {}: {})", run.failed(), first.task, first.end)
             }

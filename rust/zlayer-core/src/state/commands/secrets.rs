@@ -25,7 +25,7 @@ use crate::state::shared_store::{RESERVE_LEVEL, SharedStore};
 /// Maximum number of secrets.
 pub(in crate::state) const SECRETS_MAX: usize = 10_000;
 
-/// Maximum size in bytes of all kept values. Every snapshot holds them.
+/// Maximum size in bytes of all stored values. Every snapshot holds them.
 const SECRETS_BYTES_MAX: usize = 32 << 20;
 
 /// Maximum number of job secrets, from [`RESERVE_LEVEL`] on: one for each possible job.
@@ -119,7 +119,8 @@ impl State {
         Some((service, service.versions.get(&item.version)?))
     }
 
-    /// Return the version that will replace a node's replica, if the node may need this secret for its packages, its image or its certificates.
+    /// Return the version that will replace a node's replica, if the node may need this secret to
+    /// prepare that version's packages, image or certificates.
     pub fn successor_with_secret(
         &self,
         node: NodeId,
@@ -145,12 +146,12 @@ impl State {
         self.count_secrets();
     }
 
-    /// Derive the totals from all secrets.
+    /// Recompute the totals from all secrets.
     pub(in crate::state) fn count_secrets(&mut self) {
         self.secret_totals = SecretTotals::of(self.secrets(), &self.secret_references);
     }
 
-    /// Check that the secrets are there for the version that a verb has made the service's target.
+    /// Check that all secrets exist for the version that a verb has made the service's target.
     ///
     /// # Errors
     /// [`Refusal::Invalid`] that names the variable or the file.
@@ -367,7 +368,8 @@ impl State {
                 new.iter().filter_map(|secret| self.secret(&secret.name)).map(size).sum();
             let added: usize = new.iter().map(size).sum();
             if level < RESERVE_LEVEL {
-                // Copies in mode `static` can exceed the limit, and these levels then refuse a smaller value too.
+                // Copies in mode `static` can exceed the limit, and these feature levels then
+                // reject even a smaller value.
                 return SharedStore { what, limit, used: used - replaced }.admit(level, added, []);
             }
             let held = stored.filter(|secret| project_of(&secret.name) == project).map(size);
@@ -384,7 +386,7 @@ impl State {
         admit(what, bytes_max, bytes, sealed_bytes)
     }
 
-    /// Refuse a binary value for a secret that a service has in a variable.
+    /// Reject a binary value for a secret that a service uses in an environment variable.
     fn check_variables_take(&self, secret: &SecretRecord, field: &str) -> Result<(), Refusal> {
         if secret.value.is_text || !self.secret_references.contains(&secret.name) {
             return Ok(());
@@ -434,7 +436,8 @@ impl State {
         let (mut restarted, mut released) = (Vec::new(), BTreeSet::new());
         for before in behind {
             let mut service = ServiceRecord::clone(&before);
-            // The runs of a schedule belong to the owner of its version, and stay theirs. So does what runs as that owner.
+            // Scheduled runs keep the owner of their version, and so does a service that runs under
+            // its owner's account.
             let is_personal = target(&service).is_some_and(|one| !one.spec.owner.is_empty());
             let keeps_owner = has_rules && (service.job.is_some() || is_personal);
             let owner = if keeps_owner { service.target_owner() } else { actor.to_owned() };
@@ -477,7 +480,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Replace a secret by another node's copy, in mode `static`; none removes it.
+    /// Replace a secret by another node's copy, in mode `static`. `None` removes the secret.
     pub(super) fn adopt_secret(&mut self, name: &str, copy: Option<&SecretRecord>) {
         if let Some(secret) = copy {
             if self.secret(name).is_none_or(|known| known.value.id != secret.value.id) {

@@ -30,7 +30,7 @@ fn check_address(field: &str, address: &str) -> Result<(), Refusal> {
     if is_one { Ok(()) } else { Err(rules::invalid(field, "host:port, printable ASCII")) }
 }
 
-/// Check the record of a server, also of one that was removed.
+/// Check the record of a server, including a removed one.
 pub(in crate::state) fn check_server(server: &ServerRecord) -> Result<(), Refusal> {
     rules::check_server_id(server.id)?;
     rules::check_name(&server.name)?;
@@ -240,12 +240,12 @@ impl State {
         self.servers.insert(server.id, Arc::new(server));
     }
 
-    /// Return a server's record, also of a removed one.
+    /// Return a server's record, even if the server was removed.
     pub fn server(&self, id: NodeId) -> Option<&ServerRecord> {
         self.servers.get(&id).map(AsRef::as_ref)
     }
 
-    /// Return the servers' records, by id, also of removed ones.
+    /// Return the servers' records in order of id, including removed servers.
     pub fn servers(&self) -> impl Iterator<Item = &ServerRecord> {
         self.servers.values().map(AsRef::as_ref)
     }

@@ -1,4 +1,5 @@
-//! Rules of services: one entry changes one service, on condition that it is as the leader saw it.
+//! Commands for services. One entry changes one service, provided that the service is still at the
+//! revision that the leader saw.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,7 +35,7 @@ const DEVICES_MAX: usize = 256;
 /// Maximum number of services that one program runs itself.
 const ATTACHED_MAX: usize = 256;
 
-/// A change of a service, as the log has it.
+/// The fields of a log entry that changes a service.
 pub(in crate::state) struct ServiceChange<'a> {
     pub(in crate::state) name: &'a str,
     pub(in crate::state) if_revision: u64,
@@ -70,7 +71,7 @@ impl State {
         self.last_fence
     }
 
-    /// Return what a node has to run; `None` if it never had anything.
+    /// Return a node's assignments; `None` if it has never had any.
     pub fn assignments(&self, node: NodeId) -> Option<&Arc<NodeAssignments>> {
         self.assignments.of(node)
     }
@@ -91,10 +92,11 @@ impl State {
         self.assignments.nodes()
     }
 
-    /// Make the service that `verb` asks for; it has no replicas yet.
+    /// Create the service that `verb` declares, without replicas.
     ///
     /// # Errors
-    /// [`Refusal::ServiceNotFound`] if the verb is for a service that exists, or what is wrong with the declaration.
+    /// [`Refusal::ServiceNotFound`] if the verb needs an existing service, or the reason why the
+    /// declaration is invalid.
     pub fn new_service(
         &self,
         name: &str,
@@ -261,7 +263,8 @@ impl State {
         }
     }
 
-    /// Name of a singleton that runs on a node with a lease: its successor would run beside it for a while.
+    /// Return the name of a singleton on this node, if the node has a lease. Removing the node
+    /// would let the singleton's successor run at the same time.
     pub(in crate::state) fn singleton_on(&self, node: NodeId) -> Option<&str> {
         let has_lease = matches!(self.node(node)?.liveness, Liveness::Ready | Liveness::Suspect);
         let mut services =

@@ -1,4 +1,5 @@
-//! Rules of shared volumes: the first replica of any user records one, and all others start only on its node.
+//! Rules of shared volumes. The first replica that uses a volume records its node, and all other
+//! replicas start only on that node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use crate::state::control_state::State;
 use crate::state::secret_references::named_by;
 
 impl State {
-    /// Return the services and jobs whose replicas may have the volumes that are recorded under a key.
+    /// Return the services and jobs whose replicas may mount the volumes recorded under `key`.
     pub fn users_of<'a>(
         &'a self,
         key: &str,
@@ -53,7 +54,8 @@ impl State {
         }
     }
 
-    /// Whether a replica would start on another node than that of a shared volume, or make one anew that was removed meanwhile.
+    /// Whether a replica would start on a different node than its shared volume, or would recreate
+    /// a volume that has been removed since the leader's decision.
     pub(super) fn misses_shared(
         &self,
         service: &ServiceRecord,
@@ -71,7 +73,8 @@ impl State {
         })
     }
 
-    /// Record what a step says of shared volumes. It has a note for each one that it starts a replica on.
+    /// Record the shared volumes of a step. The step has a note for each volume on which it starts
+    /// a replica.
     pub(super) fn note_shared(&mut self, service: &ServiceRecord, step: &ServiceStep) {
         for VolumeNote { name, node, identity, .. } in step.volumes.iter().filter(|one| one.shared)
         {
@@ -95,7 +98,7 @@ impl State {
         }
     }
 
-    /// Send the assignments of all replicas that have a shared volume again.
+    /// Resend the assignments of all replicas that use a shared volume.
     pub(super) fn assign_again(&mut self, key: &str) {
         let Some(name) = shared_name(key) else { return };
         for service in self.users_of(key).cloned().collect::<Vec<_>>() {
@@ -109,7 +112,7 @@ impl State {
     }
 }
 
-/// Return the names of the services and jobs that keep a version with a shared volume, by its key.
+/// Map the key of each shared volume to the services and jobs that have a version which uses it.
 pub(in crate::state) fn sharers_of<'a>(
     services: impl Iterator<Item = &'a Arc<ServiceRecord>>,
 ) -> BTreeMap<String, BTreeSet<String>> {

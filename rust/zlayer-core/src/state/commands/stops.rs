@@ -89,7 +89,8 @@ impl State {
         self.record_service_event(EventKind::ReplicasChanged, &before.name, &parts.join("; "));
     }
 
-    /// Whether a node of mode `static` is too old for the causes that a record has, and so would refuse its copy.
+    /// Whether a node in mode `static` is too old to read the stop causes in this record, and so
+    /// would reject its copy.
     pub(super) fn must_forget_causes(&self, service: &ServiceRecord) -> bool {
         !self.lineages().is_empty() && !self.all_hold(STOP_CAUSES_LEVEL) && service.has_causes()
     }

@@ -1,4 +1,4 @@
-//! Rules of tokens: making, revoking, dropping old ones.
+//! Commands for join tokens: creation, revocation, and removal of expired tokens.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ pub const TOKEN_KEPT_AFTER_MS: u64 = 24 * 3_600_000;
 /// Number of tokens at which old tokens start being dropped.
 const TOKENS_NEARLY: usize = TOKENS_MAX / 10 * 9;
 
-/// Check the fields of a token that people choose.
+/// Check the fields of a token that the user chooses.
 pub(in crate::state) fn check_token(token: &TokenRecord) -> Result<(), Refusal> {
     rules::check_jti(&token.jti)?;
     rules::check_name(&token.name)?;
@@ -61,10 +61,10 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Return a token that admits machines of one of these roles now.
+    /// Return a token if it currently admits machines with one of these roles.
     ///
     /// # Errors
-    /// [`Refusal::TokenInvalid`], whatever is wrong with it.
+    /// [`Refusal::TokenInvalid`], regardless of the cause.
     pub(in crate::state) fn open_token(
         &self,
         jti: &str,

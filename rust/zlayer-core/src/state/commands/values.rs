@@ -19,7 +19,7 @@ pub const TRANSACTION_MAX: usize = 128;
 /// One change of a transaction, borrowed.
 struct WriteRef<'a> {
     key: &'a str,
-    /// None deletes the key.
+    /// `None` deletes the key.
     value: Option<&'a Value>,
     binding: Option<&'a Binding>,
 }
@@ -80,7 +80,7 @@ impl State {
         self.write(&writes.collect::<Vec<_>>())
     }
 
-    /// Return the revision of a key if it is the wanted one.
+    /// Return a key's revision, or a refusal if it differs from `expected`.
     fn check_revision(&self, key: &str, wanted: Option<u64>) -> Result<u64, Refusal> {
         let revision = self.value(key).map_or(0, |record| record.revision);
         if wanted.is_some_and(|wanted| wanted != revision) {
@@ -89,7 +89,8 @@ impl State {
         Ok(revision)
     }
 
-    /// Write all, or nothing if a limit would be exceeded or something to bind to has ended.
+    /// Apply all writes, or none if a limit would be exceeded or a binding's lease or lock has
+    /// ended.
     fn write(&mut self, writes: &[WriteRef<'_>]) -> Applied {
         let (mut count, mut bytes) = (self.values.records.len(), self.values.bytes);
         for WriteRef { key, value, binding } in writes {
@@ -122,7 +123,7 @@ impl State {
         Ok(Outcome::Written { revision: self.applied_index })
     }
 
-    /// Check that a project may bring the store to this number of keys and of bytes.
+    /// Check that a project may grow the store to `count` keys and `bytes` bytes.
     fn check_room_for_values(
         &self,
         project: &str,
@@ -199,12 +200,14 @@ impl State {
         found.map(|(_, record)| record.as_ref()).take_while(move |r| r.key.starts_with(prefix))
     }
 
-    /// Return the index of the entry that changed the values last. After a restart it may be larger than that.
+    /// Return the index of the last entry that changed the values. After a restart, the result may
+    /// be higher.
     pub fn values_revision(&self) -> u64 {
         self.values.changes.revision()
     }
 
-    /// Return the changes of values above `revision`, oldest first; none if some of them are not kept.
+    /// Return the changes after `revision`, oldest first; `None` if some of them are no longer
+    /// retained.
     pub fn value_changes(&self, revision: u64) -> Option<impl Iterator<Item = &ValueChange>> {
         self.values.changes.since(revision)
     }

@@ -1,4 +1,5 @@
-//! Rules of moves, imports and adoptions: a slot changes its data only while it has no replica, under a hold that has not ended.
+//! Commands that move, import or adopt volumes. A slot's data changes only while the slot has no
+//! replica and is under an active hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -70,7 +71,7 @@ impl State {
                         return Ok(Outcome::Done);
                     }
                     Some(_) if !is_own => return Err(interrupted()),
-                    // A slot without volumes can't be held, and says so with the token 0.
+                    // A slot without volumes can't be held, so the request must have the token 0.
                     None if token != 0 => return Err(interrupted()),
                     _ => self.check_switch((service, slot), *node_id, ids)?,
                 }
@@ -157,7 +158,7 @@ impl State {
     }
 }
 
-/// Whether a slot has these copies already.
+/// Whether a slot has already been switched to these copies.
 fn is_switched(own: &SlotVolumes, node_id: NodeId, ids: &BTreeMap<String, u64>) -> bool {
     own.node == node_id && ids.iter().all(|(name, id)| own.id_of(name) == *id)
 }

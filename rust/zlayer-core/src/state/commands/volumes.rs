@@ -29,7 +29,7 @@ const NAMED_MAX: usize = 10;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum VolumeUse {
-    /// A replica has it.
+    /// A replica is using the volume.
     InUse,
     /// Its slot waits to start with it.
     Wanted,
@@ -107,7 +107,8 @@ impl State {
         names
     }
 
-    /// Refuse a verb that asks for too many volumes, or for another kind of slot than the existing ones have.
+    /// Reject a verb that requests too many volumes, or a different kind of slot than the existing
+    /// volumes have.
     ///
     /// # Errors
     /// The refusal, which names the conflict or the limit.
@@ -135,7 +136,7 @@ impl State {
         self.check_volume_count(&service.name, (0..service.wanted).map(missing).sum())
     }
 
-    /// Refuse this many new volumes of a service if they are too many.
+    /// Check that `new` more volumes for a service stay within the limit.
     ///
     /// # Errors
     /// The refusal, which names the limit.
@@ -188,7 +189,8 @@ impl State {
             && self.server(node).is_none_or(|server| !server.removed)
     }
 
-    /// Replace the volumes of a service. The workers of the slots whose identities change get their assignments again.
+    /// Replace the volumes of a service, and resend the assignments of the slots whose volume
+    /// identities change.
     pub(super) fn set_volumes(&mut self, service: &str, all: ServiceVolumes) {
         let before = self.volumes.clone();
         self.volumes.set(service, all);
@@ -207,17 +209,17 @@ impl State {
         }
     }
 
-    /// Whether a replica would start on another node than the one with its volumes.
+    /// Whether a replica would start on a different node than its volumes.
     pub(super) fn misses_volumes(&self, service: &ServiceRecord, new: &NewReplica) -> bool {
         self.volumes.of_slot(&service.name, new.slot).is_some_and(|own| own.node != new.grant.node)
             && service.spec(new.version).is_ok_and(Spec::has_named_volumes)
     }
 
-    /// Record the volumes that new replicas get, and the identities that a step brings.
+    /// Record the volumes of new replicas, and the volume identities in a step.
     pub(super) fn note_volumes(&mut self, service: &ServiceRecord, step: &ServiceStep) {
         let mut changed = None;
         for new in &step.start {
-            // The leader starts a held slot only once the hold has gone unrenewed.
+            // The leader starts a held slot only after the hold has expired.
             if self.volumes.of_slot(&service.name, new.slot).is_some_and(|own| own.hold.is_some()) {
                 let all = changed.get_or_insert_with(|| self.volumes.of_service(&service.name));
                 all.entry(new.slot).and_modify(SlotVolumes::end_hold);
@@ -285,7 +287,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Record a change of volumes for each of their users, or else under their key.
+    /// Record a volume event for each user of the volumes, or under their key if they have no user.
     pub(super) fn record_volume_event(&mut self, key: &str, detail: &str) {
         let is_concerned = |user: &&Arc<ServiceRecord>| {
             !user.slots.is_empty() || user.pending_specs().next().is_some()
@@ -299,7 +301,8 @@ impl State {
     }
 }
 
-/// Name the first volumes with their projects, and count the others; none if there are none.
+/// Format the first few volumes with their projects, and count the rest; `None` if there are no
+/// volumes.
 fn listed<'a>(volumes: impl Iterator<Item = (&'a str, u32, &'a str)>) -> Option<String> {
     let mut names = volumes.map(|(service, slot, name)| {
         let QualifiedName { project, name: service } = QualifiedName::parse(service);

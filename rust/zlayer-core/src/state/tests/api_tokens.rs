@@ -23,7 +23,7 @@ fn create(name: &str, number: u64, expires_ms: Option<u64>) -> Command {
     }
 }
 
-/// Names who holds a secret, and its end.
+/// Return the holder of a secret, and the secret's expiry.
 fn holder(log: &Log, number: u64) -> Option<(String, Option<UnixMs>)> {
     match log.state.secret_holder(&key_hash(number))? {
         SecretHolder::Token(token, expires_ms) => Some((token.name.clone(), expires_ms)),

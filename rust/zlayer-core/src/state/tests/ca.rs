@@ -1,4 +1,4 @@
-//! Rotation of the CA: it goes on when everybody has followed, and not before.
+//! CA rotation: it advances only after every member has caught up.
 
 use super::{Log, Token, redeem, renew};
 use crate::command::{Command, Outcome};
@@ -36,7 +36,7 @@ fn take(log: &mut Log, stage: CaStage) {
     }
 }
 
-/// Within which time a node with its newest certificate has to renew it.
+/// Return the time within which a node must renew its newest certificate.
 fn due(log: &Log, node: NodeId) -> Option<u64> {
     let newest = log.state.node(node).unwrap().certificates.last().unwrap();
     log.state.renewal_due(node, newest.not_after_ms)
@@ -104,7 +104,7 @@ fn a_stage_waits_for_servers_nodes_and_tokens() {
     assert_eq!(log.apply(Command::AdvanceCaRotation { stage: CaStage::Sign }), Outcome::Done);
     assert_eq!((log.state.ca_rotation(), log.state.ca_certificate()), (None, "new"));
     log.state.check_invariants();
-    // A server that does not know of it yet would begin with the CA that has ended.
+    // A server that has not seen the rotation end would start the next one from the old CA.
     log.refused(start("third"));
 }
 

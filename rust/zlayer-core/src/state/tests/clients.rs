@@ -1,4 +1,4 @@
-//! Clients: identities without a lease; and grants, which nodes have too.
+//! Tests of clients, which are identities without a lease, and of the grants of clients and nodes.
 
 use super::{Log, Token, jti, redeem, renew};
 use crate::access::grant::{GRANTS_MAX, Grant};
@@ -46,7 +46,7 @@ fn a_client_has_an_identity_and_is_no_node() {
     assert_eq!(log.apply(Command::RemoveNode { node_id: client, force: false }), Outcome::Done);
     assert!(log.state.is_removed(client) && !log.state.is_removed(worker));
     assert_eq!(log.apply(redeem(1, 11)), Outcome::Refused { refusal: Refusal::KeyInUse });
-    // Those who watch the nodes are told of none of these.
+    // Watchers of nodes see none of these kinds of event.
     let told = log.events().into_iter().filter(|event| event.node_id == client);
     let told: Vec<_> = told.map(|event| event.kind).collect();
     let expected = [

@@ -7,7 +7,7 @@ use crate::time::UnixMs;
 
 const YEARS_75: u64 = 75 * 365 * 24 * HOUR;
 
-/// A state to which everything was done by a clock that was ahead.
+/// A state whose entries were timestamped by a clock that was ahead.
 fn poisoned(ahead_ms: u64) -> (Log, u64) {
     let mut log = Log::new();
     log.apply(Command::RaiseFeatureLevel { to: 2 });
@@ -47,7 +47,7 @@ fn a_stamp_of_the_future_is_corrected_whatever_it_was() {
         assert!(log.state.events_after(0, 100).events.iter().all(|event| event.at_ms <= now));
         assert!(log.state.locks().all(|lock| lock.since_ms <= now));
         assert!(log.state.values("", "").all(|value| value.changed_ms <= now));
-        // Tokens are made and used again; the one of the future has the life that it was given.
+        // Tokens can be created and used again. The token from the future keeps its lifetime.
         log.token(3, 1);
         log.enrol(3, 3);
         log.enrol(2, 4);

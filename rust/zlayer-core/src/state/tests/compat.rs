@@ -1,4 +1,4 @@
-//! What the first release left in the state.
+//! Tests of states that the first release wrote.
 
 use serde_json::{Value, json};
 
@@ -8,7 +8,7 @@ use crate::events::record::EventClass;
 use crate::state::{EVENTS_KEPT_MIN, EventsQuery, State};
 use crate::time::UnixMs;
 
-/// Makes a token a second later, as releases after the first do.
+/// Create a token a second later, with an actor, as all releases after the first do.
 fn later_token(log: &mut Log, number: u64) {
     log.now += 1_000;
     let command = Box::new(Token::new(number, log.now + HOUR).create());

@@ -1,4 +1,4 @@
-//! Tests of the check of a state that anybody may have written: each record is held to the rules of commands.
+//! Tests of the validation of an untrusted state: each record must satisfy the rules of commands.
 
 use serde_json::{Value, json};
 

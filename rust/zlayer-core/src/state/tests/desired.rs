@@ -1,4 +1,4 @@
-//! Desired state that nodes without a vote copy to each other.
+//! Tests of the desired state that nodes copy to each other in mode `static`.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ fn node() -> Log {
     log
 }
 
-/// Have a leader set the replicas that are wanted, and start one of them.
+/// Have a leader set the replica count, and start one replica.
 fn scale(log: &mut Log, leader: NodeId, replicas: u32, on: NodeId) {
     let known = log.state.service("web");
     let (if_revision, slot) =
@@ -76,7 +76,7 @@ fn a_copy_has_the_services_and_what_each_node_runs() {
     copy(&one, &mut two);
     assert_eq!(two.state.assigned_after(index), Some([].into()), "it was known");
     assert_eq!(two.state.revision(), before);
-    // The next leader goes on from there, with fences of its own.
+    // The next leader continues from the copy, with its own fences.
     scale(&mut two, 2, 3, 3);
     copy(&two, &mut one);
     assert_eq!((wanted(&one), fences(&one, 3)), (3, fences(&two, 3)));
@@ -90,7 +90,7 @@ fn of_two_changes_that_were_made_apart_every_node_keeps_the_same() {
     scale(&mut one, 1, 2, 1);
     copy(&one, &mut two);
     copy(&one, &mut three);
-    // The network is cut: 1 | 3, and each part scales.
+    // The network is partitioned between nodes 1 and 3, and each side scales the service.
     scale(&mut one, 1, 5, 1);
     scale(&mut three, 3, 7, 3);
     scale(&mut three, 3, 8, 3);
@@ -105,7 +105,7 @@ fn of_two_changes_that_were_made_apart_every_node_keeps_the_same() {
     let lost = one.state.superseded("web").unwrap();
     assert_eq!((lost.leader, lost.wanted), (1, Some(5)), "what did not count is kept");
     assert_eq!(there.state.superseded("web"), Some(lost));
-    // Who has seen neither change learns the outcome.
+    // A node that has seen neither change learns the outcome.
     copy(&one, &mut two);
     assert_eq!(wanted(&two), 8);
     scale(&mut one, 1, 6, 1);
@@ -123,7 +123,7 @@ fn the_leader_learns_of_a_conflict_that_another_node_has_found() {
     copy(&one, &mut two);
     scale(&mut three, 3, 7, 3);
     scale(&mut three, 3, 8, 3);
-    // Node 3 hears 2 again before it hears 1, and takes it for the leader.
+    // Node 3 reconnects to node 2 before node 1, and considers node 2 the leader.
     copy(&three, &mut two);
     copy(&two, &mut one);
     copy(&one, &mut three);

@@ -35,7 +35,7 @@ fn the_newest_events_of_a_class_are_kept() {
     let (mut log, id) = Log::with_node();
     audit(&mut log, id, MIN + 500);
     log.state.check_invariants();
-    // A token and a node came first; of the audit events the token's and 500 more are gone.
+    // A token and a node came first. The token's audit event and the next 500 have been dropped.
     let told = MIN + 502;
     let page = log.state.events_after(0, 10);
     assert_eq!((page.first_kept, page.last_revision), (503, told));
@@ -83,7 +83,7 @@ fn ten_thousand_enrolments_keep_every_audit_event() {
     let page = log.state.events(&EventsQuery { classes, ..EventsQuery::all() });
     assert_eq!((page.events.len(), page.first_kept), (401, 1));
     assert!(page.events.iter().all(|event| event.kind.class() == EventClass::Audit));
-    // The fleet has grown, and with it what is kept: nothing at all was dropped.
+    // The capacity has grown with the fleet, so nothing was dropped.
     let [of_audit, of_membership, of_liveness, _] = log.state.event_counts();
     assert_eq!(of_audit, ClassCount { class: EventClass::Audit, kept: 401, dropped: 0 });
     assert_eq!((of_membership.kept, of_membership.dropped), (10_001, 0));
@@ -107,7 +107,7 @@ fn one_flapping_node_displaces_only_events_of_its_class() {
     assert_eq!((audit.kept, audit.dropped), (1, 0));
     assert_eq!((membership.kept, membership.dropped), (1, 0));
     assert_eq!((liveness.kept, liveness.dropped), (MIN, MIN));
-    // All of them: from this revision on nothing is missing, and what is older is shown where it is kept.
+    // The log is complete from `first_kept` on. Older events are returned too if they are retained.
     let page = log.state.events_after(0, 3);
     assert_eq!(page.first_kept, MIN + 3);
     let shown: Vec<_> = page.events.iter().map(|event| (event.revision, event.kind)).collect();

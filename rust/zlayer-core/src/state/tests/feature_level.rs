@@ -1,5 +1,5 @@
-//! The feature level: commands above it are refused, it rises when every server speaks it, and servers that do not
-//! speak it stay out.
+//! Tests of the feature level: commands above it are refused, it rises once every server supports
+//! it, and servers that do not support it cannot join.
 
 use serde_json::{Value, json};
 
@@ -205,10 +205,11 @@ fn level_and_hold_are_in_the_snapshot() {
     }
 }
 
-/// Fields that hold maps of free keys, where nothing is unknown.
+/// Fields that are maps with arbitrary keys, so no key is unknown.
 const MAPS: [&str; 2] = ["labels", "uses"];
 
-/// The JSON forms that differ from `form` by one field more, in one of the objects within.
+/// Return every variant of `document` that has one unknown field added to one of its nested
+/// objects.
 fn with_a_field_more(form: &Value) -> Vec<(String, Value)> {
     let mut more = Vec::new();
     match form {

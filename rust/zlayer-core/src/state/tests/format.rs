@@ -1,4 +1,5 @@
-//! Tests of the serialised form of commands and outcomes: logs on disk and Python rely on every name in it.
+//! Tests of the serialised format of commands and outcomes. Logs on disk and Python rely on every
+//! name in it.
 
 use serde_json::{Value, json};
 
@@ -8,7 +9,7 @@ use crate::feature_level::LevelRange;
 use crate::record::{Labels, Liveness, Profile, Reason, Value as Bytes};
 use crate::time::UnixMs;
 
-/// Checks that `value` is written as `form`, and read back from it.
+/// Check that `value` is serialised as `expected`, and read back from it.
 fn is_written_as<T>(value: &T, form: &Value)
 where
     T: serde::Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::Debug,

@@ -40,7 +40,7 @@ fn a_key_of_another_node_is_refused() {
     let (mut log, id) = Log::with_node();
     let other = log.enrol(1, 2);
     log.token(2, 9);
-    // By another token, and by renewal; also one that its node has left behind.
+    // The key is refused for another token and for a renewal, even after its node has replaced it.
     assert_eq!(log.refused(redeem(2, 1)), Refusal::KeyInUse);
     assert_eq!(log.refused(renew(other, 2, 1)), Refusal::KeyInUse);
     for key in 3..10 {
@@ -70,7 +70,7 @@ fn keys_of_a_removed_node_are_remembered_until_they_end() {
     assert!(log.state.is_removed(id));
     assert_eq!(log.state.allotted(), id..id + 1, "an id is never taken back");
     assert!(!log.state.is_removed(id + 1) && !log.state.is_removed(1));
-    // Neither as a repeat, nor as a new node, nor as a renewal.
+    // The keys are refused for a retry, a new node and a renewal.
     assert_eq!(log.refused(redeem(1, 1)), Refusal::KeyInUse);
     log.now = 23 * HOUR;
     log.token(2, 9);
@@ -100,7 +100,7 @@ fn a_removed_node_stays_refused_by_its_own_token_as_long_as_that_lives() {
     };
     assert_eq!(log.apply(Command::RemoveNode { node_id: id, force: false }), Outcome::Done);
     log.now = 3_000;
-    // The key is forgotten after its time; the token still records its node.
+    // The key is forgotten once its certificate expires, but the token still records its node.
     log.apply(Command::HoldExpiry { due: 1, leases: 1 });
     assert_eq!(log.refused(redeem(1, 1)), Refusal::KeyInUse);
 }
@@ -112,7 +112,7 @@ fn renewal_is_idempotent_for_the_same_pair() {
     let once = log.state.node(id).unwrap().certificates.clone();
     assert_eq!(log.apply(renew(id, 1, 2)), Outcome::Done);
     assert_eq!(log.state.node(id).unwrap().certificates, once);
-    // The signed one differs by its serial: the newest is the one that counts.
+    // A repeated signing gives another serial number, and the newest certificate is recorded.
     let again = certificate(2, 77, 50 * HOUR);
     let command = Command::RenewCertificate {
         node_id: id,
@@ -134,13 +134,13 @@ fn a_second_successor_of_a_certificate_proves_a_copied_identity() {
     let event = log.events().pop().unwrap();
     assert_eq!((event.node_id, event.kind.class()), (id, EventClass::Audit));
     assert_eq!(log.state.node(id).unwrap().certificates, certificates);
-    // The first successor goes on, and gets its certificate again after a lost answer.
+    // The first successor keeps working, and gets its certificate again after a lost response.
     assert_eq!(log.apply(renew(id, 1, 2)), Outcome::Done);
     assert_eq!(log.apply(renew(id, 2, 4)), Outcome::Done);
     assert_eq!(log.apply(renew(id, 1, 2)), Outcome::Done);
     assert_eq!(serials(&log, id).last().unwrap(), &format!("{:x}", 1_004), "4 is the newest");
     assert_eq!(log.apply(renew(id, 2, 5)), Outcome::IdentityCopied);
-    // The copy may ask as often as it likes: one event an hour.
+    // However often the copy retries, there is one event an hour.
     for minute in 0..120 {
         log.now = 1_000 + minute * HOUR / 60;
         assert_eq!(log.apply(renew(id, 1, 100 + minute)), Outcome::IdentityCopied);
@@ -153,7 +153,7 @@ fn a_key_that_was_replaced_redeems_nothing() {
     let (mut log, id) = Log::with_node();
     assert_eq!(log.apply(renew(id, 1, 2)), Outcome::Done);
     assert_eq!(log.refused(redeem(1, 1)), Refusal::KeyInUse);
-    // The way back of a machine that has lost its newest key: another node.
+    // A machine that has lost its newest key enrols as a new node.
     assert_eq!(log.enrol(1, 3), id + 1);
 }
 
@@ -176,7 +176,8 @@ fn the_newest_certificates_are_kept() {
     }
     let newest: Vec<String> = (6..=9).map(|key| format!("{:x}", 1_000 + key)).collect();
     assert_eq!(serials(&log, id), newest);
-    // What was dropped renews nothing any more, and is known as long as its certificate is valid.
+    // A dropped certificate can't be renewed, but its key is remembered while the certificate is
+    // valid.
     assert_eq!(log.apply(renew(id, 5, 10)), Outcome::IdentityCopied);
     log.now = 48 * HOUR;
     log.apply(Command::HoldExpiry { due: 1, leases: 1 });

@@ -10,7 +10,7 @@ use crate::command::{Command, Entry, Outcome, Refusal};
 use crate::record::{Liveness, Reason};
 use crate::time::UnixMs;
 
-/// Applies without looking at the whole state each time.
+/// Apply a command without checking the invariants of the whole state.
 pub(super) fn fast(log: &mut Log, command: Command) -> Outcome {
     log.index += 1;
     log.state.apply(log.index, &Entry { stamp_ms: UnixMs(log.now), command })
@@ -28,7 +28,7 @@ fn old_tokens_make_room_when_it_is_needed_and_not_before() {
     let full = Refusal::LimitReached { what: "tokens".into(), limit: TOKENS_MAX as u64 };
     let command = create(77_777, &log);
     assert_eq!(log.refused(command), full);
-    // Expired is not old: people may still want to look at it.
+    // A token that has only just expired is kept, because users may still want to see it.
     log.now += HOUR + TOKEN_KEPT_AFTER_MS - 1;
     let command = create(77_777, &log);
     assert_eq!(log.refused(command), full);
@@ -80,7 +80,7 @@ fn nodes_have_a_limit() {
         Outcome::Redeemed { node_id, .. } => assert_eq!(node_id, 1_000 + NODES_MAX as u64),
         other => panic!("{other:?}"),
     }
-    // A copy shares the records; what is changed later is not changed in it.
+    // A clone shares the records, but does not see later changes.
     let copy = log.state.clone();
     fast(
         &mut log,
@@ -112,7 +112,8 @@ fn a_use_is_counted_in_place() {
 #[test]
 fn keys_have_a_limit() {
     let (mut log, id) = Log::with_node();
-    // Keys of nodes that were removed, all still valid. As many entries would take minutes.
+    // Insert still valid keys of removed nodes directly: applying that many entries would take
+    // minutes.
     for number in log.state.keys.len()..KEYS_MAX {
         let mut key = [0xee; 32];
         key[..8].copy_from_slice(&(number as u64).to_be_bytes());
@@ -188,7 +189,7 @@ fn remembered_keys_are_forgotten_little_by_little_and_free_at_once() {
     log.token(2, 1_000);
     let left = remembered(&log);
     assert!((1..500).contains(&left), "{left}: one entry forgot all, or none");
-    // The last ones are not forgotten yet, and yet free.
+    // The last keys are not forgotten yet, but are already free.
     assert_eq!(log.enrol(2, 499), 1_500);
     assert!(log.state.token(&jti(2)).unwrap().uses.contains_key(&key_hash(499)));
     for _ in 0..10 {

@@ -1,4 +1,4 @@
-//! Liveness changes, draining, removal, and the events that tell of them.
+//! Tests of liveness changes, draining and removal, and of their events.
 
 use super::{Log, transition};
 use crate::command::{Command, Outcome, Refusal, Transition};
@@ -53,7 +53,8 @@ fn what_does_not_change_is_not_told() {
     log.shift(id, Liveness::Ready, SessionOpened, 11);
     log.shift(id, Liveness::Ready, SessionOpened, 11);
     assert_eq!(log.kinds()[told..], [Joined]);
-    // Another process of a node that is Ready is news, and so is a return that was too short to be recorded.
+    // A new process on a Ready node causes an event, and so does a return that was too short to be
+    // recorded.
     log.shift(id, Liveness::Ready, SessionOpened, 12);
     assert_eq!(log.kinds()[told..], [Joined, Joined]);
     let leave = |epoch, folded| {
@@ -141,7 +142,7 @@ fn an_event_carries_time_name_reason_and_a_bounded_detail() {
     assert_eq!((event.at_ms, event.kind, event.node_id), (UnixMs(5_000), Unreachable, id));
     assert_eq!((event.node_name.as_str(), event.reason), ("worker-1000", Some(LeaseExpired)));
     assert_eq!(event.detail, "é".repeat(128));
-    // A stamp that goes back does not take the event along.
+    // An entry with an earlier timestamp does not move the event back in time.
     log.now = 10;
     log.shift(id, Liveness::Ready, SessionOpened, 1);
     assert_eq!(log.events().pop().unwrap().at_ms, UnixMs(5_000));

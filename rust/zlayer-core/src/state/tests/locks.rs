@@ -99,14 +99,14 @@ fn who_asks_first_is_served_first_under_the_fence_of_the_asking() {
         waiting.push(fence);
     }
     assert_eq!(line(&log, "a"), [first, waiting[0], waiting[1], waiting[2]]);
-    // One who does not wait is refused all the same, and one that gives up leaves the queue.
+    // A request that does not queue is still refused, and a waiter that gives up leaves the queue.
     assert!(matches!(log.refused(acquire("a", 5)), Refusal::LockHeld { .. }));
     assert_eq!(log.apply(release("a", waiting[1])), Outcome::Released { count: 1 });
     assert_eq!(log.apply(release("a", waiting[1])), Outcome::Released { count: 0 });
     assert_eq!(log.apply(release("a", first)), Outcome::Released { count: 1 });
     assert_eq!(line(&log, "a"), [waiting[0], waiting[2]]);
     assert_eq!(fence(&mut log, queue("a", 2)), waiting[0], "the holder hears the same fence");
-    // Through a snapshot.
+    // The queue survives a snapshot.
     let image = serde_json::to_vec(&log.state).unwrap();
     log.state = serde_json::from_slice(&image).unwrap();
     log.apply(release("a", waiting[0]));

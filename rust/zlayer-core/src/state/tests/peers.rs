@@ -19,13 +19,13 @@ fn a_peer_is_a_node_with_a_life_of_its_own() {
     let zone = labels(&[("zone", "x")]);
     log.apply(Command::RaiseFeatureLevel { to: 2 });
     log.apply(Command::SetLabels { node_id: 2, set: zone.clone(), unset: Vec::new() });
-    // It joins again at each start of its server.
+    // The peer joins again each time its server starts.
     log.apply(join(2, "c", Labels::new()));
     let node = log.state.node(2).unwrap();
     assert_eq!((node.name.as_str(), node.liveness, node.epoch), ("c", Liveness::Ready, 1));
     assert_eq!(node.labels, zone, "an operator's labels stay");
     assert!(!log.state.is_removed(3), "it may come");
-    // It does not take an id from those of workers.
+    // A peer does not use up a worker id.
     log.token(1, 1);
     assert_eq!(log.enrol(1, 1), 1_000);
 }
@@ -64,7 +64,7 @@ fn declared_nodes_are_those_of_the_list() {
     assert_eq!(log.apply(declare(&[(1, &none), (3, &zone)])), Outcome::Done);
     assert!(log.state.node(2).is_none());
     assert_eq!(log.state.node(3).unwrap().labels, zone);
-    // Another edit of the list brings it back.
+    // Adding the node to the list again brings it back.
     assert_eq!(log.apply(declare(&[(1, &none), (2, &none)])), Outcome::Done);
     assert!(log.state.node(2).is_some() && log.state.node(3).is_none());
     let before = log.state.node_count();

@@ -79,7 +79,7 @@ fn command() -> impl Strategy<Value = Command> {
     ]
 }
 
-/// Commands with stamps that mostly go on, sometimes back.
+/// Commands with timestamps that mostly advance, but sometimes go back.
 fn history() -> impl Strategy<Value = Vec<Entry>> {
     let entry = (command(), -2 * HOUR as i64..3 * HOUR as i64);
     prop::collection::vec(entry, 1..120).prop_map(|steps| {
@@ -92,10 +92,10 @@ fn history() -> impl Strategy<Value = Vec<Entry>> {
     })
 }
 
-/// What is known of the outcomes so far, kept apart from the state and by other means.
+/// A model of the outcomes so far, maintained independently of the state.
 #[derive(Default)]
 struct Witness {
-    /// Of each token made: the keys that it admitted, its limit, whether it ended.
+    /// For each token: the keys that it admitted, and its limit of uses.
     admitted: BTreeMap<String, (BTreeMap<String, NodeId>, u32)>,
     ids: BTreeSet<NodeId>,
     removed: BTreeSet<NodeId>,
@@ -179,11 +179,11 @@ proptest! {
         let mut halves = State::new("zl-test".into());
         for (entry, index) in history.iter().zip(1..) {
             if index as usize == cut + 1 {
-                // Through a snapshot.
+                // Round-trip the state through a snapshot.
                 let image = serde_json::to_vec(&halves).unwrap();
                 halves = serde_json::from_slice(&image).unwrap();
             }
-            // Through the form that the log has.
+            // Round-trip the entry through its serialised format.
             let line = serde_json::to_vec(entry).unwrap();
             let again: Entry = serde_json::from_slice(&line).unwrap();
             prop_assert_eq!(&again, entry);

@@ -64,7 +64,7 @@ fn another_cluster_knows_what_was_and_trusts_nothing_of_it() {
     assert_eq!((log.state.tokens().count(), log.state.locks().count()), (0, 0));
     assert_eq!((log.state.servers().count(), log.state.nodes().count()), (0, 2));
     assert_eq!(log.state.value("k").unwrap().value, Value(vec![0, 255]));
-    // Ids go on, keys keep their nodes, and old tokens admit nobody.
+    // Ids continue, keys stay bound to their nodes, and old tokens are invalid.
     assert_eq!(log.refused(redeem(1, 3)), Refusal::TokenInvalid);
     log.token(2, 9);
     assert_eq!(log.refused(redeem(2, 1)), Refusal::KeyInUse);
@@ -97,16 +97,16 @@ fn a_restored_state_has_no_time_of_the_future() {
     log.token(2, 1);
 }
 
-/// The state that the cluster goes on with on server 1, after a loss of all that came later.
+/// Resume the cluster from this state on server 1, as if all later entries were lost.
 fn resume(log: Log) -> Log {
     let state = log.state.resumed(1, UnixMs(log.now)).unwrap();
     state.check_invariants();
-    // A backup holds the rules of commands.
+    // The resumed state passes the validation of a backup.
     state.check_contents().unwrap();
     Log { index: state.applied_index(), state, ..log }
 }
 
-/// The only server says which levels it speaks, and the newest one becomes active.
+/// Have the only server announce its feature levels, and activate the newest one.
 fn speak_newest(log: &mut Log) {
     let (raft_addr, api_addr) = ("a:1".to_owned(), "a:2".to_owned());
     let levels = Some(LevelRange::OWN);
@@ -138,12 +138,12 @@ fn the_same_cluster_goes_on_and_gives_nothing_out_twice() {
     let serving = log.state.servers().filter(|server| !server.removed).map(|server| server.id);
     assert_eq!(serving.collect::<Vec<_>>(), [1]);
 
-    // Whoever has read events that are lost now is told to begin anew.
+    // A reader of events that are now lost is told to start over.
     let page = log.state.events_after(revision + 9, usize::MAX);
     assert!(page.first_kept > revision + 10, "{page:?}");
     assert!(log.state.revision() > revision + RESUME_MARGIN);
-    // The lock stays with its holder, who may still run. Nobody has kept a place in the queue: the next fence is above any
-    // that may have been given since.
+    // The lock stays with its holder, which may still be running. The queue is empty, and the next
+    // fence is above any that may have been issued since the backup.
     let held = HeldLock { name: "l".into(), fence: before.state.lock("l").unwrap().fence };
     assert!(
         matches!(log.refused(acquire(6)), Refusal::LockHeld { fence, .. } if fence == held.fence)
@@ -154,7 +154,7 @@ fn the_same_cluster_goes_on_and_gives_nothing_out_twice() {
     );
     let locked = log.apply(acquire(6));
     assert!(matches!(locked, Outcome::Locked { fence } if fence > index + RESUME_MARGIN));
-    // A token admits as before, under ids that nobody has; those in between are refused as removed.
+    // A token still admits nodes, under unused ids. The skipped ids count as removed.
     assert_eq!(log.enrol(1, 9), 1_002 + RESUME_MARGIN_NODES);
     assert!(log.state.is_removed(1_002));
 }
@@ -204,10 +204,12 @@ fn a_certificate_that_is_newer_than_the_backup_is_renewed() {
         assert_eq!(log.apply(note(&lost)), Outcome::Done);
     }
     assert_eq!(log.apply(renew(&lost, &next)), Outcome::Done);
-    // What a certificate of the node has followed is older, or a copy; keys of others stay theirs.
+    // A certificate that is not newer than all of the node's others is refused, and so is another
+    // node's key.
     for old in [lasting(52, 25), lasting(53, 26), lasting(2, 27)] {
         assert_eq!(log.refused(note(&old)), Refusal::KeyUnknown { node_id: 1_000 });
     }
-    // It has replaced the one of the backup, which has one successor only.
+    // The lost certificate has replaced the backup's certificate, which can have only one
+    // successor.
     assert_eq!(log.apply(renew(&first_certificate(1), &lasting(54, 25))), Outcome::IdentityCopied);
 }

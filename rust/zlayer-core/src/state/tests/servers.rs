@@ -1,4 +1,4 @@
-//! Servers by token: once for each key, ids for good, roles kept apart.
+//! Tests of server enrolment: one id per key, ids that are never reused, and tokens for one role.
 
 use super::{HOUR, Log, Token, certificate, first_certificate, jti, redeem};
 use crate::command::{Command, Outcome, Refusal};
@@ -67,7 +67,7 @@ fn a_token_is_for_one_role() {
     log.token(2, 9);
     assert_eq!(log.refused(redeem(1, 1)), Refusal::TokenInvalid);
     assert_eq!(log.refused(join(2, 1, 0)), Refusal::TokenInvalid);
-    // And a key for one machine.
+    // Likewise, a key belongs to one machine.
     log.enrol(2, 3);
     assert_eq!(log.refused(join(1, 3, 0)), Refusal::KeyInUse);
     joined(&mut log, join(1, 4, 0));
@@ -120,7 +120,7 @@ fn workers_reach_a_server_where_it_said_last() {
         assert_eq!(log.apply(note_worker(1, addr)), Outcome::Done);
         assert_eq!(log.state.server(1).unwrap().worker_addr, addr);
     }
-    // Another raft address leaves it as it is.
+    // Changing the Raft address leaves the worker address unchanged.
     log.apply(Command::NoteServer {
         id: 1,
         raft_addr: "b:1".into(),

@@ -68,7 +68,7 @@ fn one_entry_declares_a_service_and_places_it() {
     assert_eq!(log.kinds()[3..], [EventKind::ServiceChanged, EventKind::ReplicasChanged]);
     assert_eq!(log.state.assigned_after(revision - 1), Some([1_000, 1_001].into()));
     assert_eq!(log.state.assigned_after(revision), Some([].into()));
-    // A worker gets what is its own, and nothing else.
+    // A worker gets only its own assignments.
     let mut worker = Desired::default();
     worker.apply(log.state.assignments(1_001).unwrap().since(0).unwrap()).unwrap();
     assert_eq!(worker.items().map(|item| item.fence).collect::<Vec<_>>(), [2]);
@@ -240,7 +240,7 @@ fn a_drain_keeps_who_wants_it_and_why() {
         Command::By { actor: "ada".into(), command }
     };
     let events = log.events().len();
-    // A repeat that says nothing new changes nothing, and a drain by force stays one.
+    // An identical request changes nothing, and a forced drain stays forced.
     for (reason, force) in
         [("disk", false), ("", false), ("disk", false), ("", true), ("fan", false)]
     {
@@ -303,7 +303,7 @@ fn a_resumed_cluster_starts_its_replicas_once_more_where_they_are() {
     log.apply(Command::NoteServer { id: 1, raft_addr, api_addr, levels: None });
     let step = ServiceStep { start: vec![start(0, 1, 1_000)], ..ServiceStep::default() };
     log.apply(change(0, Some(apply(1, "a")), step));
-    // What the worker that lost its last replica since then has seen is of no use.
+    // A worker may have seen revisions after the backup. It must get a snapshot regardless.
     let seen = log.state.applied_index() + 5;
     let state = log.state.resumed(1, UnixMs(log.now)).unwrap();
     state.check_invariants();

@@ -30,7 +30,8 @@ fn has_room(log: &mut Log, command: Command) -> bool {
     }
 }
 
-/// Check a store that `lab` has filled: an old log replays as it did, and a new one has room for the others.
+/// Check a store that `lab` has filled: below level 7 every project is refused, and from level 7 on
+/// the other projects can use the reserve.
 fn check_reserve(mut log: Log, add: impl Fn(&str) -> Command) {
     let attempts =
         |log: &mut Log| ["lab", "shop", "default"].map(|project| has_room(log, add(project)));

@@ -42,7 +42,8 @@ fn a_state_comes_back_as_it_was() {
     assert_eq!(serde_json::to_value(&copy).unwrap(), image(&log));
     assert_eq!(copy.hash(), log.state.hash());
     assert_eq!((copy.cluster_id(), copy.applied_index()), ("zl-test", log.index));
-    // And goes on as the other does, also with what the snapshot only implies.
+    // The copy behaves like the original, including for the indexes that are derived from the
+    // snapshot.
     for command in [redeem(2, 3), redeem(2, 2), redeem(2, 4), renew(1_001, 15, 2)] {
         let entry = crate::command::Entry { stamp_ms: crate::time::UnixMs(log.now), command };
         log.index += 1;

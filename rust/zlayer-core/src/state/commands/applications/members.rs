@@ -15,7 +15,8 @@ use crate::state::commands::services::refusal;
 use crate::state::control_state::State;
 use crate::state::rules;
 
-/// Level from which a version of a release is rolled out again when it gets its first replicas.
+/// Feature level from which a release's version is rolled out again when it gets its first
+/// replicas.
 const FIRST_REPLICAS_LEVEL: FeatureLevel = 7;
 
 impl State {
@@ -41,7 +42,7 @@ impl State {
         all.find(|app| app.members.get(name) == Some(&service.id))
     }
 
-    /// Refuse a service or job that another application has.
+    /// Reject a service or job that belongs to another application.
     pub(super) fn check_not_foreign(
         &self,
         service: &ServiceRecord,
@@ -88,7 +89,7 @@ impl State {
         })
     }
 
-    /// Return a service or job as it is once a release has declared it.
+    /// Return a service or job with a release's declaration applied.
     ///
     /// # Errors
     /// The refusal, if the part's declaration is invalid for the existing service or job.
@@ -120,8 +121,8 @@ impl State {
         Ok(service)
     }
 
-    /// Return a service or scheduled job with an earlier declaration and the current secrets. A
-    /// removed one is recreated.
+    /// Return a service or scheduled job reverted to an earlier declaration, with the current
+    /// secrets. A removed service is recreated.
     pub(super) fn returned(
         &self,
         name: &str,
@@ -227,13 +228,13 @@ impl State {
 }
 
 impl ServiceRecord {
-    /// Whether it is a service that is to have replicas.
+    /// Whether this is a service that should have replicas.
     pub(crate) fn wants_replicas(&self) -> bool {
         let is_per_node = self.spec(self.declared()).is_ok_and(|spec| spec.kind == Kind::PerNode);
         self.intent == Intent::Run && (self.wanted > 0 || is_per_node)
     }
 
-    /// Return the verb that removes it.
+    /// Return the verb that removes this service or job.
     pub fn removal(&self) -> ServiceVerb {
         if self.job.is_some() { ServiceVerb::Job(JobVerb::Remove) } else { ServiceVerb::Remove }
     }

@@ -31,7 +31,8 @@ impl State {
         self.check_routes_among(service, verb, |_| self.feature_level < ROUTE_MOVES_LEVEL)
     }
 
-    /// Refuse a release after which two services would have one path, and have each service that gives a path up wait.
+    /// Reject a release after which two services would have the same path. Make each service that
+    /// gives up a path wait for the path's new owner.
     pub(super) fn move_routes(
         &self,
         released: &mut [ServiceRecord],
@@ -99,7 +100,7 @@ impl State {
     }
 }
 
-/// Keep a service at the version that it has in `known`, until the takers of its route have rolled out.
+/// Keep a service at its version in `existing` until the new owners of its route have rolled out.
 fn hold_back(service: &mut ServiceRecord, known: &ServiceRecord, takers: Vec<(String, Bound)>) {
     if takers.is_empty() {
         return;
