@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_returns_only_after_all_others_and_a_full_range_gives_none() {
+    fn reuses_a_number_only_after_all_others_and_returns_none_when_full() {
         let (mut book, mut used) = (AddressBook::default(), BTreeSet::new());
         let first = book.take(&mut BTreeSet::new());
         let all: Vec<_> = std::iter::from_fn(|| book.take(&mut used)).collect();

@@ -17,7 +17,7 @@ pub(super) struct AssignmentIndex {
     nodes: BTreeMap<NodeId, Arc<NodeAssignments>>,
     /// The entry index and the node of each change after `truncated_at`.
     changes: VecDeque<(u64, NodeId)>,
-    forgotten: u64,
+    truncated_at: u64,
 }
 
 impl AssignmentIndex {
@@ -42,7 +42,7 @@ impl AssignmentIndex {
             (node, Arc::new(NodeAssignments::restored(revision, items)))
         };
         let nodes = revisions.into_iter().map(restore).collect();
-        Self { nodes, changes: VecDeque::new(), forgotten: index }
+        Self { nodes, changes: VecDeque::new(), truncated_at: index }
     }
 
     /// Index of the last change of each node that ever had one.
@@ -56,19 +56,19 @@ impl AssignmentIndex {
 
     pub(super) fn set(&mut self, index: u64, node: NodeId, item: Assignment) {
         Arc::make_mut(self.nodes.entry(node).or_default()).set(index, item);
-        self.note(index, node);
+        self.record_change(index, node);
     }
 
     /// Remove replicas, each given by its node and its fence.
-    pub(super) fn remove(&mut self, index: u64, gone: impl IntoIterator<Item = (NodeId, u64)>) {
+    pub(super) fn remove(&mut self, index: u64, replicas: impl IntoIterator<Item = (NodeId, u64)>) {
         let mut by_node: BTreeMap<NodeId, BTreeSet<u64>> = BTreeMap::new();
-        for (node, fence) in gone {
+        for (node, fence) in replicas {
             by_node.entry(node).or_default().insert(fence);
         }
         for (node, fences) in by_node {
             if let Some(assigned) = self.nodes.get_mut(&node) {
                 Arc::make_mut(assigned).remove(index, &fences);
-                self.note(index, node);
+                self.record_change(index, node);
             }
         }
     }
@@ -77,30 +77,30 @@ impl AssignmentIndex {
         self.nodes.remove(&node);
     }
 
-    fn note(&mut self, index: u64, node: NodeId) {
+    fn record_change(&mut self, index: u64, node: NodeId) {
         if self.changes.back() != Some(&(index, node)) {
             self.changes.push_back((index, node));
         }
         while self.changes.len() > CHANGES_MAX {
             if let Some((index, _)) = self.changes.pop_front() {
-                self.forgotten = index;
+                self.truncated_at = index;
             }
         }
     }
 
     /// Index of the last entry that may have changed an assignment.
     pub(super) fn last_change(&self) -> u64 {
-        self.changes.back().map_or(self.forgotten, |(index, _)| *index)
+        self.changes.back().map_or(self.truncated_at, |(index, _)| *index)
     }
 
     /// Return the nodes whose assignments changed after an entry; `None` if the history is too
     /// short, so the caller must check all nodes.
     pub(super) fn changed_after(&self, index: u64) -> Option<BTreeSet<NodeId>> {
-        if index < self.forgotten {
+        if index < self.truncated_at {
             return None;
         }
-        let begin = self.changes.partition_point(|(changed, _)| *changed <= index);
-        Some(self.changes.range(begin..).map(|(_, node)| *node).collect())
+        let start = self.changes.partition_point(|(changed, _)| *changed <= index);
+        Some(self.changes.range(start..).map(|(_, node)| *node).collect())
     }
 
     /// Nodes that ever had an assignment.

@@ -46,7 +46,7 @@ pub struct ContentsError {
 type Checked = Result<(), ContentsError>;
 
 /// Return a function that attaches the record's name to a refusal.
-fn of(record: impl FnOnce() -> String) -> impl FnOnce(Refusal) -> ContentsError {
+fn in_record(record: impl FnOnce() -> String) -> impl FnOnce(Refusal) -> ContentsError {
     move |refusal| ContentsError { record: record(), why: printable(&refusal.to_string()) }
 }
 
@@ -72,39 +72,43 @@ impl State {
     /// # Errors
     /// [`ContentsError`], which names the first record that breaks a rule.
     pub fn check_contents(&self) -> Checked {
-        self.check_counts().map_err(of(|| "the state".to_owned()))?;
+        self.check_counts().map_err(in_record(|| "the state".to_owned()))?;
         for node in self.identities() {
-            check_node(node).map_err(of(|| format!("node {}", node.id)))?;
+            check_node(node).map_err(in_record(|| format!("node {}", node.id)))?;
         }
         for server in self.servers() {
-            check_server(server).map_err(of(|| format!("server {}", server.id)))?;
+            check_server(server).map_err(in_record(|| format!("server {}", server.id)))?;
         }
         for token in self.tokens() {
-            check_token(token).map_err(of(|| quoted("token", &token.jti)))?;
+            check_token(token).map_err(in_record(|| quoted("token", &token.jti)))?;
         }
         for (name, project) in &self.projects {
-            check_project(project).map_err(of(|| quoted("project", name)))?;
+            check_project(project).map_err(in_record(|| quoted("project", name)))?;
         }
         for token in self.api_tokens() {
-            check_api_token(token).map_err(of(|| quoted("API token", &token.name)))?;
+            check_api_token(token).map_err(in_record(|| quoted("API token", &token.name)))?;
         }
         for secret in self.secrets() {
-            check_secret(secret).map_err(of(|| quoted("secret", &secret.name)))?;
+            check_secret(secret).map_err(in_record(|| quoted("secret", &secret.name)))?;
         }
         for app in self.applications() {
-            check_application(app).map_err(of(|| quoted("application", &app.name)))?;
+            check_application(app).map_err(in_record(|| quoted("application", &app.name)))?;
         }
         if let Some(rotation) = self.ca_rotation() {
-            check_rotation(rotation).map_err(of(|| "the rotation of the CA".to_owned()))?;
+            check_rotation(rotation).map_err(in_record(|| "the rotation of the CA".to_owned()))?;
         }
         for service in self.services.values() {
-            check_service(service).map_err(|why| ContentsError {
+            check_service(service).map_err(|reason| ContentsError {
                 record: quoted("service", &service.name),
-                why: printable(&why),
+                why: printable(&reason),
             })?;
         }
-        for (service, slot, own) in self.volumes.slots() {
-            if !own.names.keys().all(|name| may_hold(service, slot, name) && is_volume_name(name)) {
+        for (service, slot, volumes) in self.volumes.slots() {
+            if !volumes
+                .names
+                .keys()
+                .all(|name| may_hold(service, slot, name) && is_volume_name(name))
+            {
                 let record = quoted("a volume of", service);
                 return Err(ContentsError { record, why: format!("name: {NAME_RULE}") });
             }
@@ -114,17 +118,18 @@ impl State {
             return Err(ContentsError { record, why: format!("name: {NAME_RULE}") });
         }
         for value in self.values("", "") {
-            check_value(&value.key, &value.value).map_err(of(|| quoted("value", &value.key)))?;
+            check_value(&value.key, &value.value)
+                .map_err(in_record(|| quoted("value", &value.key)))?;
         }
         for lock in self.locks() {
-            locks::check_record(lock).map_err(of(|| quoted("lock", &lock.name)))?;
+            locks::check_record(lock).map_err(in_record(|| quoted("lock", &lock.name)))?;
         }
         if let Some(ended) = self.values.bindings().find(|binding| !self.is_lasting(binding)) {
-            let why = format!("a value is bound to {ended:?}, which has ended");
-            return Err(ContentsError { record: "the state".to_owned(), why: printable(&why) });
+            let reason = format!("a value is bound to {ended:?}, which has ended");
+            return Err(ContentsError { record: "the state".to_owned(), why: printable(&reason) });
         }
         for event in self.events.kept() {
-            check_event(event).map_err(of(|| format!("event {}", event.revision)))?;
+            check_event(event).map_err(in_record(|| format!("event {}", event.revision)))?;
         }
         Ok(())
     }
@@ -151,9 +156,9 @@ impl State {
             ("locks", self.locks.len(), with_reserve(LOCKS_MAX)),
             ("services", self.services.len(), with_reserve(SERVICES_MAX)),
         ];
-        for (what, count, limit) in limits {
+        for (resource, count, limit) in limits {
             if count > limit {
-                return Err(Refusal::LimitReached { what: what.into(), limit: limit as u64 });
+                return Err(Refusal::LimitReached { what: resource.into(), limit: limit as u64 });
             }
         }
         let counters = [
@@ -195,17 +200,17 @@ fn check_service(service: &ServiceRecord) -> Result<(), String> {
 
 fn check_certificates(certificates: &[CertificateRecord]) -> Result<(), Refusal> {
     if certificates.len() > CERTIFICATES_KEPT {
-        let why = format!("at most {CERTIFICATES_KEPT}, got {}", certificates.len());
-        return Err(rules::invalid("certificates", why));
+        let reason = format!("at most {CERTIFICATES_KEPT}, got {}", certificates.len());
+        return Err(rules::invalid("certificates", reason));
     }
-    certificates.iter().try_for_each(|held| rules::check_certificate(held).map(drop))
+    certificates.iter().try_for_each(|certificate| rules::check_certificate(certificate).map(drop))
 }
 
 fn check_token(token: &TokenRecord) -> Result<(), Refusal> {
     tokens::check_token(token)?;
     if token.uses.len() as u64 > u64::from(token.uses_max) {
-        let why = format!("at most {}, got {}", token.uses_max, token.uses.len());
-        return Err(rules::invalid("uses", why));
+        let reason = format!("at most {}, got {}", token.uses_max, token.uses.len());
+        return Err(rules::invalid("uses", reason));
     }
     if token.uses.keys().all(|key| key_index::parse(key).is_some()) {
         Ok(())

@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn tells_neighbours_apart() {
+    fn similar_values_have_different_hashes() {
         let hashes = [
             hash(&1_u8),
             hash(&true),
@@ -339,13 +339,13 @@ mod tests {
             hash(&Option::<u8>::None),
             hash(&()),
         ];
-        for (at, one) in hashes.iter().enumerate() {
-            assert!(!hashes[..at].contains(one), "value {at} collides");
+        for (index, digest) in hashes.iter().enumerate() {
+            assert!(!hashes[..index].contains(digest), "value {index} collides");
         }
     }
 
     #[test]
-    fn is_pinned() {
+    fn hash_is_stable_across_builds() {
         // Servers of different builds compare hashes, so changing this value changes the format.
         assert_eq!(hash(&("zlayer", 1_000_u64, Some(false))), PINNED);
     }

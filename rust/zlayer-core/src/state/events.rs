@@ -124,12 +124,12 @@ impl EventLog {
         last_revision: u64,
     ) -> Option<Self> {
         let mut log = Self { last_revision, ..Self::default() };
-        let mut before = 0;
+        let mut previous = 0;
         for event in events {
-            if event.revision <= before {
+            if event.revision <= previous {
                 return None;
             }
-            before = event.revision;
+            previous = event.revision;
             log.rings[event.kind.class().index()].events.push_back(Arc::new(event));
         }
         for (ring, dropped) in log.rings.iter_mut().zip(dropped) {
@@ -190,19 +190,19 @@ impl EventLog {
         fn texts(event: &mut EventRecord) -> [&mut String; 4] {
             [&mut event.node_name, &mut event.service, &mut event.detail, &mut event.actor]
         }
-        let (mut all, mut bare) = (String::new(), Vec::new());
+        let (mut buffer, mut stripped) = (String::new(), Vec::new());
         for event in self.rings.iter_mut().flat_map(|ring| ring.events.drain(..)) {
             let mut event = Arc::unwrap_or_clone(event);
-            let places = texts(&mut event).map(|text| {
-                let start = all.len();
-                all.push_str(&std::mem::take(text));
-                start..all.len()
+            let ranges = texts(&mut event).map(|text| {
+                let start = buffer.len();
+                buffer.push_str(&std::mem::take(text));
+                start..buffer.len()
             });
-            bare.push((event, places));
+            stripped.push((event, ranges));
         }
-        for (mut event, places) in bare {
-            for (text, place) in texts(&mut event).into_iter().zip(places) {
-                text.push_str(&all[place]);
+        for (mut event, ranges) in stripped {
+            for (text, range) in texts(&mut event).into_iter().zip(ranges) {
+                text.push_str(&buffer[range]);
             }
             self.rings[event.kind.class().index()].events.push_back(Arc::new(event));
         }
@@ -259,7 +259,7 @@ impl EventLog {
         let is_wanted = |event: &&Arc<EventRecord>| {
             project.is_none() || event.kind.is_of_nodes() || event.project() == project.as_deref()
         };
-        let mut found = Vec::new();
+        let mut matches = Vec::new();
         let mut dropped = 0;
         for class in EventClass::ALL {
             if !(classes.is_empty() || classes.contains(&class)) {
@@ -267,21 +267,25 @@ impl EventLog {
             }
             let ring = &self.rings[class.index()];
             dropped = dropped.max(ring.dropped.revision);
-            let begin = ring.position_above(after);
+            let start = ring.position_above(after);
             match before {
                 Some(before) => {
-                    let end = ring.position_above(before.saturating_sub(1)).max(begin);
-                    found.extend(ring.events.range(begin..end).rev().filter(is_wanted).take(limit));
+                    let end = ring.position_above(before.saturating_sub(1)).max(start);
+                    matches
+                        .extend(ring.events.range(start..end).rev().filter(is_wanted).take(limit));
                 }
-                None => found.extend(ring.events.range(begin..).filter(is_wanted).take(limit)),
+                None => matches.extend(ring.events.range(start..).filter(is_wanted).take(limit)),
             }
         }
-        found.sort_by_key(|event| event.revision);
-        let surplus = found.len().saturating_sub(limit);
-        let found =
-            if before.is_some() { &found[surplus..] } else { &found[..found.len() - surplus] };
+        matches.sort_by_key(|event| event.revision);
+        let surplus = matches.len().saturating_sub(limit);
+        let matches = if before.is_some() {
+            &matches[surplus..]
+        } else {
+            &matches[..matches.len() - surplus]
+        };
         EventsPage {
-            events: found.iter().map(|event| EventRecord::clone(event)).collect(),
+            events: matches.iter().map(|event| EventRecord::clone(event)).collect(),
             first_kept: dropped + 1,
             last_revision: self.last_revision,
         }

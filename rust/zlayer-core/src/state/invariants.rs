@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::address_book::network_users;
 use super::commands::api_tokens::API_TOKENS_MAX;
 use super::commands::locks::LOCKS_MAX;
-use super::commands::shared_volumes::sharers_of;
+use super::commands::shared_volumes::index_sharers;
 use super::commands::tokens::TOKENS_MAX;
 use super::control_state::State;
 use super::events::EVENTS_KEPT_MAX;
@@ -36,7 +36,7 @@ impl State {
         self.check_addresses();
         assert_eq!(self.secret_references, SecretReferences::of(self.services.values()));
         assert_eq!(self.secret_totals, SecretTotals::of(self.secrets(), &self.secret_references));
-        assert_eq!(self.sharers, sharers_of(self.services.values()), "users of shared volumes");
+        assert_eq!(self.sharers, index_sharers(self.services.values()), "users of shared volumes");
         let counted = Ledger::restored(Vec::new(), self.services.values(), self.now);
         assert!(
             self.ledger.held().eq(counted.held()),
@@ -47,9 +47,11 @@ impl State {
 
     fn check_addresses(&self) {
         assert_eq!(self.network_users, network_users(self.services.values()), "users of networks");
-        let of_nodes = self.address_book.nodes.values().flatten().copied();
+        let node_addresses = self.address_book.nodes.values().flatten().copied();
         let mut seen = BTreeSet::new();
-        for number in self.network_users().flat_map(|user| user.host_numbers()).chain(of_nodes) {
+        for number in
+            self.network_users().flat_map(|user| user.host_numbers()).chain(node_addresses)
+        {
             assert!(seen.insert(number), "private address {number} is given twice");
         }
     }
@@ -73,8 +75,8 @@ impl State {
             assert!(is_peer || self.allotted().contains(&id), "{id} was never allotted");
             assert!(!self.is_removed(id), "member {id} is removed");
             let kept = node.certificates.len();
-            let least = usize::from(!is_peer);
-            assert!((least..=CERTIFICATES_KEPT).contains(&kept), "{id} has {kept} certificates");
+            let kept_min = usize::from(!is_peer);
+            assert!((kept_min..=CERTIFICATES_KEPT).contains(&kept), "{id} has {kept} certificates");
             assert!(node.enrolled_ms <= node.since_ms, "{id} changed before it enrolled");
             assert!(node.since_ms <= self.now, "{id} changes in the future");
         }
@@ -170,10 +172,17 @@ impl State {
             }
         }
         let assigned = || self.assigned_nodes().filter_map(|node| self.assignments(node));
-        for all in assigned() {
-            assert!(all.fences().is_sorted_by(|a, b| a < b), "fences out of order");
-            assert!(all.items().map(|item| &item.fence).eq(all.fences()), "the fences of a node");
-            assert_eq!(all.has_lanes(), all.items().any(|item| item.lane.is_some()), "its lanes");
+        for assignments in assigned() {
+            assert!(assignments.fences().is_sorted_by(|a, b| a < b), "fences out of order");
+            assert!(
+                assignments.items().map(|item| &item.fence).eq(assignments.fences()),
+                "the fences of a node"
+            );
+            assert_eq!(
+                assignments.has_lanes(),
+                assignments.items().any(|item| item.lane.is_some()),
+                "its lanes"
+            );
         }
         let assigned: BTreeSet<u64> =
             assigned().flat_map(|assigned| assigned.items().map(|item| item.fence)).collect();

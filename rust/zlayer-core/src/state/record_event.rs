@@ -20,8 +20,8 @@ pub(super) fn check_event(event: &EventRecord) -> Result<(), Refusal> {
         rules::check_name(&event.service)?;
     }
     if event.detail.len() > DETAIL_MAX || event.detail.chars().any(char::is_control) {
-        let why = format!("at most {DETAIL_MAX} bytes, no control characters");
-        return Err(rules::invalid("detail", why));
+        let reason = format!("at most {DETAIL_MAX} bytes, no control characters");
+        return Err(rules::invalid("detail", reason));
     }
     if event.actor.is_empty() { Ok(()) } else { rules::check_actor(&event.actor) }
 }
@@ -97,7 +97,12 @@ impl State {
     }
 
     /// Append an event whose detail has the name of a secret as its second word. `service` may be empty.
-    pub(super) fn record_event_of_secret(&mut self, kind: EventKind, service: &str, detail: &str) {
+    pub(super) fn record_event_naming_secret(
+        &mut self,
+        kind: EventKind,
+        service: &str,
+        detail: &str,
+    ) {
         let (event, names_secret) = (self.new_event(kind, 0, detail), self.feature_level >= 6);
         self.push_event(EventRecord { service: service.to_owned(), names_secret, ..event });
     }

@@ -136,8 +136,8 @@ impl State {
 
     /// Record the next server ids as removed. Servers may have joined under these ids since the
     /// backup, and may still have valid certificates.
-    fn skip_server_ids(&mut self, own: NodeId) {
-        let last = self.servers.last_key_value().map_or(own, |(last, _)| own.max(*last));
+    fn skip_server_ids(&mut self, own_id: NodeId) {
+        let last = self.servers.last_key_value().map_or(own_id, |(last, _)| own_id.max(*last));
         for id in last + 1..=LAST_SERVER_ID.min(last + RESUME_MARGIN_SERVERS) {
             let server = ServerRecord {
                 id,
@@ -200,10 +200,10 @@ impl State {
         }
         self.correct_clock(now);
         for (id, server) in std::mem::take(&mut self.servers) {
-            if let Some(held) = &server.certificate
-                && let Some(key) = key_index::parse(&held.key_hash)
+            if let Some(certificate) = &server.certificate
+                && let Some(key) = key_index::parse(&certificate.key_hash)
             {
-                self.keys.release(key, id, held.not_after_ms);
+                self.keys.release(key, id, certificate.not_after_ms);
             }
         }
         self

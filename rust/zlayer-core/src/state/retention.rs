@@ -56,7 +56,9 @@ impl Retention {
         if node.since_ms.0.saturating_add(self.keep_ms) > time {
             return None;
         }
-        let has_replicas = || state.assignments(id).is_some_and(|all| all.items().next().is_some());
+        let has_replicas = || {
+            state.assignments(id).is_some_and(|assignments| assignments.items().next().is_some())
+        };
         match node.liveness {
             Liveness::Ready | Liveness::Suspect => None,
             Liveness::Unreachable if has_replicas() => Some(Overdue::MayRunReplicas),

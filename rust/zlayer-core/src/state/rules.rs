@@ -29,8 +29,8 @@ const REASON_BYTES_MAX: usize = 240;
 /// Maximum size in bytes of a refused key that the error repeats.
 const ECHO_MAX: usize = 64;
 
-pub(super) fn invalid(field: impl Into<String>, why: impl Into<String>) -> Refusal {
-    Refusal::Invalid { field: field.into(), why: why.into() }
+pub(super) fn invalid(field: impl Into<String>, reason: impl Into<String>) -> Refusal {
+    Refusal::Invalid { field: field.into(), why: reason.into() }
 }
 
 /// Truncate a string to at most `max` bytes, at a character boundary.
@@ -102,8 +102,8 @@ pub(super) fn check_certificate(certificate: &CertificateRecord) -> Result<KeyHa
 /// Check a string that a machine reports about itself.
 pub(super) fn check_text(field: &str, text: &str) -> Result<(), Refusal> {
     if text.len() > PROFILE_TEXT_MAX || text.chars().any(char::is_control) {
-        let why = format!("at most {PROFILE_TEXT_MAX} bytes, no control characters");
-        return Err(invalid(field, why));
+        let reason = format!("at most {PROFILE_TEXT_MAX} bytes, no control characters");
+        return Err(invalid(field, reason));
     }
     Ok(())
 }
@@ -118,8 +118,8 @@ pub(super) fn check_profile(profile: &Profile) -> Result<(), Refusal> {
     texts.iter().try_for_each(|(field, text)| check_text(field, text))
 }
 
-fn not_permitted(key: &str, why: &str) -> Refusal {
-    Refusal::LabelNotPermitted { key: cut(key, ECHO_MAX).to_owned(), why: why.to_owned() }
+fn not_permitted(key: &str, reason: &str) -> Refusal {
+    Refusal::LabelNotPermitted { key: cut(key, ECHO_MAX).to_owned(), why: reason.to_owned() }
 }
 
 /// Check one label's key.
@@ -169,11 +169,11 @@ fn check_count(field: &str, count: usize) -> Result<(), Refusal> {
 pub(super) fn admit_labels(
     forced: &Labels,
     allowed: &[String],
-    asked: &Labels,
+    requested: &Labels,
 ) -> Result<Labels, Refusal> {
-    check_labels(asked)?;
+    check_labels(requested)?;
     let mut labels = forced.clone();
-    for (key, value) in asked {
+    for (key, value) in requested {
         match forced.get(key) {
             Some(same) if same == value => {}
             Some(_) => return Err(not_permitted(key, "the join token sets a different value")),

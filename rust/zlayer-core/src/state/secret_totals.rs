@@ -40,7 +40,7 @@ impl SecretTotals {
         let (count, bytes) = &mut self.used[usize::from(secret.value.for_job)];
         *count += 1;
         *bytes += sealed_bytes(secret);
-        self.note_claim(secret, references);
+        self.update_unclaimed(secret, references);
     }
 
     pub(super) fn remove(&mut self, secret: &SecretRecord) {
@@ -51,7 +51,11 @@ impl SecretTotals {
     }
 
     /// Update `unclaimed` after the references to a secret have changed.
-    pub(super) fn note_claim(&mut self, secret: &SecretRecord, references: &SecretReferences) {
+    pub(super) fn update_unclaimed(
+        &mut self,
+        secret: &SecretRecord,
+        references: &SecretReferences,
+    ) {
         if secret.value.for_job && !references.contains(&secret.name) {
             self.unclaimed.insert(secret.name.clone());
         } else {

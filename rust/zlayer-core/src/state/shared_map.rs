@@ -209,22 +209,22 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_a_map(steps in prop::collection::vec((0..2_000_u32, 0..5_u8), 1..4_000)) {
+        fn behaves_like_a_btree_map(steps in prop::collection::vec((0..2_000_u32, 0..5_u8), 1..4_000)) {
             let (mut map, mut model) = (SharedMap::default(), BTreeMap::new());
             let mut copies = Vec::new();
-            for (at, (key, step)) in steps.into_iter().enumerate() {
+            for (index, (key, step)) in steps.into_iter().enumerate() {
                 match step {
-                    0..=2 => prop_assert_eq!(map.insert(key, at), model.insert(key, at)),
+                    0..=2 => prop_assert_eq!(map.insert(key, index), model.insert(key, index)),
                     3 => prop_assert_eq!(map.remove(&key), model.remove(&key)),
                     _ => {
-                        let (found, expected) = (map.get_mut(&key), model.get_mut(&key));
-                        prop_assert_eq!(found.is_some(), expected.is_some());
-                        if let (Some(found), Some(expected)) = (found, expected) {
-                            (*found, *expected) = (at, at);
+                        let (actual, expected) = (map.get_mut(&key), model.get_mut(&key));
+                        prop_assert_eq!(actual.is_some(), expected.is_some());
+                        if let (Some(actual), Some(expected)) = (actual, expected) {
+                            (*actual, *expected) = (index, index);
                         }
                     }
                 }
-                if at % 1_000 == 0 {
+                if index % 1_000 == 0 {
                     copies.push((map.clone(), model.clone()));
                 }
             }
@@ -242,10 +242,10 @@ mod tests {
     }
 
     #[test]
-    fn few_entries_are_in_few_chunks() {
+    fn removals_merge_chunks() {
         let mut map: SharedMap<u32, ()> = (0..10_000).map(|key| (key, ())).collect();
-        let all = map.chunks.len();
-        assert!(all <= 10_000 / (CHUNK_MAX / 2) + 1, "{all}");
+        let chunk_count = map.chunks.len();
+        assert!(chunk_count <= 10_000 / (CHUNK_MAX / 2) + 1, "{chunk_count}");
         for key in (0..10_000).filter(|key| key % 100 != 0) {
             map.remove(&key);
         }

@@ -306,7 +306,7 @@ impl TryFrom<StateSnapshot> for State {
         if snapshot.extra_indexes > snapshot.applied_index {
             return Err(StateSnapshotError::ExtraIndexes(snapshot.extra_indexes));
         }
-        let keys = keys_of(&snapshot)?;
+        let keys = index_keys(&snapshot)?;
         let allotted = FIRST_WORKER_ID..snapshot.next_node_id;
         let mut clients = SharedMap::default();
         for client in snapshot.clients {
@@ -331,11 +331,11 @@ impl TryFrom<StateSnapshot> for State {
                 return Err(StateSnapshotError::Token(rules::cut(&jti, 64).to_owned()));
             }
         }
-        let api_tokens = api_tokens_of(snapshot.api_tokens)?;
-        let servers = servers_of(snapshot.servers)?;
+        let api_tokens = index_api_tokens(snapshot.api_tokens)?;
+        let servers = index_servers(snapshot.servers)?;
         let locks: BTreeMap<_, _> =
             snapshot.locks.into_iter().map(|lock| (lock.name.clone(), Arc::new(lock))).collect();
-        let (services, service_ids) = services_of(snapshot.services, snapshot.next_service_id)?;
+        let (services, service_ids) = index_services(snapshot.services, snapshot.next_service_id)?;
         let assignments = AssignmentIndex::restored(
             snapshot.applied_index,
             snapshot.assignment_revisions,
@@ -363,7 +363,7 @@ impl TryFrom<StateSnapshot> for State {
             next_node_id: snapshot.next_node_id,
             nodes,
             clients,
-            projects: snapshot.projects.into_iter().map(named).collect(),
+            projects: snapshot.projects.into_iter().map(project_entry).collect(),
             projects_revision: snapshot.applied_index,
             tokens,
             api_tokens,
@@ -382,7 +382,7 @@ impl TryFrom<StateSnapshot> for State {
             ledger: Ledger::restored(snapshot.usage, services.values(), snapshot.now_ms),
             secret_references: super::secret_references::SecretReferences::of(services.values()),
             secret_totals: super::secret_totals::SecretTotals::default(),
-            sharers: super::commands::shared_volumes::sharers_of(services.values()),
+            sharers: super::commands::shared_volumes::index_sharers(services.values()),
             network_users: network_users(services.values()),
             address_book: snapshot.address_book,
             services,
@@ -401,11 +401,11 @@ impl TryFrom<StateSnapshot> for State {
     }
 }
 
-fn named(project: StoredProject) -> (String, Arc<StoredProject>) {
+fn project_entry(project: StoredProject) -> (String, Arc<StoredProject>) {
     (project.settings.name.clone(), Arc::new(project))
 }
 
-fn api_tokens_of(
+fn index_api_tokens(
     tokens: Vec<ApiTokenRecord>,
 ) -> Result<BTreeMap<String, Arc<ApiTokenRecord>>, StateSnapshotError> {
     let mut api_tokens = BTreeMap::new();
@@ -419,15 +419,15 @@ fn api_tokens_of(
 }
 
 fn applications_by_name(
-    all: Vec<Arc<ApplicationRecord>>,
+    apps: Vec<Arc<ApplicationRecord>>,
 ) -> BTreeMap<String, Arc<ApplicationRecord>> {
-    all.into_iter().map(|app| (app.name.clone(), app)).collect()
+    apps.into_iter().map(|app| (app.name.clone(), app)).collect()
 }
 
 /// Services by id, and their ids by name.
 type Services = (BTreeMap<ServiceId, Arc<ServiceRecord>>, BTreeMap<String, ServiceId>);
 
-fn services_of(
+fn index_services(
     records: Vec<ServiceRecord>,
     next_id: ServiceId,
 ) -> Result<Services, StateSnapshotError> {
@@ -442,7 +442,7 @@ fn services_of(
     Ok((services, ids))
 }
 
-fn servers_of(
+fn index_servers(
     records: Vec<ServerRecord>,
 ) -> Result<BTreeMap<NodeId, Arc<ServerRecord>>, StateSnapshotError> {
     let mut servers = BTreeMap::new();
@@ -455,37 +455,39 @@ fn servers_of(
     Ok(servers)
 }
 
-fn keys_of(snapshot: &StateSnapshot) -> Result<KeyIndex, StateSnapshotError> {
+fn index_keys(snapshot: &StateSnapshot) -> Result<KeyIndex, StateSnapshotError> {
     let mut index = KeyIndex::default();
     let mut count = 0;
-    let bad = |hash: &str, node| StateSnapshotError::Key(rules::cut(hash, 64).to_owned(), node);
+    let key_error =
+        |hash: &str, node| StateSnapshotError::Key(rules::cut(hash, 64).to_owned(), node);
     for node in snapshot.nodes.iter().chain(&snapshot.clients) {
-        for held in &node.certificates {
-            let key =
-                key_index::parse(&held.key_hash).ok_or_else(|| bad(&held.key_hash, node.id))?;
+        for certificate in &node.certificates {
+            let key = key_index::parse(&certificate.key_hash)
+                .ok_or_else(|| key_error(&certificate.key_hash, node.id))?;
             index.hold(key, node.id);
             count += 1;
             if index.len() != count {
-                return Err(bad(&held.key_hash, node.id));
+                return Err(key_error(&certificate.key_hash, node.id));
             }
         }
     }
     for server in &snapshot.servers {
-        let Some(held) = &server.certificate else { continue };
-        let key = key_index::parse(&held.key_hash).ok_or_else(|| bad(&held.key_hash, server.id))?;
+        let Some(certificate) = &server.certificate else { continue };
+        let key = key_index::parse(&certificate.key_hash)
+            .ok_or_else(|| key_error(&certificate.key_hash, server.id))?;
         index.hold(key, server.id);
         count += 1;
         if index.len() != count {
-            return Err(bad(&held.key_hash, server.id));
+            return Err(key_error(&certificate.key_hash, server.id));
         }
     }
     for remembered in &snapshot.keys_remembered {
         let (hash, node_id) = (&remembered.key_hash, remembered.node_id);
-        let key = key_index::parse(hash).ok_or_else(|| bad(hash, node_id))?;
+        let key = key_index::parse(hash).ok_or_else(|| key_error(hash, node_id))?;
         index.release(key, node_id, remembered.until_ms);
         count += 1;
         if index.len() != count {
-            return Err(bad(hash, node_id));
+            return Err(key_error(hash, node_id));
         }
     }
     Ok(index)

@@ -96,7 +96,7 @@ impl ValueChanges {
         if revision < self.complete_after {
             return None;
         }
-        let begin = self.changes.partition_point(|change| change.revision <= revision);
-        Some(self.changes.range(begin..))
+        let start = self.changes.partition_point(|change| change.revision <= revision);
+        Some(self.changes.range(start..))
     }
 }

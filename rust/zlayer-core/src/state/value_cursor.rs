@@ -68,7 +68,7 @@ impl ValueCursor {
         let changes = VecDeque::new();
         let mut cursor = Self { prefix, revision, mark, reset: false, listing: None, changes };
         match cursor.mark_in(state) {
-            Some(own) if mark == 0 || mark == own => cursor.mark = own,
+            Some(local_mark) if mark == 0 || mark == local_mark => cursor.mark = local_mark,
             _ => cursor.begin_listing(state),
         }
         cursor
@@ -128,9 +128,9 @@ impl ValueCursor {
             bytes <= STREAM_PART_BYTES
         };
         if let Some(Listing { records, from }) = self.listing.take() {
-            let found = records.range_from(Bound::Included(from.as_str()));
+            let remaining = records.range_from(Bound::Included(from.as_str()));
             let mut next = None;
-            for (key, record) in found.take_while(|(key, _)| key.starts_with(&self.prefix)) {
+            for (key, record) in remaining.take_while(|(key, _)| key.starts_with(&self.prefix)) {
                 let change = ValueChange::put(record, None);
                 if !fits(&change) && !changes.is_empty() {
                     next = Some(key.clone());
@@ -143,7 +143,8 @@ impl ValueCursor {
             let count = self.changes.iter().take_while(|change| fits(change)).count().max(1);
             changes.extend(self.changes.drain(..count.min(self.changes.len())));
         }
-        self.mark = changes.iter().fold(self.mark, |mark, one| mark.wrapping_add(one.mark_step));
+        self.mark =
+            changes.iter().fold(self.mark, |mark, change| mark.wrapping_add(change.mark_step));
         let more = self.has_news();
         let mark = if more { 0 } else { self.mark };
         ValuesNews {

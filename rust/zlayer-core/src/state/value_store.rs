@@ -94,17 +94,17 @@ pub(super) fn check_value(key: &str, value: &Value) -> Result<(), Refusal> {
     if value.0.len() <= VALUE_BYTES_MAX {
         return Ok(());
     }
-    let why = format!("at most {VALUE_BYTES_MAX} bytes, got {}", value.0.len());
-    Err(rules::invalid("value", why))
+    let reason = format!("at most {VALUE_BYTES_MAX} bytes, got {}", value.0.len());
+    Err(rules::invalid("value", reason))
 }
 
 /// Check the form of a key, or of a lock's name.
 pub(super) fn check_key(field: &str, key: &str) -> Result<(), Refusal> {
-    let is_one =
+    let is_valid =
         (1..=KEY_BYTES_MAX).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic());
-    if is_one {
+    if is_valid {
         return Ok(());
     }
-    let why = format!("1 to {KEY_BYTES_MAX} bytes of printable ASCII without spaces");
-    Err(rules::invalid(field, why))
+    let reason = format!("1 to {KEY_BYTES_MAX} bytes of printable ASCII without spaces");
+    Err(rules::invalid(field, reason))
 }

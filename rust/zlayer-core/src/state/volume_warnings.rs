@@ -198,7 +198,7 @@ impl State {
         let is_unpaired = |(index, _): &(usize, _)| successors.values().all(|other| other != index);
         let unpaired = added.iter().enumerate().filter(is_unpaired);
         warnings.extend(unpaired.filter_map(|(_, new)| self.namesake_warning(new)));
-        limited(warnings)
+        truncate_warnings(warnings)
     }
 
     /// Return a service, unless it is being removed: a new declaration then shares nothing with it but the name.
@@ -208,7 +208,10 @@ impl State {
 
     fn slots_with_data(&self, mount: &Mount<'_>) -> Vec<u32> {
         let slots = self.volumes().slots_of(&mount.key);
-        slots.filter(|(_, own)| own.names.contains_key(mount.name)).map(|(slot, _)| slot).collect()
+        slots
+            .filter(|(_, volumes)| volumes.names.contains_key(mount.name))
+            .map(|(slot, _)| slot)
+            .collect()
     }
 
     /// Describe an old volume as a possible source of data. `is_declared` tells whether a changed
@@ -237,7 +240,7 @@ impl State {
     /// means that they reused it by name.
     fn is_older_than(&self, mount: &Mount<'_>, app: &ApplicationRecord) -> bool {
         let slots = self.volumes().slots_of(&mount.key);
-        let created = slots.filter_map(|(_, own)| own.names.get(mount.name)).min();
+        let created = slots.filter_map(|(_, volumes)| volumes.names.get(mount.name)).min();
         let first_versions = self.members(app).map(|member| Some(member.versions.get(&1)?.at_ms));
         let mut beginnings = first_versions.chain([app.release(1).map(|first| first.at_ms)]);
         created.is_some_and(|created| beginnings.all(|began| began.is_some_and(|at| *created < at)))
@@ -298,11 +301,12 @@ impl State {
     ) -> VolumeWarning {
         let (from, to) = (source.mount.slot_name(source_slot), target.slot_name(target_slot));
         let recorded = self.volumes().of_slot(&target.key, target_slot);
-        let (start, import) = if recorded.is_some_and(|own| own.names.contains_key(target.name)) {
-            ("has its own data", AdviceVerb::VolumeReplace)
-        } else {
-            ("starts empty", AdviceVerb::VolumeFill)
-        };
+        let (start, import) =
+            if recorded.is_some_and(|volumes| volumes.names.contains_key(target.name)) {
+                ("has its own data", AdviceVerb::VolumeReplace)
+            } else {
+                ("starts empty", AdviceVerb::VolumeFill)
+            };
         let (old, new) = (local_name(&from), local_name(&to));
         let fate = if source.is_unused { "is left unused" } else { "keeps its data" };
         let advice = if source.is_foreign {
@@ -321,8 +325,9 @@ impl State {
     /// suggests no copy.
     fn namesake_warning(&self, new: &Mount<'_>) -> Option<VolumeWarning> {
         let service = &new.service.name;
-        let mut recorded = self.volumes().slots_of(service).flat_map(|(_, own)| own.names.keys());
-        let has_others = recorded.any(|name| new.spec.named_volumes().all(|own| own != name));
+        let mut recorded =
+            self.volumes().slots_of(service).flat_map(|(_, existing)| existing.names.keys());
+        let has_others = recorded.any(|name| new.spec.named_volumes().all(|existing| own != name));
         let is_new = self.declared_service(service).is_none();
         (is_new && has_others && self.slots_with_data(new).is_empty()).then(|| {
             new.warning(format!(
@@ -348,7 +353,7 @@ fn unused_warning(mount: &Mount<'_>, slots: &[u32]) -> Option<VolumeWarning> {
     Some(mount.warning(format!("{subject} left unused. The data is kept, and {list} lists it")))
 }
 
-fn limited(mut warnings: Vec<VolumeWarning>) -> Vec<VolumeWarning> {
+fn truncate_warnings(mut warnings: Vec<VolumeWarning>) -> Vec<VolumeWarning> {
     let omitted = warnings.len().saturating_sub(WARNINGS_MAX);
     if omitted > 1 {
         warnings.truncate(WARNINGS_MAX + 1);

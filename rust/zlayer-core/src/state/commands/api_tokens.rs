@@ -44,10 +44,12 @@ pub(in crate::state) fn check_api_token(token: &ApiTokenRecord) -> Result<(), Re
     rules::check_grants(&token.grants)?;
     if let Some(name) = &token.project {
         if name == DEFAULT || !is_project_name(name) {
-            let why = "default has no limits: name another project, or none for the whole cluster";
-            return Err(rules::invalid("project", why));
+            let reason =
+                "default has no limits: name another project, or none for the whole cluster";
+            return Err(rules::invalid("project", reason));
         }
-        project::check_grants(name, &token.grants).map_err(|why| rules::invalid("grants", why))?;
+        project::check_grants(name, &token.grants)
+            .map_err(|reason| rules::invalid("grants", reason))?;
     }
     match &token.user {
         Some(_) if token.project.is_none() => {
@@ -73,11 +75,11 @@ impl State {
 
     /// Return the holder of the secret with this hash, even if the secret has expired.
     pub fn secret_holder(&self, hash: &str) -> Option<SecretHolder<'_>> {
-        let of_token = self.api_tokens().find_map(|token| {
+        let token_holder = self.api_tokens().find_map(|token| {
             let secret = token.secret_with(hash)?;
             Some(SecretHolder::Token(token, secret.expires_ms))
         });
-        of_token.or_else(|| {
+        token_holder.or_else(|| {
             let mut servers = self.servers().filter(|server| !server.secret_hash.is_empty());
             servers
                 .find(|server| !server.removed && server.secret_hash == hash)
@@ -96,9 +98,9 @@ impl State {
         check_api_token(&token)?;
         self.existing_project(token.project.as_deref().unwrap_or(DEFAULT))?;
         self.check_expiry(token.secret.expires_ms)?;
-        if let Some(known) = self.api_tokens.get(&token.name) {
+        if let Some(existing) = self.api_tokens.get(&token.name) {
             // A retry after a lost response.
-            let is_same = known.secret == token.secret;
+            let is_same = existing.secret == token.secret;
             let exists = Refusal::TokenExists { jti: token.name };
             return if is_same { Ok(Outcome::Done) } else { Err(exists) };
         }
@@ -128,10 +130,13 @@ impl State {
         let mut token = ApiTokenRecord::clone(token);
         token.previous.push(std::mem::replace(&mut token.secret, secret));
         for previous in &mut token.previous {
-            let ends = previous.expires_ms.map_or(keep_until_ms, |ends| ends.min(keep_until_ms));
-            previous.expires_ms = Some(ends);
+            let expiry =
+                previous.expires_ms.map_or(keep_until_ms, |expiry| expiry.min(keep_until_ms));
+            previous.expires_ms = Some(expiry);
         }
-        token.previous.retain(|previous| previous.expires_ms.is_some_and(|ends| ends > self.now));
+        token
+            .previous
+            .retain(|previous| previous.expires_ms.is_some_and(|expiry| expiry > self.now));
         let surplus = token.previous.len().saturating_sub(PREVIOUS_MAX);
         token.previous.drain(..surplus);
         self.record_event(EventKind::ApiTokenRotated, None, None, name);
@@ -156,7 +161,7 @@ impl State {
             return;
         };
         let kind = match self.api_tokens.get(name) {
-            Some(known) if known.created_ms == token.created_ms => EventKind::ApiTokenRotated,
+            Some(existing) if existing.created_ms == token.created_ms => EventKind::ApiTokenRotated,
             _ => EventKind::ApiTokenCreated,
         };
         self.record_event(kind, None, None, name);

@@ -24,7 +24,7 @@ use crate::state::shared_store::SharedStore;
 
 /// The record of a service or job after a release, with the spec and replica count that the release
 /// declares.
-struct Released {
+struct ReleasedService {
     service: ServiceRecord,
     spec: Arc<Spec>,
     replicas: Option<u32>,
@@ -37,7 +37,7 @@ pub(in crate::state) fn check_application(app: &ApplicationRecord) -> Result<(),
     if !is_qualified(&app.name) || !names.all(|name| is_name(name)) {
         return Err(rules::invalid("name", NAME_RULE));
     }
-    let is_in_order = app.releases.is_sorted_by(|one, next| one.number < next.number);
+    let is_in_order = app.releases.is_sorted_by(|release, next| release.number < next.number);
     if !(1..=RELEASES_KEPT).contains(&app.releases.len()) || !is_in_order {
         return Err(rules::invalid("releases", format!("1 to {RELEASES_KEPT}, in order")));
     }
@@ -83,18 +83,18 @@ impl State {
         change: &ApplicationChange,
         actor: &str,
     ) -> Applied {
-        let known = self.application(name).map(|known| ApplicationRecord::clone(known));
-        let revision = known.as_ref().map_or(0, |known| known.revision);
+        let existing = self.application(name).map(|existing| ApplicationRecord::clone(existing));
+        let revision = existing.as_ref().map_or(0, |existing| existing.revision);
         if revision != if_revision {
             return Err(Refusal::RevisionMismatch { key: local_name(name).to_owned(), revision });
         }
         if !matches!(change, ApplicationChange::Release { .. }) {
             self.existing_application(name)?;
         }
-        let mut app = known.unwrap_or_default();
+        let mut app = existing.unwrap_or_default();
         name.clone_into(&mut app.name);
         app.members.retain(|_, id| self.services.contains_key(id));
-        let what = match change {
+        let summary = match change {
             ApplicationChange::Release { parts, note, prune } => {
                 self.release(&mut app, parts, (note, prune), actor)?
             }
@@ -102,7 +102,9 @@ impl State {
                 self.roll_back(&mut app, *to, prune, actor)?
             }
             ApplicationChange::Succeed => self.succeed(&mut app)?,
-            ApplicationChange::Fail { service, why } => self.fail(&mut app, service, why)?,
+            ApplicationChange::Fail { service, why: reason } => {
+                self.fail(&mut app, service, reason)?
+            }
             ApplicationChange::Remove => {
                 let detail = format!("remove, with application {}", local_name(name));
                 app.members.keys().for_each(|member| self.remove_member(&app, member, &detail));
@@ -110,7 +112,7 @@ impl State {
             }
         };
         self.digest.fold(&(name, change));
-        self.record_event(EventKind::ApplicationChanged, None, None, &format!("{name} {what}"));
+        self.record_event(EventKind::ApplicationChanged, None, None, &format!("{name} {summary}"));
         app.revision = self.applied_index;
         match change {
             ApplicationChange::Remove => self.applications.remove(name),
@@ -138,12 +140,13 @@ impl State {
         let mut released = Vec::new();
         for part in parts {
             let service = self.with_part(&app.name, part, actor)?;
-            let spec = service.spec(service.declared()).map_err(|e| refusal(&service.name, e))?;
+            let spec =
+                service.spec(service.declared()).map_err(|error| refusal(&service.name, error))?;
             let spec = Arc::new(spec.clone());
-            released.push(Released { service, spec, replicas: part.replicas });
+            released.push(ReleasedService { service, spec, replicas: part.replicas });
         }
         let release = self.new_release(app, note.clone(), prune, actor);
-        self.begin(app, release, released)
+        self.start_release(app, release, released)
     }
 
     fn roll_back(
@@ -153,35 +156,38 @@ impl State {
         prune: &[String],
         actor: &str,
     ) -> Result<String, Refusal> {
-        let old = app.rollback_target(Some(to)).map_err(|why| rules::invalid("to", why))?.clone();
+        let old =
+            app.rollback_target(Some(to)).map_err(|reason| rules::invalid("to", reason))?.clone();
         let mut released = Vec::new();
         for Part { name, spec, replicas, .. } in &old.parts {
             let name = sibling(&app.name, name);
-            let known = self.service(&name).filter(|known| known.intent != Intent::Remove);
-            let service = match known {
-                Some(known)
-                    if spec.runs_once() && known.proven_spec().is_ok_and(Spec::runs_once) =>
+            let existing = self.service(&name).filter(|existing| existing.intent != Intent::Remove);
+            let service = match existing {
+                Some(existing)
+                    if spec.runs_once() && existing.proven_spec().is_ok_and(Spec::runs_once) =>
                 {
-                    ServiceRecord::clone(known)
+                    ServiceRecord::clone(existing)
                 }
                 None if spec.runs_once() => continue,
                 _ => {
                     // Keep an operator's scaling, unless the two releases declare different replica
                     // counts.
-                    let now = app.in_force().and_then(|release| release.part(local_name(&name)));
-                    let is_same =
-                        known.is_some() && now.is_some_and(|now| now.replicas == *replicas);
+                    let current_part =
+                        app.in_force().and_then(|release| release.part(local_name(&name)));
+                    let is_same = existing.is_some()
+                        && current_part
+                            .is_some_and(|current_part| current_part.replicas == *replicas);
                     self.returned(&name, spec, replicas.filter(|_| !is_same), actor)?
                 }
             };
             let spec = service.spec(service.declared()).map_err(|error| refusal(&name, error))?;
             let spec = Arc::new(spec.clone());
-            released.push(Released { service, spec, replicas: *replicas });
+            released.push(ReleasedService { service, spec, replicas: *replicas });
         }
         let rollback_of = old.rollback_of.or(Some(to));
         let release = Release { rollback_of, ..self.new_release(app, old.note, prune, actor) };
-        let begun = self.begin(app, release, released)?;
-        Ok(format!("{begun}, as a rollback to release {to}"))
+        let summary = self.start_release(app, release, released)?;
+        Ok(format!("{summary}, as a rollback to release {to}"))
     }
 
     fn new_release(
@@ -205,28 +211,29 @@ impl State {
     }
 
     /// Record a release and the state that it replaces, then change its services and jobs.
-    fn begin(
+    fn start_release(
         &mut self,
         app: &mut ApplicationRecord,
         mut release: Release,
-        released: Vec<Released>,
+        released: Vec<ReleasedService>,
     ) -> Result<String, Refusal> {
         let (mut next_id, mut services) = (self.next_service_id, Vec::new());
-        for Released { mut service, spec, replicas } in released {
-            let (name, known) = (local_name(&service.name).to_owned(), self.service(&service.name));
+        for ReleasedService { mut service, spec, replicas } in released {
+            let (name, existing) =
+                (local_name(&service.name).to_owned(), self.service(&service.name));
             let proven = app.current().and_then(|current| current.part(&name));
             let proven = proven.map(|part| Arc::clone(&part.spec)).filter(|old| *old == spec);
-            if let Some(known) = known {
-                self.check_not_foreign(known, &app.name)?;
+            if let Some(existing) = existing {
+                self.check_not_foreign(existing, &app.name)?;
                 if proven.is_none() || **known != service {
-                    note_before(app, known, &service)?;
+                    save_previous_state(app, existing, &service)?;
                 }
                 // The rollout was held because an earlier release failed, so this release retries
                 // it.
                 if proven.is_none() && service.rollout.is_held() {
                     service.rollout.resume();
                 }
-                self.prove_first_replicas(known, &mut service);
+                self.prove_first_replicas(existing, &mut service);
             } else {
                 (service.id, next_id) = (next_id, next_id + 1);
                 app.before.insert(name.clone(), None);
@@ -256,14 +263,15 @@ impl State {
     }
 
     fn succeed(&mut self, app: &mut ApplicationRecord) -> Result<String, Refusal> {
-        let Release { number, prune, .. } = app.open().cloned().ok_or_else(has_ended)?;
+        let Release { number, prune, .. } = app.open().cloned().ok_or_else(release_ended_error)?;
         let detail = format!("remove, after release {number} of {}", local_name(&app.name));
         for name in &prune {
             self.remove_member(app, name, &detail);
         }
         // A rollback that an operator requested does not count as a failure of the service.
-        let members = self.members(app).filter(|one| one.waiting.is_none());
-        let withdrawn: Vec<_> = members.filter(|one| one.withdraws_update()).cloned().collect();
+        let members = self.members(app).filter(|member| member.waiting.is_none());
+        let withdrawn: Vec<_> =
+            members.filter(|member| member.withdraws_update()).cloned().collect();
         for mut service in withdrawn.into_iter().map(Arc::unwrap_or_clone) {
             service.rollout.withdraw();
             self.put_member(service, &format!("release {number} of {}", local_name(&app.name)));
@@ -279,24 +287,30 @@ impl State {
         &mut self,
         app: &mut ApplicationRecord,
         service: &str,
-        why: &str,
+        reason: &str,
     ) -> Result<String, Refusal> {
         let release = app.newest().filter(|newest| newest.state == ReleaseState::Rolling);
-        let release = release.cloned().ok_or_else(has_ended)?;
-        let (number, returned_to) = (release.number, app.current().map(|one| one.number));
+        let release = release.cloned().ok_or_else(release_ended_error)?;
+        let (number, returned_to) = (release.number, app.current().map(|current| current.number));
         let mut changed: Vec<_> = std::mem::take(&mut app.before).into_iter().collect();
         // Remove created members first, so that they release their routes.
         changed.sort_by_key(|(_, before)| before.is_some());
-        let mut stayed = BTreeMap::new();
+        let mut not_rolled_back = BTreeMap::new();
         for (name, before) in changed.into_iter().filter(|_| returned_to.is_some()) {
             if let Err(refusal) = self.undo(app, &release, &name, before.as_ref()) {
-                stayed.insert(name, refusal.to_string());
+                not_rolled_back.insert(name, refusal.to_string());
             }
         }
-        let failure = Failure { service: service.into(), why: why.into(), returned_to, stayed };
+        let failure = Failure {
+            service: service.into(),
+            why: reason.into(),
+            returned_to,
+            stayed: not_rolled_back,
+        };
         app.end(ReleaseState::Failed(failure), self.now);
-        let back = returned_to.map(|to| format!(", back to release {to}")).unwrap_or_default();
-        Ok(format!("release {number} failed at {service}{back}"))
+        let rollback_note =
+            returned_to.map(|to| format!(", back to release {to}")).unwrap_or_default();
+        Ok(format!("release {number} failed at {service}{rollback_note}"))
     }
 
     /// Restore a member to its state before the release.
@@ -307,18 +321,22 @@ impl State {
         name: &str,
         before: Option<&Before>,
     ) -> Result<(), Refusal> {
-        let Some(known) = self.member(app, name).filter(|one| one.intent != Intent::Remove) else {
+        let Some(existing) =
+            self.member(app, name).filter(|member| member.intent != Intent::Remove)
+        else {
             return Ok(());
         };
         let detail = format!("release {} of {} failed", release.number, local_name(&app.name));
-        let spec = known.spec(known.rollout.target()).map_err(|e| refusal(&known.name, e))?;
-        let is_held = known.rollout.phase == Phase::Held(HoldReason::Policy);
+        let spec =
+            existing.spec(existing.rollout.target()).map_err(|e| refusal(&existing.name, e))?;
+        let is_held = existing.rollout.phase == Phase::Held(HoldReason::Policy);
         let service = match before {
             // A job without a schedule keeps its spec, its logs, and the tasks that have started.
             _ if spec.runs_once() && before.is_none_or(|before| before.spec.runs_once()) => {
                 let run = release.part(name).and_then(|part| part.run).unwrap_or(u64::MAX);
-                let mut job = ServiceRecord::clone(known);
-                job.cancel_unbegun(run, self.now).map_err(|error| refusal(&known.name, error))?;
+                let mut job = ServiceRecord::clone(existing);
+                job.cancel_unbegun(run, self.now)
+                    .map_err(|error| refusal(&existing.name, error))?;
                 job
             }
             None => {
@@ -329,8 +347,8 @@ impl State {
                 return Err(rules::invalid("update.on_failure", "it is `hold`"));
             }
             Some(Before { spec, replicas, was_stopped }) => {
-                let mut service = self.returned(&known.name, spec, *replicas, &release.owner)?;
-                if known.spec(known.rollout.target()) != Ok(&**spec) {
+                let mut service = self.returned(&existing.name, spec, *replicas, &release.owner)?;
+                if existing.spec(existing.rollout.target()) != Ok(&**spec) {
                     // Ignore other members that took over this route: they are rolled back too.
                     let verb =
                         ServiceVerb::Apply { replicas: None, spec: Box::new(Spec::clone(spec)) };
@@ -359,8 +377,9 @@ pub fn check_names<'a>(app: &str, parts: impl Iterator<Item = &'a str>) -> Resul
         return Err(rules::invalid("name", NAME_RULE));
     }
     if !(1..=PARTS_MAX).contains(&names.len()) {
-        let why = format!("1 to {PARTS_MAX} services and jobs in a release, got {}", names.len());
-        return Err(rules::invalid("declarations", why));
+        let reason =
+            format!("1 to {PARTS_MAX} services and jobs in a release, got {}", names.len());
+        return Err(rules::invalid("declarations", reason));
     }
     names.sort_unstable();
     names.windows(2).find(|pair| pair[0] == pair[1]).map_or(Ok(()), |pair| {
@@ -370,22 +389,22 @@ pub fn check_names<'a>(app: &str, parts: impl Iterator<Item = &'a str>) -> Resul
 
 /// Save the state that a release is about to replace, unless a superseded release has already saved
 /// it.
-fn note_before(
+fn save_previous_state(
     app: &mut ApplicationRecord,
-    known: &ServiceRecord,
+    existing: &ServiceRecord,
     after: &ServiceRecord,
 ) -> Result<(), Refusal> {
-    let spec = known.proven_spec().map_err(|error| refusal(&known.name, error))?;
-    let (spec, was_stopped) = (Arc::new(spec.clone()), known.intent == Intent::Stop);
-    let before = app.before.entry(local_name(&known.name).to_owned());
+    let spec = existing.proven_spec().map_err(|error| refusal(&existing.name, error))?;
+    let (spec, was_stopped) = (Arc::new(spec.clone()), existing.intent == Intent::Stop);
+    let before = app.before.entry(local_name(&existing.name).to_owned());
     if let Some(before) = before.or_insert(Some(Before { spec, replicas: None, was_stopped }))
-        && known.wanted != after.wanted
+        && existing.wanted != after.wanted
     {
-        before.replicas.get_or_insert(known.wanted);
+        before.replicas.get_or_insert(existing.wanted);
     }
     Ok(())
 }
 
-fn has_ended() -> Refusal {
+fn release_ended_error() -> Refusal {
     rules::invalid("release", "it has ended")
 }

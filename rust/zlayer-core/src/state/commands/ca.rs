@@ -35,7 +35,7 @@ pub(in crate::state) struct NewRotation<'a> {
     pub(in crate::state) spread_ms: u64,
 }
 
-fn none_under_way() -> Refusal {
+fn no_rotation_error() -> Refusal {
     rules::invalid("ca", "no rotation is at this stage")
 }
 
@@ -119,7 +119,7 @@ impl State {
     fn can_use_certificate(&self, node: &NodeRecord) -> bool {
         node.certificates
             .iter()
-            .any(|held| self.now.0 < held.not_after_ms.0.saturating_add(RENEWABLE_MS))
+            .any(|certificate| self.now.0 < certificate.not_after_ms.0.saturating_add(RENEWABLE_MS))
     }
 
     pub(in crate::state) fn start_ca_rotation(&mut self, new: &NewRotation<'_>) -> Applied {
@@ -127,12 +127,13 @@ impl State {
             // A retry after a lost response.
             let is_same = rotation.next == new.next;
             let status = Advice::new(AdviceVerb::CaStatus, "");
-            let why = format!("a rotation is under way: {status} shows what it is waiting for");
-            return if is_same { Ok(Outcome::Done) } else { Err(rules::invalid("ca", why)) };
+            let reason = format!("a rotation is under way: {status} shows what it is waiting for");
+            return if is_same { Ok(Outcome::Done) } else { Err(rules::invalid("ca", reason)) };
         }
         if ![new.previous, ""].contains(&self.ca_certificate.as_str()) {
-            let why = "the signing CA has changed and this server has not caught up yet; try again";
-            return Err(rules::invalid("previous", why));
+            let reason =
+                "the signing CA has changed and this server has not caught up yet; try again";
+            return Err(rules::invalid("previous", reason));
         }
         let rotation = CaRotation {
             stage: CaStage::Trust,
@@ -154,12 +155,12 @@ impl State {
     /// Advance to the next stage, without waiting for nodes and clients that have not renewed yet.
     pub(in crate::state) fn advance_ca_rotation(&mut self, from: CaStage) -> Applied {
         let Some(rotation) = self.ca_rotation().filter(|rotation| rotation.stage == from) else {
-            return Err(none_under_way());
+            return Err(no_rotation_error());
         };
         let mut rotation = rotation.clone();
         if let Some(id) = self.servers_before_stage(&rotation).next() {
-            let why = format!("server {id} has not followed: start it, or remove it");
-            return Err(rules::invalid("ca", why));
+            let reason = format!("server {id} has not followed: start it, or remove it");
+            return Err(rules::invalid("ca", reason));
         }
         match from {
             CaStage::Trust => {
@@ -190,7 +191,7 @@ impl State {
             Some(_) => {
                 Err(rules::invalid("ca", "the next CA is already signing: let the rotation finish"))
             }
-            None => Err(none_under_way()),
+            None => Err(no_rotation_error()),
         }
     }
 
@@ -213,7 +214,7 @@ impl State {
     }
 
     /// Record that a node or client is issued a new certificate.
-    pub(in crate::state) fn note_renewed(&mut self, id: NodeId) {
+    pub(in crate::state) fn record_renewal(&mut self, id: NodeId) {
         if self.is_stage_taken()
             && let Some(rotation) = &mut self.ca_rotation
             && !rotation.renewed.contains(&id)
@@ -227,9 +228,11 @@ impl State {
     /// the rotation, but is not yet recorded as confirmed.
     pub fn is_unconfirmed(&self, id: NodeId, not_after: UnixMs) -> bool {
         let newest = self.identity(id).and_then(|node| node.certificates.last());
-        let follows = |it: &CaRotation| it.renewed.contains(&id) && !it.confirmed.contains(&id);
+        let follows = |rotation: &CaRotation| {
+            rotation.renewed.contains(&id) && !rotation.confirmed.contains(&id)
+        };
         self.ca_rotation().is_some_and(follows)
-            && newest.is_some_and(|held| held.not_after_ms == not_after)
+            && newest.is_some_and(|certificate| certificate.not_after_ms == not_after)
     }
 
     /// Record that nodes and clients have connected with their newest certificates.
@@ -243,9 +246,9 @@ impl State {
         Outcome::Done
     }
 
-    fn record_rotation(&mut self, what: &str, rotation: Option<CaRotation>) {
+    fn record_rotation(&mut self, detail: &str, rotation: Option<CaRotation>) {
         self.digest.fold(&rotation);
         self.ca_rotation = rotation.map(Arc::new);
-        self.record_event(EventKind::CaRotation, None, None, what);
+        self.record_event(EventKind::CaRotation, None, None, detail);
     }
 }

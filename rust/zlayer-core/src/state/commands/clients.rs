@@ -62,9 +62,9 @@ impl State {
 
     /// Keep the keys of a removed node or client reserved until their certificates expire.
     pub(in crate::state) fn release_keys(&mut self, removed: &NodeRecord) {
-        for held in &removed.certificates {
-            if let Some(key) = key_index::parse(&held.key_hash) {
-                self.keys.release(key, removed.id, held.not_after_ms);
+        for certificate in &removed.certificates {
+            if let Some(key) = key_index::parse(&certificate.key_hash) {
+                self.keys.release(key, removed.id, certificate.not_after_ms);
             }
         }
     }

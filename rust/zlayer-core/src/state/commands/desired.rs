@@ -76,26 +76,26 @@ impl State {
     pub(in crate::state) fn adopt(&mut self, items: &[DesiredState]) -> Outcome {
         for DesiredState { item, lineage, superseded } in items {
             let key = item.key();
-            let own = self.lineages.get(&key).cloned().unwrap_or_default();
-            if own.covers(lineage) {
+            let local = self.lineages.get(&key).cloned().unwrap_or_default();
+            if local.covers(lineage) {
                 continue;
             }
-            let is_apart = !lineage.covers(&own);
-            let counts = !is_apart || lineage.last() > own.last();
+            let has_diverged = !lineage.covers(&local);
+            let remote_wins = !has_diverged || lineage.last() > local.last();
             if let ItemKey::Service(name) = &key
-                && (superseded.is_some() || !is_apart)
+                && (superseded.is_some() || !has_diverged)
             {
                 self.adopt_superseded(name, superseded.as_ref());
             }
-            if is_apart {
-                self.record_conflict(&key, &own, lineage);
+            if has_diverged {
+                self.record_conflict(&key, &local, lineage);
                 self.keep_superseded(
                     item,
-                    if counts { own.last().1 } else { lineage.last().1 },
-                    counts,
+                    if remote_wins { local.last().1 } else { lineage.last().1 },
+                    remote_wins,
                 );
             }
-            if counts {
+            if remote_wins {
                 self.adopt_item(item);
             }
             if let DesiredItem::Service { record: Some(record), .. } = item {
@@ -134,23 +134,23 @@ impl State {
     fn replace_service(&mut self, name: &str, record: Option<&ServiceRecord>) {
         let index = self.applied_index;
         let before = self.service(name).cloned();
-        let id = before.as_ref().map_or(self.next_service_id, |known| known.id);
+        let id = before.as_ref().map_or(self.next_service_id, |existing| existing.id);
         let after = record.map(|copy| ServiceRecord { id, revision: index, ..copy.clone() });
         let (old, new) = (assigned(before.as_deref()), assigned(after.as_ref()));
-        let gone = old.iter().filter(|(fence, _)| !new.contains_key(fence));
-        self.assignments.remove(index, gone.map(|(fence, (node, _))| (*node, *fence)));
+        let removed = old.iter().filter(|(fence, _)| !new.contains_key(fence));
+        self.assignments.remove(index, removed.map(|(fence, (node, _))| (*node, *fence)));
         for (fence, (node, item)) in new {
-            if old.get(&fence).is_none_or(|(_, known)| *known != item) {
+            if old.get(&fence).is_none_or(|(_, existing)| *known != item) {
                 self.assignments.set(index, node, item);
             }
         }
         self.ledger.replace(before.as_deref(), after.as_ref(), self.now);
-        self.note_references(before.as_deref(), after.as_ref());
+        self.update_references(before.as_deref(), after.as_ref());
         // A job is copied after each batch of outcomes.
         let is_job = after.as_ref().is_some_and(|service| service.job.is_some());
         if let Some(job) = after.as_ref().and_then(|service| service.job.as_ref()) {
-            let known = before.as_ref().and_then(|known| known.job.as_ref());
-            self.record_run_events(name, known.unwrap_or(&JobRecord::default()), job);
+            let existing = before.as_ref().and_then(|existing| existing.job.as_ref());
+            self.record_run_events(name, existing.unwrap_or(&JobRecord::default()), job);
         }
         if let Some(service) = after {
             self.next_service_id = self.next_service_id.max(id + 1);
@@ -161,10 +161,14 @@ impl State {
             self.services.remove(&id);
         }
         let summary = "as the leader has it";
-        if let Some((known, copy)) =
-            before.as_deref().zip(record).filter(|(known, _)| known.job.is_some() == is_job)
+        if let Some((existing, copy)) =
+            before.as_deref().zip(record).filter(|(existing, _)| existing.job.is_some() == is_job)
         {
-            self.record_replica_changes(known, summary.to_owned(), Stops::between(known, copy));
+            self.record_replica_changes(
+                existing,
+                summary.to_owned(),
+                Stops::between(existing, copy),
+            );
         } else if !is_job {
             self.record_service_event(EventKind::ReplicasChanged, name, summary);
         }
@@ -178,11 +182,15 @@ impl State {
         Outcome::Done
     }
 
-    fn record_conflict(&mut self, key: &ItemKey, own: &Lineage, other: &Lineage) {
-        let ((own, here), (other, there)) = (own.last(), other.last());
-        let kept = if (other, there) > (own, here) { there } else { here };
+    fn record_conflict(&mut self, key: &ItemKey, local: &Lineage, remote: &Lineage) {
+        let ((local, local_leader), (remote, remote_leader)) = (local.last(), remote.last());
+        let winner = if (remote, remote_leader) > (local, local_leader) {
+            remote_leader
+        } else {
+            local_leader
+        };
         let detail = format!(
-            "nodes {here} and {there} led apart and both changed it; what node {kept} decided is kept"
+            "nodes {local_leader} and {remote_leader} led apart and both changed it; what node {winner} decided is kept"
         );
         match key {
             ItemKey::Service(name) => {
@@ -191,7 +199,7 @@ impl State {
             ItemKey::Node(id) => self.record_event(EventKind::Conflict, Some(*id), None, &detail),
             ItemKey::Secret(name) => {
                 let detail = format!("secret {name}: {detail}");
-                self.record_event_of_secret(EventKind::Conflict, "", &detail);
+                self.record_event_naming_secret(EventKind::Conflict, "", &detail);
             }
             ItemKey::ApiToken(name) => {
                 let detail = format!("API token {name}: {detail}");
@@ -202,11 +210,11 @@ impl State {
 
     /// Retain the declaration that lost a conflict: the local one if `remote_wins`, otherwise the
     /// remote one.
-    fn keep_superseded(&mut self, other: &DesiredItem, leader: NodeId, other_counts: bool) {
+    fn keep_superseded(&mut self, other: &DesiredItem, leader: NodeId, remote_wins: bool) {
         let DesiredItem::Service { name, record: other, .. } = other else { return };
-        let own = self.service(name).map(AsRef::as_ref);
+        let local = self.service(name).map(AsRef::as_ref);
         let (kept, lost) =
-            if other_counts { (other.as_deref(), own) } else { (own, other.as_deref()) };
+            if remote_wins { (other.as_deref(), local) } else { (local, other.as_deref()) };
         let lost = Superseded::from_record(lost, leader, self.now);
         let kept = Superseded::from_record(kept, leader, self.now);
         // Equal declarations differ only in their replicas, which the user did not declare.
@@ -222,8 +230,8 @@ impl State {
             self.superseded.remove(name);
             return;
         };
-        let known = self.superseded.insert(name.to_owned(), lost.clone());
-        if !known.is_some_and(|known| known.is_same(lost)) {
+        let existing = self.superseded.insert(name.to_owned(), lost.clone());
+        if !existing.is_some_and(|existing| existing.is_same(lost)) {
             let detail = format!(
                 "two nodes led apart and both changed it; what node {} decided is not kept",
                 lost.leader
@@ -252,10 +260,10 @@ impl State {
     /// Return the desired state that is missing from a node with these lineages.
     pub fn desired_beyond<'a>(
         &'a self,
-        known: &'a BTreeMap<ItemKey, Lineage>,
+        existing: &'a BTreeMap<ItemKey, Lineage>,
     ) -> impl Iterator<Item = DesiredState> + 'a {
         let is_new = |(key, lineage): &(&ItemKey, &Lineage)| {
-            known.get(*key).is_none_or(|known| !known.covers(lineage))
+            existing.get(*key).is_none_or(|existing| !existing.covers(lineage))
         };
         self.lineages.iter().filter(is_new).filter_map(|(key, _)| self.desired_item(key))
     }
@@ -398,7 +406,7 @@ pub fn further_keys_of(command: &Command) -> Vec<ItemKey> {
             values.keys().skip(1).cloned().map(ItemKey::Secret).collect()
         }
         Command::SwitchVolumes { slots, .. } => {
-            slots.iter().skip(1).map(|one| ItemKey::Service(one.service.clone())).collect()
+            slots.iter().skip(1).map(|slot| ItemKey::Service(slot.service.clone())).collect()
         }
         Command::By { command, .. } | Command::ByLeader { command, .. } => further_keys_of(command),
         _ => Vec::new(),

@@ -17,12 +17,12 @@ impl State {
 
     /// Return the found copies that block the removal of a node. Leftovers of a move block it only
     /// if their volume has no node.
-    pub(super) fn found_guarding(&self, node: NodeId) -> impl Iterator<Item = &DiskVolume> {
+    pub(super) fn data_blocking_removal(&self, node: NodeId) -> impl Iterator<Item = &DiskVolume> {
         self.disks.on(node).iter().filter(move |copy| {
-            let own = self.volumes.of_slot(&copy.service, copy.slot);
+            let volumes = self.volumes.of_slot(&copy.service, copy.slot);
             let is_spare = copy.is_leftover()
-                && own.is_some_and(|own| {
-                    own.names.contains_key(&copy.name) && self.node(own.node).is_some()
+                && volumes.is_some_and(|volumes| {
+                    volumes.names.contains_key(&copy.name) && self.node(volumes.node).is_some()
                 });
             !is_spare && !self.volumes.names(node, copy)
         })
@@ -36,8 +36,8 @@ impl State {
     /// Whether a node has volumes or found data, or has not reported its disk since a restore.
     pub fn may_have_data(&self, node: NodeId) -> bool {
         self.disks.unreported.contains(&node)
-            || self.found_guarding(node).next().is_some()
-            || self.volumes.slots().any(|(.., own)| own.node == node)
+            || self.data_blocking_removal(node).next().is_some()
+            || self.volumes.slots().any(|(.., volumes)| volumes.node == node)
     }
 
     pub(in crate::state) fn note_disks(&mut self, disks: &[DiskNote]) -> Applied {

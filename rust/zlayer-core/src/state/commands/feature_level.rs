@@ -19,7 +19,8 @@ impl State {
     pub fn all_hold(&self, level: FeatureLevel) -> bool {
         let mut inventories = self.nodes().filter_map(|node| node.inventory.as_ref());
         self.feature_level >= level
-            && (self.lineages().is_empty() || inventories.all(|it| it.feature_level >= Some(level)))
+            && (self.lineages().is_empty()
+                || inventories.all(|inventory| inventory.feature_level >= Some(level)))
     }
 
     /// Return whether an operator has put a hold on the feature level.
@@ -45,7 +46,7 @@ impl State {
     }
 
     /// Check that a server supports the active level.
-    pub(in crate::state) fn check_spoken(
+    pub(in crate::state) fn check_level_supported(
         &self,
         id: NodeId,
         levels: LevelRange,

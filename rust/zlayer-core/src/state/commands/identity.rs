@@ -29,7 +29,7 @@ pub(in crate::state) struct RedeemRequest<'a> {
 }
 
 /// Return a mutable reference to the record of a node or a client.
-fn find<'a>(
+fn identity_mut<'a>(
     nodes: &'a mut SharedMap<NodeId, Arc<NodeRecord>>,
     clients: &'a mut SharedMap<NodeId, Arc<NodeRecord>>,
     id: NodeId,
@@ -43,7 +43,7 @@ impl State {
     ///
     /// Details of a refusal are given only for a valid token: for all others it is `TokenInvalid`.
     pub(in crate::state) fn redeem(&mut self, request: &RedeemRequest<'_>) -> Applied {
-        let token = self.open_token(request.jti, &[TokenRole::Worker, TokenRole::Client])?;
+        let token = self.valid_token(request.jti, &[TokenRole::Worker, TokenRole::Client])?;
         let key = rules::check_certificate(request.certificate)?;
         rules::check_name(request.name)?;
         rules::check_profile(request.profile)?;
@@ -114,7 +114,7 @@ impl State {
             (&mut self.nodes, EventKind::Enrolled)
         };
         identities.insert(id, Arc::new(node));
-        self.note_renewed(id);
+        self.record_renewal(id);
         self.record_event(kind, Some(id), Some(Reason::Enrolled), "");
         Outcome::Redeemed { node_id: id, name, labels, first: true }
     }
@@ -134,7 +134,7 @@ impl State {
             return Err(Refusal::KeyInUse);
         }
         let (name, labels) = (node.name.clone(), node.labels.clone());
-        self.check_may_hold(node_id, &key)?;
+        self.check_key_available(node_id, &key)?;
         self.record_certificate(node_id, key, certificate);
         Ok(Outcome::Redeemed { node_id, name, labels, first: false })
     }
@@ -149,23 +149,24 @@ impl State {
         certificate: &CertificateRecord,
     ) -> Applied {
         let key = rules::check_certificate(certificate)?;
-        let Some(node) = find(&mut self.nodes, &mut self.clients, node_id) else {
+        let Some(node) = identity_mut(&mut self.nodes, &mut self.clients, node_id) else {
             return Err(Refusal::NodeNotFound { node_id });
         };
-        let Some(old) = node.certificates.iter().position(|held| held.key_hash == old_key_hash)
+        let Some(old) =
+            node.certificates.iter().position(|recorded| recorded.key_hash == old_key_hash)
         else {
             let old_key = key_index::parse(old_key_hash);
             let was_held = old_key.and_then(|key| self.keys.owner(&key, self.now)) == Some(node_id);
             // The record drops only certificates that have a successor.
             return if was_held {
-                Ok(self.note_copy(node_id))
+                Ok(self.record_copied_identity(node_id))
             } else {
                 Err(Refusal::KeyUnknown { node_id })
             };
         };
         match node.certificates.get(old + 1) {
             None => {
-                self.check_may_hold(node_id, &key)?;
+                self.check_key_available(node_id, &key)?;
                 self.record_certificate(node_id, key, certificate);
                 Ok(Outcome::Done)
             }
@@ -173,10 +174,10 @@ impl State {
                 let node = Arc::make_mut(node);
                 node.certificates[old + 1] = certificate.clone();
                 self.digest.fold(&*node);
-                self.note_renewed(node_id);
+                self.record_renewal(node_id);
                 Ok(Outcome::Done)
             }
-            Some(_) => Ok(self.note_copy(node_id)),
+            Some(_) => Ok(self.record_copied_identity(node_id)),
         }
     }
 
@@ -190,7 +191,7 @@ impl State {
         certificate: &CertificateRecord,
     ) -> Applied {
         let role = if self.is_client(node_id) { TokenRole::Client } else { TokenRole::Worker };
-        let token = self.open_token(jti, &[role])?;
+        let token = self.valid_token(jti, &[role])?;
         let is_repeated = token.uses.get(&certificate.key_hash) == Some(&node_id);
         if !is_repeated && token.uses.contains_key(&certificate.key_hash) {
             return Err(Refusal::KeyInUse);
@@ -202,7 +203,7 @@ impl State {
         let outcome = self.renew_certificate(node_id, old_key_hash, certificate)?;
         if outcome == Outcome::Done
             && let Some(token) = self.tokens.get_mut(jti)
-            && let Some(node) = find(&mut self.nodes, &mut self.clients, node_id)
+            && let Some(node) = identity_mut(&mut self.nodes, &mut self.clients, node_id)
         {
             Arc::make_mut(token).uses.insert(certificate.key_hash.clone(), node_id);
             Arc::make_mut(node).readmitted = true;
@@ -226,8 +227,11 @@ impl State {
         if node.certificates.contains(certificate) {
             return Ok(Outcome::Done);
         }
-        let ends_later = |held: &CertificateRecord| held.not_after_ms < certificate.not_after_ms;
-        if self.keys.owner(&key, self.now).is_some() || !node.certificates.iter().all(ends_later) {
+        let expires_earlier =
+            |recorded: &CertificateRecord| recorded.not_after_ms < certificate.not_after_ms;
+        if self.keys.owner(&key, self.now).is_some()
+            || !node.certificates.iter().all(expires_earlier)
+        {
             return Err(Refusal::KeyUnknown { node_id });
         }
         self.check_key_limit()?;
@@ -236,9 +240,9 @@ impl State {
     }
 
     /// Record that the node's identity was copied, unless that was recorded within the hour.
-    fn note_copy(&mut self, node_id: NodeId) -> Outcome {
+    fn record_copied_identity(&mut self, node_id: NodeId) -> Outcome {
         let now = self.now;
-        if let Some(node) = find(&mut self.nodes, &mut self.clients, node_id)
+        if let Some(node) = identity_mut(&mut self.nodes, &mut self.clients, node_id)
             && node.copied_ms.is_none_or(|at| now.0 >= at.0.saturating_add(COPIED_EVENT_MS))
         {
             let node = Arc::make_mut(node);
@@ -256,12 +260,12 @@ impl State {
         if !is_name(name) {
             return Err(rules::invalid("name", NAME_RULE));
         }
-        let Some(node) = find(&mut self.nodes, &mut self.clients, node_id) else {
+        let Some(node) = identity_mut(&mut self.nodes, &mut self.clients, node_id) else {
             return Err(Refusal::NodeNotFound { node_id });
         };
         if node_id < FIRST_WORKER_ID {
-            let why = format!("{node_id} is a server: its name is in its configuration");
-            return Err(rules::invalid("node_id", why));
+            let reason = format!("{node_id} is a server: its name is in its configuration");
+            return Err(rules::invalid("node_id", reason));
         }
         if node.name != name {
             let before = std::mem::replace(&mut Arc::make_mut(node).name, name.to_owned());
@@ -277,7 +281,7 @@ impl State {
     }
 
     /// Reject a key that belongs to another node. A node may reuse its own keys.
-    fn check_may_hold(&self, node_id: NodeId, key: &KeyHash) -> Result<(), Refusal> {
+    fn check_key_available(&self, node_id: NodeId, key: &KeyHash) -> Result<(), Refusal> {
         match self.keys.owner(key, self.now) {
             Some(owner) if owner == node_id => Ok(()),
             Some(_) => Err(Refusal::KeyInUse),
@@ -299,9 +303,9 @@ impl State {
         key: KeyHash,
         certificate: &CertificateRecord,
     ) {
-        let Some(node) = find(&mut self.nodes, &mut self.clients, node_id) else { return };
+        let Some(node) = identity_mut(&mut self.nodes, &mut self.clients, node_id) else { return };
         let node = Arc::make_mut(node);
-        node.certificates.retain(|held| held.key_hash != certificate.key_hash);
+        node.certificates.retain(|recorded| recorded.key_hash != certificate.key_hash);
         node.certificates.push(certificate.clone());
         self.keys.hold(key, node_id);
         let surplus = node.certificates.len().saturating_sub(CERTIFICATES_KEPT);
@@ -311,6 +315,6 @@ impl State {
             }
         }
         self.digest.fold(&*node);
-        self.note_renewed(node_id);
+        self.record_renewal(node_id);
     }
 }

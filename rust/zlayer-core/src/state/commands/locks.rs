@@ -37,12 +37,12 @@ pub(in crate::state) fn check_lock(
     check_key("name", name)?;
     rules::check_jti(holder).map_err(|_| rules::invalid("holder", "32 lower-case hex digits"))?;
     if owner.len() > OWNER_BYTES_MAX || owner.chars().any(char::is_control) {
-        let why = format!("at most {OWNER_BYTES_MAX} bytes, no control characters");
-        return Err(rules::invalid("owner", why));
+        let reason = format!("at most {OWNER_BYTES_MAX} bytes, no control characters");
+        return Err(rules::invalid("owner", reason));
     }
     if !(LOCK_TTL_MS_MIN..=LOCK_TTL_MS_MAX).contains(&ttl_ms) {
-        let why = format!("{LOCK_TTL_MS_MIN} to {LOCK_TTL_MS_MAX}, got {ttl_ms}");
-        return Err(rules::invalid("ttl_ms", why));
+        let reason = format!("{LOCK_TTL_MS_MIN} to {LOCK_TTL_MS_MAX}, got {ttl_ms}");
+        return Err(rules::invalid("ttl_ms", reason));
     }
     Ok(())
 }
@@ -52,7 +52,8 @@ pub(in crate::state) fn check_record(lock: &LockRecord) -> Result<(), Refusal> {
     check_lock(&lock.name, &lock.holder, &lock.owner, lock.ttl_ms)?;
     check_waiters(lock.waiters.len())?;
     let mut waiters = lock.waiters.iter();
-    waiters.try_for_each(|w| check_lock(&lock.name, &w.holder, &w.owner, w.ttl_ms))
+    waiters
+        .try_for_each(|waiter| check_lock(&lock.name, &waiter.holder, &waiter.owner, waiter.ttl_ms))
 }
 
 fn check_waiters(count: usize) -> Result<(), Refusal> {
@@ -69,40 +70,45 @@ impl State {
     pub(in crate::state) fn acquire_lock(
         &mut self,
         name: &str,
-        mut wanted: LockWaiter,
+        mut request: LockWaiter,
         queue: bool,
     ) -> Applied {
-        check_lock(name, &wanted.holder, &wanted.owner, wanted.ttl_ms)?;
-        wanted.fence = self.applied_index;
-        let fence = wanted.fence;
-        let Some(held) = self.locks.get_mut(name) else {
-            self.check_room_for_lock(name)?;
-            self.grant_lock(name, wanted, VecDeque::new());
+        check_lock(name, &request.holder, &request.owner, request.ttl_ms)?;
+        request.fence = self.applied_index;
+        let fence = request.fence;
+        let Some(lock) = self.locks.get_mut(name) else {
+            self.check_lock_capacity(name)?;
+            self.grant_lock(name, request, VecDeque::new());
             return Ok(Outcome::Locked { fence });
         };
-        if held.holder == wanted.holder {
-            return Ok(Outcome::Locked { fence: held.fence });
+        if lock.holder == request.holder {
+            return Ok(Outcome::Locked { fence: lock.fence });
         }
-        if let Some(at) = held.waiters.iter().position(|waiter| waiter.holder == wanted.holder) {
-            return Ok(Outcome::Queued { fence: held.waiters[at].fence, ahead: at as u64 });
+        if let Some(position) =
+            lock.waiters.iter().position(|waiter| waiter.holder == request.holder)
+        {
+            return Ok(Outcome::Queued {
+                fence: lock.waiters[position].fence,
+                ahead: position as u64,
+            });
         }
         if !queue {
-            let (owner, fence) = (held.owner.clone(), held.fence);
+            let (owner, fence) = (lock.owner.clone(), lock.fence);
             return Err(Refusal::LockHeld { name: name.to_owned(), owner, fence });
         }
-        let ahead = held.waiters.len();
+        let ahead = lock.waiters.len();
         check_waiters(ahead + 1)?;
-        self.digest.fold(&(name, &wanted));
-        Arc::make_mut(held).waiters.push_back(wanted);
+        self.digest.fold(&(name, &request));
+        Arc::make_mut(lock).waiters.push_back(request);
         self.locks_revision = self.applied_index;
         Ok(Outcome::Queued { fence, ahead: ahead as u64 })
     }
 
-    fn check_room_for_lock<'a>(&'a self, name: &'a str) -> Result<(), Refusal> {
+    fn check_lock_capacity<'a>(&'a self, name: &'a str) -> Result<(), Refusal> {
         let project =
             |lock: &'a str| self.project_of_key(lock.strip_prefix(ELECTION_PREFIX).unwrap_or(lock));
-        let own = project(name);
-        let held = self.locks.keys().filter(|&lock| project(lock) == own).map(|_| 1);
+        let own_project = project(name);
+        let held = self.locks.keys().filter(|&lock| project(lock) == own_project).map(|_| 1);
         let store = SharedStore { what: "locks", limit: LOCKS_MAX, used: self.locks.len() };
         store.admit(self.feature_level, 1, held)
     }
@@ -129,8 +135,8 @@ impl State {
 
     pub(in crate::state) fn release_locks(&mut self, items: &[HeldLock]) -> Applied {
         if items.len() > LOCKS_MAX {
-            let why = format!("at most {LOCKS_MAX}, got {}", items.len());
-            return Err(rules::invalid("items", why));
+            let reason = format!("at most {LOCKS_MAX}, got {}", items.len());
+            return Err(rules::invalid("items", reason));
         }
         let count = items.iter().filter(|item| self.release_lock(item)).count();
         Ok(Outcome::Released { count: count as u64 })
@@ -139,18 +145,19 @@ impl State {
     /// Release a holder's lock, or remove a waiter from the queue. Returns false if the fence
     /// matches neither.
     fn release_lock(&mut self, HeldLock { name, fence }: &HeldLock) -> bool {
-        let Some(held) = self.locks.get_mut(name) else { return false };
-        if held.fence != *fence {
+        let Some(lock) = self.locks.get_mut(name) else { return false };
+        if lock.fence != *fence {
             // Waiters are sorted by fence, because they queue in order of request.
-            let Ok(at) = held.waiters.binary_search_by_key(fence, |waiter| waiter.fence) else {
+            let Ok(position) = lock.waiters.binary_search_by_key(fence, |waiter| waiter.fence)
+            else {
                 return false;
             };
-            Arc::make_mut(held).waiters.remove(at);
+            Arc::make_mut(lock).waiters.remove(position);
             self.digest.fold(&(name, fence));
             self.locks_revision = self.applied_index;
             return true;
         }
-        let mut waiters = std::mem::take(&mut Arc::make_mut(held).waiters);
+        let mut waiters = std::mem::take(&mut Arc::make_mut(lock).waiters);
         self.locks.remove(name);
         self.digest.fold(&(name, fence));
         self.locks_revision = self.applied_index;
@@ -184,8 +191,8 @@ impl LockRecord {
         if self.fence == fence {
             return Some(self.ttl_ms);
         }
-        let at = self.waiters.binary_search_by_key(&fence, |waiter| waiter.fence).ok()?;
-        Some(self.waiters[at].ttl_ms)
+        let position = self.waiters.binary_search_by_key(&fence, |waiter| waiter.fence).ok()?;
+        Some(self.waiters[position].ttl_ms)
     }
 
     /// Return the fence and the TTL of the holder and of each waiter.

@@ -59,12 +59,12 @@ impl State {
         if node.machine.is_none_or(|holder| holder.is_same(machine)) {
             return Ok(Outcome::Done);
         }
-        let is_news = node.dispute().is_none();
+        let is_new_dispute = node.dispute().is_none();
         let refused =
             OtherMachine { machine, address: address.to_owned(), standing: Standing::Disputed };
         self.digest.fold(&(node_id, &refused));
         Arc::make_mut(node).other_machine = Some(Box::new(refused));
-        if is_news {
+        if is_new_dispute {
             let detail = format!("a second machine, at {address}, claimed it and was refused");
             self.record_event(EventKind::IdentityCopied, Some(node_id), None, &detail);
         }
@@ -80,8 +80,8 @@ impl State {
         let node = self.nodes.get_mut(&node_id).ok_or(Refusal::NodeNotFound { node_id })?;
         let (Some(mut holder), Some(mut refused)) = (node.machine, node.other_machine.clone())
         else {
-            let why = format!("no second machine has claimed node {node_id} ({})", node.name);
-            return Err(rules::invalid("node_id", why));
+            let reason = format!("no second machine has claimed node {node_id} ({})", node.name);
+            return Err(rules::invalid("node_id", reason));
         };
         let detail = match choice {
             MachineChoice::Current if refused.standing == Standing::Rejected => {

@@ -15,19 +15,21 @@ use crate::workload::needs::{Needs, NeedsStep};
 
 impl State {
     /// Return the service or job that a name in `needs` refers to, unless it is being removed.
-    pub fn needed(&self, by: &ServiceRecord, name: &str) -> Option<&ServiceRecord> {
-        let found = self.service(&sibling(&by.name, name)).map(Arc::as_ref);
-        found.filter(|one| one.intent != Intent::Remove)
+    pub fn needed(&self, dependent: &ServiceRecord, name: &str) -> Option<&ServiceRecord> {
+        let needed = self.service(&sibling(&dependent.name, name)).map(Arc::as_ref);
+        needed.filter(|service| service.intent != Intent::Remove)
     }
 
     /// Return the names of the services and scheduled jobs that need this one.
-    pub fn dependents<'a>(&'a self, of: &'a ServiceRecord) -> impl Iterator<Item = &'a str> {
-        let own = local_name(&of.name);
-        self.services_in(project_of(&of.name), "")
-            .filter(|one| one.intent != Intent::Remove)
-            .filter(|one| one.job_spec().is_none_or(|job| job.schedule.is_some()))
-            .filter(move |one| one.needs_of(one.declared()).iter().any(|name| name == own))
-            .map(|one| local_name(&one.name))
+    pub fn dependents<'a>(&'a self, service: &'a ServiceRecord) -> impl Iterator<Item = &'a str> {
+        let service_name = local_name(&service.name);
+        self.services_in(project_of(&service.name), "")
+            .filter(|other| other.intent != Intent::Remove)
+            .filter(|other| other.job_spec().is_none_or(|job| job.schedule.is_some()))
+            .filter(move |other| {
+                other.needs_of(other.declared()).iter().any(|name| name == service_name)
+            })
+            .map(|other| local_name(&other.name))
     }
 
     /// Check the needs of a declaration. A dry run may refer to a service that an earlier file of
@@ -41,11 +43,11 @@ impl State {
         }
         let mut names = service.needs_of(service.declared()).iter();
         names.find(|name| !is_dry && self.needed(service, name).is_none()).map_or(Ok(()), |name| {
-            let why = format!(
+            let reason = format!(
                 "there is no service or job {name}: apply it first, or both with {}",
                 Advice::new(AdviceVerb::Apply, &service.name)
             );
-            Err(rules::invalid("needs", why))
+            Err(rules::invalid("needs", reason))
         })
     }
 
@@ -56,20 +58,22 @@ impl State {
         start: &ServiceRecord,
         version: fn(&ServiceRecord) -> u64,
     ) -> Option<String> {
-        let own = local_name(&start.name);
+        let start_name = local_name(&start.name);
         let mut needed_by: BTreeMap<&str, &str> = BTreeMap::new();
         let mut queue = VecDeque::from([start]);
-        while !needed_by.contains_key(own) {
-            let one = queue.pop_front()?;
-            for name in one.needs_of(version(one)) {
+        while !needed_by.contains_key(start_name) {
+            let service = queue.pop_front()?;
+            for name in service.needs_of(version(service)) {
                 needed_by.entry(name).or_insert_with(|| {
                     queue.extend(self.needed(start, name));
-                    local_name(&one.name)
+                    local_name(&service.name)
                 });
             }
         }
-        let before = |name: &&str| needed_by.get(*name).copied().filter(|name| *name != own);
-        let mut chain: Vec<&str> = std::iter::successors(Some(own), before).chain([own]).collect();
+        let predecessor =
+            |name: &&str| needed_by.get(*name).copied().filter(|name| *name != start_name);
+        let mut chain: Vec<&str> =
+            std::iter::successors(Some(start_name), predecessor).chain([start_name]).collect();
         chain.reverse();
         Some(chain.join(" needs "))
     }
@@ -91,7 +95,8 @@ impl State {
         };
         for (name, bound) in needs.bound.iter().filter(|(_, bound)| bound.is_met) {
             if !run.needed_outputs.contains_key(name) {
-                let job = self.service_by_id(bound.id).and_then(|one| one.job.as_ref());
+                let job =
+                    self.service_by_id(bound.id).and_then(|needed_job| needed_job.job.as_ref());
                 let needed = job.and_then(|job| job.runs.get(&bound.number));
                 if needed.is_none() && !ends.contains_key(name) {
                     // The needed run was deleted between the leader's decision and this entry.

@@ -26,8 +26,8 @@ impl ServiceRecord {
 
     /// Return the service's names in a network; a job has none.
     pub fn names_in<'a>(&'a self, network: &'a Network) -> impl Iterator<Item = &'a str> {
-        let own = self.job.is_none().then(|| local_name(&self.name));
-        own.into_iter().chain(network.aliases.iter().map(String::as_str))
+        let service_name = self.job.is_none().then(|| local_name(&self.name));
+        service_name.into_iter().chain(network.aliases.iter().map(String::as_str))
     }
 
     /// Count the addresses that the service may need at the same time: its own, and two per slot
@@ -63,52 +63,52 @@ impl State {
         service: &ServiceRecord,
         verb: &ServiceVerb,
     ) -> Result<(), Refusal> {
-        self.check_address_room(service)?;
+        self.check_address_capacity(service)?;
         let spec = match verb {
             ServiceVerb::Apply { spec, .. } => Some(&**spec),
             ServiceVerb::RollBack { .. } => service.spec(service.rollout.target()).ok(),
             _ => None,
         };
-        let Some(own) = spec.filter(|spec| spec.network.is_some() || !spec.place.ports.is_empty())
+        let Some(ours) = spec.filter(|spec| spec.network.is_some() || !spec.place.ports.is_empty())
         else {
             return Ok(());
         };
         let check = |other: &Arc<ServiceRecord>| {
             let is_rival = other.name != service.name && other.intent != Intent::Remove;
             other.pending_specs().filter(|_| is_rival).try_for_each(|theirs| {
-                check_names((service, own), (other, theirs))?;
-                check_ports((service, own), (other, theirs))
+                check_names((service, ours), (other, theirs))?;
+                check_ports((service, ours), (other, theirs))
             })
         };
-        if own.published().is_empty() {
+        if ours.published().is_empty() {
             self.network_users().try_for_each(check)
         } else {
             self.services.values().try_for_each(check)
         }
     }
 
-    fn check_address_room(&self, service: &ServiceRecord) -> Result<(), Refusal> {
+    fn check_address_capacity(&self, service: &ServiceRecord) -> Result<(), Refusal> {
         if service.job.is_some() || !service.uses_networks() {
             return Ok(());
         }
-        let before = self.service(&service.name).map_or(0, |known| known.addresses_wanted());
+        let before = self.service(&service.name).map_or(0, |existing| existing.addresses_wanted());
         let used = self.network_users().map(|user| user.addresses_wanted()).sum();
         let project = project_of(&service.name);
-        let own = self.network_users().filter(|user| project_of(&user.name) == project);
+        let project_users = self.network_users().filter(|user| project_of(&user.name) == project);
         let growth = service.addresses_wanted().saturating_sub(before);
         SharedStore { what: "private addresses", limit: ADDRESSES_MAX, used }
-            .admit(self.feature_level, growth, own.map(|user| user.addresses_wanted()))
+            .admit(self.feature_level, growth, project_users.map(|user| user.addresses_wanted()))
             .map_err(|_| {
-                let why = format!(
+                let reason = format!(
                     "the range of private addresses is full ({used} of {ADDRESSES_MAX} are taken, and it needs {growth} more, two for each replica): scale services down, or take some out of their networks"
                 );
-                rules::invalid("network", why)
+                rules::invalid("network", reason)
             })
     }
 
     /// Allocate the missing addresses of a service that is about to be stored, of its replicas and
     /// of their nodes.
-    pub(super) fn give_addresses(&mut self, service: &mut ServiceRecord) {
+    pub(super) fn allocate_addresses(&mut self, service: &mut ServiceRecord) {
         if !service.uses_networks() {
             service.host_number = None;
             return;
@@ -121,13 +121,15 @@ impl State {
         if private.is_empty() && self.address_book.is_empty() {
             return;
         }
-        let lacks = |replica: &ReplicaRecord| {
+        let needs_address = |replica: &ReplicaRecord| {
             replica.host_number.is_none() && private.contains(&replica.version)
         };
-        let lacks_own =
+        let needs_service_address =
             service.host_number.is_none() && service.job.is_none() && !private.is_empty();
         let mut nodes: BTreeSet<NodeId> = self.nodes_without_address(service).collect();
-        if !lacks_own && nodes.is_empty() && !service.replicas().any(|(_, replica)| lacks(replica))
+        if !needs_service_address
+            && nodes.is_empty()
+            && !service.replicas().any(|(_, replica)| needs_address(replica))
         {
             return;
         }
@@ -143,11 +145,11 @@ impl State {
             let Some(pair) = book.take(&mut used).zip(book.take(&mut used)) else { break };
             book.nodes.insert(node, pair.into());
         }
-        if lacks_own {
+        if needs_service_address {
             service.host_number = book.take(&mut used);
         }
         let replicas = service.slots.values_mut().flat_map(|slot| &mut slot.replicas);
-        for replica in replicas.filter(|replica| lacks(replica)) {
+        for replica in replicas.filter(|replica| needs_address(replica)) {
             let Some(number) = book.take(&mut used) else { break };
             replica.host_number = Some(number);
         }
@@ -165,29 +167,35 @@ impl State {
 
 type Declared<'a> = (&'a ServiceRecord, &'a Spec);
 
-fn check_names((service, own): Declared<'_>, (other, theirs): Declared<'_>) -> Result<(), Refusal> {
+fn check_names(
+    (service, ours): Declared<'_>,
+    (other, theirs): Declared<'_>,
+) -> Result<(), Refusal> {
     let is_taken = |name: &&str, theirs| {
         other.names_in(theirs).any(|taken: &str| taken.eq_ignore_ascii_case(name))
     };
-    if let Some((own, theirs)) = own.network.as_deref().zip(theirs.network.as_deref())
+    if let Some((ours, theirs)) = ours.network.as_deref().zip(theirs.network.as_deref())
         && project_of(&service.name) == project_of(&other.name)
-        && let Some(network) = own.common_with(theirs)
-        && let Some(name) = service.names_in(own).find(|name| is_taken(name, theirs))
+        && let Some(network) = ours.common_with(theirs)
+        && let Some(name) = service.names_in(ours).find(|name| is_taken(name, theirs))
     {
         let field = if name == local_name(&service.name) { "name" } else { "aliases" };
-        let why = format!(
+        let reason = format!(
             "{name} is a name of service {} in the network {network}: choose another, or remove it there first",
             local_name(&other.name)
         );
-        return Err(rules::invalid(field, why));
+        return Err(rules::invalid(field, reason));
     }
     Ok(())
 }
 
 /// Reject a port conflict. Placement ignores published ports, so each port belongs to one service
 /// on every node where that service may run.
-fn check_ports((service, own): Declared<'_>, (other, theirs): Declared<'_>) -> Result<(), Refusal> {
-    if own.place.node.zip(theirs.place.node).is_some_and(|(own, theirs)| own != theirs) {
+fn check_ports(
+    (service, ours): Declared<'_>,
+    (other, theirs): Declared<'_>,
+) -> Result<(), Refusal> {
+    if ours.place.node.zip(theirs.place.node).is_some_and(|(ours, theirs)| own != theirs) {
         return Ok(());
     }
     let clash = |publisher: &Spec, rival: &Spec| {
@@ -196,13 +204,13 @@ fn check_ports((service, own): Declared<'_>, (other, theirs): Declared<'_>) -> R
                 || rival.published().iter().any(|taken| taken.claim() == port.claim())
         })
     };
-    let Some(port) = clash(own, theirs).or_else(|| clash(theirs, own)) else { return Ok(()) };
+    let Some(port) = clash(ours, theirs).or_else(|| clash(theirs, ours)) else { return Ok(()) };
     let holder = match project_of(&other.name) {
         project if project == project_of(&service.name) => local_name(&other.name).to_owned(),
         project => format!("project {project}"),
     };
-    let why = format!(
+    let reason = format!(
         "{port} is taken by {holder}: choose another, free it there first, or give each a node of its own with place.node"
     );
-    Err(rules::invalid(if own.network.is_some() { "publish" } else { "ports" }, why))
+    Err(rules::invalid(if ours.network.is_some() { "publish" } else { "ports" }, reason))
 }

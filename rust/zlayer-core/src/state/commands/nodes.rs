@@ -27,8 +27,8 @@ const FENCE_AT_START_LEVEL: u32 = 8;
 impl State {
     pub(in crate::state) fn transition(&mut self, items: &[Transition]) -> Applied {
         if items.len() > TRANSITIONS_MAX {
-            let why = format!("at most {TRANSITIONS_MAX}, got {}", items.len());
-            return Err(rules::invalid("items", why));
+            let reason = format!("at most {TRANSITIONS_MAX}, got {}", items.len());
+            return Err(rules::invalid("items", reason));
         }
         let epochs = items.iter().map(|item| self.transition_one(item)).collect();
         Ok(Outcome::Transitioned { epochs })
@@ -42,7 +42,7 @@ impl State {
             self.feature_level >= FENCE_AT_START_LEVEL && self.lineages().is_empty();
         let node = self.nodes.get_mut(&item.node_id).filter(|node| node.epoch == item.epoch)?;
         let node = Arc::make_mut(node);
-        let kind = event_of(node, item);
+        let kind = liveness_event_kind(node, item);
         if node.liveness != item.to {
             node.since_ms = self.now;
         }
@@ -95,20 +95,21 @@ impl State {
         let Some(node) = self.nodes.get_mut(&node_id) else {
             return Err(Refusal::NodeNotFound { node_id });
         };
-        let known = node.drain.as_ref();
-        let is_forced = known.is_some_and(|drain| drain.force);
-        let is_told = reason.is_empty() || known.is_some_and(|drain| drain.reason == reason);
+        let existing = node.drain.as_ref();
+        let is_forced = existing.is_some_and(|drain| drain.force);
+        let has_same_reason =
+            reason.is_empty() || existing.is_some_and(|drain| drain.reason == reason);
         if keep_serving && (force || is_forced) {
             let why =
                 "not possible in a forced drain: undrain the node, and drain it without force";
             return Err(rules::invalid("keep_serving", why));
         }
-        let is_same = keep_serving == known.is_some_and(|drain| drain.keep_serving);
-        if node.draining && is_told && is_same && (is_forced || !force) {
+        let is_same = keep_serving == existing.is_some_and(|drain| drain.keep_serving);
+        if node.draining && has_same_reason && is_same && (is_forced || !force) {
             return Ok(Outcome::Done);
         }
-        let reason = match known {
-            Some(known) if reason.is_empty() => known.reason.clone(),
+        let reason = match existing {
+            Some(existing) if reason.is_empty() => existing.reason.clone(),
             _ => reason.to_owned(),
         };
         let force = force || is_forced;
@@ -125,15 +126,15 @@ impl State {
         if node.drain.as_ref() == Some(&drain) {
             return;
         }
-        let was_forced = node.drain.as_ref().is_some_and(|known| known.force);
-        let how = if drain.force && !was_forced {
+        let was_forced = node.drain.as_ref().is_some_and(|existing| existing.force);
+        let mode = if drain.force && !was_forced {
             "at once"
         } else if drain.keep_serving {
             "keep serving"
         } else {
             ""
         };
-        let detail = [how, &drain.reason].into_iter().filter(|text| !text.is_empty());
+        let detail = [mode, &drain.reason].into_iter().filter(|text| !text.is_empty());
         let detail = detail.collect::<Vec<_>>().join(": ");
         self.digest.fold(&(node_id, true));
         let node = Arc::make_mut(node);
@@ -224,11 +225,11 @@ impl State {
         }
         if let Some(service) = self.singleton_on(node_id).filter(|_| !force) {
             let service = Scope::All.show(service);
-            let why = format!(
+            let reason = format!(
                 "{node_id} runs {service}, a singleton: drain the node first, or remove it with \
                  --force, which starts {service} elsewhere while it may still run there"
             );
-            return Err(rules::invalid("node_id", why));
+            return Err(rules::invalid("node_id", reason));
         }
         self.record_event(EventKind::Removed, Some(node_id), Some(Reason::Removed), "");
         if node_id < FIRST_WORKER_ID {
@@ -278,8 +279,8 @@ impl State {
                 return Err(rules::invalid("id", format!("{id} is there twice")));
             }
         }
-        let gone = self.nodes.keys().copied().filter(|id| !declared.contains_key(id));
-        for id in gone.collect::<Vec<_>>() {
+        let undeclared = self.nodes.keys().copied().filter(|id| !declared.contains_key(id));
+        for id in undeclared.collect::<Vec<_>>() {
             self.record_event(EventKind::Removed, Some(id), Some(Reason::Removed), "");
             self.forget_replicas_of(id);
             self.delete_bound(&Binding::Node(id));
@@ -338,13 +339,13 @@ impl State {
 
     /// Return the lowest id of `own_id` and the nodes that are alive: the leader of a cluster in
     /// mode `static`. Nodes that see the same nodes alive choose the same leader.
-    pub fn lowest_alive(&self, own: NodeId) -> NodeId {
-        self.nodes().find(|node| is_alive(node, own)).map_or(own, |node| node.id)
+    pub fn lowest_alive(&self, own_id: NodeId) -> NodeId {
+        self.nodes().find(|node| is_alive(node, own_id)).map_or(own_id, |node| node.id)
     }
 
     /// Return the number of nodes that are alive; `own_id` always is.
-    pub fn alive(&self, own: NodeId) -> usize {
-        self.nodes().filter(|node| is_alive(node, own)).count().max(1)
+    pub fn alive(&self, own_id: NodeId) -> usize {
+        self.nodes().filter(|node| is_alive(node, own_id)).count().max(1)
     }
 
     pub(in crate::state) fn hold_expiry(&mut self, due: u64, leases: u64) -> Outcome {
@@ -355,12 +356,12 @@ impl State {
 }
 
 /// Whether a node is alive from the point of view of the node `own_id`.
-fn is_alive(node: &NodeRecord, own: NodeId) -> bool {
-    node.id == own || matches!(node.liveness, Liveness::Ready | Liveness::Suspect)
+fn is_alive(node: &NodeRecord, own_id: NodeId) -> bool {
+    node.id == own_id || matches!(node.liveness, Liveness::Ready | Liveness::Suspect)
 }
 
 /// Return the kind of event that a liveness change causes, if any.
-fn event_of(before: &NodeRecord, item: &Transition) -> Option<EventKind> {
+fn liveness_event_kind(before: &NodeRecord, item: &Transition) -> Option<EventKind> {
     let is_new = item.incarnation != 0 && item.incarnation != before.incarnation;
     match item.to {
         Liveness::Ready => {

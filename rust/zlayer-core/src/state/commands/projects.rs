@@ -26,10 +26,12 @@ static DEFAULT_PROJECT: LazyLock<ProjectRecord> = LazyLock::new(|| ProjectRecord
 
 /// Check the record of a project.
 pub(in crate::state) fn check_project(project: &StoredProject) -> Result<(), Refusal> {
-    if project.uploads.len() > UPLOADS_MAX || !project.uploads.iter().all(|one| is_sha256(one)) {
+    if project.uploads.len() > UPLOADS_MAX
+        || !project.uploads.iter().all(|upload| is_sha256(upload))
+    {
         return Err(rules::invalid("uploads", format!("at most {UPLOADS_MAX} SHA-256 hashes")));
     }
-    project.settings.check().map_err(|(field, why)| rules::invalid(field, why))
+    project.settings.check().map_err(|(field, reason)| rules::invalid(field, reason))
 }
 
 impl State {
@@ -59,7 +61,8 @@ impl State {
 
     /// Return the project `default`, then the others by name.
     pub fn projects(&self) -> impl Iterator<Item = &ProjectRecord> {
-        std::iter::once(&*DEFAULT_PROJECT).chain(self.projects.values().map(|one| &one.settings))
+        std::iter::once(&*DEFAULT_PROJECT)
+            .chain(self.projects.values().map(|stored| &stored.settings))
     }
 
     /// Return the index of the command that last changed a project's settings; 0 if none has.
@@ -91,7 +94,8 @@ impl State {
     /// settings have changed, or the token whose account it runs as was revoked. `None` if it may
     /// start.
     pub fn outdated(&self, service: &ServiceRecord, version: u64) -> Option<String> {
-        let project = self.project(project_of(&service.name)).filter(|one| one.name != DEFAULT)?;
+        let project =
+            self.project(project_of(&service.name)).filter(|project| project.name != DEFAULT)?;
         let (spec, name) = (service.spec(version).ok()?, local_name(&service.name));
         let has_token = spec.owner.is_empty()
             || self.api_tokens.get(&spec.owner).is_some_and(|token| {
@@ -113,7 +117,7 @@ impl State {
 
     /// Whether a project has uploaded or produced an artifact.
     pub fn has_artifact(&self, project: &str, sha256: &str) -> bool {
-        self.artifacts_of(project).any(|(own, _)| own == sha256)
+        self.artifacts_of(project).any(|(hash, _)| hash == sha256)
     }
 
     /// Return the hashes of the artifacts that a project has uploaded or produced, with their sizes
@@ -122,7 +126,7 @@ impl State {
         &'a self,
         project: &'a str,
     ) -> impl Iterator<Item = (&'a str, Option<u64>)> {
-        let uploads = self.projects.get(project).into_iter().flat_map(|one| &one.uploads);
+        let uploads = self.projects.get(project).into_iter().flat_map(|record| &record.uploads);
         let stored = self.services_in(project, "").flat_map(|service| service.stored());
         let apps = self.applications().filter(move |app| project_of(&app.name) == project);
         let stored = stored.chain(apps.flat_map(|app| app.stored().map(|(_, file)| file)));
@@ -135,8 +139,8 @@ impl State {
         settings: &ProjectRecord,
         if_revision: Option<u64>,
     ) -> Applied {
-        let (name, known) = (&settings.name, self.projects.get(&settings.name));
-        let uploads = known.map(|known| known.uploads.clone()).unwrap_or_default();
+        let (name, existing) = (&settings.name, self.projects.get(&settings.name));
+        let uploads = existing.map(|existing| existing.uploads.clone()).unwrap_or_default();
         let stored =
             StoredProject { settings: settings.clone(), revision: self.applied_index, uploads };
         check_project(&stored)?;
@@ -144,13 +148,13 @@ impl State {
         if if_revision.is_some_and(|wanted| wanted != revision) {
             return Err(Refusal::RevisionMismatch { key: name.clone(), revision });
         }
-        if known.is_none() && self.projects.len() >= PROJECTS_MAX {
+        if existing.is_none() && self.projects.len() >= PROJECTS_MAX {
             let limit = PROJECTS_MAX as u64;
             return Err(Refusal::LimitReached { what: "projects".into(), limit });
         }
-        if known.is_none_or(|known| known.settings != *settings) {
-            let what = if known.is_some() { "updated" } else { "created" };
-            self.record_project_event(name, what);
+        if existing.is_none_or(|existing| existing.settings != *settings) {
+            let action = if existing.is_some() { "updated" } else { "created" };
+            self.record_project_event(name, action);
             self.digest.fold(settings);
             self.projects.insert(name.clone(), Arc::new(stored));
         }
@@ -161,24 +165,28 @@ impl State {
         if self.existing_project(name)?.name == DEFAULT {
             return Err(rules::invalid("name", "the project default can't be removed"));
         }
-        let work = |is_job| {
-            let all = self.services_in(name, "").filter(move |one| one.job.is_some() == is_job);
-            all.map(|one| &one.name)
+        let names_by_kind = |is_job| {
+            let services =
+                self.services_in(name, "").filter(move |item| item.job.is_some() == is_job);
+            services.map(|item| &item.name)
         };
         let tokens = self.api_tokens().filter(|token| token.project.as_deref() == Some(name));
         let slots = self.volumes.slots().filter(|(service, ..)| project_of(service) == name);
-        let volumes: Vec<String> = (slots.map(|(one, slot, _)| match shared_name(one) {
+        let volumes: Vec<String> = (slots.map(|(item, slot, _)| match shared_name(item) {
             Some(shared) => format!("the project ({shared})"),
-            None => format!("{one}.{slot}"),
+            None => format!("{item}.{slot}"),
         }))
         .collect();
         let kinds = [
-            listed("applications", self.applications.keys().filter(|one| project_of(one) == name)),
-            listed("services", work(false)),
-            listed("jobs", work(true)),
-            listed("secrets", self.secrets.keys().filter(|one| project_of(one) == name)),
-            listed("volumes of", volumes.iter()),
-            listed("API tokens", tokens.map(|token| &token.name)),
+            summarize_names(
+                "applications",
+                self.applications.keys().filter(|item| project_of(item) == name),
+            ),
+            summarize_names("services", names_by_kind(false)),
+            summarize_names("jobs", names_by_kind(true)),
+            summarize_names("secrets", self.secrets.keys().filter(|item| project_of(item) == name)),
+            summarize_names("volumes of", volumes.iter()),
+            summarize_names("API tokens", tokens.map(|token| &token.name)),
         ];
         let contents = kinds.into_iter().flatten().collect::<Vec<_>>().join(", ");
         if !contents.is_empty() {
@@ -196,7 +204,7 @@ impl State {
         }
         if let Some(stored) = self.projects.get_mut(project) {
             let uploads = &mut Arc::make_mut(stored).uploads;
-            uploads.retain(|known| known != sha256);
+            uploads.retain(|upload| known != sha256);
             uploads.push(sha256.to_owned());
             uploads.drain(..uploads.len().saturating_sub(UPLOADS_MAX));
             self.digest.fold(&(project, sha256));
@@ -204,15 +212,15 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    fn record_project_event(&mut self, name: &str, what: &str) {
+    fn record_project_event(&mut self, name: &str, action: &str) {
         self.projects_revision = self.applied_index;
-        self.record_event(EventKind::ProjectChanged, None, None, &format!("{name} {what}"));
+        self.record_event(EventKind::ProjectChanged, None, None, &format!("{name} {action}"));
     }
 }
 
 /// Format the first few names of a kind, such as `jobs (a, b, c and 4 more)`; `None` if there are
 /// no names.
-fn listed<'a>(kind: &str, mut names: impl Iterator<Item = &'a String>) -> Option<String> {
+fn summarize_names<'a>(kind: &str, mut names: impl Iterator<Item = &'a String>) -> Option<String> {
     let first = names.by_ref().take(NAMED_MAX).map(|name| local_name(name));
     let first = first.collect::<Vec<_>>().join(", ");
     match names.count() {

@@ -29,22 +29,28 @@ impl ServiceRecord {
         self.name != other.name
             && self.wants_replicas()
             && !other.slots.is_empty()
-            && self.declared_route().zip(served).is_some_and(|(own, served)| {
-                own.path == served.path && own.common_host(served).is_some()
+            && self.declared_route().zip(served).is_some_and(|(declared, served)| {
+                declared.path == served.path && declared.common_host(served).is_some()
             })
     }
 }
 
 /// Reject `declared` if it has the same host and path as `route`, which belongs to `other`.
-pub(super) fn check_path(own: &Route, route: &Route, other: &ServiceRecord) -> Result<(), Refusal> {
-    route.common_host(own).filter(|_| route.path == own.path).map_or(Ok(()), |host| {
+pub(super) fn check_path(
+    declared: &Route,
+    route: &Route,
+    other: &ServiceRecord,
+) -> Result<(), Refusal> {
+    route.common_host(declared).filter(|_| route.path == declared.path).map_or(Ok(()), |host| {
         let (path, name) = (&route.path, local_name(&other.name));
-        Err(taken(&format!("{host}{path} leads to service {name}: choose another host or path")))
+        Err(route_taken_error(&format!(
+            "{host}{path} leads to service {name}: choose another host or path"
+        )))
     })
 }
 
-fn taken(why: &str) -> Refusal {
-    rules::invalid("route.host", format!("{why}, or remove that route"))
+fn route_taken_error(reason: &str) -> Refusal {
+    rules::invalid("route.host", format!("{reason}, or remove that route"))
 }
 
 impl State {
@@ -72,20 +78,21 @@ impl State {
             ServiceVerb::RollBack { .. } => service.spec(service.rollout.target()).ok(),
             _ => None,
         };
-        let Some(own) = spec.and_then(|spec| spec.route.as_ref()) else { return Ok(()) };
-        if !own.middlewares.is_empty() {
+        let Some(declared) = spec.and_then(|spec| spec.route.as_ref()) else { return Ok(()) };
+        if !declared.middlewares.is_empty() {
             self.check_all_know_middlewares()?;
         }
         for other in self.services.values().filter(|other| other.name != service.name) {
             for route in other.routes() {
-                let Some(host) = route.common_host(own) else { continue };
+                let Some(host) = route.common_host(declared) else { continue };
                 let project = project_of(&other.name);
                 if project != project_of(&service.name) {
-                    let why = format!("{host} belongs to project {project}: choose another host");
-                    return Err(taken(&why));
+                    let reason =
+                        format!("{host} belongs to project {project}: choose another host");
+                    return Err(route_taken_error(&reason));
                 }
                 if keeps_path(other) {
-                    check_path(own, route, other)?;
+                    check_path(declared, route, other)?;
                 }
             }
         }
@@ -97,13 +104,13 @@ impl State {
     pub fn exposed_paths(&self, changes: &BTreeMap<&str, Option<&Route>>) -> Vec<String> {
         let mut warnings = Vec::new();
         for (&name, &new) in changes {
-            let old = self.service(name).and_then(|known| known.declared_route());
+            let old = self.service(name).and_then(|existing| existing.declared_route());
             let Some(old) = old.filter(|old| !old.middlewares.is_empty() && Some(*old) != new)
             else {
                 continue;
             };
             for host in &old.hosts {
-                let heir = self
+                let fallback = self
                     .services_in(project_of(name), "")
                     .map(|other| (other.name.as_str(), other.declared_route()))
                     .filter(|(other, _)| !changes.contains_key(*other))
@@ -111,15 +118,16 @@ impl State {
                     .filter_map(|(other, route)| Some((other, route?)))
                     .filter(|(_, route)| route.matches(host, &old.path))
                     .max_by_key(|(_, route)| route.path.len());
-                let Some((heir, route)) = heir else { continue };
+                let Some((fallback, route)) = fallback else { continue };
                 let lost = old.middlewares.iter().filter(|middleware| !route.passes(middleware));
                 let lost = lost.cloned().collect::<Vec<_>>().join(", ");
                 // A user who edits the middlewares of the same route does so on purpose, and gets
                 // no warning.
-                if !lost.is_empty() && (heir, &route.path) != (name, &old.path) {
-                    let (name, heir, path) = (local_name(name), local_name(heir), &old.path);
+                if !lost.is_empty() && (fallback, &route.path) != (name, &old.path) {
+                    let (name, fallback, path) =
+                        (local_name(name), local_name(fallback), &old.path);
                     warnings.push(format!(
-                        "warning: without the route of {name}, requests for {host}{path} go to {heir}, and no longer pass {lost}: make sure that {heir} serves nothing private there"
+                        "warning: without the route of {name}, requests for {host}{path} go to {fallback}, and no longer pass {lost}: make sure that {fallback} serves nothing private there"
                     ));
                 }
             }
@@ -131,16 +139,18 @@ impl State {
     /// level, and an older node would keep serving the route without its middlewares.
     fn check_all_know_middlewares(&self) -> Result<(), Refusal> {
         let is_older = |node: &&NodeRecord| {
-            node.inventory.as_ref().is_some_and(|one| one.feature_level < Some(MIDDLEWARES_LEVEL))
+            node.inventory
+                .as_ref()
+                .is_some_and(|inventory| inventory.feature_level < Some(MIDDLEWARES_LEVEL))
         };
         if !self.lineages().is_empty()
             && let Some(node) = self.nodes().find(is_older)
         {
-            let why = format!(
+            let reason = format!(
                 "node {} runs an earlier release, and would serve the route without them: upgrade it first",
                 node.name
             );
-            return Err(rules::invalid("route.middlewares", why));
+            return Err(rules::invalid("route.middlewares", reason));
         }
         Ok(())
     }

@@ -15,9 +15,9 @@ impl State {
         let missed = after.totals.missed.saturating_sub(before.totals.missed);
         if missed > 0 {
             let service = self.service(name).filter(|_| self.feature_level() >= OWNERS_LEVEL);
-            let why = service.and_then(|one| self.outdated(one, one.rollout.target()));
-            let why = why.as_deref().unwrap_or("no server could start a run in time");
-            let detail = format!("{missed} missed: {why}");
+            let reason = service.and_then(|record| self.outdated(record, record.rollout.target()));
+            let reason = reason.as_deref().unwrap_or("no server could start a run in time");
+            let detail = format!("{missed} missed: {reason}");
             self.record_service_event(EventKind::RunMissed, name, &detail);
         }
         if after.totals.skipped > before.totals.skipped {
@@ -25,18 +25,20 @@ impl State {
             self.record_service_event(EventKind::RunMissed, name, detail);
         }
         for (number, run) in &after.runs {
-            let was = before.runs.get(number);
-            if was.is_some_and(|was| Arc::ptr_eq(was, run)) {
+            let previous = before.runs.get(number);
+            if previous.is_some_and(|previous| Arc::ptr_eq(previous, run)) {
                 continue;
             }
-            if run.started_ms.is_some() && was.is_none_or(|was| was.started_ms != run.started_ms) {
+            if run.started_ms.is_some()
+                && previous.is_none_or(|previous| previous.started_ms != run.started_ms)
+            {
                 let detail = format!("run {number}, version {}, count {}", run.version, run.count);
                 self.record_service_event(EventKind::RunStarted, name, &detail);
             }
-            if was.is_none_or(|was| was.ended_ms != run.ended_ms) {
+            if previous.is_none_or(|previous| previous.ended_ms != run.ended_ms) {
                 self.record_end(name, *number, run);
             }
-            self.record_deletions(name, *number, was.map(AsRef::as_ref), run);
+            self.record_deletions(name, *number, previous.map(AsRef::as_ref), run);
         }
     }
 
@@ -45,13 +47,16 @@ impl State {
         &mut self,
         name: &str,
         number: u64,
-        was: Option<&RunRecord>,
+        previous: Option<&RunRecord>,
         run: &RunRecord,
     ) {
-        let known = was.and_then(|was| was.results.as_ref());
-        let is_known =
-            |fence| known.and_then(|one| one.lanes.get(&fence)).is_some_and(|one| one.deleted);
-        let new = run.left().filter(|(fence, lane)| lane.deleted && !is_known(*fence));
+        let previous_results = previous.and_then(|previous| previous.results.as_ref());
+        let was_deleted = |fence| {
+            previous_results
+                .and_then(|record| record.lanes.get(&fence))
+                .is_some_and(|record| record.deleted)
+        };
+        let new = run.left().filter(|(fence, lane)| lane.deleted && !was_deleted(*fence));
         let nodes: BTreeSet<_> = new.filter_map(|(fence, _)| run.node_of_lane(fence)).collect();
         for id in nodes {
             let named = self.node(id).map(|node| node.name.clone()).filter(|name| !name.is_empty());
@@ -93,7 +98,9 @@ impl State {
                 format!(", {} failed (task {}: {})", run.failed(), first.task, first.end)
             }
             Some(group) => format!(", {} failed ({})", run.failed(), group.first.end),
-            None => run.failed_need().map(|why| format!(", because {why}")).unwrap_or_default(),
+            None => {
+                run.failed_need().map(|reason| format!(", because {reason}")).unwrap_or_default()
+            }
         };
         let detail = format!("run {number}: {succeeded} of {count} succeeded{failed}");
         self.record_service_event(kind, name, &detail.replace(char::is_control, " "));

@@ -44,8 +44,8 @@ const EARLIER_MAX: usize = 8;
 
 /// Maximum number of secrets that one command sets, and maximum size in bytes of their values. An
 /// entry of the log stays below a megabyte.
-const AT_ONCE_MAX: usize = 64;
-const AT_ONCE_BYTES_MAX: usize = 256 << 10;
+const PUT_SECRETS_MAX: usize = 64;
+const PUT_SECRETS_BYTES_MAX: usize = 256 << 10;
 
 /// Values by the qualified names of their secrets.
 type Values = BTreeMap<String, SealedSecret>;
@@ -131,7 +131,8 @@ impl State {
         let (_, replica) = service.replicas().find(|(_, replica)| replica.fence == fence)?;
         let version = service.versions.get(&service.successor_of(replica)?)?;
         let spec = &version.spec;
-        let is_login = spec.image.as_ref().is_some_and(|one| one.secret.as_deref() == Some(secret));
+        let is_login =
+            spec.image.as_ref().is_some_and(|image| image.secret.as_deref() == Some(secret));
         let is_variable = spec.env_from_secret.values().any(|name| name == secret);
         let is_entitled =
             (is_login || spec.is_checked_secret(secret) || spec.exact_requirements && is_variable)
@@ -169,11 +170,11 @@ impl State {
         let declared = service.versions.get(&service.declared());
         let is_foreign = |secret: &SecretRecord| {
             matches!(verb, ServiceVerb::Apply { .. })
-                && declared.is_some_and(|one| one.by != secret.updated_by)
+                && declared.is_some_and(|item| item.by != secret.updated_by)
         };
         for used in declared.into_iter().flat_map(|version| version.spec.secret_uses()) {
             let name = used.secret;
-            let why = match self.secret(&sibling(&service.name, name)) {
+            let reason = match self.secret(&sibling(&service.name, name)) {
                 None => {
                     let put = Advice::new(AdviceVerb::SecretPut, sibling(&service.name, name));
                     // The refusal's text is hashed into the digest, so all servers must word it the
@@ -185,7 +186,7 @@ impl State {
                         *other != name && self.secret(&sibling(&service.name, other)).is_none()
                     };
                     let others: BTreeSet<_> =
-                        uses.map(|one| one.secret).filter(is_missing).collect();
+                        uses.map(|item| item.secret).filter(is_missing).collect();
                     let also = if is_mixed || others.is_empty() {
                         String::new()
                     } else {
@@ -204,7 +205,7 @@ impl State {
                 }
                 Some(_) => continue,
             };
-            return Err(Refusal::Invalid { field: used.field(), why });
+            return Err(Refusal::Invalid { field: used.field(), why: reason });
         }
         Ok(())
     }
@@ -216,7 +217,8 @@ impl State {
         if service.versions.values().all(|version| version.spec.secret_uses().next().is_none()) {
             return released;
         }
-        let mut live: BTreeSet<u64> = service.replicas().map(|(_, one)| one.version).collect();
+        let mut live: BTreeSet<u64> =
+            service.replicas().map(|(_, replica)| replica.version).collect();
         live.extend(service.job.iter().flat_map(JobRecord::unfinished).map(|(_, run)| run.version));
         if service.intent != Intent::Remove {
             live.insert(service.rollout.target());
@@ -242,11 +244,12 @@ impl State {
     /// Drop the earlier values of these secrets that no version is pinned to.
     pub(super) fn drop_unused_values(&mut self, names: &BTreeSet<String>) {
         for name in names {
-            let Some(known) = self.secret(name).filter(|known| !known.earlier.is_empty()) else {
+            let Some(existing) = self.secret(name).filter(|existing| !existing.earlier.is_empty())
+            else {
                 continue;
             };
-            let earlier = self.pinned_values(name, known.earlier.iter());
-            let secret = SecretRecord { earlier, ..known.clone() };
+            let earlier = self.pinned_values(name, existing.earlier.iter());
+            let secret = SecretRecord { earlier, ..existing.clone() };
             self.record_secret(secret);
         }
     }
@@ -261,7 +264,8 @@ impl State {
             return Vec::new();
         }
         let versions = self.services.values().flat_map(|service| service.versions.values());
-        let pinned: BTreeSet<_> = versions.filter_map(|one| one.secrets.get(name)).collect();
+        let pinned: BTreeSet<_> =
+            versions.filter_map(|version| version.secrets.get(name)).collect();
         values.filter(|value| pinned.contains(&value.id)).cloned().collect()
     }
 
@@ -290,11 +294,12 @@ impl State {
 
     pub(in crate::state) fn put_secrets(&mut self, values: &Values, actor: &str) -> Applied {
         let bytes: usize = values.values().map(|value| value.sealed.0.len()).sum();
-        let most = AT_ONCE_BYTES_MAX + values.len() * (SEALED_BYTES_MAX - VALUE_BYTES_MAX);
-        if !(1..=AT_ONCE_MAX).contains(&values.len()) || bytes > most {
-            let why =
-                format!("1 to {AT_ONCE_MAX} secrets, of at most {AT_ONCE_BYTES_MAX} bytes in all");
-            return Err(rules::invalid("values", why));
+        let bytes_max = PUT_SECRETS_BYTES_MAX + values.len() * (SEALED_BYTES_MAX - VALUE_BYTES_MAX);
+        if !(1..=PUT_SECRETS_MAX).contains(&values.len()) || bytes > bytes_max {
+            let reason = format!(
+                "1 to {PUT_SECRETS_MAX} secrets, of at most {PUT_SECRETS_BYTES_MAX} bytes in all"
+            );
+            return Err(rules::invalid("values", reason));
         }
         let project = values.keys().next().map_or(DEFAULT, |first| project_of(first));
         if values.iter().any(|(name, value)| project_of(name) != project || value.for_job) {
@@ -312,22 +317,22 @@ impl State {
         let mut changed = Vec::new();
         for (name, value) in values {
             self.existing_project(project_of(name))?;
-            let known = self.secret(name);
-            let is_changed = known.is_none_or(|known| known.value.id != value.id);
-            if known
-                .is_some_and(|known| if known.value.for_job { is_changed } else { value.for_job })
-            {
-                let why = format!(
+            let existing = self.secret(name);
+            let is_changed = existing.is_none_or(|existing| existing.value.id != value.id);
+            if existing.is_some_and(
+                |existing| if existing.value.for_job { is_changed } else { value.for_job },
+            ) {
+                let reason = format!(
                     "secret {} exists, and one that belongs to a job can't be changed",
                     local_name(name)
                 );
-                return Err(rules::invalid("name", why));
+                return Err(rules::invalid("name", reason));
             }
             if is_changed {
-                let others = known.into_iter().flat_map(SecretRecord::values);
+                let others = existing.into_iter().flat_map(SecretRecord::values);
                 let secret = SecretRecord {
                     name: name.clone(),
-                    version: known.map_or(0, |known| known.version).saturating_add(1),
+                    version: existing.map_or(0, |existing| existing.version).saturating_add(1),
                     updated_ms: self.now,
                     updated_by: actor.to_owned(),
                     value: value.clone(),
@@ -337,13 +342,15 @@ impl State {
                 changed.push(secret);
             }
         }
-        self.check_room_for(&changed)?;
+        self.check_secret_capacity(&changed)?;
         // With several values, the refusal must name the secret.
         let field = |secret: &SecretRecord| match values.len() {
             1 => "value".to_owned(),
             _ => format!("values.{}", local_name(&secret.name)),
         };
-        changed.iter().try_for_each(|secret| self.check_variables_take(secret, &field(secret)))?;
+        changed
+            .iter()
+            .try_for_each(|secret| self.check_valid_as_variable(secret, &field(secret)))?;
         let names = changed.iter().map(|secret| secret.name.clone()).collect();
         for secret in changed {
             self.record_secret_event(&secret);
@@ -352,7 +359,7 @@ impl State {
         Ok(names)
     }
 
-    fn check_room_for(&self, new: &[SecretRecord]) -> Result<(), Refusal> {
+    fn check_secret_capacity(&self, new: &[SecretRecord]) -> Result<(), Refusal> {
         // Job secrets are counted separately, so that they never crowd out other secrets.
         let Some(first) = new.first() else { return Ok(()) };
         let (for_job, project, level) =
@@ -362,7 +369,7 @@ impl State {
         } else {
             (SECRETS_MAX, SECRETS_BYTES_MAX)
         };
-        let admit = |what, limit, used: usize, size: fn(&SecretRecord) -> usize| {
+        let admit = |resource, limit, used: usize, size: fn(&SecretRecord) -> usize| {
             let stored = self.secrets().filter(|secret| secret.value.for_job == for_job);
             let replaced: usize =
                 new.iter().filter_map(|secret| self.secret(&secret.name)).map(size).sum();
@@ -370,10 +377,18 @@ impl State {
             if level < RESERVE_LEVEL {
                 // Copies in mode `static` can exceed the limit, and these feature levels then
                 // reject even a smaller value.
-                return SharedStore { what, limit, used: used - replaced }.admit(level, added, []);
+                return SharedStore { what: resource, limit, used: used - replaced }.admit(
+                    level,
+                    added,
+                    [],
+                );
             }
             let held = stored.filter(|secret| project_of(&secret.name) == project).map(size);
-            SharedStore { what, limit, used }.admit(level, added.saturating_sub(replaced), held)
+            SharedStore { what: resource, limit, used }.admit(
+                level,
+                added.saturating_sub(replaced),
+                held,
+            )
         };
         let (count, bytes) = self.secret_totals.used(for_job);
         admit(
@@ -382,26 +397,27 @@ impl State {
             count,
             |_| 1,
         )?;
-        let what = if for_job { "bytes of sealed variables" } else { "bytes of secrets" };
-        admit(what, bytes_max, bytes, sealed_bytes)
+        let resource = if for_job { "bytes of sealed variables" } else { "bytes of secrets" };
+        admit(resource, bytes_max, bytes, sealed_bytes)
     }
 
     /// Reject a binary value for a secret that a service uses in an environment variable.
-    fn check_variables_take(&self, secret: &SecretRecord, field: &str) -> Result<(), Refusal> {
+    fn check_valid_as_variable(&self, secret: &SecretRecord, field: &str) -> Result<(), Refusal> {
         if secret.value.is_text || !self.secret_references.contains(&secret.name) {
             return Ok(());
         }
         let QualifiedName { project, name } = QualifiedName::parse(&secret.name);
-        let own = self.services.values().filter(|one| project_of(&one.name) == project);
-        for service in own {
-            let mut uses = target(service).into_iter().flat_map(|one| one.spec.secret_uses());
+        let project_services =
+            self.services.values().filter(|record| project_of(&record.name) == project);
+        for service in project_services {
+            let mut uses = target(service).into_iter().flat_map(|record| record.spec.secret_uses());
             if let Some(used) = uses.find(|used| used.is_variable && used.secret == name) {
-                let why = format!(
+                let reason = format!(
                     "must be UTF-8 text without NUL bytes: service {} has it in the variable {}",
                     local_name(&service.name),
                     used.name
                 );
-                return Err(rules::invalid(field, why));
+                return Err(rules::invalid(field, reason));
             }
         }
         Ok(())
@@ -416,29 +432,31 @@ impl State {
         values: &Values,
         actor: &str,
     ) -> (Vec<String>, Vec<String>) {
-        let lacking = |version: &VersionRecord| {
-            let lacks = |(secret, value): &(&String, &SealedSecret)| {
+        let stale_secrets = |version: &VersionRecord| {
+            let is_stale = |(secret, value): &(&String, &SealedSecret)| {
                 version.spec.secret_uses().any(|used| used.secret == local_name(secret))
                     && version.secrets.get(*secret).is_none_or(|pinned| *pinned != value.id)
             };
-            values.iter().filter(lacks).map(|(secret, _)| secret.as_str()).collect::<Vec<_>>()
+            values.iter().filter(is_stale).map(|(secret, _)| secret.as_str()).collect::<Vec<_>>()
         };
-        let is_behind = |version: &VersionRecord| !lacking(version).is_empty();
-        let behind = self.services.values().filter(|one| target(one).is_some_and(is_behind));
+        let is_behind = |version: &VersionRecord| !stale_secrets(version).is_empty();
+        let behind = self.services.values().filter(|record| target(record).is_some_and(is_behind));
         let has_rules = project != DEFAULT && self.feature_level() >= OWNERS_LEVEL;
-        let is_admitted = |one: &Arc<ServiceRecord>| {
+        let is_admitted = |record: &Arc<ServiceRecord>| {
             !has_rules
-                || one.intent == Intent::Remove
-                || self.outdated(one, one.rollout.target()).is_none()
+                || record.intent == Intent::Remove
+                || self.outdated(record, record.rollout.target()).is_none()
         };
-        let (behind, outdated): (Vec<_>, Vec<_>) =
-            behind.filter(|one| project_of(&one.name) == project).cloned().partition(is_admitted);
+        let (behind, outdated): (Vec<_>, Vec<_>) = behind
+            .filter(|record| project_of(&record.name) == project)
+            .cloned()
+            .partition(is_admitted);
         let (mut restarted, mut released) = (Vec::new(), BTreeSet::new());
         for before in behind {
             let mut service = ServiceRecord::clone(&before);
             // Scheduled runs keep the owner of their version, and so does a service that runs under
             // its owner's account.
-            let is_personal = target(&service).is_some_and(|one| !one.spec.owner.is_empty());
+            let is_personal = target(&service).is_some_and(|record| !record.spec.owner.is_empty());
             let keeps_owner = has_rules && (service.job.is_some() || is_personal);
             let owner = if keeps_owner { service.target_owner() } else { actor.to_owned() };
             // Only a service that is being removed rejects a restart.
@@ -452,15 +470,15 @@ impl State {
             released.append(&mut self.pin_secrets(&mut service));
             service.revision = self.applied_index;
             self.note_assignments(Some(&before), &service, &ServiceStep::default(), &[]);
-            let secret = target(&before).map(lacking).unwrap_or_default().join(", ");
+            let secret = target(&before).map(stale_secrets).unwrap_or_default().join(", ");
             let detail = format!("secret {secret} changed, version {}", service.rollout.target());
-            self.record_event_of_secret(EventKind::ServiceChanged, &service.name, &detail);
+            self.record_event_naming_secret(EventKind::ServiceChanged, &service.name, &detail);
             restarted.push(service.name.clone());
-            self.note_references(Some(before.as_ref()), Some(&service));
+            self.update_references(Some(before.as_ref()), Some(&service));
             self.services.insert(service.id, Arc::new(service));
         }
         self.drop_unused_values(&released);
-        (restarted, outdated.iter().map(|one| one.name.clone()).collect())
+        (restarted, outdated.iter().map(|record| record.name.clone()).collect())
     }
 
     pub(in crate::state) fn remove_secret(&mut self, name: &str) -> Applied {
@@ -483,7 +501,7 @@ impl State {
     /// Replace a secret by another node's copy, in mode `static`. `None` removes the secret.
     pub(super) fn adopt_secret(&mut self, name: &str, copy: Option<&SecretRecord>) {
         if let Some(secret) = copy {
-            if self.secret(name).is_none_or(|known| known.value.id != secret.value.id) {
+            if self.secret(name).is_none_or(|existing| existing.value.id != secret.value.id) {
                 self.record_secret_event(secret);
             }
             self.record_secret(secret.clone());

@@ -25,9 +25,9 @@ pub(in crate::state) struct RedeemServerRequest<'a> {
 }
 
 fn check_address(field: &str, address: &str) -> Result<(), Refusal> {
-    let is_one = (1..=ADDRESS_MAX).contains(&address.len())
+    let is_valid = (1..=ADDRESS_MAX).contains(&address.len())
         && address.bytes().all(|byte| byte.is_ascii_graphic());
-    if is_one { Ok(()) } else { Err(rules::invalid(field, "host:port, printable ASCII")) }
+    if is_valid { Ok(()) } else { Err(rules::invalid(field, "host:port, printable ASCII")) }
 }
 
 /// Check the record of a server, including a removed one.
@@ -44,24 +44,27 @@ pub(in crate::state) fn check_server(server: &ServerRecord) -> Result<(), Refusa
     if !server.token_jti.is_empty() {
         rules::check_jti(&server.token_jti)?;
     }
-    server.certificate.as_ref().map_or(Ok(()), |held| rules::check_certificate(held).map(drop))
+    server
+        .certificate
+        .as_ref()
+        .map_or(Ok(()), |certificate| rules::check_certificate(certificate).map(drop))
 }
 
 impl State {
     /// Count a use and record a server; for a key that this token admitted already, return the same
     /// id.
     pub(in crate::state) fn redeem_server(&mut self, request: &RedeemServerRequest<'_>) -> Applied {
-        let token = self.open_token(request.jti, &[TokenRole::Server])?;
+        let token = self.valid_token(request.jti, &[TokenRole::Server])?;
         let (uses, uses_max) = (token.uses.len() as u64, token.uses_max);
-        let known = token.uses.get(&request.certificate.key_hash).copied();
+        let existing_id = token.uses.get(&request.certificate.key_hash).copied();
         let key = rules::check_certificate(request.certificate)?;
         rules::check_name(request.name)?;
         check_address("raft_addr", request.raft_addr)?;
         check_address("api_addr", request.api_addr)?;
         if let Some(levels) = request.levels {
-            self.check_spoken(known.unwrap_or(request.id), levels)?;
+            self.check_level_supported(existing_id.unwrap_or(request.id), levels)?;
         }
-        if let Some(id) = known {
+        if let Some(id) = existing_id {
             return self.redeem_server_again(id, request);
         }
         if uses >= u64::from(uses_max) {
@@ -141,15 +144,15 @@ impl State {
         if !api_addr.is_empty() {
             check_address("api_addr", api_addr)?;
         }
-        let known = self.servers.get(&id);
-        if known.is_some_and(|server| server.removed) {
+        let existing = self.servers.get(&id);
+        if existing.is_some_and(|server| server.removed) {
             return Err(Refusal::ServerRemoved { id });
         }
         if let Some(levels) = levels {
-            self.check_spoken(id, levels)?;
+            self.check_level_supported(id, levels)?;
         }
-        let is_new = known.is_none();
-        let mut server = known.map_or_else(
+        let is_new = existing.is_none();
+        let mut server = existing.map_or_else(
             || ServerRecord {
                 id,
                 name: format!("server-{id}"),
@@ -201,15 +204,15 @@ impl State {
         id: NodeId,
         change: impl FnOnce(&mut ServerRecord),
     ) -> Applied {
-        let Some(known) = self.servers.get(&id) else {
+        let Some(existing) = self.servers.get(&id) else {
             return Err(Refusal::ServerNotFound { id });
         };
-        if known.removed {
+        if existing.removed {
             return Err(Refusal::ServerRemoved { id });
         }
-        let mut server = ServerRecord::clone(known);
+        let mut server = ServerRecord::clone(existing);
         change(&mut server);
-        if server != **known {
+        if server != **existing {
             self.record_server(server);
         }
         Ok(Outcome::Done)

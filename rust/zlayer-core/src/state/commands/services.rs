@@ -126,32 +126,36 @@ impl State {
 
     pub(in crate::state) fn change_service(&mut self, change: &ServiceChange<'_>) -> Applied {
         let ServiceChange { name, if_revision, verb, step, actor } = *change;
-        let known = self.service(name).cloned();
-        let revision = known.as_ref().map_or(0, |service| service.revision);
+        let existing = self.service(name).cloned();
+        let revision = existing.as_ref().map_or(0, |service| service.revision);
         if revision != if_revision {
             return Err(Refusal::RevisionMismatch { key: local_name(name).to_owned(), revision });
         }
-        let is_back = |(id, epoch): (&NodeId, &u64)| {
+        let has_new_epoch = |(id, epoch): (&NodeId, &u64)| {
             self.nodes.get(id).is_none_or(|node| node.epoch != *epoch)
         };
-        if step.lost.iter().any(is_back) {
+        if step.lost.iter().any(has_new_epoch) {
             return Err(Refusal::ServiceBusy { name: name.to_owned() });
         }
-        let mut service = match &known {
-            Some(known) => {
-                let mut service = ServiceRecord::clone(known);
+        let mut service = match &existing {
+            Some(existing) => {
+                let mut service = ServiceRecord::clone(existing);
                 if let Some(verb) = verb {
-                    service.carry_out(verb, self.now, actor).map_err(|e| refusal(name, e))?;
-                    self.resume_release(known, &mut service);
+                    service
+                        .carry_out(verb, self.now, actor)
+                        .map_err(|error| refusal(name, error))?;
+                    self.resume_release(existing, &mut service);
                 }
                 service
             }
             None => self.new_service(name, verb.as_ref(), actor)?,
         };
         verb.iter().try_for_each(|verb| self.check_secrets_of(&service, verb))?;
-        for one in &step.needs {
-            service.follow_needs(one, self.now, actor).map_err(|e| refusal(name, e))?;
-            if let NeedsStep::Run(number, needs) = one {
+        for needs_step in &step.needs {
+            service
+                .follow_needs(needs_step, self.now, actor)
+                .map_err(|error| refusal(name, error))?;
+            if let NeedsStep::Run(number, needs) = needs_step {
                 self.take_over_outputs(&mut service, *number, needs)?;
             }
         }
@@ -160,12 +164,13 @@ impl State {
             self.check_network_of(&service, verb)?;
         }
         if step.start.iter().any(|new| {
-            self.misses_volumes(&service, new) || self.misses_shared(&service, step, new)
+            self.is_away_from_volumes(&service, new)
+                || self.is_away_from_shared_volume(&service, step, new)
         }) {
             return Err(Refusal::ServiceBusy { name: name.to_owned() });
         }
         let mut fence = self.last_fence;
-        let started = service.take_step(step, &mut fence).map_err(|e| refusal(name, e))?;
+        let started = service.take_step(step, &mut fence).map_err(|error| refusal(name, error))?;
         let nodes = step.start.iter().map(|replica| replica.grant.node);
         if let Some(node_id) = nodes.into_iter().find(|id| !self.nodes.contains_key(id)) {
             return Err(Refusal::NodeNotFound { node_id });
@@ -178,29 +183,29 @@ impl State {
             service.forget_causes();
         }
         self.last_fence = fence;
-        self.give_addresses(&mut service);
-        self.note_volumes(&service, step);
-        self.note_shared(&service, step);
+        self.allocate_addresses(&mut service);
+        self.record_volumes(&service, step);
+        self.record_shared_volumes(&service, step);
         self.next_service_id = self.next_service_id.max(service.id + 1);
         service.revision = self.applied_index;
         self.digest.fold(&(name, verb, step, &started));
-        self.note_assignments(known.as_deref(), &service, step, &started);
+        self.note_assignments(existing.as_deref(), &service, step, &started);
         if verb.is_some() || !step.start.is_empty() || !step.forget.is_empty() {
-            self.ledger.replace(known.as_deref(), Some(&service), self.now);
+            self.ledger.replace(existing.as_deref(), Some(&service), self.now);
         }
-        self.record_service_change(known.as_deref(), &service, verb.as_ref(), step);
+        self.record_service_change(existing.as_deref(), &service, verb.as_ref(), step);
         if let Some(job) = &service.job {
-            let before = known.as_ref().and_then(|known| known.job.as_ref());
+            let before = existing.as_ref().and_then(|existing| existing.job.as_ref());
             self.record_run_events(name, before.unwrap_or(&JobRecord::default()), job);
             step.job.iter().for_each(|step| self.record_preemptions(&service, &step.preempted));
         }
         if service.intent == Intent::Remove && service.slots.is_empty() {
-            self.note_references(known.as_deref(), None);
+            self.update_references(existing.as_deref(), None);
             self.service_ids.remove(name);
             self.services.remove(&service.id);
             self.drop_secrets_of(&service);
         } else {
-            self.note_references(known.as_deref(), Some(&service));
+            self.update_references(existing.as_deref(), Some(&service));
             self.service_ids.insert(name.to_owned(), service.id);
             self.services.insert(service.id, Arc::new(service));
         }
@@ -216,8 +221,9 @@ impl State {
         started: &[u64],
     ) {
         let index = self.applied_index;
-        let gone = before.iter().flat_map(|service| service.replicas_among(&step.forget));
-        self.assignments.remove(index, gone.map(|(_, one)| (one.grant.node, one.fence)));
+        let removed = before.iter().flat_map(|service| service.replicas_among(&step.forget));
+        self.assignments
+            .remove(index, removed.map(|(_, replica)| (replica.grant.node, replica.fence)));
         let changed: BTreeSet<u64> = step.stop.iter().chain(started).copied().collect();
         let is_changed = |slot: u32, replica: &ReplicaRecord| {
             let lane_before = || before?.slots.get(&slot)?.replicas.last()?.lane.as_ref();
@@ -300,7 +306,7 @@ impl State {
             self.digest.fold(&(item.service, item.fence));
             if let Some(before) = before {
                 let after = self.services.get(&item.service).cloned();
-                self.note_references(Some(before.as_ref()), after.as_deref());
+                self.update_references(Some(before.as_ref()), after.as_deref());
             }
         }
         self.assignments.remove_node(node);
@@ -355,7 +361,7 @@ pub(in crate::state) fn check_inventory(inventory: &Inventory) -> Result<(), Ref
 /// Convert a service's error into a refusal.
 pub fn refusal(name: &str, error: ServiceError) -> Refusal {
     match error {
-        ServiceError::Invalid { field, why } => Refusal::Invalid { field, why },
+        ServiceError::Invalid { field, why: reason } => Refusal::Invalid { field, why: reason },
         ServiceError::NoVersion { version, known } => {
             Refusal::VersionNotFound { name: name.to_owned(), version, known }
         }

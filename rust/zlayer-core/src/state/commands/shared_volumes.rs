@@ -22,7 +22,7 @@ impl State {
     }
 
     /// Update the indexes of shared volumes, secrets and networks after a service has changed.
-    pub(super) fn note_references(
+    pub(super) fn update_references(
         &mut self,
         before: Option<&ServiceRecord>,
         after: Option<&ServiceRecord>,
@@ -35,7 +35,7 @@ impl State {
         self.secret_references.replace(before, after);
         for name in before.into_iter().chain(after).flat_map(named_by) {
             if let Some(secret) = self.secrets.get(&name) {
-                self.secret_totals.note_claim(secret, &self.secret_references);
+                self.secret_totals.update_unclaimed(secret, &self.secret_references);
             }
         }
         let keys = after.map(ServiceRecord::shared_keys).unwrap_or_default();
@@ -50,13 +50,13 @@ impl State {
             }
         }
         for key in keys {
-            self.sharers.entry(key).or_default().extend(after.map(|one| one.name.clone()));
+            self.sharers.entry(key).or_default().extend(after.map(|service| service.name.clone()));
         }
     }
 
     /// Whether a replica would start on a different node than its shared volume, or would recreate
     /// a volume that has been removed since the leader's decision.
-    pub(super) fn misses_shared(
+    pub(super) fn is_away_from_shared_volume(
         &self,
         service: &ServiceRecord,
         step: &ServiceStep,
@@ -66,7 +66,7 @@ impl State {
             let is_new =
                 |note: &&VolumeNote| note.shared && note.name == name && !note.identity.made;
             let node = match self.volumes.of_slot(&shared_key(&service.name, name), 0) {
-                Some(own) => Some(own.node),
+                Some(volumes) => Some(volumes.node),
                 None => step.volumes.iter().find(is_new).map(|note| note.node),
             };
             node != Some(new.grant.node)
@@ -75,31 +75,33 @@ impl State {
 
     /// Record the shared volumes of a step. The step has a note for each volume on which it starts
     /// a replica.
-    pub(super) fn note_shared(&mut self, service: &ServiceRecord, step: &ServiceStep) {
-        for VolumeNote { name, node, identity, .. } in step.volumes.iter().filter(|one| one.shared)
+    pub(super) fn record_shared_volumes(&mut self, service: &ServiceRecord, step: &ServiceStep) {
+        for VolumeNote { name, node, identity, .. } in
+            step.volumes.iter().filter(|note| note.shared)
         {
             let key = shared_key(&service.name, name);
             let mut specs = step.start.iter().filter_map(|new| service.spec(new.version).ok());
             let started = specs.rfind(|spec| spec.shares(name));
-            let known = self.volumes.of_slot(&key, 0);
-            let Some(mut own) = known.cloned().or(started.map(|_| SlotVolumes::on(*node))) else {
+            let existing = self.volumes.of_slot(&key, 0);
+            let Some(mut volumes) = existing.cloned().or(started.map(|_| SlotVolumes::on(*node)))
+            else {
                 continue;
             };
-            own.names.entry(name.clone()).or_insert(self.now);
-            let recorded = own.identities.entry(name.clone()).or_insert(*identity);
+            volumes.names.entry(name.clone()).or_insert(self.now);
+            let recorded = volumes.identities.entry(name.clone()).or_insert(*identity);
             recorded.made |= identity.made && identity.id == recorded.id;
             if let Some(spec) = started {
-                own.end_hold();
-                own.set_owner(name, spec.volume_owner());
+                volumes.end_hold();
+                volumes.set_owner(name, spec.volume_owner());
             }
-            if known != Some(&own) {
-                self.set_volumes(&key, [(0, own)].into());
+            if known != Some(&volumes) {
+                self.set_volumes(&key, [(0, volumes)].into());
             }
         }
     }
 
     /// Resend the assignments of all replicas that use a shared volume.
-    pub(super) fn assign_again(&mut self, key: &str) {
+    pub(super) fn resend_assignments(&mut self, key: &str) {
         let Some(name) = shared_name(key) else { return };
         for service in self.users_of(key).cloned().collect::<Vec<_>>() {
             for (slot, replica) in service.replicas() {
@@ -113,7 +115,7 @@ impl State {
 }
 
 /// Map the key of each shared volume to the services and jobs that have a version which uses it.
-pub(in crate::state) fn sharers_of<'a>(
+pub(in crate::state) fn index_sharers<'a>(
     services: impl Iterator<Item = &'a Arc<ServiceRecord>>,
 ) -> BTreeMap<String, BTreeSet<String>> {
     let mut sharers: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();

@@ -27,14 +27,14 @@ impl Stops {
 
     /// Return the stops that appear in another node's copy of a service, but not in the local
     /// record.
-    pub(super) fn between(known: &ServiceRecord, copy: &ServiceRecord) -> Self {
+    pub(super) fn between(local: &ServiceRecord, copy: &ServiceRecord) -> Self {
         let stopping =
             copy.replicas().map(|(slot, replica)| (slot, replica.fence, replica.stop_cause));
         let ended = copy.former.iter().map(|former| (former.slot, former.fence, former.stop_cause));
         let mut stops = Self::default();
         for (slot, fence, cause) in stopping.chain(ended) {
             if let Some(cause) = cause
-                && let Some(slot) = known.slots.get(&slot)
+                && let Some(slot) = local.slots.get(&slot)
                 && slot.replicas.iter().any(|replica| replica.fence == fence && !replica.stopping)
             {
                 stops.add(fence, cause);

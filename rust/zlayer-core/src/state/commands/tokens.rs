@@ -20,7 +20,7 @@ pub const TOKEN_LIFE_MS_MAX: u64 = (365 * 24 + 1) * 3_600_000;
 pub const TOKEN_KEPT_AFTER_MS: u64 = 24 * 3_600_000;
 
 /// Number of tokens at which old tokens start being dropped.
-const TOKENS_NEARLY: usize = TOKENS_MAX / 10 * 9;
+const TOKENS_PRUNE_THRESHOLD: usize = TOKENS_MAX / 10 * 9;
 
 /// Check the fields of a token that the user chooses.
 pub(in crate::state) fn check_token(token: &TokenRecord) -> Result<(), Refusal> {
@@ -32,8 +32,8 @@ pub(in crate::state) fn check_token(token: &TokenRecord) -> Result<(), Refusal> 
     if (1..=rules::USES_MAX_LIMIT).contains(&token.uses_max) {
         return Ok(());
     }
-    let why = format!("1 to {}, got {}", rules::USES_MAX_LIMIT, token.uses_max);
-    Err(rules::invalid("uses_max", why))
+    let reason = format!("1 to {}, got {}", rules::USES_MAX_LIMIT, token.uses_max);
+    Err(rules::invalid("uses_max", reason))
 }
 
 impl State {
@@ -65,7 +65,7 @@ impl State {
     ///
     /// # Errors
     /// [`Refusal::TokenInvalid`], regardless of the cause.
-    pub(in crate::state) fn open_token(
+    pub(in crate::state) fn valid_token(
         &self,
         jti: &str,
         roles: &[TokenRole],
@@ -79,7 +79,7 @@ impl State {
 
     /// Return the ids of tokens that expired long ago, if the limit is near.
     fn tokens_to_drop(&self) -> Vec<String> {
-        if self.tokens.len() < TOKENS_NEARLY {
+        if self.tokens.len() < TOKENS_PRUNE_THRESHOLD {
             return Vec::new();
         }
         let is_old = |token: &&Arc<TokenRecord>| {

@@ -81,9 +81,9 @@ impl State {
     }
 
     /// Return a key's revision, or a refusal if it differs from `expected`.
-    fn check_revision(&self, key: &str, wanted: Option<u64>) -> Result<u64, Refusal> {
+    fn check_revision(&self, key: &str, expected: Option<u64>) -> Result<u64, Refusal> {
         let revision = self.value(key).map_or(0, |record| record.revision);
-        if wanted.is_some_and(|wanted| wanted != revision) {
+        if expected.is_some_and(|expected| wanted != revision) {
             return Err(Refusal::RevisionMismatch { key: key.to_owned(), revision });
         }
         Ok(revision)
@@ -105,17 +105,17 @@ impl State {
             if let Some(binding) = binding
                 && !self.is_lasting(binding)
             {
-                let to = match binding {
+                let target = match binding {
                     Binding::Node(id) => format!("the lease of node {id}"),
                     Binding::Lock { name, fence } => format!("lock {name} (fence {fence})"),
                 };
-                return Err(Refusal::BindingEnded { key: (*key).to_owned(), to });
+                return Err(Refusal::BindingEnded { key: (*key).to_owned(), to: target });
             }
         }
         if (count > VALUES_MAX || bytes > VALUES_BYTES_MAX)
             && let Some(first) = writes.iter().find(|write| write.value.is_some())
         {
-            self.check_room_for_values(self.project_of_key(first.key), count, bytes)?;
+            self.check_value_capacity(self.project_of_key(first.key), count, bytes)?;
         }
         for write in writes {
             self.write_one(write);
@@ -124,7 +124,7 @@ impl State {
     }
 
     /// Check that a project may grow the store to `count` keys and `bytes` bytes.
-    fn check_room_for_values(
+    fn check_value_capacity(
         &self,
         project: &str,
         count: usize,
@@ -172,7 +172,7 @@ impl State {
                 .node(*id)
                 .is_some_and(|node| matches!(node.liveness, Liveness::Ready | Liveness::Suspect)),
             Binding::Lock { name, fence } => {
-                self.lock(name).is_some_and(|held| held.fence == *fence)
+                self.lock(name).is_some_and(|lock| lock.fence == *fence)
             }
         }
     }
@@ -196,8 +196,10 @@ impl State {
         after: &'a str,
     ) -> impl Iterator<Item = &'a ValueRecord> {
         let from = if after < prefix { Bound::Included(prefix) } else { Bound::Excluded(after) };
-        let found = self.values.records.range_from(from);
-        found.map(|(_, record)| record.as_ref()).take_while(move |r| r.key.starts_with(prefix))
+        let records = self.values.records.range_from(from);
+        records
+            .map(|(_, record)| record.as_ref())
+            .take_while(move |record| record.key.starts_with(prefix))
     }
 
     /// Return the index of the last entry that changed the values. After a restart, the result may

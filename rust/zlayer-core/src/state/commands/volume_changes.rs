@@ -27,68 +27,70 @@ impl State {
         if !may_hold(service, slot, shared.unwrap_or_default()) {
             return Err(rules::invalid("service", "the name of a service"));
         }
-        let (mut all, now) = (self.volumes.of_service(service), self.now);
+        let (mut by_slot, now) = (self.volumes.of_service(service), self.now);
         let label = shared.map_or_else(|| format!("{}.{slot}", local_name(service)), str::to_owned);
-        let hold = all.get(&slot).and_then(|own| own.hold);
-        let is_own = hold.is_some_and(|hold| hold.token == token);
+        let hold = by_slot.get(&slot).and_then(|volumes| volumes.hold);
+        let is_holder = hold.is_some_and(|hold| hold.token == token);
         let interrupted = || {
-            let why = format!("{label} was not kept stopped, so nothing was changed: try again");
-            rules::invalid("volume", why)
+            let reason = format!("{label} was not kept stopped, so nothing was changed: try again");
+            rules::invalid("volume", reason)
         };
-        let detail = match (change, all.get_mut(&slot)) {
-            (VolumeChange::Hold, _) if is_own => return Ok(Outcome::Done),
-            (VolumeChange::Release, _) if !is_own => return Ok(Outcome::Done),
+        let detail = match (change, by_slot.get_mut(&slot)) {
+            (VolumeChange::Hold, _) if is_holder => return Ok(Outcome::Done),
+            (VolumeChange::Release, _) if !is_holder => return Ok(Outcome::Done),
             (VolumeChange::Hold, Some(_)) if hold.is_some_and(|hold| hold.is_fresh(now)) => {
-                let why = format!("another command is copying the volumes of {label}: wait for it");
-                return Err(rules::invalid("volume", why));
+                let reason =
+                    format!("another command is copying the volumes of {label}: wait for it");
+                return Err(rules::invalid("volume", reason));
             }
-            (VolumeChange::Hold, Some(own)) => {
-                own.end_hold();
-                own.hold =
+            (VolumeChange::Hold, Some(volumes)) => {
+                volumes.end_hold();
+                volumes.hold =
                     Some(Hold { token, renewals: 0, renewed_ms: now, is_handed_over: false });
                 Some(match shared {
                     Some(name) => format!("stop for a copy of the shared volume {name}"),
                     None => format!("stop slot {slot} for a copy of its volumes"),
                 })
             }
-            (VolumeChange::Renew | VolumeChange::HandOver, Some(own)) if is_own => {
-                if let Some(hold) = &mut own.hold {
+            (VolumeChange::Renew | VolumeChange::HandOver, Some(volumes)) if is_holder => {
+                if let Some(hold) = &mut volumes.hold {
                     (hold.renewals, hold.renewed_ms) = (hold.renewals.wrapping_add(1), now);
                     hold.is_handed_over |= *change == VolumeChange::HandOver;
                 }
                 None
             }
-            (VolumeChange::Release, Some(own)) => {
-                own.end_hold();
+            (VolumeChange::Release, Some(volumes)) => {
+                volumes.end_hold();
                 Some(match shared {
                     Some(name) => format!("start again with the same shared volume {name}"),
                     None => format!("start slot {slot} again with the same volumes"),
                 })
             }
-            (VolumeChange::Switch { node_id, ids }, own) => {
-                match own {
-                    Some(own) if !is_own && is_switched(own, *node_id, ids) => {
+            (VolumeChange::Switch { node_id, ids }, volumes) => {
+                match volumes {
+                    Some(volumes) if !is_holder && is_switched(volumes, *node_id, ids) => {
                         return Ok(Outcome::Done);
                     }
-                    Some(_) if !is_own => return Err(interrupted()),
+                    Some(_) if !is_holder => return Err(interrupted()),
                     // A slot without volumes can't be held, so the request must have the token 0.
                     None if token != 0 => return Err(interrupted()),
                     _ => self.check_switch((service, slot), *node_id, ids)?,
                 }
-                let own = all.entry(slot).or_insert_with(|| SlotVolumes::on(*node_id));
-                (own.node, own.hold) = (*node_id, None);
+                let volumes = by_slot.entry(slot).or_insert_with(|| SlotVolumes::on(*node_id));
+                (volumes.node, volumes.hold) = (*node_id, None);
                 for (name, id) in ids {
-                    own.names.entry(name.clone()).or_insert(now);
-                    own.identities.insert(name.clone(), VolumeIdentity { id: *id, made: true });
+                    volumes.names.entry(name.clone()).or_insert(now);
+                    volumes.identities.insert(name.clone(), VolumeIdentity { id: *id, made: true });
                 }
                 let names = ids.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
-                let of = shared.map_or_else(|| format!(" of slot {slot}"), |_| String::new());
-                Some(format!("switch volume {names}{of} to a copy on node {node_id}"))
+                let slot_suffix =
+                    shared.map_or_else(|| format!(" of slot {slot}"), |_| String::new());
+                Some(format!("switch volume {names}{slot_suffix} to a copy on node {node_id}"))
             }
             _ => return Err(interrupted()),
         };
         self.digest.fold(&(service, slot, token, change));
-        self.set_volumes(service, all);
+        self.set_volumes(service, by_slot);
         if let Some(detail) = detail {
             // Raise the revisions, so that decisions the leader has made for the slot meanwhile are
             // rejected.
@@ -110,19 +112,20 @@ impl State {
     ) -> Applied {
         let mut seen = BTreeSet::new();
         for SlotCopies { service, slot, token, ids } in slots {
-            let own = self.volumes.of_slot(service, *slot).filter(|_| seen.insert((service, slot)));
-            match own {
-                Some(own)
-                    if own.hold.is_some_and(|hold| hold.token == *token)
-                        && ids.keys().eq(own.names.keys()) =>
+            let volumes =
+                self.volumes.of_slot(service, *slot).filter(|_| seen.insert((service, slot)));
+            match volumes {
+                Some(volumes)
+                    if volumes.hold.is_some_and(|hold| hold.token == *token)
+                        && ids.keys().eq(volumes.names.keys()) =>
                 {
                     self.check_switch((service, *slot), node_id, ids)?;
                 }
-                Some(own) if own.hold.is_none() && is_switched(own, node_id, ids) => {}
+                Some(volumes) if volumes.hold.is_none() && is_switched(volumes, node_id, ids) => {}
                 _ => {
-                    let why =
+                    let reason =
                         "their users were not kept stopped, so nothing was changed: try again";
-                    return Err(rules::invalid("volume", why));
+                    return Err(rules::invalid("volume", reason));
                 }
             }
         }
@@ -147,18 +150,19 @@ impl State {
         if self.node(node_id).is_none() {
             return Err(Refusal::NodeNotFound { node_id });
         }
-        let own = self.volumes.of_slot(service, slot);
-        let known = own.into_iter().flat_map(|own| own.names.keys());
+        let volumes = self.volumes.of_slot(service, slot);
+        let existing_names = volumes.into_iter().flat_map(|volumes| volumes.names.keys());
         let is_used = |name: &&String| self.volume_use(service, slot, name) == VolumeUse::InUse;
-        if let Some(name) = ids.keys().chain(known).find(is_used) {
+        if let Some(name) = ids.keys().chain(existing_names).find(is_used) {
             return Err(Refusal::VolumeInUse { name: volume_name(service, slot, name) });
         }
-        let is_new = |name: &&String| own.is_none_or(|own| !own.names.contains_key(*name));
+        let is_new =
+            |name: &&String| volumes.is_none_or(|volumes| !volumes.names.contains_key(*name));
         self.check_volume_count(service, ids.keys().filter(is_new).count())
     }
 }
 
 /// Whether a slot has already been switched to these copies.
-fn is_switched(own: &SlotVolumes, node_id: NodeId, ids: &BTreeMap<String, u64>) -> bool {
-    own.node == node_id && ids.iter().all(|(name, id)| own.id_of(name) == *id)
+fn is_switched(volumes: &SlotVolumes, node_id: NodeId, ids: &BTreeMap<String, u64>) -> bool {
+    volumes.node == node_id && ids.iter().all(|(name, id)| volumes.id_of(name) == *id)
 }

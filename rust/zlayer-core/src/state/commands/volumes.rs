@@ -49,12 +49,12 @@ impl State {
             return self.shared_use(service, name);
         }
         let Some(service) = self.service(service) else { return VolumeUse::Unused };
-        let has = |spec: &Spec| spec.named_volumes().any(|one| one == name);
+        let declares_volume = |spec: &Spec| spec.named_volumes().any(|declared| declared == name);
         let mut replicas = service.slots.get(&slot).into_iter().flat_map(|slot| &slot.replicas);
         let is_wanted = service.intent == Intent::Run && slot < service.wanted;
-        if replicas.any(|replica| service.spec(replica.version).is_ok_and(has)) {
+        if replicas.any(|replica| service.spec(replica.version).is_ok_and(declares_volume)) {
             VolumeUse::InUse
-        } else if is_wanted && service.current_specs().any(has) {
+        } else if is_wanted && service.current_specs().any(declares_volume) {
             VolumeUse::Wanted
         } else {
             VolumeUse::Unused
@@ -64,12 +64,15 @@ impl State {
     fn shared_use(&self, key: &str, name: &str) -> VolumeUse {
         let mut is_wanted = false;
         for user in self.users_of(key) {
-            let has = |spec: &Spec| spec.shares(name);
-            if user.replicas().any(|(_, replica)| user.spec(replica.version).is_ok_and(has)) {
+            let declares_volume = |spec: &Spec| spec.shares(name);
+            if user
+                .replicas()
+                .any(|(_, replica)| user.spec(replica.version).is_ok_and(declares_volume))
+            {
                 return VolumeUse::InUse;
             }
             let runs = user.intent == Intent::Run && (user.wanted > 0 || user.job.is_some());
-            is_wanted |= runs && user.pending_specs().any(has);
+            is_wanted |= runs && user.pending_specs().any(declares_volume);
         }
         if is_wanted { VolumeUse::Wanted } else { VolumeUse::Unused }
     }
@@ -80,13 +83,15 @@ impl State {
         service: &'a str,
         name: &'a str,
     ) -> impl Iterator<Item = &'a ServiceRecord> {
-        let has = move |spec: &Spec| match shared_name(service) {
+        let declares_volume = move |spec: &Spec| match shared_name(service) {
             Some(_) => spec.shares(name),
-            None => spec.named_volumes().any(|one| one == name),
+            None => spec.named_volumes().any(|declared| declared == name),
         };
         self.users_of(service).map(AsRef::as_ref).filter(move |user: &&ServiceRecord| {
-            user.current_specs().any(has)
-                || user.replicas().any(|(_, replica)| user.spec(replica.version).is_ok_and(has))
+            user.current_specs().any(declares_volume)
+                || user
+                    .replicas()
+                    .any(|(_, replica)| user.spec(replica.version).is_ok_and(declares_volume))
         })
     }
 
@@ -94,11 +99,15 @@ impl State {
     pub fn volumes_holding(&self, node: NodeId) -> Vec<String> {
         let assigned = self.assignments(node).filter(|_| !self.volumes.is_empty());
         let mut names = Vec::new();
-        for item in assigned.iter().flat_map(|all| all.items()).filter(|item| !item.stopping) {
+        for item in assigned
+            .iter()
+            .flat_map(|assignments| assignments.items())
+            .filter(|item| !item.stopping)
+        {
             let Some(service) = self.service_by_id(item.service) else { continue };
             let spec = service.spec(item.version).ok().filter(|spec| spec.kind == Kind::Service);
-            let own = spec.into_iter().flat_map(Spec::named_volumes);
-            names.extend(own.map(|name| format!("{}.{}.{name}", service.name, item.slot)));
+            let named = spec.into_iter().flat_map(Spec::named_volumes);
+            names.extend(named.map(|name| format!("{}.{}.{name}", service.name, item.slot)));
             let shared = spec.into_iter().flat_map(Spec::shared_volumes);
             names.extend(shared.map(|name| volume_name(&shared_key(&service.name, name), 0, name)));
         }
@@ -122,15 +131,18 @@ impl State {
         let (Some(spec), Apply { .. } | Scale { .. } | ScaleBy { .. }) = (spec, verb) else {
             return Ok(());
         };
-        let own = self.volumes.of_service(&service.name);
-        let is_counted = |(slot, own): (&u32, &SlotVolumes)| NodeId::from(*slot) != own.node;
-        if spec.kind == Kind::PerNode && own.iter().any(is_counted) {
+        let existing = self.volumes.of_service(&service.name);
+        let is_numbered_slot =
+            |(slot, existing): (&u32, &SlotVolumes)| NodeId::from(*slot) != existing.node;
+        if spec.kind == Kind::PerNode && existing.iter().any(is_numbered_slot) {
             let list = Advice::new(AdviceVerb::VolumeLs, &service.name);
-            let why = format!("its volumes are those of a service of another kind: see {list}");
-            return Err(rules::invalid("kind", why));
+            let reason = format!("its volumes are those of a service of another kind: see {list}");
+            return Err(rules::invalid("kind", reason));
         }
         let missing = |slot: u32| {
-            let is_new = |name: &&str| own.get(&slot).is_none_or(|o| !o.names.contains_key(*name));
+            let is_new = |name: &&str| {
+                existing.get(&slot).is_none_or(|volumes| !volumes.names.contains_key(*name))
+            };
             spec.named_volumes().filter(is_new).count()
         };
         self.check_volume_count(&service.name, (0..service.wanted).map(missing).sum())
@@ -158,15 +170,16 @@ impl State {
     /// [`Refusal::Invalid`], with the volumes and the possible remedies.
     pub fn check_no_volumes_on(&self, node: NodeId, flag: &str) -> Result<(), Refusal> {
         let Some(record) = self.node(node) else { return Ok(()) };
-        let slots = self.volumes.slots().filter(|(.., own)| own.node == node);
-        let volumes = listed(slots.flat_map(|(service, slot, own)| {
-            own.names.keys().map(move |name| (service, slot, name.as_str()))
+        let slots = self.volumes.slots().filter(|(.., slot_volumes)| slot_volumes.node == node);
+        let volumes = summarize_volumes(slots.flat_map(|(service, slot, slot_volumes)| {
+            slot_volumes.names.keys().map(move |name| (service, slot, name.as_str()))
         }));
-        let found =
-            listed(self.found_guarding(node).map(|copy| (&*copy.service, copy.slot, &*copy.name)));
+        let found = summarize_volumes(
+            self.data_blocking_removal(node).map(|copy| (&*copy.service, copy.slot, &*copy.name)),
+        );
         let drain = Advice::new(AdviceVerb::NodeMoveVolumes, node);
         let adopt = Advice::new(AdviceVerb::VolumeAdoptAll, "");
-        let what = match (volumes, found) {
+        let details = match (volumes, found) {
             (None, None) => return Ok(()),
             (Some(volumes), found) => format!(
                 "the volumes {volumes}{}: move them with {drain}; if the machine has enrolled \
@@ -178,8 +191,8 @@ impl State {
                  the node with {flag}, and their slots may start empty"
             ),
         };
-        let why = format!("node {node} ({}) has {what}", record.name);
-        Err(rules::invalid("node_id", why))
+        let reason = format!("node {node} ({}) has {details}", record.name);
+        Err(rules::invalid("node_id", reason))
     }
 
     /// Whether removing this node is rejected while it has volumes. The node of a removed server is
@@ -191,17 +204,27 @@ impl State {
 
     /// Replace the volumes of a service, and resend the assignments of the slots whose volume
     /// identities change.
-    pub(super) fn set_volumes(&mut self, service: &str, all: ServiceVolumes) {
+    pub(super) fn set_volumes(&mut self, service: &str, volumes: ServiceVolumes) {
         let before = self.volumes.clone();
-        self.volumes.set(service, all);
-        let identities = |all: &Volumes| all.of_slot(service, 0).map(|own| own.identities.clone());
+        self.volumes.set(service, volumes);
+        let identities = |volumes: &Volumes| {
+            volumes.of_slot(service, 0).map(|slot_volumes| slot_volumes.identities.clone())
+        };
         if shared_name(service).is_some() && identities(&before) != identities(&self.volumes) {
-            self.assign_again(service);
+            self.resend_assignments(service);
         }
         let Some(record) = self.service(service).cloned() else { return };
-        for (slot, own) in self.volumes.slots_of(service) {
-            if before.of_slot(service, slot).is_some_and(|old| old.identities != own.identities) {
-                for replica in record.slots.get(&slot).into_iter().flat_map(|one| &one.replicas) {
+        for (slot, slot_volumes) in self.volumes.slots_of(service) {
+            if before
+                .of_slot(service, slot)
+                .is_some_and(|old| old.identities != slot_volumes.identities)
+            {
+                for replica in record
+                    .slots
+                    .get(&slot)
+                    .into_iter()
+                    .flat_map(|slot_record| &slot_record.replicas)
+                {
                     let item = Assignment::for_replica(&record, slot, replica);
                     self.assignments.set(self.applied_index, replica.grant.node, item);
                 }
@@ -210,52 +233,60 @@ impl State {
     }
 
     /// Whether a replica would start on a different node than its volumes.
-    pub(super) fn misses_volumes(&self, service: &ServiceRecord, new: &NewReplica) -> bool {
-        self.volumes.of_slot(&service.name, new.slot).is_some_and(|own| own.node != new.grant.node)
+    pub(super) fn is_away_from_volumes(&self, service: &ServiceRecord, new: &NewReplica) -> bool {
+        self.volumes
+            .of_slot(&service.name, new.slot)
+            .is_some_and(|volumes| volumes.node != new.grant.node)
             && service.spec(new.version).is_ok_and(Spec::has_named_volumes)
     }
 
     /// Record the volumes of new replicas, and the volume identities in a step.
-    pub(super) fn note_volumes(&mut self, service: &ServiceRecord, step: &ServiceStep) {
+    pub(super) fn record_volumes(&mut self, service: &ServiceRecord, step: &ServiceStep) {
         let mut changed = None;
         for new in &step.start {
             // The leader starts a held slot only after the hold has expired.
-            if self.volumes.of_slot(&service.name, new.slot).is_some_and(|own| own.hold.is_some()) {
-                let all = changed.get_or_insert_with(|| self.volumes.of_service(&service.name));
-                all.entry(new.slot).and_modify(SlotVolumes::end_hold);
+            if self
+                .volumes
+                .of_slot(&service.name, new.slot)
+                .is_some_and(|slot_volumes| slot_volumes.hold.is_some())
+            {
+                let by_slot = changed.get_or_insert_with(|| self.volumes.of_service(&service.name));
+                by_slot.entry(new.slot).and_modify(SlotVolumes::end_hold);
             }
             let Ok(spec) = service.spec(new.version) else { continue };
             for name in spec.named_volumes() {
-                let (own, owner) =
+                let (slot_volumes, owner) =
                     (self.volumes.of_slot(&service.name, new.slot), spec.volume_owner());
-                if own.is_none_or(|own| {
-                    !own.names.contains_key(name) || own.owners.get(name) != owner.as_ref()
+                if slot_volumes.is_none_or(|slot_volumes| {
+                    !slot_volumes.names.contains_key(name)
+                        || slot_volumes.owners.get(name) != owner.as_ref()
                 }) {
-                    let all = changed.get_or_insert_with(|| self.volumes.of_service(&service.name));
+                    let by_slot =
+                        changed.get_or_insert_with(|| self.volumes.of_service(&service.name));
                     let first = SlotVolumes::on(new.grant.node);
-                    let own = all.entry(new.slot).or_insert(first);
-                    own.names.entry(name.to_owned()).or_insert(self.now);
-                    own.set_owner(name, owner);
+                    let slot_volumes = by_slot.entry(new.slot).or_insert(first);
+                    slot_volumes.names.entry(name.to_owned()).or_insert(self.now);
+                    slot_volumes.set_owner(name, owner);
                 }
             }
         }
         for VolumeNote { slot, name, node, identity, .. } in
             step.volumes.iter().filter(|note| !note.shared)
         {
-            let all = changed.get_or_insert_with(|| self.volumes.of_service(&service.name));
-            if let Some(own) = all.get_mut(slot)
-                && own.node == *node
-                && own.names.contains_key(name)
-                && own
+            let by_slot = changed.get_or_insert_with(|| self.volumes.of_service(&service.name));
+            if let Some(slot_volumes) = by_slot.get_mut(slot)
+                && slot_volumes.node == *node
+                && slot_volumes.names.contains_key(name)
+                && slot_volumes
                     .identities
                     .get(name)
-                    .is_none_or(|known| identity.made && (!known.made || known.id == 0))
+                    .is_none_or(|recorded| identity.made && (!recorded.made || recorded.id == 0))
             {
-                own.identities.insert(name.clone(), *identity);
+                slot_volumes.identities.insert(name.clone(), *identity);
             }
         }
-        if let Some(all) = changed {
-            self.set_volumes(&service.name, all);
+        if let Some(by_slot) = changed {
+            self.set_volumes(&service.name, by_slot);
         }
     }
 
@@ -265,20 +296,21 @@ impl State {
         slot: u32,
         name: &str,
     ) -> Applied {
-        let whole = volume_name(rules::cut(service, 128), slot, rules::cut(name, 64));
-        let mut all = self.volumes.of_service(service);
-        if all.get_mut(&slot).and_then(|own| own.names.remove(name)).is_none() {
-            return Err(Refusal::VolumeNotFound { name: whole });
+        let full_name = volume_name(rules::cut(service, 128), slot, rules::cut(name, 64));
+        let mut by_slot = self.volumes.of_service(service);
+        if by_slot.get_mut(&slot).and_then(|slot_volumes| slot_volumes.names.remove(name)).is_none()
+        {
+            return Err(Refusal::VolumeNotFound { name: full_name });
         }
         if self.volume_use(service, slot, name) == VolumeUse::InUse {
-            return Err(Refusal::VolumeInUse { name: whole });
+            return Err(Refusal::VolumeInUse { name: full_name });
         }
-        if let Some(own) = all.get_mut(&slot) {
-            own.identities.remove(name);
-            own.owners.remove(name);
+        if let Some(slot_volumes) = by_slot.get_mut(&slot) {
+            slot_volumes.identities.remove(name);
+            slot_volumes.owners.remove(name);
         }
-        all.retain(|_, own| !own.names.is_empty());
-        self.volumes.set(service, all);
+        by_slot.retain(|_, slot_volumes| !slot_volumes.names.is_empty());
+        self.volumes.set(service, by_slot);
         let detail = match shared_name(service) {
             Some(_) => format!("remove the shared volume {name}"),
             None => format!("remove volume {name} of slot {slot}"),
@@ -303,7 +335,7 @@ impl State {
 
 /// Format the first few volumes with their projects, and count the rest; `None` if there are no
 /// volumes.
-fn listed<'a>(volumes: impl Iterator<Item = (&'a str, u32, &'a str)>) -> Option<String> {
+fn summarize_volumes<'a>(volumes: impl Iterator<Item = (&'a str, u32, &'a str)>) -> Option<String> {
     let mut names = volumes.map(|(service, slot, name)| {
         let QualifiedName { project, name: service } = QualifiedName::parse(service);
         let project = if project == DEFAULT { String::new() } else { format!("{project}/") };

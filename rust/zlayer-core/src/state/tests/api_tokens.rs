@@ -80,9 +80,9 @@ fn a_rotated_secret_is_kept_for_a_while_and_never_longer_than_before() {
 }
 
 #[test]
-fn what_is_wrong_with_a_token_is_said_and_changes_nothing() {
+fn an_invalid_token_is_refused_with_its_field_and_changes_nothing() {
     let mut log = Log::at_level(3);
-    let nothing = Command::CreateApiToken {
+    let no_scope = Command::CreateApiToken {
         name: "ci".into(),
         scope: ApiScope::None,
         grants: Vec::new(),
@@ -102,7 +102,7 @@ fn what_is_wrong_with_a_token_is_said_and_changes_nothing() {
     for (command, field) in [
         (create("", 1, None), "name"),
         (create("ci", 1, Some(0)), "expires_ms"),
-        (nothing, "scope"),
+        (no_scope, "scope"),
         (no_hash, "secret_hash"),
     ] {
         let outcome = log.apply(command);

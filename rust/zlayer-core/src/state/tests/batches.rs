@@ -49,7 +49,7 @@ proptest! {
     ) {
         let (mut batched, mut single) = (Log::at_level(BATCH_LEVEL), Log::at_level(BATCH_LEVEL));
         for (number, run) in runs.into_iter().enumerate() {
-            let expected: Vec<_> = run.iter().map(|one| single.apply(one.clone())).collect();
+            let expected: Vec<_> = run.iter().map(|write| single.apply(write.clone())).collect();
             prop_assert_eq!(outcomes(&mut batched, run), expected);
             let name = number.to_string();
             prop_assert_eq!(batched.apply(lock(&name)), single.apply(lock(&name)));
@@ -71,12 +71,12 @@ fn a_watch_can_begin_after_any_write_of_a_batch() {
     let mut cursor = ValueCursor::new(&log.state, String::new(), revision, 0);
     cursor.follow(&log.state);
     let part = cursor.take_part();
-    let seen: Vec<_> = part.changes.iter().map(|one| (&*one.key, one.revision)).collect();
+    let seen: Vec<_> = part.changes.iter().map(|change| (&*change.key, change.revision)).collect();
     assert_eq!((part.reset, seen), (false, vec![("b", revision + 1), ("c", revision + 2)]));
 }
 
 #[test]
-fn a_resumed_cluster_keeps_both_indexes_apart() {
+fn a_resumed_cluster_keeps_the_offset_between_entry_and_applied_index() {
     let mut log = Log::at_level(BATCH_LEVEL);
     outcomes(&mut log, vec![put("a", None); 5]);
     let state: State = log.state.resumed(1, UnixMs(log.now)).unwrap();
@@ -101,7 +101,7 @@ fn a_batch_that_breaks_a_rule_is_refused_as_a_whole() {
 }
 
 #[test]
-fn runs_keep_the_order_and_the_limits() {
+fn batching_keeps_the_order_and_respects_the_limits() {
     let sizes = |commands: Vec<Command>| {
         let runs = batches(commands.clone());
         assert_eq!(runs.concat(), commands);
@@ -115,7 +115,7 @@ fn runs_keep_the_order_and_the_limits() {
 }
 
 #[test]
-fn the_stored_form_stays() {
+fn the_serialized_format_is_stable() {
     let stored =
         json!({"type": "batch", "writes": [{"type": "delete", "key": "a", "if_revision": 3}]});
     let writes = vec![Command::Delete { key: "a".into(), if_revision: Some(3) }];

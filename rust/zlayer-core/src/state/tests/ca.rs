@@ -30,7 +30,7 @@ fn cluster() -> (Log, NodeId) {
     (log, node)
 }
 
-fn take(log: &mut Log, stage: CaStage) {
+fn report_stage(log: &mut Log, stage: CaStage) {
     for id in [1, 2] {
         assert_eq!(log.apply(Command::NoteServerCa { id, stage }), Outcome::Done);
     }
@@ -52,7 +52,7 @@ fn a_token_that_was_signed_before_the_servers_trust_both_is_waited_for() {
     let (mut log, _) = cluster();
     log.apply(start("new"));
     log.token(2, 1);
-    take(&mut log, CaStage::Trust);
+    report_stage(&mut log, CaStage::Trust);
     log.now += 9_000;
     log.token(3, 1);
     log.now += 2_000;
@@ -73,7 +73,7 @@ fn a_stage_waits_for_servers_nodes_and_tokens() {
     assert_eq!(waiting.tokens.len(), 1);
     assert_eq!(due(&log, node), None);
     log.refused(Command::AdvanceCaRotation { stage: CaStage::Trust });
-    take(&mut log, CaStage::Trust);
+    report_stage(&mut log, CaStage::Trust);
     assert_eq!(due(&log, node), Some(5));
     log.apply(renew(node, 2, 3));
     assert_eq!(due(&log, node), None);
@@ -91,9 +91,9 @@ fn a_stage_waits_for_servers_nodes_and_tokens() {
     assert_eq!(log.apply(Command::AdvanceCaRotation { stage: CaStage::Trust }), Outcome::Done);
     log.refused(Command::AdvanceCaRotation { stage: CaStage::Trust });
     log.refused(Command::CancelCaRotation {}); // The next CA may have signed.
-    take(&mut log, CaStage::Trust);
+    report_stage(&mut log, CaStage::Trust);
     assert_eq!(log.state.ca_waiting().servers, [1, 2], "of an earlier stage");
-    take(&mut log, CaStage::Sign);
+    report_stage(&mut log, CaStage::Sign);
     assert_eq!(log.state.ca_waiting().nodes, [node, second]);
     log.apply(renew(node, 3, 4));
     confirm(&mut log, &[node, second]);
@@ -109,10 +109,10 @@ fn a_stage_waits_for_servers_nodes_and_tokens() {
 }
 
 #[test]
-fn whoever_is_away_for_good_holds_up_nobody_for_ever() {
+fn an_absent_node_stops_blocking_the_rotation_once_its_certificate_cannot_be_renewed() {
     let (mut log, node) = cluster();
     log.apply(start("new"));
-    take(&mut log, CaStage::Trust);
+    report_stage(&mut log, CaStage::Trust);
     assert_eq!(log.state.ca_waiting().nodes, [node]);
     let ends = log.state.node(node).unwrap().certificates[0].not_after_ms.0;
     log.now = ends + 7 * 24 * 3_600_000;

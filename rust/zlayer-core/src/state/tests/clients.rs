@@ -12,8 +12,8 @@ fn grants(texts: &[&str]) -> Vec<Grant> {
 
 fn token(number: u64, role: TokenRole, allowed: &[&str]) -> Command {
     let mut command = Token { uses_max: 9, ..Token::new(number, 3_600_000) }.create();
-    if let Command::CreateToken { role: of, grants: granted, .. } = &mut command {
-        *of = role;
+    if let Command::CreateToken { role: token_role, grants: granted, .. } = &mut command {
+        *token_role = role;
         *granted = grants(allowed);
     }
     command
@@ -24,7 +24,7 @@ fn set(node_id: NodeId, add: &[&str], remove: &[&str]) -> Command {
 }
 
 #[test]
-fn a_client_has_an_identity_and_is_no_node() {
+fn a_client_has_an_identity_but_is_not_a_node() {
     let mut log = Log::at_level(3);
     log.apply(token(1, TokenRole::Client, &["kv:r:app/"]));
     log.apply(token(2, TokenRole::Worker, &[]));
@@ -47,15 +47,15 @@ fn a_client_has_an_identity_and_is_no_node() {
     assert!(log.state.is_removed(client) && !log.state.is_removed(worker));
     assert_eq!(log.apply(redeem(1, 11)), Outcome::Refused { refusal: Refusal::KeyInUse });
     // Watchers of nodes see none of these kinds of event.
-    let told = log.events().into_iter().filter(|event| event.node_id == client);
-    let told: Vec<_> = told.map(|event| event.kind).collect();
+    let kinds = log.events().into_iter().filter(|event| event.node_id == client);
+    let kinds: Vec<_> = kinds.map(|event| event.kind).collect();
     let expected = [
         EventKind::ClientEnrolled,
         EventKind::IdentityCopied,
         EventKind::ClientRenamed,
         EventKind::ClientRemoved,
     ];
-    assert_eq!(told, expected);
+    assert_eq!(kinds, expected);
 }
 
 #[test]
@@ -63,16 +63,16 @@ fn grants_come_from_the_token_and_can_be_changed() {
     let mut log = Log::at_level(3);
     log.apply(token(1, TokenRole::Worker, &["lock:a"]));
     let id = log.enrol(1, 1);
-    let of = |log: &Log| log.state.node(id).unwrap().grants.clone();
-    assert_eq!(of(&log), grants(&["lock:a"]));
+    let node_grants = |log: &Log| log.state.node(id).unwrap().grants.clone();
+    assert_eq!(node_grants(&log), grants(&["lock:a"]));
     log.apply(set(id, &["kv:rw:b", "nodes:read"], &["lock:a"]));
-    assert_eq!(of(&log), grants(&["kv:rw:b", "nodes:read"]));
-    let told = log.events().last().unwrap().clone();
-    assert_eq!(told.kind, EventKind::GrantsChanged);
-    assert_eq!(told.detail, "+kv:rw:b, +nodes:read, -lock:a");
+    assert_eq!(node_grants(&log), grants(&["kv:rw:b", "nodes:read"]));
+    let event = log.events().last().unwrap().clone();
+    assert_eq!(event.kind, EventKind::GrantsChanged);
+    assert_eq!(event.detail, "+kv:rw:b, +nodes:read, -lock:a");
     let revision = log.state.revision();
     log.apply(set(id, &["nodes:read"], &["lock:x"]));
-    assert_eq!(of(&log), grants(&["kv:rw:b", "nodes:read"]));
+    assert_eq!(node_grants(&log), grants(&["kv:rw:b", "nodes:read"]));
     assert_eq!(log.state.revision(), revision, "nothing has changed");
     let many: Vec<String> = (0..GRANTS_MAX).map(|n| format!("lock:{n}")).collect();
     let many: Vec<&str> = many.iter().map(String::as_str).collect();

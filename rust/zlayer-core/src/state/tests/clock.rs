@@ -33,7 +33,7 @@ fn poisoned(ahead_ms: u64) -> (Log, u64) {
 }
 
 #[test]
-fn a_stamp_of_the_future_is_corrected_whatever_it_was() {
+fn future_timestamps_are_corrected_however_far_ahead() {
     for ahead_ms in [3 * HOUR, 48 * HOUR, 40 * 24 * HOUR, YEARS_75] {
         let (mut log, later) = poisoned(ahead_ms);
         log.now += 1_000;

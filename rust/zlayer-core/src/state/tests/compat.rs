@@ -28,7 +28,7 @@ fn as_first_release(state: &State, dropped: usize) -> State {
 }
 
 #[test]
-fn tokens_of_the_first_release_are_told_from_later_ones() {
+fn tokens_of_the_first_release_are_distinguished_from_later_ones() {
     let mut log = Log::at_level(2);
     log.token(1, 1);
     log.token(2, 1);

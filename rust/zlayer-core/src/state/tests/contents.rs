@@ -31,7 +31,7 @@ fn full() -> State {
 }
 
 #[test]
-fn what_commands_made_passes_and_has_the_same_hash_once_it_is_read() {
+fn a_state_built_by_commands_is_valid_and_keeps_its_hash_after_a_round_trip() {
     let state = full();
     state.check_contents().unwrap();
     let read: State = serde_json::from_value(serde_json::to_value(&state).unwrap()).unwrap();
@@ -40,7 +40,7 @@ fn what_commands_made_passes_and_has_the_same_hash_once_it_is_read() {
 }
 
 #[test]
-fn a_record_that_no_command_makes_is_refused_by_name() {
+fn an_invalid_record_is_refused_by_name() {
     let good = serde_json::to_value(full()).unwrap();
     let hash = full().contents_hash();
     let escape = "\u{1b}[31mEVIL\r\n";

@@ -36,16 +36,16 @@ fn the_newest_events_of_a_class_are_kept() {
     audit(&mut log, id, MIN + 500);
     log.state.check_invariants();
     // A token and a node came first. The token's audit event and the next 500 have been dropped.
-    let told = MIN + 502;
+    let recorded = MIN + 502;
     let page = log.state.events_after(0, 10);
-    assert_eq!((page.first_kept, page.last_revision), (503, told));
+    assert_eq!((page.first_kept, page.last_revision), (503, recorded));
     assert_eq!((page.events[0].revision, page.events[1].revision), (2, 503));
-    let page = log.state.events_after(told - 3, usize::MAX);
+    let page = log.state.events_after(recorded - 3, usize::MAX);
     assert_eq!(
         page.events.iter().map(|event| event.revision).collect::<Vec<_>>(),
-        [told - 2, told - 1, told]
+        [recorded - 2, recorded - 1, recorded]
     );
-    for beyond in [told, told + 1, u64::MAX] {
+    for beyond in [recorded, recorded + 1, u64::MAX] {
         assert!(log.state.events_after(beyond, 10).events.is_empty());
     }
 }
@@ -118,7 +118,7 @@ fn one_flapping_node_displaces_only_events_of_its_class() {
 }
 
 #[test]
-fn what_is_kept_follows_the_fleet_between_two_bounds() {
+fn capacity_grows_with_the_fleet_between_two_bounds() {
     assert_eq!(events_kept(0), EVENTS_KEPT_MIN);
     assert_eq!(events_kept(5_000), EVENTS_KEPT_MIN);
     assert_eq!(events_kept(10_000), 20_000);
@@ -133,23 +133,23 @@ fn events_are_read_from_either_end_and_by_class() {
     log.shift(id, Liveness::Ready, Reason::SessionOpened, 7);
     audit(&mut log, id, 2);
     log.shift(id, Liveness::Left, Reason::Leaving, 0);
-    let of = |classes: &[EventClass], after, before, limit| {
+    let query = |classes: &[EventClass], after, before, limit| {
         let classes = classes.to_vec();
         revisions(&log.state, &EventsQuery { after, before, limit, classes, project: None })
     };
-    assert_eq!(of(&[], 0, None, 9), [1, 2, 3, 4, 5, 6]);
-    assert_eq!(of(&[Audit], 0, None, 9), [1, 4, 5]);
-    assert_eq!(of(&[Membership, Lively], 0, None, 2), [2, 3]);
-    assert_eq!(of(&[], 0, Some(u64::MAX), 2), [5, 6]);
-    assert_eq!(of(&[Audit], 0, Some(5), 2), [1, 4]);
-    assert_eq!(of(&[Audit], 1, Some(5), 9), [4]);
-    assert_eq!(of(&[], 5, Some(3), 9), NONE);
-    assert_eq!(of(&[], 0, Some(0), 9), NONE);
-    assert_eq!(of(&[], 0, None, 0), NONE);
+    assert_eq!(query(&[], 0, None, 9), [1, 2, 3, 4, 5, 6]);
+    assert_eq!(query(&[Audit], 0, None, 9), [1, 4, 5]);
+    assert_eq!(query(&[Membership, Lively], 0, None, 2), [2, 3]);
+    assert_eq!(query(&[], 0, Some(u64::MAX), 2), [5, 6]);
+    assert_eq!(query(&[Audit], 0, Some(5), 2), [1, 4]);
+    assert_eq!(query(&[Audit], 1, Some(5), 9), [4]);
+    assert_eq!(query(&[], 5, Some(3), 9), NONE);
+    assert_eq!(query(&[], 0, Some(0), 9), NONE);
+    assert_eq!(query(&[], 0, None, 0), NONE);
 }
 
 #[test]
-fn a_command_for_somebody_names_him_in_its_events() {
+fn events_name_the_actor_of_their_command() {
     let (mut log, id) = Log::with_node();
     let by = |command| Command::By { actor: "alice".into(), command: Box::new(command) };
     let now = log.now;
@@ -202,7 +202,7 @@ fn an_actor_is_part_of_the_hash() {
 }
 
 #[test]
-fn an_actor_that_is_none_is_refused_and_nothing_changed() {
+fn an_invalid_actor_is_refused_and_changes_nothing() {
     let (mut log, id) = Log::with_node();
     let by = |actor: &str, command| Command::By { actor: actor.into(), command: Box::new(command) };
     for actor in [String::new(), "x".repeat(129), "a\nb".into()] {

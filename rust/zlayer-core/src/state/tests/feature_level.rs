@@ -20,8 +20,8 @@ fn note(id: NodeId, levels: Option<LevelRange>) -> Command {
 
 fn join_with(key: u64, levels: LevelRange) -> Command {
     let mut command = join(1, key, 0);
-    if let Command::RedeemServer { levels: spoken, .. } = &mut command {
-        *spoken = Some(levels);
+    if let Command::RedeemServer { levels: supported, .. } = &mut command {
+        *supported = Some(levels);
     }
     command
 }
@@ -96,9 +96,9 @@ fn one_of_each() -> Vec<Command> {
 #[test]
 fn each_command_has_its_name_and_a_level_of_this_version() {
     for command in one_of_each() {
-        let form = serde_json::to_value(&command).unwrap();
-        assert_eq!(form["type"], command.type_name());
-        assert!(LevelRange::OWN.contains(command.min_level()), "{form}");
+        let document = serde_json::to_value(&command).unwrap();
+        assert_eq!(document["type"], command.type_name());
+        assert!(LevelRange::OWN.contains(command.min_level()), "{document}");
     }
 }
 
@@ -118,7 +118,7 @@ fn a_command_above_the_active_level_is_refused_by_name() {
 }
 
 #[test]
-fn the_level_rises_once_every_server_speaks_it_and_never_falls() {
+fn the_level_rises_once_every_server_supports_it_and_never_falls() {
     let mut log = Log::new();
     server_token(&mut log, 1, 9);
     log.apply(note(1, Some(LevelRange::OWN)));
@@ -142,7 +142,7 @@ fn the_level_rises_once_every_server_speaks_it_and_never_falls() {
 }
 
 #[test]
-fn a_removed_server_does_not_count() {
+fn a_removed_server_does_not_block_a_raise() {
     let mut log = Log::new();
     log.apply(note(1, None));
     log.apply(Command::RemoveServer { id: 1 });
@@ -167,7 +167,7 @@ fn a_held_level_stays_until_it_is_released() {
 }
 
 #[test]
-fn a_server_that_does_not_speak_the_level_stays_out() {
+fn a_server_that_does_not_support_the_level_cannot_join() {
     let mut log = Log::new();
     server_token(&mut log, 1, 9);
     joined(&mut log, join_with(5, OLD));
@@ -210,15 +210,15 @@ const MAPS: [&str; 2] = ["labels", "uses"];
 
 /// Return every variant of `document` that has one unknown field added to one of its nested
 /// objects.
-fn with_a_field_more(form: &Value) -> Vec<(String, Value)> {
+fn with_unknown_field(document: &Value) -> Vec<(String, Value)> {
     let mut more = Vec::new();
-    match form {
+    match document {
         Value::Object(fields) => {
             let mut longer = fields.clone();
             longer.insert("of_a_later_version".into(), json!(1));
             more.push((String::new(), Value::Object(longer)));
             for (name, field) in fields.iter().filter(|(name, _)| !MAPS.contains(&name.as_str())) {
-                for (path, inner) in with_a_field_more(field) {
+                for (path, inner) in with_unknown_field(field) {
                     let mut outer = fields.clone();
                     outer.insert(name.clone(), inner);
                     more.push((format!(".{name}{path}"), Value::Object(outer)));
@@ -227,7 +227,7 @@ fn with_a_field_more(form: &Value) -> Vec<(String, Value)> {
         }
         // The elements of a list are of one kind.
         Value::Array(items) if !items.is_empty() => {
-            for (path, inner) in with_a_field_more(&items[0]) {
+            for (path, inner) in with_unknown_field(&items[0]) {
                 let mut outer = items.clone();
                 outer[0] = inner;
                 more.push((format!("[0]{path}"), Value::Array(outer)));
@@ -243,9 +243,9 @@ fn an_unknown_field_anywhere_in_an_entry_is_refused() {
     let mut walked = 0;
     for command in one_of_each() {
         let entry = Entry { stamp_ms: UnixMs(1), command };
-        let form = serde_json::to_value(&entry).unwrap();
-        assert_eq!(serde_json::from_value::<Entry>(form.clone()).unwrap(), entry);
-        for (path, longer) in with_a_field_more(&form) {
+        let document = serde_json::to_value(&entry).unwrap();
+        assert_eq!(serde_json::from_value::<Entry>(document.clone()).unwrap(), entry);
+        for (path, longer) in with_unknown_field(&document) {
             walked += 1;
             let read = serde_json::from_value::<Entry>(longer.clone());
             assert!(
@@ -282,7 +282,7 @@ fn an_unknown_field_anywhere_in_a_snapshot_is_refused() {
         assert_ne!(image[list], json!([]), "{list}");
     }
     serde_json::from_value::<State>(image.clone()).unwrap();
-    let walked = with_a_field_more(&image);
+    let walked = with_unknown_field(&image);
     assert!(walked.len() > 9, "{}", walked.len());
     for (path, longer) in walked {
         assert!(serde_json::from_value::<State>(longer).is_err(), "an unknown field at {path}");

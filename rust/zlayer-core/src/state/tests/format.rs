@@ -10,33 +10,33 @@ use crate::record::{Labels, Liveness, Profile, Reason, Value as Bytes};
 use crate::time::UnixMs;
 
 /// Check that `value` is serialised as `expected`, and read back from it.
-fn is_written_as<T>(value: &T, form: &Value)
+fn assert_serialized_as<T>(value: &T, expected: &Value)
 where
     T: serde::Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::Debug,
 {
-    assert_eq!(&serde_json::to_value(value).unwrap(), form);
-    assert_eq!(&serde_json::from_value::<T>(form.clone()).unwrap(), value);
+    assert_eq!(&serde_json::to_value(value).unwrap(), expected);
+    assert_eq!(&serde_json::from_value::<T>(expected.clone()).unwrap(), value);
 }
 
 #[test]
-fn commands_about_tokens_and_identity() {
+fn token_and_identity_commands_keep_their_format() {
     let token = Token {
         labels: labels(&[("site", "oslo")]),
         allowed: vec!["disk".into()],
         ..Token::new(1, 9)
     };
-    is_written_as(
+    assert_serialized_as(
         &token.create(),
         &json!({"type": "create_token", "jti": jti(1), "name": "", "expires_ms": 9, "role": "worker", "uses_max": 1,
                 "labels": {"site": "oslo"}, "labels_allowed": ["disk"]}),
     );
-    is_written_as(
+    assert_serialized_as(
         &Command::RevokeToken { jti: jti(1) },
         &json!({"type": "revoke_token", "jti": jti(1)}),
     );
     let held = json!({"serial": "7", "key_hash": key_hash(5), "not_after_ms": 8});
     let profile = Profile { os: "linux".into(), cpu_cores: 4, ..Profile::default() };
-    is_written_as(
+    assert_serialized_as(
         &Command::Redeem {
             jti: jti(1),
             name: "gpu-7".into(),
@@ -49,7 +49,7 @@ fn commands_about_tokens_and_identity() {
                             "memory_bytes": 0, "disk_bytes": 0},
                 "certificate": held}),
     );
-    is_written_as(
+    assert_serialized_as(
         &Command::RenewCertificate {
             node_id: 1_000,
             old_key_hash: key_hash(4),
@@ -61,9 +61,9 @@ fn commands_about_tokens_and_identity() {
 }
 
 #[test]
-fn commands_about_servers_values_and_locks() {
+fn server_value_and_lock_commands_keep_their_format() {
     let held = json!({"serial": "7", "key_hash": key_hash(5), "not_after_ms": 8});
-    is_written_as(
+    assert_serialized_as(
         &Command::RedeemServer {
             jti: jti(1),
             id: 0,
@@ -76,15 +76,15 @@ fn commands_about_servers_values_and_locks() {
         &json!({"type": "redeem_server", "jti": jti(1), "id": 0, "name": "s", "raft_addr": "a:1",
                 "api_addr": "a:2", "certificate": held, "levels": {"min": 1, "max": 2}}),
     );
-    is_written_as(
+    assert_serialized_as(
         &Command::NoteWorkerAddress { id: 1, worker_addr: "a:3".into() },
         &json!({"type": "note_worker_address", "id": 1, "worker_addr": "a:3"}),
     );
-    is_written_as(
+    assert_serialized_as(
         &Command::Put { key: "k".into(), value: Bytes(vec![0, 255]), if_revision: Some(3) },
         &json!({"type": "put", "key": "k", "value": "AP8=", "if_revision": 3}),
     );
-    is_written_as(
+    assert_serialized_as(
         &Command::AcquireLock {
             name: "n".into(),
             holder: jti(1),
@@ -95,20 +95,23 @@ fn commands_about_servers_values_and_locks() {
         &json!({"type": "acquire_lock", "name": "n", "holder": jti(1), "owner": "me",
                 "ttl_ms": 9_000}),
     );
-    is_written_as(
+    assert_serialized_as(
         &Command::ReleaseLocks { items: vec![HeldLock { name: "n".into(), fence: 4 }] },
         &json!({"type": "release_locks", "items": [{"name": "n", "fence": 4}]}),
     );
-    is_written_as(
+    assert_serialized_as(
         &Command::CorrectClock { to_ms: UnixMs(7) },
         &json!({"type": "correct_clock", "to_ms": 7}),
     );
-    is_written_as(&Outcome::Written { revision: 4 }, &json!({"type": "written", "revision": 4}));
-    is_written_as(&Outcome::Locked { fence: 4 }, &json!({"type": "locked", "fence": 4}));
+    assert_serialized_as(
+        &Outcome::Written { revision: 4 },
+        &json!({"type": "written", "revision": 4}),
+    );
+    assert_serialized_as(&Outcome::Locked { fence: 4 }, &json!({"type": "locked", "fence": 4}));
 }
 
 #[test]
-fn commands_about_nodes() {
+fn node_commands_keep_their_format() {
     let item = Transition {
         incarnation: u64::MAX,
         ttl_ms: 10_000,
@@ -116,13 +119,13 @@ fn commands_about_nodes() {
         ..transition(1_000, 3, Liveness::Unreachable, Reason::LeaseExpired)
     };
     let command = Command::Transition { items: vec![item] };
-    is_written_as(
+    assert_serialized_as(
         &Entry { stamp_ms: UnixMs(6), command },
         &json!({"stamp_ms": 6, "command": {"type": "transition", "items": [
             {"node_id": 1_000, "epoch": 3, "to": "Unreachable", "reason": "lease_expired",
              "incarnation": u64::MAX, "ttl_ms": 10_000, "detail": "x", "folded": 0}]}}),
     );
-    is_written_as(
+    assert_serialized_as(
         &Command::SetDraining {
             node_id: 1_000,
             draining: true,
@@ -132,24 +135,24 @@ fn commands_about_nodes() {
         },
         &json!({"type": "set_draining", "node_id": 1_000, "draining": true}),
     );
-    is_written_as(
+    assert_serialized_as(
         &Command::RemoveNode { node_id: 1_000, force: false },
         &json!({"type": "remove_node", "node_id": 1_000}),
     );
     let remove = Command::RemoveNode { node_id: 1_000, force: false };
-    is_written_as(
+    assert_serialized_as(
         &Command::By { actor: "alice".into(), command: Box::new(remove) },
         &json!({"type": "by", "actor": "alice",
                 "command": {"type": "remove_node", "node_id": 1_000}}),
     );
-    is_written_as(
+    assert_serialized_as(
         &Command::HoldExpiry { due: 4, leases: 10 },
         &json!({"type": "hold_expiry", "due": 4, "leases": 10}),
     );
 }
 
 #[test]
-fn what_may_be_left_out_of_a_command() {
+fn optional_fields_of_commands_have_defaults() {
     let read = |form| serde_json::from_value::<Command>(form).unwrap();
     let token = json!({"type": "create_token", "jti": jti(1), "expires_ms": 9, "uses_max": 1});
     assert_eq!(read(token), Token::new(1, 9).create());
@@ -162,7 +165,7 @@ fn what_may_be_left_out_of_a_command() {
 }
 
 #[test]
-fn what_is_no_command_is_refused() {
+fn malformed_commands_are_refused() {
     for form in [
         json!({"type": "remove_node"}),
         json!({"type": "remove_node", "node_id": 1, "gently": true}),
@@ -177,10 +180,10 @@ fn what_is_no_command_is_refused() {
 }
 
 #[test]
-fn answers() {
-    is_written_as(&Outcome::Done, &json!({"type": "done"}));
-    is_written_as(&Outcome::IdentityCopied, &json!({"type": "identity_copied"}));
-    is_written_as(
+fn outcomes_keep_their_format() {
+    assert_serialized_as(&Outcome::Done, &json!({"type": "done"}));
+    assert_serialized_as(&Outcome::IdentityCopied, &json!({"type": "identity_copied"}));
+    assert_serialized_as(
         &Outcome::Redeemed {
             node_id: 1_000,
             name: "a".into(),
@@ -190,11 +193,11 @@ fn answers() {
         &json!({"type": "redeemed", "node_id": 1_000, "name": "a", "labels": {"b": "c"},
                 "first": true}),
     );
-    is_written_as(
+    assert_serialized_as(
         &Outcome::Transitioned { epochs: vec![Some(2), None] },
         &json!({"type": "transitioned", "epochs": [2, null]}),
     );
-    let (jti, key, why) = ("t".to_owned(), "k".to_owned(), "w".to_owned());
+    let (jti, key, reason) = ("t".to_owned(), "k".to_owned(), "w".to_owned());
     let refusals = [
         (Refusal::TokenInvalid, json!({"code": "token_invalid"})),
         (
@@ -204,11 +207,11 @@ fn answers() {
         (Refusal::TokenExists { jti: jti.clone() }, json!({"code": "token_exists", "jti": "t"})),
         (Refusal::TokenNotFound { jti }, json!({"code": "token_not_found", "jti": "t"})),
         (
-            Refusal::LabelNotPermitted { key: key.clone(), why: why.clone() },
+            Refusal::LabelNotPermitted { key: key.clone(), why: reason.clone() },
             json!({"code": "label_not_permitted", "key": "k", "why": "w"}),
         ),
         (
-            Refusal::Invalid { field: key.clone(), why },
+            Refusal::Invalid { field: key.clone(), why: reason },
             json!({"code": "invalid", "field": "k", "why": "w"}),
         ),
         (Refusal::KeyInUse, json!({"code": "key_in_use"})),
@@ -221,6 +224,6 @@ fn answers() {
     ];
     for (refusal, form) in refusals {
         let form = json!({"type": "refused", "refusal": form});
-        is_written_as(&Outcome::Refused { refusal }, &form);
+        assert_serialized_as(&Outcome::Refused { refusal }, &form);
     }
 }

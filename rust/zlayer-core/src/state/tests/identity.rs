@@ -8,11 +8,17 @@ use crate::time::UnixMs;
 
 /// Serial numbers that a node's record holds, oldest first.
 fn serials(log: &Log, id: u64) -> Vec<String> {
-    log.state.node(id).unwrap().certificates.iter().map(|one| one.serial.clone()).collect()
+    log.state
+        .node(id)
+        .unwrap()
+        .certificates
+        .iter()
+        .map(|certificate| certificate.serial.clone())
+        .collect()
 }
 
 #[test]
-fn a_worker_gets_another_name() {
+fn a_worker_can_be_renamed() {
     let (mut log, id) = Log::with_node();
     log.raise_level(3);
     let name = |node_id, name: &str| Command::SetName { node_id, name: name.into() };
@@ -20,9 +26,9 @@ fn a_worker_gets_another_name() {
         assert_eq!(log.apply(name(id, "gpu-7")), Outcome::Done);
     }
     assert_eq!(log.state.node(id).unwrap().name, "gpu-7");
-    let told = log.events().into_iter().filter(|event| event.kind == EventKind::Renamed);
-    let told: Vec<_> = told.map(|event| (event.node_id, event.detail)).collect();
-    assert_eq!(told, [(id, format!("worker-{id} is gpu-7 now"))], "once");
+    let events = log.events().into_iter().filter(|event| event.kind == EventKind::Renamed);
+    let events: Vec<_> = events.map(|event| (event.node_id, event.detail)).collect();
+    assert_eq!(events, [(id, format!("worker-{id} is gpu-7 now"))], "once");
     for bad in ["", "a b", "-a", "a..b"] {
         assert!(
             matches!(log.refused(name(id, bad)), Refusal::Invalid { field, .. } if field == "name")
@@ -52,7 +58,7 @@ fn a_key_of_another_node_is_refused() {
 }
 
 #[test]
-fn a_key_that_was_left_behind_is_free_when_its_certificate_ends() {
+fn a_replaced_key_is_free_once_its_certificate_expires() {
     let (mut log, id) = Log::with_node();
     for key in 2..7 {
         assert_eq!(log.apply(renew(id, key - 1, key)), Outcome::Done);
@@ -63,7 +69,7 @@ fn a_key_that_was_left_behind_is_free_when_its_certificate_ends() {
 }
 
 #[test]
-fn keys_of_a_removed_node_are_remembered_until_they_end() {
+fn keys_of_a_removed_node_are_remembered_until_they_expire() {
     let (mut log, id) = Log::with_node();
     assert_eq!(log.apply(renew(id, 1, 2)), Outcome::Done);
     assert_eq!(log.apply(Command::RemoveNode { node_id: id, force: false }), Outcome::Done);
@@ -127,10 +133,10 @@ fn renewal_is_idempotent_for_the_same_pair() {
 fn a_second_successor_of_a_certificate_proves_a_copied_identity() {
     let (mut log, id) = Log::with_node();
     assert_eq!(log.apply(renew(id, 1, 2)), Outcome::Done);
-    let told = log.kinds().len();
+    let event_count = log.kinds().len();
     let certificates = log.state.node(id).unwrap().certificates.clone();
     assert_eq!(log.apply(renew(id, 1, 3)), Outcome::IdentityCopied);
-    assert_eq!(log.kinds()[told..], [EventKind::IdentityCopied]);
+    assert_eq!(log.kinds()[event_count..], [EventKind::IdentityCopied]);
     let event = log.events().pop().unwrap();
     assert_eq!((event.node_id, event.kind.class()), (id, EventClass::Audit));
     assert_eq!(log.state.node(id).unwrap().certificates, certificates);
@@ -145,7 +151,7 @@ fn a_second_successor_of_a_certificate_proves_a_copied_identity() {
         log.now = 1_000 + minute * HOUR / 60;
         assert_eq!(log.apply(renew(id, 1, 100 + minute)), Outcome::IdentityCopied);
     }
-    assert_eq!(log.kinds()[told..], [EventKind::IdentityCopied; 2]);
+    assert_eq!(log.kinds()[event_count..], [EventKind::IdentityCopied; 2]);
 }
 
 #[test]
@@ -191,8 +197,8 @@ fn the_newest_certificates_are_kept() {
 fn a_repeat_of_redeeming_records_the_new_certificate() {
     let (mut log, id) = Log::with_node();
     let again = certificate(1, 99, 30 * HOUR);
-    let answer = log.apply(redeem_with(1, Labels::new(), again.clone()));
-    assert!(matches!(answer, Outcome::Redeemed { first: false, .. }));
+    let outcome = log.apply(redeem_with(1, Labels::new(), again.clone()));
+    assert!(matches!(outcome, Outcome::Redeemed { first: false, .. }));
     assert_eq!(log.state.node(id).unwrap().certificates, [again]);
 }
 
@@ -225,7 +231,7 @@ fn certificates_of_a_bad_shape_are_refused() {
 }
 
 #[test]
-fn a_node_begins_as_it_was_asked_for() {
+fn a_new_node_has_the_requested_name_and_profile() {
     let mut log = Log::new();
     log.token(1, 9);
     let mut command = redeem(1, 1);

@@ -17,7 +17,7 @@ pub(super) fn fast(log: &mut Log, command: Command) -> Outcome {
 }
 
 #[test]
-fn old_tokens_make_room_when_it_is_needed_and_not_before() {
+fn old_tokens_are_dropped_only_near_the_limit() {
     let mut log = Log::new();
     let create = |number, log: &Log| Token::new(number, log.now + HOUR).create();
     for number in 0..TOKENS_MAX as u64 {
@@ -39,7 +39,7 @@ fn old_tokens_make_room_when_it_is_needed_and_not_before() {
 }
 
 #[test]
-fn few_tokens_are_kept_however_old() {
+fn old_tokens_are_kept_while_there_are_few() {
     let mut log = Log::new();
     log.token(1, 1);
     log.now += 1_000 * HOUR;
@@ -159,7 +159,7 @@ fn forced_and_chosen_labels_have_one_limit_together() {
 }
 
 #[test]
-fn one_command_changes_so_many_nodes_at_most() {
+fn transitions_per_command_have_a_limit() {
     let (mut log, id) = Log::with_node();
     let item = transition(id, 9, Liveness::Ready, Reason::SessionOpened);
     let items = vec![item.clone(); TRANSITIONS_MAX];
@@ -170,7 +170,7 @@ fn one_command_changes_so_many_nodes_at_most() {
 }
 
 #[test]
-fn remembered_keys_are_forgotten_little_by_little_and_free_at_once() {
+fn expired_keys_are_forgotten_gradually_but_are_free_immediately() {
     let mut log = Log::new();
     log.token(1, 1_000);
     for key in 0..500 {

@@ -10,7 +10,7 @@ use EventKind::{Enrolled, Joined, Left, Recovered, Suspect, TokenCreated, Unreac
 use Reason::{ConnectionLost, LeaseExpired, Leaving, NotReconnected, SessionOpened};
 
 #[test]
-fn the_events_of_a_life() {
+fn each_liveness_change_records_its_event() {
     let (mut log, id) = Log::with_node();
     log.shift(id, Liveness::Ready, SessionOpened, 11);
     log.shift(id, Liveness::Suspect, ConnectionLost, 0);
@@ -24,7 +24,7 @@ fn the_events_of_a_life() {
     // It stopped on purpose, and came back; first as the same process.
     log.shift(id, Liveness::Left, Leaving, 0);
     log.shift(id, Liveness::Ready, SessionOpened, 12);
-    let told = [
+    let expected = [
         Joined,
         Suspect,
         Recovered,
@@ -36,27 +36,27 @@ fn the_events_of_a_life() {
         Left,
         Joined,
     ];
-    assert_eq!(log.kinds(), [&[TokenCreated, Enrolled], &told[..]].concat());
+    assert_eq!(log.kinds(), [&[TokenCreated, Enrolled], &expected[..]].concat());
     let revisions: Vec<u64> = log.events().iter().map(|event| event.revision).collect();
     assert_eq!(revisions, (1..=12).collect::<Vec<_>>());
 }
 
 #[test]
-fn what_does_not_change_is_not_told() {
+fn unchanged_liveness_records_no_event() {
     let (mut log, id) = Log::with_node();
-    let told = log.kinds().len();
+    let event_count = log.kinds().len();
     log.shift(id, Liveness::Suspect, Reason::Enrolled, 0);
     log.now = 2_000;
     log.shift(id, Liveness::Suspect, NotReconnected, 0);
-    assert_eq!(log.kinds().len(), told);
+    assert_eq!(log.kinds().len(), event_count);
     assert_eq!(log.state.node(id).unwrap().since_ms, UnixMs(1_000), "it did not change then");
     log.shift(id, Liveness::Ready, SessionOpened, 11);
     log.shift(id, Liveness::Ready, SessionOpened, 11);
-    assert_eq!(log.kinds()[told..], [Joined]);
+    assert_eq!(log.kinds()[event_count..], [Joined]);
     // A new process on a Ready node causes an event, and so does a return that was too short to be
     // recorded.
     log.shift(id, Liveness::Ready, SessionOpened, 12);
-    assert_eq!(log.kinds()[told..], [Joined, Joined]);
+    assert_eq!(log.kinds()[event_count..], [Joined, Joined]);
     let leave = |epoch, folded| {
         let left = Transition { folded, ..transition(id, epoch, Liveness::Left, Leaving) };
         Command::Transition { items: vec![left] }
@@ -65,12 +65,12 @@ fn what_does_not_change_is_not_told() {
         let epoch = log.state.node(id).unwrap().epoch;
         log.apply(leave(epoch, folded));
     }
-    assert_eq!(log.kinds()[told..], [Joined, Joined, Left, Left]);
+    assert_eq!(log.kinds()[event_count..], [Joined, Joined, Left, Left]);
     assert_eq!(log.events().last().unwrap().folded, 1);
 }
 
 #[test]
-fn a_first_session_is_joining_whatever_came_before() {
+fn a_first_session_always_records_a_joined_event() {
     let (mut log, id) = Log::with_node();
     log.shift(id, Liveness::Ready, SessionOpened, 0);
     assert_eq!(log.kinds().last(), Some(&Joined));
@@ -81,17 +81,17 @@ fn a_first_session_is_joining_whatever_came_before() {
 }
 
 #[test]
-fn a_decision_on_another_state_does_nothing() {
+fn a_transition_for_another_epoch_does_nothing() {
     let (mut log, id) = Log::with_node();
     log.shift(id, Liveness::Ready, SessionOpened, 11);
-    let (before, told) = (log.state.node(id).unwrap().clone(), log.kinds());
+    let (before, kinds) = (log.state.node(id).unwrap().clone(), log.kinds());
     let expire = |epoch| transition(id, epoch, Liveness::Unreachable, LeaseExpired);
     let unknown = transition(id + 1, 0, Liveness::Ready, SessionOpened);
     let items = vec![expire(0), expire(2), expire(u64::MAX), unknown];
     let outcome = log.apply(Command::Transition { items });
     assert_eq!(outcome, Outcome::Transitioned { epochs: vec![None; 4] });
     assert_eq!(log.state.node(id).unwrap(), &before);
-    assert_eq!(log.kinds(), told);
+    assert_eq!(log.kinds(), kinds);
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn an_event_carries_time_name_reason_and_a_bounded_detail() {
 }
 
 #[test]
-fn draining_is_switched_once() {
+fn repeated_drains_and_undrains_record_one_event_each() {
     let (mut log, id) = Log::with_node();
     let drain = |draining| Command::SetDraining {
         node_id: id,
@@ -175,7 +175,7 @@ fn draining_is_switched_once() {
 }
 
 #[test]
-fn removal_is_told_with_the_name_and_happens_once() {
+fn removal_records_the_node_name_and_cannot_be_repeated() {
     let (mut log, id) = Log::with_node();
     let remove = || Command::RemoveNode { node_id: id, force: false };
     assert_eq!(log.apply(remove()), Outcome::Done);
@@ -189,7 +189,7 @@ fn removal_is_told_with_the_name_and_happens_once() {
 }
 
 #[test]
-fn a_held_expiry_is_told() {
+fn a_held_expiry_records_an_event() {
     let mut log = Log::new();
     assert_eq!(log.apply(Command::HoldExpiry { due: 40, leases: 100 }), Outcome::Done);
     let event = log.events().pop().unwrap();
@@ -198,7 +198,7 @@ fn a_held_expiry_is_told() {
 }
 
 #[test]
-fn how_a_connection_ended_is_recorded_from_the_level_that_knows_it() {
+fn closed_by_peer_is_recorded_from_level_6_on() {
     for level in [5, 6] {
         let mut log = Log::at_level(level);
         log.token(1, 100);

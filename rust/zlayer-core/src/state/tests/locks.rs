@@ -26,7 +26,7 @@ fn fence(log: &mut Log, command: Command) -> u64 {
 }
 
 #[test]
-fn one_holds_it_and_the_next_has_a_greater_fence() {
+fn a_lock_has_one_holder_and_the_next_gets_a_greater_fence() {
     let mut log = Log::new();
     let first = fence(&mut log, acquire("a", 1));
     assert_eq!(fence(&mut log, acquire("a", 1)), first, "a retry");
@@ -49,7 +49,7 @@ fn one_holds_it_and_the_next_has_a_greater_fence() {
 }
 
 #[test]
-fn what_is_out_of_its_range_is_named() {
+fn an_invalid_field_is_named_in_the_refusal() {
     let mut log = Log::new();
     let change = |change: &dyn Fn(&mut String, &mut String, &mut String, &mut u64)| {
         let mut command = acquire("a", 1);
@@ -80,13 +80,13 @@ fn queue(name: &str, holder: u64) -> Command {
 }
 
 /// The holder and the waiters of a lock, by their fences.
-fn line(log: &Log, name: &str) -> Vec<u64> {
+fn holder_and_waiters(log: &Log, name: &str) -> Vec<u64> {
     let fences = |lock: &LockRecord| lock.leases().map(|(fence, _)| fence).collect();
     log.state.lock(name).map(fences).unwrap_or_default()
 }
 
 #[test]
-fn who_asks_first_is_served_first_under_the_fence_of_the_asking() {
+fn waiters_are_served_in_order_and_keep_the_fence_of_their_request() {
     let mut log = Log::at_level(3);
     let first = fence(&mut log, queue("a", 1));
     let mut waiting = Vec::new();
@@ -98,13 +98,13 @@ fn who_asks_first_is_served_first_under_the_fence_of_the_asking() {
         assert_eq!(log.apply(queue("a", holder)), Outcome::Queued { fence, ahead }, "a retry");
         waiting.push(fence);
     }
-    assert_eq!(line(&log, "a"), [first, waiting[0], waiting[1], waiting[2]]);
+    assert_eq!(holder_and_waiters(&log, "a"), [first, waiting[0], waiting[1], waiting[2]]);
     // A request that does not queue is still refused, and a waiter that gives up leaves the queue.
     assert!(matches!(log.refused(acquire("a", 5)), Refusal::LockHeld { .. }));
     assert_eq!(log.apply(release("a", waiting[1])), Outcome::Released { count: 1 });
     assert_eq!(log.apply(release("a", waiting[1])), Outcome::Released { count: 0 });
     assert_eq!(log.apply(release("a", first)), Outcome::Released { count: 1 });
-    assert_eq!(line(&log, "a"), [waiting[0], waiting[2]]);
+    assert_eq!(holder_and_waiters(&log, "a"), [waiting[0], waiting[2]]);
     assert_eq!(fence(&mut log, queue("a", 2)), waiting[0], "the holder hears the same fence");
     // The queue survives a snapshot.
     let image = serde_json::to_vec(&log.state).unwrap();

@@ -50,7 +50,7 @@ fn a_node_that_two_machines_claim_is_disputed_until_one_is_chosen() {
 }
 
 #[test]
-fn a_return_takes_one_use_of_a_valid_token() {
+fn readmission_takes_one_use_of_a_valid_token() {
     let (mut log, node_id) = claimed();
     let readmit = |token, old, new| Command::Readmit {
         jti: jti(token),

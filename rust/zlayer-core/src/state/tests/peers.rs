@@ -10,7 +10,7 @@ fn join(id: NodeId, name: &str, labels: Labels) -> Command {
 }
 
 #[test]
-fn a_peer_is_a_node_with_a_life_of_its_own() {
+fn a_peer_is_a_node_with_its_own_liveness_and_labels() {
     let mut log = Log::new();
     assert_eq!(log.apply(join(2, "b", Labels::new())), Outcome::Done);
     assert_eq!(log.apply(join(2, "b", Labels::new())), Outcome::Done, "again");
@@ -31,7 +31,7 @@ fn a_peer_is_a_node_with_a_life_of_its_own() {
 }
 
 #[test]
-fn one_that_was_removed_does_not_come_back() {
+fn a_removed_peer_cannot_rejoin() {
     let mut log = Log::new();
     log.apply(join(2, "b", Labels::new()));
     assert_eq!(log.apply(Command::RemoveNode { node_id: 2, force: false }), Outcome::Done);
@@ -57,7 +57,7 @@ fn declare(nodes: &[(NodeId, &Labels)]) -> Command {
 }
 
 #[test]
-fn declared_nodes_are_those_of_the_list() {
+fn declared_nodes_match_the_list() {
     let mut log = log();
     let (none, zone) = (Labels::new(), labels(&[("zone", "x")]));
     assert_eq!(log.apply(declare(&[(1, &none), (2, &none), (3, &none)])), Outcome::Done);
@@ -75,15 +75,15 @@ fn declared_nodes_are_those_of_the_list() {
 }
 
 #[test]
-fn the_same_view_has_the_same_leader() {
+fn nodes_with_the_same_view_choose_the_same_leader() {
     let mut log = log();
     let none = Labels::new();
     log.apply(declare(&[(1, &none), (2, &none), (3, &none)]));
-    for own in 1..=3 {
-        assert_eq!(log.state.lowest_alive(own), 1);
+    for own_id in 1..=3 {
+        assert_eq!(log.state.lowest_alive(own_id), 1);
     }
     log.shift(1, Liveness::Unreachable, Reason::LeaseExpired, 0);
-    assert_eq!([1, 2, 3].map(|own| log.state.lowest_alive(own)), [1, 2, 2], "own is alive");
+    assert_eq!([1, 2, 3].map(|own_id| log.state.lowest_alive(own_id)), [1, 2, 2], "own is alive");
     log.shift(2, Liveness::Left, Reason::Leaving, 0);
     assert_eq!(log.state.lowest_alive(3), 3);
     log.shift(1, Liveness::Ready, Reason::SessionOpened, 0);

@@ -94,7 +94,7 @@ fn history() -> impl Strategy<Value = Vec<Entry>> {
 
 /// A model of the outcomes so far, maintained independently of the state.
 #[derive(Default)]
-struct Witness {
+struct Model {
     /// For each token: the keys that it admitted, and its limit of uses.
     admitted: BTreeMap<String, (BTreeMap<String, NodeId>, u32)>,
     ids: BTreeSet<NodeId>,
@@ -102,8 +102,8 @@ struct Witness {
     epochs: BTreeMap<NodeId, u64>,
 }
 
-impl Witness {
-    fn note(&mut self, command: &Command, outcome: &Outcome) {
+impl Model {
+    fn record(&mut self, command: &Command, outcome: &Outcome) {
         match (command, outcome) {
             (Command::CreateToken { jti, uses_max, .. }, Outcome::Done) => {
                 let before = self.admitted.insert(jti.clone(), (BTreeMap::new(), *uses_max));
@@ -155,14 +155,14 @@ proptest! {
     #[test]
     fn promises_hold_over_any_history(history in history()) {
         let mut log = Log::new();
-        let mut witness = Witness::default();
+        let mut model = Model::default();
         let mut revision = 0;
         for (entry, index) in history.iter().zip(1..) {
             let stamp = log.state.stamp();
             let outcome = log.state.apply(index, entry);
             log.state.check_invariants();
-            witness.note(&entry.command, &outcome);
-            witness.check(&log.state);
+            model.record(&entry.command, &outcome);
+            model.check(&log.state);
             prop_assert!(log.state.stamp() >= stamp.max(entry.stamp_ms));
             prop_assert!(log.state.revision() >= revision);
             if matches!(outcome, Outcome::Refused { .. }) {

@@ -36,7 +36,7 @@ fn full() -> Log {
 }
 
 #[test]
-fn a_snapshot_holds_all_of_it() {
+fn a_snapshot_holds_every_kind_of_record() {
     let log = full();
     let json = serde_json::to_string(&log.state).unwrap();
     let read: State = serde_json::from_str(&json).unwrap();
@@ -49,7 +49,7 @@ fn a_snapshot_holds_all_of_it() {
 }
 
 #[test]
-fn another_cluster_knows_what_was_and_trusts_nothing_of_it() {
+fn a_restore_into_a_new_cluster_keeps_data_but_drops_tokens_locks_and_servers() {
     let before = full();
     let hash = before.state.hash();
     let mut log =
@@ -82,7 +82,7 @@ fn another_cluster_knows_what_was_and_trusts_nothing_of_it() {
 }
 
 #[test]
-fn a_restored_state_has_no_time_of_the_future() {
+fn a_restored_state_has_no_future_timestamps() {
     let mut poisoned = Log::new();
     poisoned.token(1, 1);
     poisoned.now += 75 * 365 * 24 * HOUR;
@@ -107,7 +107,7 @@ fn resume(log: Log) -> Log {
 }
 
 /// Have the only server announce its feature levels, and activate the newest one.
-fn speak_newest(log: &mut Log) {
+fn activate_newest_level(log: &mut Log) {
     let (raft_addr, api_addr) = ("a:1".to_owned(), "a:2".to_owned());
     let levels = Some(LevelRange::OWN);
     log.apply(Command::NoteServer { id: 1, raft_addr, api_addr, levels });
@@ -115,7 +115,7 @@ fn speak_newest(log: &mut Log) {
 }
 
 #[test]
-fn the_same_cluster_goes_on_and_gives_nothing_out_twice() {
+fn a_resumed_cluster_reuses_no_id_fence_or_revision() {
     let mut before = full();
     let (raft_addr, api_addr) = ("b:1".to_owned(), "b:2".to_owned());
     let levels = Some(LevelRange::OWN);
@@ -127,7 +127,7 @@ fn the_same_cluster_goes_on_and_gives_nothing_out_twice() {
         ttl_ms: 9_000,
         queue: number == 8,
     };
-    speak_newest(&mut before);
+    activate_newest_level(&mut before);
     assert!(matches!(before.apply(acquire(8)), Outcome::Queued { .. }));
     let (index, revision) = (before.index, before.state.revision());
     let mut log = resume(before.clone());
@@ -162,7 +162,7 @@ fn the_same_cluster_goes_on_and_gives_nothing_out_twice() {
 #[test]
 fn no_server_gets_the_id_of_one_that_joined_after_the_backup() {
     let mut log = full();
-    speak_newest(&mut log);
+    activate_newest_level(&mut log);
     let mut log = resume(log);
     server_token(&mut log, 7, 9);
     assert_eq!(log.refused(join(7, 70, 2)), Refusal::ServerIdTaken { id: 2 });
@@ -173,7 +173,7 @@ fn no_server_gets_the_id_of_one_that_joined_after_the_backup() {
 }
 
 #[test]
-fn only_a_member_goes_on_alone() {
+fn only_a_member_can_resume_the_cluster() {
     let mut log = full();
     let state = log.state.clone();
     assert_eq!(state.resumed(3, UnixMs(log.now)).unwrap_err(), Refusal::ServerNotFound { id: 3 });
@@ -185,7 +185,7 @@ fn only_a_member_goes_on_alone() {
 #[test]
 fn a_certificate_that_is_newer_than_the_backup_is_renewed() {
     let mut log = full();
-    speak_newest(&mut log);
+    activate_newest_level(&mut log);
     let mut log = resume(log);
     // The first certificates end after 24 hours.
     let lasting = |key, hours| certificate(key, key, hours * HOUR);

@@ -81,7 +81,7 @@ fn a_new_value_does_not_resume_a_paused_update() {
 }
 
 #[test]
-fn what_would_leave_a_service_without_its_secret_is_refused() {
+fn changes_that_would_leave_a_service_without_its_secret_are_refused() {
     let refusal = |outcome| match outcome {
         Outcome::Refused { refusal } => refusal,
         other => panic!("{other:?}"),
@@ -101,7 +101,7 @@ fn what_would_leave_a_service_without_its_secret_is_refused() {
 }
 
 #[test]
-fn without_a_vote_a_new_value_is_copied_with_the_versions_that_it_made() {
+fn in_static_mode_a_new_value_is_copied_with_the_versions_that_it_created() {
     let (mut leader, mut other) = (Log::at_level(4), Log::at_level(4));
     let mut decide = |make: &dyn Fn(&Log) -> Command| {
         let command = Box::new(make(&leader));
@@ -132,7 +132,10 @@ fn a_worker_gets_the_certificates_of_the_next_version_and_none_of_its_other_secr
         log.apply(change(&log, Some(verb), ServiceStep { start, ..ServiceStep::default() }));
         assert_eq!(log.apply(put(2, true)), written(2, true, &["web"]));
         let next = log.state.successor_with_secret(1_000, 1, "db");
-        assert_eq!(next.map(|one| one.secrets["db"].clone()), is_certificate.then(|| id(2)));
+        assert_eq!(
+            next.map(|version| version.secrets["db"].clone()),
+            is_certificate.then(|| id(2))
+        );
         assert!(log.state.successor_with_secret(1_000, 1, "other").is_none());
     }
 }

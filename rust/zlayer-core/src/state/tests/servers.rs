@@ -38,7 +38,7 @@ fn note(id: NodeId) -> Command {
 }
 
 #[test]
-fn each_key_gets_an_id_once_and_ids_are_for_good() {
+fn each_key_gets_one_id_and_ids_are_never_reused() {
     let mut log = Log::new();
     server_token(&mut log, 1, 3);
     assert_eq!(log.apply(note(1)), Outcome::Done);
@@ -56,8 +56,8 @@ fn each_key_gets_an_id_once_and_ids_are_for_good() {
     assert_eq!(log.refused(join(1, 9, 0)), used_up);
     assert_eq!(log.refused(Command::RemoveServer { id: 9 }), Refusal::ServerNotFound { id: 9 });
     let kinds: Vec<_> = log.kinds().into_iter().skip(1).collect();
-    let (came, went) = (EventKind::ServerJoined, EventKind::ServerRemoved);
-    assert_eq!(kinds, [came, came, came, went, came]);
+    let (added, removed) = (EventKind::ServerJoined, EventKind::ServerRemoved);
+    assert_eq!(kinds, [added, added, added, removed, added]);
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn a_token_is_for_one_role() {
 }
 
 #[test]
-fn addresses_follow_and_what_is_none_is_refused() {
+fn addresses_are_updated_and_invalid_ones_are_refused() {
     let mut log = Log::new();
     server_token(&mut log, 1, 9);
     joined(&mut log, join(1, 5, 0));
@@ -110,7 +110,7 @@ fn addresses_follow_and_what_is_none_is_refused() {
 }
 
 #[test]
-fn workers_reach_a_server_where_it_said_last() {
+fn a_server_keeps_the_worker_address_that_it_announced_last() {
     let mut log = Log::new();
     let note_worker = |id, addr: &str| Command::NoteWorkerAddress { id, worker_addr: addr.into() };
     assert_eq!(log.refused(note_worker(1, "a:3670")), Refusal::ServerNotFound { id: 1 });

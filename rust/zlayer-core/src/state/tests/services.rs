@@ -62,7 +62,7 @@ fn one_entry_declares_a_service_and_places_it() {
         (revision, 2, "ada")
     );
     assert_eq!(
-        service.replicas().map(|(slot, r)| (slot, r.fence)).collect::<Vec<_>>(),
+        service.replicas().map(|(slot, replica)| (slot, replica.fence)).collect::<Vec<_>>(),
         [(0, 1), (1, 2)]
     );
     assert_eq!(log.kinds()[3..], [EventKind::ServiceChanged, EventKind::ReplicasChanged]);
@@ -135,7 +135,7 @@ fn replicas_of_a_lost_node_are_not_given_up_once_it_is_back() {
 }
 
 #[test]
-fn what_can_not_be_is_refused_whole() {
+fn an_invalid_change_is_refused_as_a_whole() {
     let mut log = log();
     let verb = Some(ServiceVerb::Scale { replicas: 5 });
     let not_found = Refusal::ServiceNotFound { name: "web".into() };
@@ -226,7 +226,7 @@ fn a_node_is_cordoned_and_labelled_by_operators() {
 }
 
 #[test]
-fn a_drain_keeps_who_wants_it_and_why() {
+fn a_drain_records_its_actor_and_reason() {
     let mut log = log();
     let drain = |reason: &str, force| {
         let (node_id, reason) = (1_000, reason.to_owned());
@@ -246,9 +246,9 @@ fn a_drain_keeps_who_wants_it_and_why() {
     {
         assert_eq!(log.apply(drain(reason, force)), Outcome::Done);
     }
-    let told: Vec<_> =
+    let details: Vec<_> =
         log.events().split_off(events).into_iter().map(|event| event.detail).collect();
-    assert_eq!(told, ["disk", "at once: disk", "fan"]);
+    assert_eq!(details, ["disk", "at once: disk", "fan"]);
     let kept = log.state.node(1_000).unwrap().drain.clone().unwrap();
     assert_eq!((kept.by.as_str(), kept.reason.as_str(), kept.force), ("ada", "fan", true));
     log.refused(drain("two\nlines", false));
@@ -280,7 +280,8 @@ fn the_last_replica_of_each_slot_is_remembered() {
     }
     written(log.apply(change(revision, None, step(&[2], Vec::new()))));
     let service = log.state.service("web").unwrap();
-    let former: Vec<_> = service.former.iter().map(|one| (one.slot, one.fence, one.node)).collect();
+    let former: Vec<_> =
+        service.former.iter().map(|replica| (replica.slot, replica.fence, replica.node)).collect();
     assert_eq!(former, [(0, 3, 1_001), (1, 2, 1_001)]);
 }
 
@@ -293,7 +294,10 @@ fn a_restored_backup_has_its_replicas_on_the_lost_workers() {
     state.check_invariants();
     let service = state.service("web").unwrap();
     assert_eq!((service.wanted, service.last_node(0)), (3, Some(1_000)));
-    assert_eq!(service.replicas().map(|(_, r)| r.fence).collect::<Vec<_>>(), [RESUME_MARGIN + 2]);
+    assert_eq!(
+        service.replicas().map(|(_, replica)| replica.fence).collect::<Vec<_>>(),
+        [RESUME_MARGIN + 2]
+    );
 }
 
 #[test]
@@ -308,7 +312,8 @@ fn a_resumed_cluster_starts_its_replicas_once_more_where_they_are() {
     let state = log.state.resumed(1, UnixMs(log.now)).unwrap();
     state.check_invariants();
     let service = state.service("web").unwrap();
-    let replicas: Vec<_> = service.replicas().map(|(slot, r)| (slot, r.grant.node)).collect();
+    let replicas: Vec<_> =
+        service.replicas().map(|(slot, replica)| (slot, replica.grant.node)).collect();
     assert_eq!(replicas, [(0, 1_000)]);
     for node in [1_000, 1_001] {
         let assigned = state.assignments(node).unwrap();

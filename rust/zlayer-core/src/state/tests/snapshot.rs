@@ -34,7 +34,7 @@ fn image(log: &Log) -> Value {
 }
 
 #[test]
-fn a_state_comes_back_as_it_was() {
+fn a_snapshot_round_trip_preserves_the_state() {
     let mut log = full();
     let mut copy: State =
         serde_json::from_str(&serde_json::to_string(&log.state).unwrap()).unwrap();
@@ -54,13 +54,13 @@ fn a_state_comes_back_as_it_was() {
 }
 
 #[test]
-fn what_is_no_state_is_refused() {
+fn an_inconsistent_snapshot_is_refused() {
     let good = image(&full());
-    let refused = |change: &dyn Fn(&mut Value), why: &str| {
+    let refused = |change: &dyn Fn(&mut Value), message: &str| {
         let mut image = good.clone();
         change(&mut image);
         let error = serde_json::from_value::<State>(image).unwrap_err().to_string();
-        assert!(error.contains(why), "{error}");
+        assert!(error.contains(message), "{error}");
     };
     refused(&|image| image["next_node_id"] = json!(1_001), "never issued");
     refused(

@@ -31,15 +31,15 @@ impl State {
         &'a self,
         app: &'a ApplicationRecord,
     ) -> impl Iterator<Item = &'a Arc<ServiceRecord>> {
-        let all = app.members.values().filter_map(|id| self.service_by_id(*id));
-        all.filter(|member| member.intent != Intent::Remove)
+        let members = app.members.values().filter_map(|id| self.service_by_id(*id));
+        members.filter(|member| member.intent != Intent::Remove)
     }
 
     /// Return the application that a service or job belongs to.
     pub fn application_of(&self, service: &ServiceRecord) -> Option<&ApplicationRecord> {
         let name = local_name(&service.name);
-        let mut all = self.applications.values().map(Arc::as_ref);
-        all.find(|app| app.members.get(name) == Some(&service.id))
+        let mut apps = self.applications.values().map(Arc::as_ref);
+        apps.find(|app| app.members.get(name) == Some(&service.id))
     }
 
     /// Reject a service or job that belongs to another application.
@@ -49,13 +49,13 @@ impl State {
         app: &str,
     ) -> Result<(), Refusal> {
         self.application_of(service).filter(|other| other.name != app).map_or(Ok(()), |other| {
-            let why = format!(
+            let reason = format!(
                 "{} belongs to application {}: give each application a project of its own, rename it, or remove it there first; see {}",
                 local_name(&service.name),
                 local_name(&other.name),
                 Advice::new(AdviceVerb::AppStatus, &other.name)
             );
-            Err(rules::invalid("name", why))
+            Err(rules::invalid("name", reason))
         })
     }
 
@@ -79,13 +79,13 @@ impl State {
         };
         let rolling = app.newest().filter(|newest| newest.state == ReleaseState::Rolling);
         rolling.filter(|_| app.before.contains_key(name)).map_or(Ok(()), |release| {
-            let why = format!(
+            let reason = format!(
                 "release {} of application {} is changing {name}: wait for it, roll it back, or make another release; see {}",
                 release.number,
                 local_name(&app.name),
                 Advice::new(AdviceVerb::AppStatus, &app.name)
             );
-            Err(rules::invalid("name", why))
+            Err(rules::invalid("name", reason))
         })
     }
 
@@ -106,7 +106,7 @@ impl State {
             carried.map(|()| service).map_err(|error| refusal(&name, error))
         };
         let mut service = match self.service(&name) {
-            Some(known) => carry_out(ServiceRecord::clone(known), &verb)?,
+            Some(existing) => carry_out(ServiceRecord::clone(existing), &verb)?,
             None => self.new_service(&name, Some(&verb), actor)?,
         };
         if let Some(then) = part.then.clone() {
@@ -130,10 +130,10 @@ impl State {
         replicas: Option<u32>,
         actor: &str,
     ) -> Result<ServiceRecord, Refusal> {
-        let (known, refused) = (self.service(name), |error| refusal(name, error));
+        let (existing, refused) = (self.service(name), |error| refusal(name, error));
         let verb = ServiceVerb::Apply { replicas, spec: Box::new(spec.clone()) };
-        let mut service = if let Some(known) = known {
-            let mut service = ServiceRecord::clone(known);
+        let mut service = if let Some(existing) = existing {
+            let mut service = ServiceRecord::clone(existing);
             service.return_to_spec(spec, replicas, self.now, actor).map_err(refused)?;
             service
         } else {
@@ -147,9 +147,9 @@ impl State {
             service
         };
         let target = service.rollout.target();
-        if known.is_none_or(|known| known.spec(known.rollout.target()) != Ok(spec)) {
-            if let Some(why) = self.outdated(&service, target) {
-                return Err(rules::invalid("project", format!("{why}: apply its file again")));
+        if existing.is_none_or(|existing| existing.spec(existing.rollout.target()) != Ok(spec)) {
+            if let Some(reason) = self.outdated(&service, target) {
+                return Err(rules::invalid("project", format!("{reason}: apply its file again")));
             }
             self.check_secrets_of(&service, &ServiceVerb::Restart)?;
             self.check_volumes_of(&service, &verb)?;
@@ -158,9 +158,10 @@ impl State {
         }
         // A version whose replicas survived the release is still pinned to the secret values that
         // they started with.
-        let mut pinned = service.versions.get(&target).into_iter().flat_map(|one| &one.secrets);
-        let is_behind =
-            pinned.any(|(secret, id)| self.secret(secret).is_some_and(|now| now.value.id != *id));
+        let mut pinned =
+            service.versions.get(&target).into_iter().flat_map(|version| &version.secrets);
+        let is_behind = pinned
+            .any(|(secret, id)| self.secret(secret).is_some_and(|current| current.value.id != *id));
         if is_behind && self.outdated(&service, target).is_none() {
             let owner = service.target_owner();
             service.carry_out(&ServiceVerb::Restart, self.now, &owner).map_err(refused)?;
@@ -170,9 +171,13 @@ impl State {
 
     /// Roll a version out again when it gets its first replicas, because a rollout without replicas
     /// proves nothing. The rollout has no fallback version: its failure undoes the whole release.
-    pub(super) fn prove_first_replicas(&self, known: &ServiceRecord, service: &mut ServiceRecord) {
+    pub(super) fn prove_first_replicas(
+        &self,
+        existing: &ServiceRecord,
+        service: &mut ServiceRecord,
+    ) {
         if self.feature_level >= FIRST_REPLICAS_LEVEL
-            && !known.wants_replicas()
+            && !existing.wants_replicas()
             && service.wants_replicas()
             && service.waiting.is_none()
             && !matches!(service.rollout.phase, Phase::Rolling | Phase::RollingBack)
@@ -183,20 +188,22 @@ impl State {
 
     /// Apply `prove_first_replicas` after a request for a single service, if a release is waiting
     /// for that service.
-    pub fn resume_release(&self, known: &ServiceRecord, service: &mut ServiceRecord) {
-        let is_started = !known.wants_replicas() && service.wants_replicas();
-        let app = is_started.then(|| self.application_of(known)).flatten();
-        if app.and_then(|app| app.open()?.part(local_name(&known.name))).is_some_and(Part::decides)
+    pub fn resume_release(&self, existing: &ServiceRecord, service: &mut ServiceRecord) {
+        let is_started = !existing.wants_replicas() && service.wants_replicas();
+        let app = is_started.then(|| self.application_of(existing)).flatten();
+        if app
+            .and_then(|app| app.open()?.part(local_name(&existing.name)))
+            .is_some_and(Part::decides)
         {
-            self.prove_first_replicas(known, service);
+            self.prove_first_replicas(existing, service);
         }
     }
 
     /// Mark a member to be stopped and then removed.
     pub(super) fn remove_member(&mut self, app: &ApplicationRecord, name: &str, detail: &str) {
-        let Some(known) = self.member(app, name) else { return };
-        let mut service = ServiceRecord::clone(known);
-        if service.carry_out(&known.removal(), self.now, "").is_ok() {
+        let Some(existing) = self.member(app, name) else { return };
+        let mut service = ServiceRecord::clone(existing);
+        if service.carry_out(&existing.removal(), self.now, "").is_ok() {
             self.put_member(service, detail);
         }
     }
@@ -208,7 +215,7 @@ impl State {
             return;
         }
         let released = self.pin_secrets(&mut service);
-        self.give_addresses(&mut service);
+        self.allocate_addresses(&mut service);
         service.revision = self.applied_index;
         self.next_service_id = self.next_service_id.max(service.id + 1);
         self.note_assignments(before.as_deref(), &service, &ServiceStep::default(), &[]);
@@ -217,10 +224,10 @@ impl State {
         let detail = format!("{detail}, version {}", service.declared());
         self.record_service_event(EventKind::ServiceChanged, &service.name, &detail);
         if let Some(job) = &service.job {
-            let runs = before.as_ref().and_then(|known| known.job.as_ref());
+            let runs = before.as_ref().and_then(|existing| existing.job.as_ref());
             self.record_run_events(&service.name, runs.unwrap_or(&JobRecord::default()), job);
         }
-        self.note_references(before.as_deref(), Some(&service));
+        self.update_references(before.as_deref(), Some(&service));
         self.service_ids.insert(service.name.clone(), service.id);
         self.services.insert(service.id, Arc::new(service));
         self.drop_unused_values(&released);

@@ -44,17 +44,17 @@ impl State {
         for service in &*released {
             self.check_final_path(service, released, prune)?;
         }
-        for at in 0..released.len() {
-            let Some(known) = self.service(&released[at].name) else { continue };
-            let takers = released.iter().filter(|other| {
-                other.takes_route_of(known) && !self.waits_for(other, &known.name, released)
+        for index in 0..released.len() {
+            let Some(existing) = self.service(&released[index].name) else { continue };
+            let new_owners = released.iter().filter(|other| {
+                other.takes_route_of(existing) && !self.waits_for(other, &existing.name, released)
             });
-            let takers = takers.map(|taker| {
-                let bound = Bound { id: taker.id, number: taker.declared(), is_met: false };
-                (local_name(&taker.name).to_owned(), bound)
+            let new_owners = new_owners.map(|owner| {
+                let bound = Bound { id: owner.id, number: owner.declared(), is_met: false };
+                (local_name(&owner.name).to_owned(), bound)
             });
-            let takers = takers.collect();
-            hold_back(&mut released[at], known, takers);
+            let new_owners = new_owners.collect();
+            hold_back(&mut released[index], existing, new_owners);
         }
         Ok(())
     }
@@ -65,16 +65,16 @@ impl State {
         released: &[ServiceRecord],
         prune: &[String],
     ) -> Result<(), Refusal> {
-        let Some(own) = service.declared_route() else { return Ok(()) };
+        let Some(declared) = service.declared_route() else { return Ok(()) };
         for other in released.iter().filter(|other| other.name != service.name) {
-            other.declared_route().map_or(Ok(()), |route| check_path(own, route, other))?;
+            other.declared_route().map_or(Ok(()), |route| check_path(declared, route, other))?;
         }
         let stays = |other: &ServiceRecord| {
             released.iter().all(|part| part.name != other.name)
                 && prune.iter().all(|name| name != local_name(&other.name))
         };
         for other in self.services.values() {
-            let checked = other.routes().try_for_each(|route| check_path(own, route, other));
+            let checked = other.routes().try_for_each(|route| check_path(declared, route, other));
             if checked.is_err() && stays(other) {
                 return checked;
             }
@@ -84,15 +84,15 @@ impl State {
 
     /// Whether a service of a release waits for the one with this name, directly or through others.
     fn waits_for(&self, service: &ServiceRecord, name: &str, released: &[ServiceRecord]) -> bool {
-        let (mut open, mut seen) = (vec![service], BTreeSet::new());
-        while let Some(next) = open.pop() {
+        let (mut stack, mut seen) = (vec![service], BTreeSet::new());
+        while let Some(next) = stack.pop() {
             let bound = next.waiting.iter().flat_map(|waiting| waiting.needs.bound.keys());
             for need in next.needs_of(next.declared()).iter().chain(bound) {
                 let need = sibling(name, need);
                 let part = released.iter().find(|part| part.name == need);
                 let needed = part.or_else(|| self.service(&need).map(Arc::as_ref));
                 if seen.insert(need) {
-                    open.extend(needed);
+                    stack.extend(needed);
                 }
             }
         }
@@ -101,22 +101,26 @@ impl State {
 }
 
 /// Keep a service at its version in `existing` until the new owners of its route have rolled out.
-fn hold_back(service: &mut ServiceRecord, known: &ServiceRecord, takers: Vec<(String, Bound)>) {
-    if takers.is_empty() {
+fn hold_back(
+    service: &mut ServiceRecord,
+    existing: &ServiceRecord,
+    new_owners: Vec<(String, Bound)>,
+) {
+    if new_owners.is_empty() {
         return;
     }
     if service.waiting.is_none() {
         let version = service.declared();
         service.waiting = Some(Box::new(WaitingVersion { version, needs: Needs::default() }));
-        service.rollout = known.rollout.clone();
+        service.rollout = existing.rollout.clone();
         // Starting the new rollout may have evicted these versions.
-        for number in known.rollout.from.into_iter().chain([known.rollout.to]) {
+        for number in existing.rollout.from.into_iter().chain([existing.rollout.to]) {
             service
                 .versions
-                .extend(known.versions.get(&number).map(|kept| (number, Arc::clone(kept))));
+                .extend(existing.versions.get(&number).map(|kept| (number, Arc::clone(kept))));
         }
     }
     if let Some(waiting) = &mut service.waiting {
-        waiting.needs.bound.extend(takers);
+        waiting.needs.bound.extend(new_owners);
     }
 }
