@@ -1,4 +1,4 @@
-//! Tokens: counted exactly, judged by the stamp, bounding the labels.
+//! Tests of join tokens: counting of uses, expiry by the entry's timestamp, and limits on labels.
 
 use super::super::TOKEN_LIFE_MS_MAX;
 use super::{HOUR, Log, Token, first_certificate, jti, labels, redeem, redeem_with};
@@ -25,7 +25,7 @@ fn each_key_counts_once_and_keeps_its_node() {
     assert_eq!((first, second), (1_000, 1_001));
     let used_up = Refusal::TokenUsedUp { jti: jti(1), uses_max: 2 };
     assert_eq!(log.refused(redeem(1, 3)), used_up);
-    // A node that was admitted already still gets its answer.
+    // A node that was already admitted can still retry.
     assert!(matches!(log.apply(redeem(1, 1)), Outcome::Redeemed { first: false, .. }));
     assert_eq!(
         log.kinds(),
@@ -44,7 +44,7 @@ fn the_stamp_ends_a_token_for_repeats_too() {
     log.now += 1;
     assert_eq!(log.refused(redeem(1, 1)), Refusal::TokenInvalid);
     assert_eq!(log.refused(redeem(1, 3)), Refusal::TokenInvalid);
-    // A clock that steps back revives nothing.
+    // A clock that steps back does not revive the token.
     log.now = 0;
     assert_eq!(log.refused(redeem(1, 1)), Refusal::TokenInvalid);
     assert_eq!(log.refused(redeem(1, 3)), Refusal::TokenInvalid);

@@ -83,7 +83,7 @@ fn all_values_together_have_a_limit() {
         written(&mut log, put(&format!("{number:08}"), &value, None));
     }
     assert!(matches!(log.refused(put("one", "more", None)), Refusal::LimitReached { .. }));
-    // The same size in the place of another is no more.
+    // Replacing a value by one of the same size needs no extra space.
     written(&mut log, put("00000000", &value, None));
     written(&mut log, delete("00000000", None));
     written(&mut log, put("one", "more", None));
@@ -185,7 +185,7 @@ fn changes_are_kept_from_a_revision_on() {
     };
     assert_eq!(since(&log, first), Some(vec![("b".into(), true), ("a".into(), false)]));
     assert_eq!(since(&log, log.index), Some(Vec::new()));
-    // A server that began with a snapshot knows what came after it.
+    // A server that started from a snapshot has only the changes after it.
     let image = serde_json::to_vec(&log.state).unwrap();
     log.state = serde_json::from_slice(&image).unwrap();
     let begin = log.index;
