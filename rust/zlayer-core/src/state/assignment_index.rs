@@ -50,7 +50,7 @@ impl AssignmentIndex {
         self.nodes.iter().map(|(node, assigned)| (*node, assigned.revision())).collect()
     }
 
-    pub(super) fn of(&self, node: NodeId) -> Option<&Arc<NodeAssignments>> {
+    pub(super) fn get(&self, node: NodeId) -> Option<&Arc<NodeAssignments>> {
         self.nodes.get(&node)
     }
 

@@ -124,7 +124,8 @@ impl State {
         for lock in self.locks() {
             locks::check_record(lock).map_err(in_record(|| quoted("lock", &lock.name)))?;
         }
-        if let Some(ended) = self.values.bindings().find(|binding| !self.is_lasting(binding)) {
+        if let Some(ended) = self.values.bindings().find(|binding| !self.is_binding_alive(binding))
+        {
             let reason = format!("a value is bound to {ended:?}, which has ended");
             return Err(ContentsError { record: "the state".to_owned(), why: printable(&reason) });
         }

@@ -34,8 +34,11 @@ impl State {
         self.check_events();
         self.check_services();
         self.check_addresses();
-        assert_eq!(self.secret_references, SecretReferences::of(self.services.values()));
-        assert_eq!(self.secret_totals, SecretTotals::of(self.secrets(), &self.secret_references));
+        assert_eq!(self.secret_references, SecretReferences::from_services(self.services.values()));
+        assert_eq!(
+            self.secret_totals,
+            SecretTotals::from_secrets(self.secrets(), &self.secret_references)
+        );
         assert_eq!(self.sharers, index_sharers(self.services.values()), "users of shared volumes");
         let counted = Ledger::restored(Vec::new(), self.services.values(), self.now);
         assert!(
@@ -143,7 +146,10 @@ impl State {
             assert!(revisions.0 <= revisions.1 && revisions.1 <= revisions.2, "{revisions:?}");
         }
         for binding in self.values.bindings() {
-            assert!(self.is_lasting(binding), "a value is bound to {binding:?}, which has ended");
+            assert!(
+                self.is_binding_alive(binding),
+                "a value is bound to {binding:?}, which has ended"
+            );
         }
         assert!(self.locks.len() <= with_reserve(LOCKS_MAX), "locks: {}", self.locks.len());
         let mut fences = BTreeSet::new();

@@ -113,7 +113,7 @@ impl State {
                 job.lost_up_to = job.last_run.max(job.lost_up_to) + RESUME_MARGIN_RUNS;
             }
         }
-        self.secret_references = SecretReferences::of(self.services.values());
+        self.secret_references = SecretReferences::from_services(self.services.values());
         self.network_users = super::address_book::network_users(self.services.values());
         self.count_secrets();
         self.ledger = self.ledger.resumed(self.services.values(), self.now, now);

@@ -12,13 +12,15 @@ use crate::state::shared_map::SharedMap;
 pub(super) struct SecretReferences(SharedMap<String, usize>);
 
 /// Return the qualified secret name of each reference in a service's versions.
-pub(super) fn named_by(service: &ServiceRecord) -> impl Iterator<Item = String> {
+pub(super) fn referenced_secrets(service: &ServiceRecord) -> impl Iterator<Item = String> {
     let uses = service.versions.values().flat_map(|version| version.spec.secret_uses());
     uses.map(|used| sibling(&service.name, used.secret))
 }
 
 impl SecretReferences {
-    pub(super) fn of<'a>(services: impl Iterator<Item = &'a Arc<ServiceRecord>>) -> Self {
+    pub(super) fn from_services<'a>(
+        services: impl Iterator<Item = &'a Arc<ServiceRecord>>,
+    ) -> Self {
         let mut references = Self::default();
         for service in services {
             references.replace(None, Some(service));
@@ -37,11 +39,11 @@ impl SecretReferences {
         before: Option<&ServiceRecord>,
         after: Option<&ServiceRecord>,
     ) {
-        for name in after.into_iter().flat_map(named_by) {
+        for name in after.into_iter().flat_map(referenced_secrets) {
             let count = self.0.get(&name).copied().unwrap_or(0);
             self.0.insert(name, count + 1);
         }
-        for name in before.into_iter().flat_map(named_by) {
+        for name in before.into_iter().flat_map(referenced_secrets) {
             match self.0.get_mut(&name) {
                 Some(count) if *count > 1 => *count -= 1,
                 _ => _ = self.0.remove(&name),

@@ -20,7 +20,7 @@ pub(super) fn sealed_bytes(secret: &SecretRecord) -> usize {
 }
 
 impl SecretTotals {
-    pub(super) fn of<'a>(
+    pub(super) fn from_secrets<'a>(
         secrets: impl Iterator<Item = &'a SecretRecord>,
         references: &SecretReferences,
     ) -> Self {

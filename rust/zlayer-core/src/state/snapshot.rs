@@ -380,7 +380,9 @@ impl TryFrom<StateSnapshot> for State {
             feature_level: snapshot.feature_level,
             feature_level_held: snapshot.feature_level_held,
             ledger: Ledger::restored(snapshot.usage, services.values(), snapshot.now_ms),
-            secret_references: super::secret_references::SecretReferences::of(services.values()),
+            secret_references: super::secret_references::SecretReferences::from_services(
+                services.values(),
+            ),
             secret_totals: super::secret_totals::SecretTotals::default(),
             sharers: super::commands::shared_volumes::index_sharers(services.values()),
             network_users: network_users(services.values()),

@@ -177,7 +177,7 @@ impl State {
                     let is_same = existing.is_some()
                         && current_part
                             .is_some_and(|current_part| current_part.replicas == *replicas);
-                    self.returned(&name, spec, replicas.filter(|_| !is_same), actor)?
+                    self.reverted_service(&name, spec, replicas.filter(|_| !is_same), actor)?
                 }
             };
             let spec = service.spec(service.declared()).map_err(|error| refusal(&name, error))?;
@@ -347,7 +347,8 @@ impl State {
                 return Err(rules::invalid("update.on_failure", "it is `hold`"));
             }
             Some(Before { spec, replicas, was_stopped }) => {
-                let mut service = self.returned(&existing.name, spec, *replicas, &release.owner)?;
+                let mut service =
+                    self.reverted_service(&existing.name, spec, *replicas, &release.owner)?;
                 if existing.spec(existing.rollout.target()) != Ok(&**spec) {
                     // Ignore other members that took over this route: they are rolled back too.
                     let verb =

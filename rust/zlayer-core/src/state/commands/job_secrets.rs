@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::service::ServiceRecord;
 use crate::state::control_state::State;
-use crate::state::secret_references::named_by;
+use crate::state::secret_references::referenced_secrets;
 
 /// Time after which a job secret is removed if no job refers to it, in milliseconds. This happens
 /// when a client dies between storing the secret and submitting the job.
@@ -13,7 +13,7 @@ const ABANDONED_MS: u64 = 3_600_000;
 impl State {
     /// Remove the secrets that belonged to a job which has just been removed, and to no other.
     pub(super) fn drop_secrets_of(&mut self, removed: &ServiceRecord) {
-        for name in named_by(removed).collect::<BTreeSet<_>>() {
+        for name in referenced_secrets(removed).collect::<BTreeSet<_>>() {
             if self.secret_totals.unclaimed.contains(&name) {
                 self.adopt_secret(&name, None);
             }

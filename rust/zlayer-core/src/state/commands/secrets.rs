@@ -149,7 +149,7 @@ impl State {
 
     /// Recompute the totals from all secrets.
     pub(in crate::state) fn count_secrets(&mut self) {
-        self.secret_totals = SecretTotals::of(self.secrets(), &self.secret_references);
+        self.secret_totals = SecretTotals::from_secrets(self.secrets(), &self.secret_references);
     }
 
     /// Check that all secrets exist for the version that a verb has made the service's target.
@@ -469,7 +469,7 @@ impl State {
             }
             released.append(&mut self.pin_secrets(&mut service));
             service.revision = self.applied_index;
-            self.note_assignments(Some(&before), &service, &ServiceStep::default(), &[]);
+            self.update_assignments(Some(&before), &service, &ServiceStep::default(), &[]);
             let secret = target(&before).map(stale_secrets).unwrap_or_default().join(", ");
             let detail = format!("secret {secret} changed, version {}", service.rollout.target());
             self.record_event_naming_secret(EventKind::ServiceChanged, &service.name, &detail);

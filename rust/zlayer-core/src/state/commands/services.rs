@@ -21,7 +21,7 @@ use crate::service::{
 };
 use crate::state::control_state::{Applied, State};
 use crate::state::rules;
-use crate::state::secret_references::named_by;
+use crate::state::secret_references::referenced_secrets;
 use crate::state::shared_store::SharedStore;
 use crate::workload::needs::NeedsStep;
 
@@ -73,7 +73,7 @@ impl State {
 
     /// Return a node's assignments; `None` if it has never had any.
     pub fn assignments(&self, node: NodeId) -> Option<&Arc<NodeAssignments>> {
-        self.assignments.of(node)
+        self.assignments.get(node)
     }
 
     /// Return the nodes whose assignments changed after the entry at `index`; `None` if the history
@@ -189,7 +189,7 @@ impl State {
         self.next_service_id = self.next_service_id.max(service.id + 1);
         service.revision = self.applied_index;
         self.digest.fold(&(name, verb, step, &started));
-        self.note_assignments(existing.as_deref(), &service, step, &started);
+        self.update_assignments(existing.as_deref(), &service, step, &started);
         if verb.is_some() || !step.start.is_empty() || !step.forget.is_empty() {
             self.ledger.replace(existing.as_deref(), Some(&service), self.now);
         }
@@ -213,7 +213,7 @@ impl State {
         Ok(Outcome::Written { revision: self.applied_index })
     }
 
-    pub(super) fn note_assignments(
+    pub(super) fn update_assignments(
         &mut self,
         before: Option<&ServiceRecord>,
         after: &ServiceRecord,
@@ -254,7 +254,7 @@ impl State {
             self.record_needs_events(service, &step.needs);
         }
         if !step.moves_nothing() {
-            let stops = Stops::of_step(step);
+            let stops = Stops::from_step(step);
             self.record_replica_changes(before.unwrap_or(service), step.to_string(), stops);
         }
         // The runs of a job have events of their own.
@@ -274,7 +274,7 @@ impl State {
     pub(in crate::state) fn singleton_on(&self, node: NodeId) -> Option<&str> {
         let has_lease = matches!(self.node(node)?.liveness, Liveness::Ready | Liveness::Suspect);
         let mut services =
-            self.assignments.of(node).filter(|_| has_lease)?.items().filter_map(|item| {
+            self.assignments.get(node).filter(|_| has_lease)?.items().filter_map(|item| {
                 let service = self.services.get(&item.service)?;
                 service.spec(item.version).is_ok_and(|spec| spec.singleton).then_some(service)
             });
@@ -284,14 +284,14 @@ impl State {
     /// Forget the replicas of a removed node. The operator who removes it is responsible for
     /// stopping them.
     pub(in crate::state) fn forget_replicas_of(&mut self, node: NodeId) {
-        let Some(assigned) = self.assignments.of(node).cloned() else { return };
+        let Some(assigned) = self.assignments.get(node).cloned() else { return };
         let holds_causes = self.all_hold(STOP_CAUSES_LEVEL);
         for item in assigned.items() {
             let Some(service) = self.services.get_mut(&item.service) else { continue };
             // Removing a version's last replica may drop that version, and with it a reference to a
             // shared volume, a secret or a network.
             let has_references = !service.shared_keys().is_empty()
-                || named_by(service).next().is_some()
+                || referenced_secrets(service).next().is_some()
                 || service.uses_networks();
             let before = has_references.then(|| Arc::clone(service));
             let service = Arc::make_mut(service);

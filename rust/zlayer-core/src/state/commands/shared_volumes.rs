@@ -9,7 +9,7 @@ use crate::service::{
     NewReplica, ServiceRecord, ServiceStep, SlotVolumes, Spec, VolumeNote, shared_key, shared_name,
 };
 use crate::state::control_state::State;
-use crate::state::secret_references::named_by;
+use crate::state::secret_references::referenced_secrets;
 
 impl State {
     /// Return the services and jobs whose replicas may mount the volumes recorded under `key`.
@@ -33,7 +33,7 @@ impl State {
         self.network_users
             .extend(after.filter(|after| after.uses_networks()).map(|after| after.id));
         self.secret_references.replace(before, after);
-        for name in before.into_iter().chain(after).flat_map(named_by) {
+        for name in before.into_iter().chain(after).flat_map(referenced_secrets) {
             if let Some(secret) = self.secrets.get(&name) {
                 self.secret_totals.update_unclaimed(secret, &self.secret_references);
             }

@@ -19,7 +19,7 @@ pub(super) struct Stops(BTreeMap<StopCause, (usize, Vec<u64>)>);
 
 impl Stops {
     /// Return the stops of a step.
-    pub(super) fn of_step(step: &ServiceStep) -> Self {
+    pub(super) fn from_step(step: &ServiceStep) -> Self {
         let mut stops = Self::default();
         step.caused().for_each(|(fence, cause)| stops.add(fence, cause));
         stops

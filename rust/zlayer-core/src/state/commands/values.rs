@@ -103,7 +103,7 @@ impl State {
                 bytes += key.len() + value.0.len();
             }
             if let Some(binding) = binding
-                && !self.is_lasting(binding)
+                && !self.is_binding_alive(binding)
             {
                 let target = match binding {
                     Binding::Node(id) => format!("the lease of node {id}"),
@@ -166,7 +166,7 @@ impl State {
     }
 
     /// Whether the lease or lock still exists, so that a value can be bound to it.
-    pub(in crate::state) fn is_lasting(&self, binding: &Binding) -> bool {
+    pub(in crate::state) fn is_binding_alive(&self, binding: &Binding) -> bool {
         match binding {
             Binding::Node(id) => self
                 .node(*id)

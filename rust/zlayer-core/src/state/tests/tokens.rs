@@ -35,7 +35,7 @@ fn each_key_counts_once_and_keeps_its_node() {
 }
 
 #[test]
-fn the_stamp_ends_a_token_for_repeats_too() {
+fn an_expired_token_refuses_retries_too() {
     let mut log = Log::new();
     log.token(1, 9);
     log.enrol(1, 1);
@@ -51,7 +51,7 @@ fn the_stamp_ends_a_token_for_repeats_too() {
 }
 
 #[test]
-fn a_revoked_or_unknown_token_answers_as_an_expired_one() {
+fn a_revoked_or_unknown_token_is_refused_like_an_expired_one() {
     let mut log = Log::new();
     log.token(1, 9);
     log.enrol(1, 1);
@@ -67,7 +67,7 @@ fn a_revoked_or_unknown_token_answers_as_an_expired_one() {
 }
 
 #[test]
-fn a_token_that_nobody_should_make_is_refused() {
+fn a_token_with_invalid_fields_is_refused() {
     let mut log = Log::new();
     let good = || Token::new(1, 1_000 + HOUR);
     let field = |log: &mut Log, token: Token| match log.refused(token.create()) {
@@ -124,10 +124,10 @@ fn labels_are_forced_allowed_or_refused() {
         (labels(&[("site", "oslo")]), labels(&[("site", "oslo")])),
         (labels(&[("disk", "ssd")]), labels(&[("site", "oslo"), ("disk", "ssd")])),
     ];
-    for (asked, expected) in ok {
+    for (requested, expected) in ok {
         let mut log = with_bounds();
-        let answer = log.apply(redeem_with(1, asked, first_certificate(1)));
-        match answer {
+        let outcome = log.apply(redeem_with(1, requested, first_certificate(1)));
+        match outcome {
             Outcome::Redeemed { node_id, labels, .. } => {
                 assert_eq!(labels, expected);
                 assert_eq!(log.state.node(node_id).unwrap().labels, expected);
@@ -147,7 +147,7 @@ fn labels_are_forced_allowed_or_refused() {
 }
 
 #[test]
-fn s17_labels_of_a_bad_shape_are_refused() {
+fn malformed_labels_are_refused() {
     let too_long = "x".repeat(64);
     let bad_keys = ["", "-a", "a-", ".a", "a.", "_A", "/a", "a/", "../a", "A.io/a"];
     let bad = [
@@ -184,7 +184,7 @@ fn s17_labels_of_a_bad_shape_are_refused() {
 }
 
 #[test]
-fn a_token_can_neither_force_nor_allow_what_is_reserved() {
+fn a_token_can_neither_force_nor_allow_reserved_labels() {
     let reserved = || Token::new(1, 1_000 + HOUR);
     let mut log = Log::new();
     let forced = Token { labels: labels(&[("zlayer.io/role", "server")]), ..reserved() };
@@ -198,7 +198,7 @@ fn a_token_can_neither_force_nor_allow_what_is_reserved() {
 }
 
 #[test]
-fn a_new_token_says_when_it_was_made() {
+fn a_token_records_its_creation_time() {
     let mut log = Log::new();
     log.now = 77;
     log.token(1, 1);

@@ -25,7 +25,7 @@ fn mismatch(key: &str, revision: u64) -> Refusal {
 }
 
 #[test]
-fn a_revision_is_the_entry_that_wrote_it_and_a_condition_is_one_revision() {
+fn a_revision_is_the_index_of_the_write_and_conditions_compare_it() {
     let mut log = Log::new();
     let first = written(&mut log, put("a", "1", None));
     assert_eq!(first, log.index);
@@ -46,7 +46,7 @@ fn a_revision_is_the_entry_that_wrote_it_and_a_condition_is_one_revision() {
 }
 
 #[test]
-fn keys_are_listed_in_order_by_what_they_begin_with() {
+fn keys_are_listed_in_order_by_prefix() {
     let mut log = Log::new();
     for key in ["b/2", "a", "b/1", "b", "c", "b/3", "b0"] {
         log.apply(put(key, key, None));
@@ -62,7 +62,7 @@ fn keys_are_listed_in_order_by_what_they_begin_with() {
 }
 
 #[test]
-fn what_is_too_long_or_no_key_is_named() {
+fn an_invalid_key_or_oversized_value_is_refused_by_name() {
     let mut log = Log::new();
     let endless = "k".repeat(KEY_BYTES_MAX + 1);
     for key in ["", "a b", "\n", "\u{e4}", endless.as_str()] {
@@ -90,7 +90,7 @@ fn all_values_together_have_a_limit() {
 }
 
 #[test]
-fn bytes_cross_whole_in_both_forms() {
+fn arbitrary_bytes_survive_serialization() {
     let bytes = Value((0..=255).collect());
     let json = serde_json::to_string(&bytes).unwrap();
     assert_eq!(serde_json::from_str::<Value>(&json).unwrap(), bytes);
@@ -130,7 +130,7 @@ fn a_transaction_writes_all_or_nothing() {
 }
 
 #[test]
-fn a_value_ends_with_the_lock_that_it_is_bound_to() {
+fn a_value_is_deleted_with_the_lock_that_it_is_bound_to() {
     let mut log = Log::at_level(3);
     let acquire = Command::AcquireLock {
         name: "l".into(),
@@ -149,11 +149,14 @@ fn a_value_ends_with_the_lock_that_it_is_bound_to() {
     written(&mut log, put("b", "2", None));
     written(&mut log, delete("c", None));
     log.apply(Command::ReleaseLocks { items: vec![HeldLock { name: "l".into(), fence }] });
-    assert_eq!(log.state.values("", "").map(|r| r.key.as_str()).collect::<Vec<_>>(), ["b"]);
+    assert_eq!(
+        log.state.values("", "").map(|record| record.key.as_str()).collect::<Vec<_>>(),
+        ["b"]
+    );
 }
 
 #[test]
-fn a_value_ends_with_the_lease_of_its_node_and_not_before() {
+fn a_value_is_deleted_with_the_lease_of_its_node_and_not_before() {
     let (mut log, id) = Log::with_node();
     log.raise_level(3);
     let binding = || Some(Binding::Node(id));
@@ -181,7 +184,7 @@ fn changes_are_kept_from_a_revision_on() {
     written(&mut log, delete("a", None));
     let since = |log: &Log, revision| -> Option<Vec<(String, bool)>> {
         let changes = log.state.value_changes(revision)?;
-        Some(changes.map(|c| (c.key.to_string(), c.record.is_some())).collect())
+        Some(changes.map(|change| (change.key.to_string(), change.record.is_some())).collect())
     };
     assert_eq!(since(&log, first), Some(vec![("b".into(), true), ("a".into(), false)]));
     assert_eq!(since(&log, log.index), Some(Vec::new()));
@@ -218,7 +221,7 @@ fn a_long_listing_is_split_and_only_the_last_part_ends_it() {
 }
 
 #[test]
-fn a_watch_goes_on_only_where_the_watched_values_had_its_history() {
+fn a_watch_resumes_only_if_the_history_of_its_values_matches() {
     let mut log = Log::new();
     written(&mut log, put("a/1", "1", None));
     let mut restored = log.clone();

@@ -123,7 +123,7 @@ impl State {
 
     /// Return a service or scheduled job reverted to an earlier declaration, with the current
     /// secrets. A removed service is recreated.
-    pub(super) fn returned(
+    pub(super) fn reverted_service(
         &self,
         name: &str,
         spec: &Spec,
@@ -218,7 +218,7 @@ impl State {
         self.allocate_addresses(&mut service);
         service.revision = self.applied_index;
         self.next_service_id = self.next_service_id.max(service.id + 1);
-        self.note_assignments(before.as_deref(), &service, &ServiceStep::default(), &[]);
+        self.update_assignments(before.as_deref(), &service, &ServiceStep::default(), &[]);
         self.ledger.replace(before.as_deref(), Some(&service), self.now);
         // The event also wakes the planner for this service.
         let detail = format!("{detail}, version {}", service.declared());
