@@ -1,10 +1,11 @@
-//! Backups: the control state in one file, from which a new cluster can be made.
+//! Backups: the control state in a single file, from which a cluster can be restored.
 //!
 //! ```text
 //! "ZLBACK\r" version | u32 length | header, JSON | body, as a snapshot's | crc32c of all before it
 //! ```
 //!
-//! Every version keeps this frame, so that an older command line can check and store what a newer server saved.
+//! Every version keeps this framing, so that an older CLI can check and store a backup that a newer
+//! server saved.
 //!
 //! A backup holds no key and no token's secret. A restore creates another cluster, which trusts no
 //! node of the old one; with the old cluster's keys, it resumes that cluster instead. A backup is
@@ -57,7 +58,7 @@ pub struct BackupHeader {
     pub cluster_id: String,
     /// Index of the entry that was applied last.
     pub applied_index: u64,
-    /// Newest stamp of an entry, Unix time in milliseconds.
+    /// Newest timestamp of an entry, Unix time in milliseconds.
     pub stamp_ms: UnixMs,
     /// [`State::contents_hash`] of the state, 16 hex digits.
     pub hash: String,
@@ -70,7 +71,7 @@ pub struct BackupHeader {
     pub created_ms: UnixMs,
 }
 
-/// Why a backup could not be saved, read or restored. Each names the file.
+/// Why a backup could not be saved, read or restored. Each variant names the file.
 #[derive(Debug, Error)]
 pub enum BackupError {
     /// The file system failed.
@@ -80,7 +81,7 @@ pub enum BackupError {
         what: &'static str,
         /// The file.
         path: PathBuf,
-        /// Error of the system.
+        /// The operating system's error.
         error: io::Error,
     },
     /// The file is not a backup, or is damaged.
@@ -97,7 +98,7 @@ pub enum BackupError {
         /// The directory.
         path: PathBuf,
     },
-    /// The new log could not be made.
+    /// The new log could not be created.
     #[error(transparent)]
     Log(#[from] WalError),
     /// The new log could not be opened.
@@ -177,7 +178,8 @@ fn write_new(path: &Path, bytes: &[u8]) -> Result<(), BackupError> {
 /// Reads and checks a backup.
 ///
 /// # Errors
-/// [`BackupError::Io`]; [`BackupError::Unreadable`] for any damage, and for contents that no server would have written.
+/// [`BackupError::Io`]; [`BackupError::Unreadable`] for any damage, and for contents that no server
+/// could have written.
 pub fn read(path: &Path) -> Result<(BackupHeader, State), BackupError> {
     decode(&read_bytes(path)?).map_err(|why| BackupError::unreadable(path, why))
 }
@@ -203,7 +205,7 @@ fn read_bytes(path: &Path) -> Result<Vec<u8>, BackupError> {
     Ok(bytes)
 }
 
-/// Returns the version, and all that follows it.
+/// Returns the version, and the bytes that follow it.
 fn split_version(bytes: &[u8]) -> Result<(u8, &[u8]), &'static str> {
     let split = bytes.strip_prefix(&MAGIC).and_then(<[u8]>::split_first);
     split.map(|(version, rest)| (*version, rest)).ok_or("it is not a backup of a control state")
@@ -247,7 +249,7 @@ fn decode(bytes: &[u8]) -> Result<(BackupHeader, State), String> {
     Ok((BackupHeader { saved_hash, ..header }, state))
 }
 
-/// Makes the control directory of a new cluster's first server from a backup.
+/// Creates the control directory of a new cluster's first server from a backup.
 ///
 /// # Errors
 /// [`BackupError`]; no files are left behind then. The backup's own cluster id is refused: the
@@ -289,7 +291,7 @@ pub fn restore_with(
     Ok(header)
 }
 
-/// Makes the control directory with which one of the backup's own servers resumes its cluster.
+/// Creates the control directory with which one of the backup's own servers resumes its cluster.
 ///
 /// # Errors
 /// [`BackupError`], also if the server was not a member; no files are left behind then.
@@ -323,7 +325,8 @@ fn make_whole(dir: &Path, state: &State, node_id: u64, term: u64) -> Result<(), 
     made
 }
 
-/// Removes a control directory that was made under an unused name. It has only files, so no subdirectory or mount is entered.
+/// Removes a control directory that was created under a temporary name. It has only files, so no
+/// subdirectory or mount is entered.
 pub(crate) fn remove_unfinished(dir: &Path) {
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         let _ = fs::remove_file(entry.path());
@@ -331,7 +334,7 @@ pub(crate) fn remove_unfinished(dir: &Path) {
     let _ = fs::remove_dir(dir);
 }
 
-/// Makes the control directory of a single server, whose log begins with this state.
+/// Creates the control directory of a single server, whose log starts with this state.
 pub(crate) fn make(
     dir: &Path,
     state: &State,

@@ -1,5 +1,5 @@
-//! Entries and snapshots of the control log as bytes: a format byte, then `MessagePack` with named fields, so that a
-//! later version can add one.
+//! Encoding of the control log's entries and snapshots: a format byte, then `MessagePack` with
+//! named fields, so that a later version can add fields.
 
 use std::io::Write;
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use zlayer_core::command::{Command, Entry};
 use zlayer_core::state::State;
 
-/// First byte of all that this file encodes.
+/// First byte of every entry and snapshot that this module encodes.
 const FORMAT: u8 = 1;
 
 /// Initial capacity of the encoding buffer, in bytes. Most entries fit, and need no second allocation.
@@ -18,11 +18,11 @@ const USUAL_BYTES: usize = 256;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub(crate) enum SingleVoterRecord {
-    /// A command with its stamp.
+    /// A command with its timestamp.
     Entry(Box<Entry>),
-    /// The node was elected: it leads from here on.
+    /// The node was elected, and leads from this record on.
     Elected {
-        /// Term that begins.
+        /// The new term.
         term: u64,
     },
 }
@@ -38,7 +38,7 @@ enum SingleVoterRecordRef<'a> {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct SnapshotBody {
-    /// Term in which it was made.
+    /// Term in which the snapshot was taken.
     pub(crate) term: u64,
     /// The control state.
     pub(crate) state: State,
@@ -91,7 +91,7 @@ pub(crate) fn decode_snapshot(bytes: &[u8]) -> Result<SnapshotBody, CodecError> 
 /// Other crates call this instead of naming the format, which would compile the large derived code again.
 ///
 /// # Errors
-/// Why it can't be encoded.
+/// The reason why the command can't be encoded.
 pub fn pack_command(to: &mut Vec<u8>, command: &Command) -> Result<(), String> {
     rmp_serde::encode::write_named(to, command).map_err(|error| error.to_string())
 }

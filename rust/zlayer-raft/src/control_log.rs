@@ -11,7 +11,7 @@ use crate::leadership::{LeaderId, Leadership};
 use crate::log_health::LogHealth;
 use crate::state_view::StateView;
 
-/// Future of a call. Dropping it does not withdraw the command.
+/// The future result of a proposal or read. Dropping it does not withdraw the command.
 pub type ProposeFuture<T> = Pin<Box<dyn Future<Output = Result<T, ProposeError>> + Send>>;
 
 /// The control log, as the rest of the server uses it.
@@ -24,8 +24,9 @@ pub trait ControlLog: Send + Sync + 'static {
     /// After [`ProposeError::Unknown`] and [`ProposeError::Stopped`] it is unknown whether the command is committed.
     fn propose(&self, command: Command) -> ProposeFuture<Outcome>;
 
-    /// Proposes a command on the condition that this server still has the leadership `leader` when the command enters
-    /// the log. For decisions that a leader makes alone, such as that a lease has ended.
+    /// Proposes a command on the condition that this server still has the leadership `leader` when
+    /// the command enters the log. Use this for decisions that a leader makes alone, such as
+    /// expiring a lease.
     fn propose_if_leader(&self, leader: LeaderId, command: Command) -> ProposeFuture<Outcome>;
 
     /// Returns read access to the applied state. Other servers may have applied more.
@@ -43,11 +44,12 @@ pub trait ControlLog: Send + Sync + 'static {
         true
     }
 
-    /// Confirms that this server leads now, and that its state holds all that was acknowledged before the call.
+    /// Confirms that this server leads now, and that its state includes every write acknowledged
+    /// before the call.
     fn confirm_leader(&self) -> ProposeFuture<()>;
 
-    /// Waits until the state holds all that any server acknowledged before the call, so that a read is linearizable.
-    /// Asks the leader, if that is another server.
+    /// Waits until the state includes every write that any server acknowledged before the call, so
+    /// that a read is linearizable. A follower asks the leader.
     fn read_barrier(&self) -> ProposeFuture<()>;
 
     /// Returns the health of the engine.

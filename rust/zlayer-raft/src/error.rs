@@ -8,11 +8,11 @@ use zlayer_wal::WalError;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Error)]
 #[serde(rename_all = "snake_case")]
 pub enum ProposeError {
-    /// Too many proposals wait already. Nothing was done; try again later.
+    /// Too many proposals are already pending. Nothing was done; try again later.
     #[error("the control log is overloaded: too many commands are waiting to be written to disk")]
     Overloaded,
-    /// The log in memory has reached its limit, since no snapshot can be saved or one is being saved. Nothing was done;
-    /// try again later.
+    /// The in-memory log has reached its limit, because a snapshot is still being saved or can't be
+    /// saved. Nothing was done; try again later.
     #[error(
         "the control log is full: it holds {bytes} bytes in memory, more than {max}, until a \
          snapshot is saved; the server's log shows what prevents that, usually a full disk"
@@ -36,13 +36,13 @@ pub enum ProposeError {
     /// command may be applied later, once, or never.
     #[error("it is unknown whether the command was committed: {why}")]
     Unknown {
-        /// Reason.
+        /// Why the outcome is unknown.
         why: String,
     },
-    /// The log ended: it was shut down, or a write failed, which is final.
+    /// The log has stopped permanently: it was shut down, or a write failed.
     #[error("the control log has stopped: {error}")]
     Stopped {
-        /// Reason.
+        /// Why the log stopped.
         error: String,
     },
 }
@@ -59,13 +59,13 @@ impl ProposeError {
     }
 }
 
-/// Error of opening a log. Nothing runs then.
+/// Error of opening a log. No task or thread is left running.
 #[derive(Debug, Error)]
 pub enum OpenError {
-    /// The directory or a file in it failed.
+    /// An operation on the directory or one of its files failed.
     #[error("control log: {0}")]
     Log(#[from] WalError),
-    /// A snapshot is intact and can't be read: a newer version wrote it.
+    /// A snapshot is intact but can't be read, because a newer version wrote it.
     #[error("control log: the snapshot at {index}: {why}")]
     Snapshot {
         /// Index of the last entry that it covers.
@@ -73,7 +73,7 @@ pub enum OpenError {
         /// What is wrong.
         why: String,
     },
-    /// An entry is intact, and this version can't apply it.
+    /// An entry is intact, but this version can't apply it.
     #[error("control log: entry {index}: {why}")]
     Entry {
         /// Index of the entry.
@@ -87,8 +87,8 @@ pub enum OpenError {
         /// What is wrong.
         why: String,
     },
-    /// Snapshot and log do not fit together: acknowledged entries are missing, so this server must not continue under
-    /// its id.
+    /// The snapshot and the log are inconsistent: acknowledged entries are missing, so this server
+    /// must not continue under its id.
     #[error("control log: {why}")]
     Missing {
         /// What is missing.

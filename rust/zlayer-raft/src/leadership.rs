@@ -1,4 +1,4 @@
-//! Which server leads, and in which leadership.
+//! The current leader and term.
 
 /// Id of one leadership. A term has at most one leader at a time, and may have several one after another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -16,8 +16,9 @@ pub struct Leadership {
     pub term: u64,
     /// Id of the leader; `None` while none is known.
     pub leader: Option<u64>,
-    /// This server's own leadership; set while it leads and a quorum has confirmed that lately. Decisions may be
-    /// prepared then; one that matters is confirmed first ([`crate::ControlLog::confirm_leader`]) and proposed for this leadership alone
+    /// This server's own leadership; set while it leads and a quorum has recently confirmed that.
+    /// The leader may then prepare decisions. An important decision is first confirmed
+    /// ([`crate::ControlLog::confirm_leader`]), and then proposed for this leadership only
     /// ([`crate::ControlLog::propose_if_leader`]).
     pub own: Option<LeaderId>,
 }

@@ -100,7 +100,7 @@ mod tests {
     use super::*;
     use crate::state_view::StateView;
 
-    /// Make a state that knows queues.
+    /// Create a state at a feature level that supports lock queues.
     fn view() -> StateView {
         let view = StateView::new(State::new("c1".into()));
         apply(&view, 1, Command::RaiseFeatureLevel { to: 2 });
@@ -138,7 +138,7 @@ mod tests {
         assert!(!is_woken(&second), "somebody else asked");
         release(&view, 16, 11);
         assert!(is_woken(&second) && !is_woken(&third) && !is_woken(&fourth));
-        // One that leaves the queue learns of that; the others go on waiting.
+        // A waiter that leaves the queue is woken; the others keep waiting.
         release(&view, 17, 14);
         assert!(is_woken(&fourth) && !is_woken(&third));
         drop((second, third, fourth));

@@ -9,12 +9,13 @@ use crate::peer::Peer;
 /// Role of a server in its cluster.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Role {
-    /// The server gets the log and does not vote; also before it is a member of a cluster.
+    /// The server replicates the log but does not vote. This is also its role before it joins a
+    /// cluster.
     #[default]
     Learner,
     /// The server follows a leader, or waits for one.
     Follower,
-    /// The server asks to be elected.
+    /// The server is requesting votes.
     Candidate,
     /// The server leads.
     Leader,
@@ -46,11 +47,12 @@ pub struct PeerHealth {
     pub is_voter: bool,
     /// Index of the newest entry that the server is known to have; 0 while unknown.
     pub matched: u64,
-    /// Number of entries that the server lacks.
+    /// Number of entries by which the server lags.
     pub lag: u64,
-    /// Milliseconds since the server's last answer; `None` if there was none, or if this server does not lead.
+    /// Milliseconds since the server's last response; `None` if there was none, or if this server
+    /// does not lead.
     pub silent_ms: Option<u64>,
-    /// Reason of the server's last refusal, until it accepts a request again; `None` if it refuses nothing.
+    /// Why the server rejected the last request; `None` once it accepts a request again.
     pub refused: Option<String>,
 }
 
@@ -67,7 +69,7 @@ pub struct CommitStages {
     pub others: Duration,
     /// Until the entry is applied.
     pub apply: Duration,
-    /// Until the caller has the answer.
+    /// Until the caller has the result.
     pub hand_over: Duration,
 }
 
@@ -82,7 +84,7 @@ pub struct LogHealth {
     pub term: u64,
     /// Id of the leader, if one is known.
     pub leader: Option<u64>,
-    /// Whether a member has said that this server was removed.
+    /// Whether a member has reported that this server was removed.
     pub is_retired: bool,
     /// Index of the newest applied entry.
     pub last_index: u64,
@@ -96,7 +98,7 @@ pub struct LogHealth {
     pub peers: Vec<PeerHealth>,
     /// Records made durable since opening.
     pub appended: u64,
-    /// Entries kept in memory, to be sent to servers that lack them.
+    /// Number of entries kept in memory for replication to lagging servers.
     pub entries_kept: u64,
     /// Bytes of the entries kept in memory.
     pub bytes_kept: u64,
@@ -106,23 +108,23 @@ pub struct LogHealth {
     pub log_bytes: u64,
     /// Failed attempts to remove a segment of the log that is no longer needed.
     pub purges_failed: u64,
-    /// Times of all syncs of the log since opening.
+    /// Durations of all syncs of the log since opening.
     pub fsync: Histogram,
     /// Median time of a sync, microseconds.
     pub fsync_p50_us: u64,
     /// 99th percentile of the time of a sync, microseconds.
     pub fsync_p99_us: u64,
-    /// Times from each proposal on this server to its answer.
+    /// Latencies from each proposal on this server to its result.
     pub commit: Histogram,
-    /// Median time from a proposal on this server to its answer, microseconds.
+    /// Median latency from a proposal on this server to its result, microseconds.
     pub commit_p50_us: u64,
-    /// 99th percentile of the time from a proposal to its answer, microseconds.
+    /// 99th percentile of the latency from a proposal to its result, microseconds.
     pub commit_p99_us: u64,
     /// Commit latency by stage. Only the leader of several servers counts it.
     pub commit_stages: CommitStages,
-    /// Proposals that wait for their answer.
+    /// Number of pending proposals.
     pub proposals_waiting: u64,
-    /// Records that wait for the disk.
+    /// Number of records that are waiting to be written.
     pub records_waiting: u64,
     /// Whether a snapshot is being saved.
     pub is_saving: bool,

@@ -12,8 +12,8 @@ pub struct Peer {
     pub raft_addr: String,
     /// `host:port` of its HTTP API, for clients that are redirected to it.
     pub api_addr: String,
-    /// Random id of its log directory, made with the directory: a server that lost its disk has another one. 0 if
-    /// unknown.
+    /// Random id of the server's log directory, generated when the directory is created. A server
+    /// that lost its disk therefore has a different id. 0 if unknown.
     pub store: u64,
 }
 

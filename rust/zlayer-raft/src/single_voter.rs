@@ -63,7 +63,7 @@ impl SingleVoter {
     /// Opens the log on this machine, creating it if there is none, and applies its entries.
     ///
     /// # Errors
-    /// [`OpenError`], naming the file and what is wrong with it. Nothing runs then.
+    /// [`OpenError`], naming the file and what is wrong with it. No thread is left running.
     pub fn open(options: LogOptions) -> Result<Self, OpenError> {
         Self::open_on(options, Environment::default())
     }
@@ -197,7 +197,7 @@ impl ControlLog for SingleVoter {
         let (began, commit) = (Instant::now(), Arc::clone(&self.commit));
         let applier = Arc::clone(&self.applier);
         let appended = self.wal.append(record, move |result| {
-            // The proposer may have gone; the command is committed all the same.
+            // The proposer may have gone; the command is committed regardless.
             let answer = |result| {
                 commit.add(began.elapsed());
                 drop(answer.send(result));
@@ -242,7 +242,7 @@ impl ControlLog for SingleVoter {
     }
 
     fn confirm_leader(&self) -> ProposeFuture<()> {
-        // No other server can lead, and what was acknowledged was applied before.
+        // No other server can lead, and every acknowledged write has already been applied.
         answered(match self.failure() {
             None => Ok(()),
             Some(error) => Err(ProposeError::stopped(&error)),
@@ -284,7 +284,7 @@ impl ControlLog for SingleVoter {
         self.applier.close();
         let mut saver = self.saver.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(saver) = saver.take() {
-            // A panic of that thread ended the snapshots and nothing else.
+            // A panic in that thread only stopped the snapshots, so it is ignored.
             let _ = saver.join();
         }
     }

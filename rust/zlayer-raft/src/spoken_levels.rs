@@ -1,4 +1,4 @@
-//! Checks of the feature level: of what is read from the disk or a peer, and of what is proposed.
+//! Feature level checks for data that is read from the disk or a peer, and for proposals.
 
 use zlayer_core::command::{Command, Refusal};
 use zlayer_core::feature_level::{FeatureLevel, LevelRange, MIN};
@@ -65,6 +65,6 @@ pub(crate) fn refuse(
     if level > levels.max {
         return Some(Refusal::FeatureLevelNotSpoken { id: node_id, levels, level });
     }
-    // Levels only rise, so that the active one is at least what this server has applied.
+    // Levels only rise, so the active level is at least the one that this server has applied.
     view.with_state(|state| state.check_level(command)).err()
 }

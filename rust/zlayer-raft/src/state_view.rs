@@ -38,8 +38,8 @@ impl StateView {
         Self { state: RwLock::new(state), lock_turns, values, assignments, other_changes }
     }
 
-    /// Calls `look` with the state. The log can't apply meanwhile, so `look` should copy what is needed and return
-    /// soon; it must not call the log.
+    /// Calls `read` with the state. The log can't apply entries meanwhile, so `read` should copy
+    /// what it needs and return quickly; it must not call the log.
     pub fn with_state<T>(&self, look: impl FnOnce(&State) -> T) -> T {
         look(&self.read())
     }
@@ -65,7 +65,8 @@ impl StateView {
         self.assignments.subscribe()
     }
 
-    /// Returns a count that grows whenever more than values may have changed. It includes all that the caller has read before.
+    /// Returns a counter that grows whenever anything other than values may have changed. It covers
+    /// every change that the caller has already read.
     pub fn other_changes(&self) -> u64 {
         self.other_changes.load(Ordering::Acquire)
     }

@@ -1,5 +1,5 @@
-//! How openraft starts tasks and sleeps: tokio, with deadlines in running time, and without sleeps that are too short for its
-//! timer.
+//! openraft's async runtime: tokio, with deadlines in running time, and without sleeps that are too
+//! short for tokio's timer.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -19,7 +19,7 @@ const SLEEP_MIN: Duration = Duration::from_micros(100);
 
 /// A sleep for a real duration, or until a moment in running time.
 pub(crate) struct Sleep {
-    /// `None` for a sleep that is over at once.
+    /// `None` for a sleep that completes immediately.
     timer: Option<Pin<Box<tokio::time::Sleep>>>,
     /// The sleep must not end before this: openraft checks a deadline once, when it is woken for it.
     until: Option<RunningInstant>,

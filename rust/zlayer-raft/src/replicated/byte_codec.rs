@@ -1,4 +1,5 @@
-//! Positions, votes, entries and memberships as bytes, the same in the log and between servers.
+//! Binary encoding of log ids, votes, entries and memberships, used both on disk and between
+//! servers.
 //!
 //! Numbers are little-endian. An optional value has a byte before it, 0 or 1; byte strings and texts have their length
 //! before them, 4 bytes. Later versions may add record kinds or named fields in a body, but never a field to these
@@ -162,7 +163,7 @@ impl<'a> ByteReader<'a> {
         Ok(LogEntry { log_id, payload })
     }
 
-    /// Checks that nothing is left.
+    /// Checks that no bytes remain.
     pub(crate) fn end(&self) -> Result<(), CodecError> {
         if self.0.is_empty() {
             Ok(())

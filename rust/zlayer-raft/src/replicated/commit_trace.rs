@@ -12,11 +12,11 @@ const MARKS_MAX: usize = 256;
 /// A stage that all entries up to an index have reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mark {
-    /// They were handed to the log's thread.
+    /// The entries were passed to the log's thread.
     Written,
-    /// They are durable on this server.
+    /// The entries are durable on this server.
     Durable,
-    /// They are durable on a quorum.
+    /// The entries are durable on a quorum.
     Committed,
 }
 
@@ -27,12 +27,13 @@ struct Marks {
     stages: CommitStages,
 }
 
-/// Times of the commits that this server proposed and led.
+/// Timings of the commits that this server proposed as the leader.
 #[derive(Debug, Default)]
 pub(crate) struct CommitTrace(Mutex<Marks>);
 
 impl Marks {
-    /// Returns when the entry at this index got a mark; `None` if that is forgotten, or was never known.
+    /// Returns when the entry at this index reached a stage; `None` if the mark was dropped or
+    /// never recorded.
     fn time(&self, mark: Mark, index: u64) -> Option<Instant> {
         let marks = &self.by_kind[mark as usize];
         let at = marks.partition_point(|(upto, _)| *upto < index);
@@ -64,13 +65,13 @@ impl CommitTrace {
         marks.push_back((upto, now));
     }
 
-    /// Adds a commit that is applied now. `began` is when it was proposed.
+    /// Records a commit that has just been applied. `began` is when it was proposed.
     pub(crate) fn applied(&self, index: u64, began: Instant) {
         let now = Instant::now();
         let mut marks = self.marks();
         let times = [Mark::Written, Mark::Durable, Mark::Committed].map(|m| marks.time(m, index));
         let [Some(written), durable, Some(committed)] = times else { return };
-        // A quorum of the others may have it before this server.
+        // A quorum of the other servers may persist the entry before this server does.
         let durable = durable.unwrap_or(committed).min(committed);
         let stages = &mut marks.stages;
         stages.commits += 1;
@@ -80,7 +81,7 @@ impl CommitTrace {
         stages.apply += now.saturating_duration_since(committed);
     }
 
-    /// Adds the time from an answer to the moment at which the caller got it.
+    /// Records the delay between a result being ready and the caller receiving it.
     pub(crate) fn taken(&self, waited: Duration) {
         self.marks().stages.hand_over += waited;
     }

@@ -16,7 +16,8 @@ pub(crate) struct EncodedEntry(Arc<Content>);
 
 struct Content {
     bytes: Bytes,
-    /// The decoded entry, until it is applied. Boxed, since the log keeps this struct for long after that.
+    /// The decoded entry, until it is applied. Boxed, because the log keeps this struct long after
+    /// that.
     entry: Mutex<Option<Box<Entry>>>,
     /// Type of the command, and its feature level.
     level: (&'static str, FeatureLevel),
@@ -29,7 +30,8 @@ impl EncodedEntry {
         Ok(Self::of(bytes, Box::new(entry)))
     }
 
-    /// Decodes the bytes of a log or a peer, so that an entry that this version can't read is refused before it counts.
+    /// Decodes bytes from the log or a peer, so that an entry that this version can't read is
+    /// rejected before it is acknowledged.
     pub(crate) fn read(bytes: Bytes) -> Result<Self, CodecError> {
         let entry = decode(&bytes)?;
         Ok(Self::of(bytes, entry))

@@ -1,4 +1,4 @@
-//! The parts of a running engine, which its calls work with.
+//! The shared state of a running Raft engine.
 
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -48,10 +48,11 @@ pub(crate) struct Engine {
     pub(crate) wal: Arc<Wal>,
     pub(crate) clock: Arc<dyn Fn() -> UnixMs + Send + Sync>,
     pub(crate) pending: PendingProposals,
-    /// Writes of values that wait for the next turn of the engine's thread, to share an entry.
+    /// Writes of values that are queued until the engine's thread runs, so that they can share an
+    /// entry.
     pub(crate) gathered: Mutex<Vec<(Command, Arc<Slot>)>>,
     pub(crate) leadership: watch::Sender<Leadership>,
-    /// Until when no other leader can be elected.
+    /// The time until which no other leader can be elected.
     pub(crate) confirmed: ConfirmedUntil,
     /// The real time at which this leader's last quorum becomes older than its own timeout. The leadership outlasts
     /// that time only after a stall.
@@ -75,7 +76,8 @@ pub(crate) struct Engine {
 }
 
 impl Engine {
-    /// Returns whether this server led before a stall, and has not heard since whether it still does.
+    /// Returns whether this server led before a stall, and has not yet learned whether it still
+    /// does.
     pub(crate) fn is_in_doubt(&self) -> bool {
         !self.in_touch.is_now() && self.leadership.borrow().own.is_some()
     }

@@ -6,7 +6,7 @@
 
 use std::sync::{Mutex, PoisonError};
 
-/// Entries in the order of their proposals. Their number is bounded by the limit on waiting proposals.
+/// Held entries, in proposal order. The limit on pending proposals bounds their number.
 pub(crate) struct HeldEntries<T>(Mutex<Vec<T>>);
 
 impl<T> Default for HeldEntries<T> {
@@ -16,7 +16,7 @@ impl<T> Default for HeldEntries<T> {
 }
 
 impl<T> HeldEntries<T> {
-    /// Keep an entry if it has to wait, or if earlier ones still do. Otherwise return it.
+    /// Hold an entry if it has to wait, or if earlier entries are still held. Otherwise return it.
     pub(crate) fn pass(&self, entry: T, has_to_wait: bool) -> Option<T> {
         let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if !has_to_wait && held.is_empty() {
@@ -26,7 +26,7 @@ impl<T> HeldEntries<T> {
         None
     }
 
-    /// Send all entries, before any later one can pass.
+    /// Send all held entries, before any later entry can overtake them.
     pub(crate) fn release(&self, send: impl FnMut(T)) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).drain(..).for_each(send);
     }

@@ -1,4 +1,4 @@
-//! The leader that an error of openraft names.
+//! Extracts the leader's id from an openraft error.
 
 use openraft::errors::LinearizableReadError;
 

@@ -1,4 +1,4 @@
-//! A position of the log as a record with named fields.
+//! A serialisable form of a log id, with named fields.
 
 use serde::{Deserialize, Serialize};
 

@@ -9,7 +9,7 @@ use super::types::{Membership, StoredMembership};
 use crate::codec::CodecError;
 use crate::peer::Peer;
 
-/// A membership: its sets of voters, two of them during a change, and all servers, learners included.
+/// A membership: its voter sets (two during a change), and all servers, including learners.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct MembershipRecord {

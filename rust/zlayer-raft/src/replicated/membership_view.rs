@@ -17,18 +17,18 @@ pub struct Members {
     pub voters: BTreeSet<u64>,
     /// All servers by id. Those that do not vote are learners.
     pub peers: BTreeMap<u64, Peer>,
-    /// Whether the voters are changing from one set to another. The leader finishes that by itself.
+    /// Whether a change of voters is in progress. The leader finishes it automatically.
     pub is_changing: bool,
 }
 
 impl Members {
-    /// Returns the ids of the servers that get the log and do not vote.
+    /// Returns the ids of the servers that replicate the log but do not vote.
     pub fn learners(&self) -> impl Iterator<Item = u64> {
         self.peers.keys().copied().filter(|id| !self.voters.contains(id))
     }
 }
 
-/// Returns how many of this many voters make a majority.
+/// Returns the size of a majority among `voters` voters.
 pub(crate) fn majority(voters: usize) -> usize {
     voters / 2 + 1
 }
@@ -76,7 +76,8 @@ impl MembershipView {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(known);
     }
 
-    /// Updates the view from openraft's current state. Updates are in the order of that state, whoever asks for them.
+    /// Updates the view from openraft's current state. Concurrent updates are applied in the order
+    /// of that state.
     pub(crate) async fn look(
         self: &Arc<Self>,
         raft: &Raft<Types, StateMachine>,

@@ -1,4 +1,4 @@
-//! The engine of several servers, which agree by Raft. The one module that names openraft.
+//! The Raft engine for clusters of several servers. This is the only module that uses openraft.
 //!
 //! ```text
 //! propose ──> stamp, encode ──> openraft ──> LogStore ──> zlayer-wal: one write, one fdatasync ─┐

@@ -41,7 +41,7 @@ impl Replicated {
     /// A new server is a member of no cluster: [`Replicated::form`] it, or let a leader [`Replicated::add_learner`] it.
     ///
     /// # Errors
-    /// [`OpenError`], naming the file and what is wrong with it. Nothing runs then.
+    /// [`OpenError`], naming the file and what is wrong with it. No task is left running.
     pub fn open(
         options: ReplicatedOptions,
         transport: Arc<dyn Transport>,

@@ -45,9 +45,9 @@ pub struct Timers {
     pub election_min: Duration,
     /// Upper bound of the election timeout. Also the time that a leader keeps accepting proposals without a quorum.
     pub election_max: Duration,
-    /// Longest time to the answer of a proposal; then it is [`crate::ProposeError::Unknown`].
+    /// Timeout of a proposal, after which it fails with [`crate::ProposeError::Unknown`].
     pub propose: Duration,
-    /// Timeout of sending one piece of a snapshot, and of installing it.
+    /// Timeout for sending one chunk of a snapshot, and for installing the snapshot.
     pub snapshot: Duration,
 }
 
@@ -76,10 +76,10 @@ pub struct ReplicatedLimits {
     pub message_bytes: usize,
     /// Bytes of a snapshot in one message.
     pub piece_bytes: usize,
-    /// Longest snapshot that is accepted from a peer, bytes.
+    /// Maximum size in bytes of a snapshot that is accepted from a peer.
     pub snapshot_bytes_max: u64,
-    /// Bytes of entries in memory up to which the log may grow while no snapshot can be saved. Beyond that proposals
-    /// and entries of the leader are rejected with a specific error, until one is saved.
+    /// Maximum bytes of entries in memory while no snapshot can be saved. Beyond that, proposals
+    /// and the leader's entries are rejected with a specific error until a snapshot is saved.
     pub log_bytes_max: u64,
     /// Worker threads of the engine's runtime.
     pub threads: usize,
@@ -117,7 +117,7 @@ impl Timers {
         self.election_min.min(2 * HEARTBEAT_INTERVAL)
     }
 
-    /// openraft's settings.
+    /// Returns openraft's configuration.
     pub(crate) fn config(&self, cluster_id: &str) -> Result<Config, OpenError> {
         let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let election_max = ms(self.election_max);

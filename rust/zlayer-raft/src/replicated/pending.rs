@@ -13,10 +13,10 @@ use crate::error::ProposeError;
 
 type Answer = Result<Outcome, ProposeError>;
 
-/// Receiver of an answer, and of when it was given.
+/// Receives the result of a proposal, and the time at which it was sent.
 pub(crate) type AnswerReceiver = oneshot::Receiver<(Answer, Instant)>;
 
-/// The proposals that wait for their answer.
+/// The proposals that are waiting for their result.
 pub(crate) struct PendingProposals {
     slots: Mutex<VecDeque<Arc<Slot>>>,
     counts: Arc<ProposalCounts>,
@@ -31,7 +31,7 @@ struct ProposalCounts {
     latency: Latency,
 }
 
-/// A proposal that waits for its answer.
+/// A proposal that is waiting for its result.
 pub(crate) struct Slot {
     answer: Mutex<Option<oneshot::Sender<(Answer, Instant)>>>,
     counts: Arc<ProposalCounts>,
@@ -40,7 +40,7 @@ pub(crate) struct Slot {
 }
 
 impl Slot {
-    /// Answers the proposal; only the first answer counts.
+    /// Completes the proposal. Later calls have no effect.
     pub(crate) fn finish(&self, answer: Answer) {
         let sender = self.answer.lock().unwrap_or_else(PoisonError::into_inner).take();
         let Some(sender) = sender else { return };
@@ -49,7 +49,7 @@ impl Slot {
         if answer.is_ok() {
             self.counts.latency.add(self.began.elapsed());
         }
-        // The proposer may have gone; the command is committed all the same.
+        // The proposer may have gone; the command is committed regardless.
         let _ = sender.send((answer, Instant::now()));
     }
 
@@ -111,7 +111,7 @@ impl PendingProposals {
         self.counts.records.load(Ordering::Acquire)
     }
 
-    /// Returns the times from each proposal to its answer.
+    /// Returns the latencies from each proposal to its result.
     pub(crate) fn latency(&self) -> &Latency {
         &self.counts.latency
     }

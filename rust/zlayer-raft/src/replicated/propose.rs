@@ -1,4 +1,5 @@
-//! Proposing: a command enters openraft's queue at once, and its answer says what is known of its outcome.
+//! Proposals: a command enters openraft's queue immediately, and its result says what is known of
+//! its outcome.
 //!
 //! Small writes of values that are proposed while the engine's thread is busy share one entry.
 
@@ -29,7 +30,8 @@ use crate::spoken_levels;
 const GATHERED_BYTES_MAX: usize = 4 * 1024;
 
 impl Engine {
-    /// Proposes a command; with `only_as` on the condition that this server has that leadership.
+    /// Proposes a command. With `only_as`, the proposal is conditional on this server having that
+    /// leadership.
     pub(crate) fn submit(
         self: &Arc<Self>,
         command: Command,
@@ -118,7 +120,7 @@ impl Engine {
         }
     }
 
-    /// Stamps and encodes a command.
+    /// Timestamps and encodes a command.
     fn encode(&self, command: Command) -> Result<EncodedEntry, String> {
         let encoded = EncodedEntry::new(Entry { stamp_ms: (self.clock)(), command })?;
         let (bytes, max) = (encoded.bytes().len(), self.entry_bytes_max);
@@ -139,7 +141,7 @@ impl Engine {
         self.pending.begin(bytes as u64)
     }
 
-    /// Hands an entry to openraft, at once or when the leadership is no longer in doubt.
+    /// Passes an entry to openraft, immediately or once the leadership is no longer in doubt.
     fn send(&self, encoded: EncodedEntry, only_as: Option<LeaderId>, slots: Vec<Arc<Slot>>) {
         if let Some(entry) =
             self.held.pass(Proposed { encoded, only_as, slots }, self.is_in_doubt())
@@ -153,7 +155,7 @@ impl Engine {
         self.held.release(|entry| self.write(entry));
     }
 
-    /// Puts an entry into openraft's queue; its answer goes to the proposals that it holds.
+    /// Puts an entry into openraft's queue. Its result goes to the proposals that it contains.
     fn write(&self, Proposed { encoded, only_as, slots }: Proposed) {
         let slots = Arc::new(slots);
         let reply = ProposalReply::new({
@@ -191,7 +193,8 @@ impl Engine {
     }
 }
 
-/// Answers the proposals of one entry: each with its own outcome, or all with what became of the entry.
+/// Completes the proposals of one entry: each with its own outcome, or all with the entry's
+/// failure.
 fn finish(slots: &[Arc<Slot>], answer: Result<Outcome, ProposeError>) {
     match (slots, answer) {
         ([only], answer) => only.finish(answer),

@@ -25,7 +25,8 @@ impl Engine {
         }
     }
 
-    /// Waits until all that was acknowledged before is applied on this server, whoever leads.
+    /// Waits until this server has applied every write that was acknowledged before the call,
+    /// whichever server leads.
     pub(crate) async fn read_barrier(&self) -> Result<(), ProposeError> {
         let leader = match self.confirm().await {
             Err(ProposeError::NotLeader { leader }) => leader,

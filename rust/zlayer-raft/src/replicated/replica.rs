@@ -1,4 +1,4 @@
-//! The control log of a cluster of several servers: its public type.
+//! `Replicated`, the public type of the control log for a cluster of several servers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
@@ -32,13 +32,13 @@ pub type ChangeFuture = Pin<Box<dyn Future<Output = Result<(), MembershipError>>
 /// Maximum wait for the engine to stop: more than a slow disk needs for its last records.
 const END_WAIT: Duration = Duration::from_secs(10);
 
-/// Time between two checks whether all proposals are answered.
+/// Interval between checks for pending proposals during a shutdown.
 const END_LOOK: Duration = Duration::from_millis(5);
 
 /// The control log of a cluster of several servers. Dropping it shuts it down.
 ///
-/// It has a runtime of its own, so that heartbeats are sent and votes are answered whatever the rest of the process does.
-/// Its futures need no runtime.
+/// The log has its own runtime, so that it sends heartbeats and answers vote requests regardless of
+/// what the rest of the process does. Its futures need no runtime.
 pub struct Replicated {
     pub(super) engine: Arc<Engine>,
     pub(super) handle: Handle,
@@ -53,16 +53,16 @@ pub(super) struct EngineTasks {
 }
 
 impl Replicated {
-    /// Answers a request of another server. `from` is the node id that the sender's certificate names. The future needs
-    /// no runtime; dropping it does not withdraw the request.
+    /// Handles a request from another server. `from` is the node id in the sender's certificate.
+    /// The future needs no runtime; dropping it does not withdraw the request.
     pub fn handle(&self, from: u64, request: Bytes) -> Pin<Box<dyn Future<Output = Bytes> + Send>> {
         let rpc_server = Arc::clone(&self.engine.rpc_server);
         let task = self.handle.spawn(async move { rpc_server.answer(from, request).await });
         Box::pin(async move { task.await.unwrap_or_else(|_| refused_for_good()) })
     }
 
-    /// Answers a stream of append requests of another server, in order; otherwise as [`Replicated::handle`]. The stream
-    /// ends after an answer that the other server must react to.
+    /// Handles a stream of append requests from another server, in order; otherwise as
+    /// [`Replicated::handle`]. The stream ends after a response that the sender must react to.
     pub fn handle_appends(
         &self,
         from: u64,
@@ -71,14 +71,15 @@ impl Replicated {
         Box::pin(Arc::clone(&self.engine.rpc_server).answers(from, requests))
     }
 
-    /// Forms a cluster of these servers, this one among them: `raft_addr` and `api_addr` by node id. All others must be
-    /// up and new. To be called once, on one server; a directory taken over from a single voter is formed already.
+    /// Forms a cluster of these servers, including this one. `addresses` maps each node id to its
+    /// `raft_addr` and `api_addr`. All other servers must be running and new. Call this once, on
+    /// one server; a directory taken over from a single voter is already formed.
     pub fn form(&self, addresses: BTreeMap<u64, (String, String)>) -> ChangeFuture {
         self.change(|engine| async move { engine.form(addresses).await })
     }
 
-    /// Adds a new server as a learner, which gets the log and does not vote. It must be up and new, and its id must
-    /// never have been a member's. Only on the leader.
+    /// Adds a new server as a learner, which replicates the log but does not vote. The server must
+    /// be running and new, and its id must never have been a member's. Only on the leader.
     pub fn add_learner(&self, id: u64, raft_addr: String, api_addr: String) -> ChangeFuture {
         self.change(move |engine| async move { engine.add_learner(id, raft_addr, api_addr).await })
     }
@@ -94,14 +95,14 @@ impl Replicated {
         self.change(move |engine| async move { engine.remove(id, false).await })
     }
 
-    /// Removes a server as [`Replicated::remove`] does, however few servers would answer afterwards. If they are too few,
-    /// nothing can be committed until they answer again.
+    /// Removes a server like [`Replicated::remove`], but without the quorum check. If too few
+    /// servers respond afterwards, nothing can be committed until they are back.
     pub fn remove_even_without_quorum(&self, id: u64) -> ChangeFuture {
         self.change(move |engine| async move { engine.remove(id, true).await })
     }
 
-    /// Asks all other members whether they answer; a member that knows that this server was removed says so, which
-    /// [`ControlLog::health`] shows afterwards.
+    /// Contacts all other members. A member that knows that this server was removed reports that,
+    /// and [`ControlLog::health`] shows it afterwards.
     pub fn ask_members(&self) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         let engine = Arc::clone(&self.engine);
         let task = self.handle.spawn(async move {
@@ -112,7 +113,7 @@ impl Replicated {
         Box::pin(async move { drop(task.await) })
     }
 
-    /// Returns why no server leads, if it is because too few of the voters answer this server.
+    /// Returns why there is no leader, if the cause is that too few voters respond to this server.
     pub fn why_no_quorum(&self) -> Pin<Box<dyn Future<Output = Option<MembershipError>> + Send>> {
         let engine = Arc::clone(&self.engine);
         let task = self.handle.spawn(async move { engine.why_no_quorum().await });
@@ -129,7 +130,8 @@ impl Replicated {
         self.change(move |engine| async move { engine.move_to(id, raft_addr, api_addr).await })
     }
 
-    /// Hands the leadership over to another voter; resolves when that one leads. Only on the leader.
+    /// Transfers the leadership to another voter, and resolves once that voter leads. Only on the
+    /// leader.
     pub fn transfer_leadership(&self, to: u64) -> ChangeFuture {
         self.change(move |engine| async move { engine.transfer(to).await })
     }
@@ -139,7 +141,7 @@ impl Replicated {
         self.engine.peer_client.membership.read().members.clone()
     }
 
-    /// Ends the log without waiting for proposals.
+    /// Stops the log without waiting for proposals.
     #[cfg(test)]
     pub(crate) fn abort_for_test(&self) {
         self.end(Duration::ZERO);
@@ -263,7 +265,7 @@ impl Replicated {
         engine.release_held();
         engine.wal.stop();
         engine.state_machine.close();
-        // A panic of that thread ended the snapshots and nothing else.
+        // A panic in that thread only stopped the snapshots, so it is ignored.
         let _ = snapshot_thread.join();
         drop(runtime);
     }

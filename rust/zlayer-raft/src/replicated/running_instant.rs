@@ -1,4 +1,5 @@
-//! openraft's clock, which stands still while the engine does not run: see [`zlayer_core::servers::running_time`].
+//! openraft's clock, which stops while the engine is stalled: see
+//! [`zlayer_core::servers::running_time`].
 //!
 //! openraft reads the time through a function without arguments, so all engines of a process share one clock.
 
@@ -30,7 +31,7 @@ pub(crate) fn check_in(next: Duration) -> Duration {
     clock.check_in(real, next)
 }
 
-/// A moment in running time. Differences and `elapsed` leave stalls out.
+/// A moment in running time. Differences and `elapsed` exclude stalls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RunningInstant {
     running: Instant,

@@ -8,7 +8,7 @@ use tokio::sync::OnceCell;
 
 use crate::error::ProposeError;
 
-/// Longest wait for the round before, which may be waiting for a server that is gone.
+/// Maximum wait for the previous round, which may be waiting for a server that is gone.
 const TURN_WAIT: Duration = Duration::from_millis(50);
 
 type Answer = Result<(), ProposeError>;
@@ -21,7 +21,8 @@ pub(crate) struct SharedRounds {
 }
 
 impl SharedRounds {
-    /// Returns the answer of a round that began after this call: of `round`, or of another caller's.
+    /// Returns the result of a round that started after this call: either `round`, or another
+    /// caller's.
     pub(crate) async fn join(&self, round: impl Future<Output = Answer>) -> Answer {
         let next = || self.next.lock().unwrap_or_else(PoisonError::into_inner);
         let answer = Arc::clone(next().get_or_insert_default());

@@ -19,18 +19,18 @@ const STALL: Duration = Duration::from_secs(2);
 /// leadership endlessly.
 const REST: Duration = Duration::from_secs(5);
 
-/// A write that takes long.
+/// A log write that is taking too long.
 #[derive(Debug, Clone, Copy)]
 struct Stall {
     noticed: Instant,
-    /// Index of the newest entry when it was noticed.
+    /// Index of the newest entry when the stall was noticed.
     log_end: u64,
 }
 
 /// Watches the disk of the leader.
 #[derive(Debug, Default)]
 pub(crate) struct DiskWatch {
-    /// This server's leadership, and since when it lasts.
+    /// This server's leadership, and the time at which it started.
     leads: Option<(LeaderId, Instant)>,
     stall: Option<Stall>,
 }

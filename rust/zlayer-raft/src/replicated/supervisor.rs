@@ -1,5 +1,5 @@
-//! The engine's supervising task: keeps its clock running, publishes the leadership, purges the log, finishes
-//! membership changes that were left half done, fails proposals that get no answer.
+//! The engine's supervisor task. It keeps the clock running, publishes the leadership, purges the
+//! log, finishes interrupted membership changes, and fails proposals that time out.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ const OVERDUE: Duration = Duration::from_millis(150);
 /// through a shorter stall.
 const STALL_LONG: Duration = Duration::from_millis(250);
 
-/// Timeout of one try to finish a membership change.
+/// Timeout of one attempt to finish a membership change.
 const FINISH_LIMIT: Duration = Duration::from_secs(10);
 
 /// The engine's supervising task.
@@ -98,7 +98,7 @@ impl Supervisor {
             if stall >= STALL_LONG && count > 0 {
                 let stalled_ms = stall.as_millis() as u64;
                 tracing::warn!(stalled_ms, "this server was stalled; no timeout counts that time");
-                // Proposals wait until the followers have answered.
+                // Proposals are held until the followers have responded.
                 self.send_heartbeat().await;
             }
             // Wake on the quorum's first response, so that a new leader need not wait for the next tick to serve.
@@ -173,8 +173,9 @@ impl Supervisor {
         }
     }
 
-    /// Updates the view of the members when the metrics differ from it. The metrics may be older than the view: only
-    /// openraft's state says which of the two is right. It is asked in a task, since it may be busy with a slow disk.
+    /// Updates the view of the members when the metrics differ from it. The metrics may be older
+    /// than the view, so only openraft's state can decide. A separate task reads that state,
+    /// because openraft may be blocked on a slow disk.
     fn follow_members(&mut self, newest: &StoredMembership, committed: &StoredMembership) {
         let is_looking = self.looking.as_ref().is_some_and(|look| !look.is_finished());
         let membership = &self.engine.peer_client.membership;
@@ -264,7 +265,8 @@ impl Supervisor {
         }
     }
 
-    /// Finishes a change of voters that a former leader has begun, or this one before it was interrupted.
+    /// Finishes a change of voters that a former leader started, or that this leader started before
+    /// it was interrupted.
     fn finish_change(&self) {
         let known = self.engine.peer_client.membership.read();
         let is_leader = self.engine.leadership.borrow().own.is_some();
@@ -301,7 +303,7 @@ pub(super) async fn stop_on_panic(engine: &Engine, task: impl Future<Output = ()
     }
 }
 
-/// Ends the engine, so that it neither leads nor votes any more.
+/// Stops the engine, so that it no longer leads or votes.
 async fn stop_for_good(engine: &Engine, why: String) {
     tracing::error!(why, "the control log has stopped");
     engine.confirmed.note(|| None);
@@ -324,7 +326,8 @@ fn leads(metrics: &RaftMetrics<Types>) -> bool {
 enum QuorumAge {
     /// The leader is a quorum by itself.
     Alone,
-    /// In real time: the others' promises run out while the leader is stalled.
+    /// The age in real time, because the other servers' promises expire even while the leader is
+    /// stalled.
     Real(Duration),
 }
 
@@ -350,7 +353,7 @@ fn quorum_age(metrics: &RaftMetrics<Types>) -> Option<QuorumAge> {
     Some(QuorumAge::Real(metrics.last_quorum_acked?.real_elapsed()))
 }
 
-/// Returns the leadership, by openraft's metrics and by when the leader was last heard.
+/// Returns the leadership, based on openraft's metrics and on when the leader was last heard.
 pub(crate) fn leadership(
     metrics: &RaftMetrics<Types>,
     peer_client: &PeerClient,

@@ -1,4 +1,5 @@
-//! Log lines for an operator about elections, members and lost servers: one for each change, none for a retry.
+//! Logs elections, membership changes and lost servers for operators: one line per change, and none
+//! for a retry.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,7 +25,7 @@ pub(crate) struct TransitionLog {
 }
 
 impl TransitionLog {
-    /// Logs what differs from the last call.
+    /// Logs what has changed since the last call.
     pub(crate) fn note(&mut self, metrics: &RaftMetrics<Types>, now: &Leadership) {
         self.note_campaign(metrics);
         self.note_leader(now);

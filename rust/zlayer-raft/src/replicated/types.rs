@@ -47,14 +47,14 @@ pub(crate) type Membership = openraft::Membership<u64, Peer>;
 pub(crate) type StoredMembership = openraft::StoredMembership<RaftLeaderId, u64, Peer>;
 pub(crate) type SnapshotMeta = openraft::SnapshotMeta<RaftLeaderId, u64, Peer>;
 
-/// Makes a log id.
+/// Creates a log id.
 pub(crate) fn log_id(term: u64, node: u64, index: u64) -> LogId {
     LogId::new(RaftLeaderId { term, node_id: node }, index)
 }
 
 type Callback<T> = Box<dyn FnOnce(Option<T>) + Send>;
 
-/// Callback that gets the answer to a proposal; `None` if openraft ended without one.
+/// The callback for the result of a proposal. It gets `None` if openraft stopped without a result.
 pub(crate) struct ProposalReply<T>(Option<Callback<T>>);
 
 impl<T> ProposalReply<T> {

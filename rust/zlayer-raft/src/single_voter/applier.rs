@@ -1,4 +1,4 @@
-//! Applying durable entries: changes the state, answers the proposers, begins snapshots.
+//! Applies durable entries: updates the state, responds to the proposers, and starts snapshots.
 //!
 //! Runs on the log's thread, entry after entry. A panic here ends the log with an error that names it.
 
@@ -37,7 +37,8 @@ pub(crate) struct Applier {
 }
 
 impl Applier {
-    /// Also returns the receiver of state copies, each to be saved as a snapshot.
+    /// Creates the applier. Also returns the receiver of state copies, each to be saved as a
+    /// snapshot.
     pub(crate) fn new(
         state: State,
         last_index: u64,
@@ -95,8 +96,8 @@ impl Applier {
         outcome
     }
 
-    /// Hands a copy of the state to the snapshot thread, unless the one before is still being saved. The copy shares
-    /// its records: it takes milliseconds, while saving takes a second.
+    /// Passes a copy of the state to the snapshot thread, unless the previous copy is still being
+    /// saved. The copy shares its records, so it takes milliseconds, while saving takes a second.
     fn begin_snapshot(&self) {
         if self.is_saving.swap(true, Ordering::AcqRel) {
             return;
@@ -118,7 +119,7 @@ impl Applier {
     /// log.
     ///
     /// # Errors
-    /// If the applier was closed: nobody waits for the snapshot any more.
+    /// If the applier was closed, so that the snapshot is no longer needed.
     pub(crate) fn pace(&self, took: Duration) -> io::Result<()> {
         if self.copies().is_none() {
             return Err(io::Error::other("the log is being closed"));

@@ -19,7 +19,7 @@ pub(crate) struct SnapshotCounts {
     pub(crate) failed: AtomicU64,
 }
 
-/// The parts that the thread works with.
+/// The state of the snapshot thread.
 pub(crate) struct SnapshotThread {
     pub(crate) term: u64,
     pub(crate) snapshots: Snapshots,

@@ -146,7 +146,7 @@ async fn contents_that_no_server_writes_are_refused_whatever_the_checksum_says()
         let mut image = serde_json::to_value(&state).unwrap();
         *image.pointer_mut(field).unwrap() = value;
         let file = dir.path().join(format!("changed{}", field.replace('/', "-")));
-        // Saved as a forger would: whole, with a checksum of its own.
+        // Save it as a forger would: intact, with a matching checksum.
         let state: State = serde_json::from_value(image).unwrap();
         backup::save(&file, &state, UnixMs(7)).unwrap();
         file
@@ -161,7 +161,7 @@ async fn contents_that_no_server_writes_are_refused_whatever_the_checksum_says()
         assert!(text.contains(r#"value "\u{1b}[31mEVIL\r\n": key: "#), "{text}");
     }
     assert!(!new.exists());
-    // Contents that keep the rules can't be told from a server's; their hash is another one.
+    // Forged contents that follow the rules are accepted, but have a different hash.
     let (header, _) = backup::read(&changed("/values/1/value", "AAAA".into())).unwrap();
     assert_ne!(header.hash, backup::read(&dir.path().join("backup")).unwrap().0.hash);
 }
@@ -194,7 +194,7 @@ async fn a_header_that_says_other_than_the_contents_is_refused() {
     for other in &others {
         assert!(with(2, other).unwrap_err().to_string().contains("header"), "{other:?}");
     }
-    // The version before had another hash; the one of the contents is shown, and that one beside it.
+    // The previous format had a different hash. It is shown next to the hash of the contents.
     let saved_hash = Some(others[3].hash.clone());
     assert_eq!(with(1, &others[3]).unwrap(), backup::BackupHeader { saved_hash, ..header.clone() });
     assert!(with(3, &header).unwrap_err().to_string().contains("reads up to 2"));

@@ -1,4 +1,4 @@
-//! What a log on a real disk keeps through kills and backups.
+//! Tests that a log on a real disk survives kills, and tests of backups.
 
 mod backup;
 mod kill;

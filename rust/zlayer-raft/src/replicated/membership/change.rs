@@ -52,7 +52,8 @@ impl Engine {
         looked.map_err(|error| MembershipError::stopped(&error))
     }
 
-    /// Makes one change, on the condition that the leadership that prepared it still lasts.
+    /// Makes one change, provided that this server still has the leadership under which it was
+    /// prepared.
     async fn change(
         &self,
         leader: RaftLeaderId,
@@ -96,7 +97,8 @@ impl Engine {
         asked.map_err(|error| MembershipError::of_peer(id, error))
     }
 
-    /// Forms a cluster of these servers, which must all be up and new. A server that has a log already is refused.
+    /// Forms a cluster of these servers, which must all be running and new. A server that already
+    /// has a log is rejected.
     pub(crate) async fn form(&self, addresses: BTreeMap<u64, (String, String)>) -> Changed<()> {
         let _changing = self.changing.lock().await;
         if !addresses.contains_key(&self.peer_client.id) {
@@ -201,8 +203,8 @@ impl Engine {
         }
     }
 
-    /// Removes a server, voter or learner, permanently. A removal after which too few servers would answer is refused,
-    /// unless `even_without_quorum` is set.
+    /// Removes a voter or learner permanently. The removal is rejected if too few servers would
+    /// respond afterwards, unless `even_without_quorum` is set.
     pub(crate) async fn remove(&self, id: u64, even_without_quorum: bool) -> Changed<()> {
         let _changing = self.changing.lock().await;
         let leader = self.lead().await?;

@@ -56,7 +56,7 @@ pub enum MembershipError {
         /// Id of the server.
         id: u64,
     },
-    /// The server votes already.
+    /// The server is already a voter.
     #[error("server {id} is not a learner")]
     NoLearner {
         /// Id of the server.
@@ -71,20 +71,20 @@ pub enum MembershipError {
     /// The server is the last voter: none would be left to vote, or to lead.
     #[error("there is no other voting server")]
     LastVoter,
-    /// Too few servers would answer after the change, so nothing was changed: neither the change nor anything after it
-    /// could be committed.
+    /// Too few servers would respond after the change, so nothing was changed: neither the change
+    /// nor any later entry could be committed.
     #[error(
         "the change would leave no quorum: of {} voters, {} must answer, and {} not; nothing was \
          changed",
         voters.len(), majority(voters.len()), do_not(silent)
     )]
     TooFewAnswer {
-        /// Ids of the voters after the change, or before it where too few of those answer.
+        /// Ids of the voters after the change, or before it if too few of those respond.
         voters: BTreeSet<u64>,
-        /// Ids of the voters among them that do not answer.
+        /// Ids of those voters that do not respond.
         silent: BTreeSet<u64>,
     },
-    /// No server leads because too few of the voters answer.
+    /// There is no leader, because too few voters respond.
     #[error(
         "there is no leader: a quorum of {} of {} servers must answer, and {} not",
         majority(voters.len()), voters.len(), do_not(silent)
@@ -95,7 +95,7 @@ pub enum MembershipError {
         /// Ids of the voters that do not respond to the server that reports this error.
         silent: BTreeSet<u64>,
     },
-    /// The cluster has as many servers as it may have.
+    /// The cluster already has the maximum number of servers.
     #[error("the cluster already has the maximum of {max} servers")]
     TooMany {
         /// Maximum number of servers in a cluster.
@@ -106,18 +106,18 @@ pub enum MembershipError {
     Unreachable {
         /// Id of the server.
         id: u64,
-        /// Reason.
+        /// Why the server can't be reached.
         why: String,
     },
-    /// The server refuses requests of this one.
+    /// The server rejects this server's requests.
     #[error("server {id} refused the request: {refusal}")]
     Refused {
         /// Id of the server.
         id: u64,
-        /// Reason.
+        /// Why the request was rejected.
         refusal: PeerRefusal,
     },
-    /// The server has a log with other members in it.
+    /// The server's log belongs to a cluster with other members.
     #[error("server {id} already belongs to another cluster, with the voters {voters:?}")]
     Elsewhere {
         /// Id of the server.
@@ -143,22 +143,22 @@ pub enum MembershipError {
     Behind {
         /// Id of the server.
         id: u64,
-        /// Number of entries that it lacks.
+        /// Number of entries by which the server lags.
         lag: u64,
     },
     /// Another change is in progress.
     #[error("another membership change is in progress")]
     InProgress,
-    /// The change was begun, and its outcome is unknown. The leader finishes it.
+    /// The change has started, but its outcome is unknown. The leader will finish it.
     #[error("the outcome of the change is unknown: {why}")]
     Unknown {
-        /// Reason.
+        /// Why the outcome is unknown.
         why: String,
     },
-    /// The log ended.
+    /// The log has stopped.
     #[error("the control log has stopped: {error}")]
     Stopped {
-        /// Reason.
+        /// Why the log stopped.
         error: String,
     },
 }

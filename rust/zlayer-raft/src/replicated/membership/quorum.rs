@@ -1,4 +1,4 @@
-//! Check of a change of voters before it is made: would enough servers answer afterwards?
+//! Checks before a change of voters that a quorum would still respond afterwards.
 
 use std::collections::BTreeSet;
 
@@ -23,8 +23,8 @@ impl Engine {
 
     /// Checks that a change to these voters could be committed, and that a majority would be left to commit what follows.
     ///
-    /// A change is committed by a majority of the voters before it and by one of those after it. With too few of either
-    /// the cluster could neither finish the change nor take it back.
+    /// A change needs a majority of both the old and the new voters. Without either, the cluster
+    /// could neither finish the change nor revert it.
     pub(crate) async fn check_quorum(&self, after: &BTreeSet<u64>) -> Result<(), MembershipError> {
         let before = self.peer_client.membership.read().members.voters.clone();
         let silent = self.silent_among(&before.union(after).copied().collect()).await;
@@ -38,7 +38,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Returns the error that says why no server leads, if it is because too few of the voters answer this one.
+    /// Returns the error that explains a missing leader, if the cause is that too few voters
+    /// respond to this server.
     pub(crate) async fn why_no_quorum(&self) -> Option<MembershipError> {
         let voters = self.peer_client.membership.read().members.voters.clone();
         if voters.len() < 2 || !voters.contains(&self.peer_client.id) {

@@ -16,7 +16,8 @@ use crate::replicated::membership::error::MembershipError;
 const OUTCOME_TIMEOUTS: u32 = 8;
 
 impl Engine {
-    /// Hands the leadership over to a voter. If another one is elected instead, the error names it as the one to ask.
+    /// Transfers the leadership to a voter. If a different server is elected, the error names it as
+    /// the leader.
     pub(crate) async fn transfer(&self, to: u64) -> Changed<()> {
         let _changing = self.changing.lock().await;
         let term = self.lead().await?.term;
@@ -42,7 +43,8 @@ impl Engine {
         }
     }
 
-    /// Waits until a server answers: one that has just come back may not have been dialled yet.
+    /// Waits until a server responds. There may be no connection yet to a server that has just
+    /// restarted.
     async fn await_answer(&self, id: u64, peer: &Peer) -> Changed<()> {
         let deadline = Instant::now() + self.timers.propose / 2;
         let target = self.peer_client.target(id, peer);

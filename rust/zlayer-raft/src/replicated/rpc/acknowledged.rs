@@ -10,7 +10,7 @@ use crate::replicated::types::Vote;
 /// their followers, since any of them may lead next.
 pub(crate) type CommittedUpTo = (u64, u64);
 
-/// What one server acknowledged.
+/// The acknowledgements of one server.
 #[derive(Debug, Default)]
 struct Acknowledged {
     /// This server's vote in the leadership in which `upto` was acknowledged.
@@ -19,7 +19,7 @@ struct Acknowledged {
     upto: u64,
     /// Index of the newest of the acknowledged entries that is committed: the server must have it in every leadership.
     committed: u64,
-    /// An entry that the server acknowledged and does not have any more.
+    /// An entry that the server acknowledged but no longer has.
     lost: Option<u64>,
 }
 
@@ -65,7 +65,8 @@ impl AcknowledgedEntries {
         known.filter(|(_, index)| *index > 0).collect()
     }
 
-    /// Notes that a server does not have the entry at this index. Returns the refusal if it had acknowledged it.
+    /// Records that a server is missing the entry at this index. Returns the refusal if the server
+    /// had acknowledged that entry.
     pub(crate) fn note_missing(&self, id: u64, vote: &Vote, index: u64) -> Option<PeerRefusal> {
         let mut all = self.all();
         let noted = all.get_mut(&id)?;
@@ -103,7 +104,7 @@ mod tests {
         let known = AcknowledgedEntries::default();
         known.note(2, &before, 10);
         assert_eq!(known.note_missing(2, &before, 11), None);
-        // A later leader may have replaced what was not committed.
+        // A later leader may have replaced uncommitted entries.
         assert_eq!(known.note_missing(2, &now, 10), None);
         assert_eq!(known.lost(2), None);
         assert!(known.note_missing(2, &before, 10).is_some());
@@ -116,7 +117,8 @@ mod tests {
         let known = AcknowledgedEntries::default();
         known.note(2, &before, 10);
         known.note_committed(&before, 8);
-        // Of another leadership, whose entries may be others at the same index.
+        // This commit is from another leadership, which may have different entries at the same
+        // index.
         known.note_committed(&now, 10);
         known.note(2, &now, 1);
         assert_eq!(known.committed(), [(2, 8)]);

@@ -20,7 +20,7 @@ const LEARNER_RATE: f64 = 50e6;
 /// Bytes per second for a voter. A quorum may need the voter at any time, and then waits for a second at most.
 const VOTER_RATE: f64 = 250e6;
 
-/// Returns how long a request waits before it is sent. One with entries that are not committed yet never does.
+/// Returns how long to delay a request. A request with uncommitted entries is never delayed.
 pub(crate) fn delay(
     request: &AppendEntriesRequest<Types>,
     is_voter: impl Fn() -> bool,
@@ -46,7 +46,7 @@ mod tests {
     use crate::replicated::encoded_entry::EncodedEntry;
     use crate::replicated::types::{LogEntry, Payload, Vote, log_id};
 
-    /// A request with entry 7, a value of so many bytes.
+    /// Returns a request with entry 7, which holds a value of `bytes` bytes.
     fn request(bytes: usize, committed: u64) -> AppendEntriesRequest<Types> {
         let command =
             Command::Put { key: "k".into(), value: Value(vec![0; bytes]), if_revision: None };

@@ -1,4 +1,5 @@
-//! Tells followers what is committed along with the next entries, rather than in a message of its own.
+//! Piggybacks the commit position on the next entries, instead of sending it in a message of its
+//! own.
 //!
 //! openraft sends a new commit position immediately. With a client that writes sequentially, each entry would cost two
 //! messages and two responses per follower, and half of them would compete with the next entry for the processor.
@@ -22,7 +23,7 @@ const HOLD: Duration = Duration::from_millis(1);
 /// Wait for further entries only if the last two requests with entries were at most this far apart.
 const GAP_MAX: Duration = Duration::from_millis(2);
 
-/// The requests of a stream of appends, and how quickly entries follow each other.
+/// The requests of an append stream, and the interval between their entries.
 struct CommitCarrier<S> {
     /// Fused, because the stream may end while a request is held back, and is then polled once more.
     requests: Fuse<S>,
@@ -68,7 +69,7 @@ mod tests {
 
     use super::*;
 
-    /// A request after entry `prev` with so many entries.
+    /// Returns a request with `entries` entries after entry `prev`.
     fn request(prev: u64, entries: u64, committed: u64) -> Request {
         Request {
             vote: Vote::new_committed(1, 1),
@@ -80,9 +81,10 @@ mod tests {
         }
     }
 
-    /// What is sent of these requests, which are there at once: the number of entries of each, and what is committed.
+    /// Feeds in these requests without delay. Returns the number of entries and the commit position
+    /// of each request that is sent.
     async fn sent(gap: Duration, requests: Vec<Request>) -> Vec<(usize, u64)> {
-        // More may come at any time.
+        // Keep the stream open, as if more requests could follow.
         let requests = stream::iter(requests).chain(stream::pending());
         let mut carrier = CommitCarrier { requests: requests.fuse(), gap, newest: None };
         let mut sent = Vec::new();
@@ -98,13 +100,13 @@ mod tests {
     #[tokio::test]
     async fn what_is_committed_goes_with_the_next_entries() {
         let requests = vec![request(1, 0, 1), request(1, 2, 1), request(3, 0, 3)];
-        // Nothing follows the last one, which is sent all the same.
+        // Nothing follows the last request, so it is sent on its own.
         assert_eq!(sent(Duration::ZERO, requests).await, [(2, 1), (0, 3)]);
     }
 
     #[tokio::test]
     async fn a_stream_may_end_while_what_is_committed_waits() {
-        // As openraft's: it must not be asked again after its end.
+        // Like openraft's stream, this one must not be polled again after it has ended.
         let once = stream::unfold(Some(request(1, 0, 1)), async |next| Some((next?, None)));
         let requests = Box::pin(once).fuse();
         let mut carrier = CommitCarrier { requests, gap: Duration::ZERO, newest: None };

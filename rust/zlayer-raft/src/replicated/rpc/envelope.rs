@@ -1,4 +1,4 @@
-//! The frame of requests and answers between servers.
+//! The framing of requests and responses between servers.
 //!
 //! ```text
 //! request: version 1 │ kind 1 │ cluster id │ from 8 │ its store 8 │ to 8 │ its store 8 │ body
@@ -45,7 +45,7 @@ impl Envelope {
         Ok(put.0.into())
     }
 
-    /// Decodes an envelope. Returns it and the body behind it.
+    /// Decodes an envelope. Returns it and the body that follows it.
     pub(crate) fn open(mut bytes: Bytes) -> Result<(Self, Bytes), CodecError> {
         let mut get = ByteReader(&bytes);
         match get.u8()? {
@@ -81,14 +81,14 @@ pub(crate) fn refuse(refusal: &PeerRefusal) -> Bytes {
     bytes.into()
 }
 
-/// Error of reading an answer.
+/// Error of reading a response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum AnswerError {
     Refused(PeerRefusal),
     Unreadable(CodecError),
 }
 
-/// Decodes an answer with `read`.
+/// Decodes a response with `read`.
 pub(crate) fn read_answer<T>(
     bytes: &[u8],
     read: impl FnOnce(&mut ByteReader<'_>) -> Result<T, CodecError>,

@@ -1,8 +1,9 @@
 //! Triggers an election immediately when the leader's process has died.
 //!
-//! A killed process leaves a trace: the kernel ends its connections, and refuses new ones. A follower that sees both
-//! needs no timeout. It drops the leader's lease, which would keep it from voting for another server, and starts a
-//! pre-vote. Each of them checks for itself before it answers: one server whose view is wrong changes nothing.
+//! A killed process leaves a trace: the kernel ends its connections, and refuses new ones. A
+//! follower that sees both needs no timeout. It drops the leader's lease, which would keep it from
+//! voting for another server, and starts a pre-vote. Every other server runs the same check before
+//! it responds, so a single server with a wrong view changes nothing.
 //!
 //! A follower checks when the leader's stream of entries ends. An idle cluster may have no such stream, so it also checks when a
 //! heartbeat is overdue.
@@ -36,7 +37,7 @@ const ROUNDS: usize = 4;
 pub(crate) struct LeaderWatch {
     pub(crate) raft: Raft<Types, StateMachine>,
     pub(crate) peer_client: Arc<PeerClient>,
-    /// Locked by the task that checks, so that there is one at a time.
+    /// Held by the running check, so that only one runs at a time.
     pub(crate) checking: Arc<Mutex<()>>,
 }
 
@@ -73,7 +74,7 @@ impl LeaderWatch {
         });
     }
 
-    /// Return the vote by which another server leads, as far as this one knows.
+    /// Return the vote of the current leader, if that is another server.
     fn leader(&self) -> Option<Vote> {
         let vote = self.raft.server_metrics().borrow_watched().vote;
         (vote.committed && leader_of(&vote) != self.peer_client.id).then_some(vote)
@@ -99,7 +100,7 @@ impl LeaderWatch {
         }
     }
 
-    /// If the process that leads by this vote is gone, have another leader elected.
+    /// Start an election if the process of the leader with this vote is gone.
     async fn replace_if_gone(self, vote: Vote) {
         let known = self.peer_client.membership.read();
         let mut others = known.members.voters.iter().filter(|id| **id != leader_of(&vote));

@@ -1,4 +1,4 @@
-//! The bodies of requests and answers between servers.
+//! Encoding of the bodies of requests and responses between servers.
 
 use std::collections::BTreeSet;
 
@@ -192,7 +192,7 @@ pub(crate) fn get_transferred(
     }
 }
 
-/// A piece of a snapshot.
+/// A chunk of a snapshot.
 #[derive(Debug, Clone)]
 pub(crate) struct Piece {
     pub(crate) vote: Vote,
@@ -230,12 +230,12 @@ pub(crate) fn get_piece(body: &Bytes) -> Result<Piece, CodecError> {
     Ok(Piece { vote, meta, length, crc, offset, data })
 }
 
-/// Answer to a piece of a snapshot.
+/// The response to a snapshot chunk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum PieceAnswer {
-    /// The next piece must begin at this offset.
+    /// The next chunk must start at this offset.
     Want(u64),
-    /// The snapshot was installed, or the vote is too old for that.
+    /// The snapshot was installed, or was rejected because the sender's vote is too old.
     Done(SnapshotResponse<Types>),
 }
 
@@ -260,14 +260,14 @@ pub(crate) fn get_piece_answer(get: &mut ByteReader<'_>) -> Result<PieceAnswer, 
     }
 }
 
-/// Answer to a Hello request: store and log of a server.
+/// The response to a Hello request, which describes a server's store and log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Hello {
     /// Store of the server: [`crate::peer::Peer::store`].
     pub(crate) store: u64,
-    /// Position of its newest membership; `None` before it is a member of a cluster.
+    /// Position of the server's newest membership; `None` before it is a member of a cluster.
     pub(crate) last: Option<LogPosition>,
-    /// Voters that it knows of.
+    /// The voters that the server knows of.
     #[serde(default)]
     pub(crate) voters: BTreeSet<u64>,
     /// Feature levels that the server supports.
@@ -275,7 +275,8 @@ pub(crate) struct Hello {
     pub(crate) levels: LevelRange,
 }
 
-/// Answer to a `ReadIndex` request: the position to apply before reading, or the leader, if one is known.
+/// The response to a `ReadIndex` request: the position to apply before reading, or else the leader,
+/// if one is known.
 pub(crate) type ReadIndex = Result<LogId, Option<u64>>;
 
 pub(crate) fn put_read_index(put: &mut ByteWriter, answer: &ReadIndex) {

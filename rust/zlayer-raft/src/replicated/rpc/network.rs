@@ -36,7 +36,7 @@ use crate::replicated::types::{RaftLeaderId, Types, Vote};
 
 type Failure = RPCError<Types>;
 
-/// Makes the clients of the other servers.
+/// Creates the clients for the other servers.
 pub(crate) struct PeerNetworkFactory(pub(crate) Arc<PeerClient>);
 
 /// Client of one other server.
@@ -103,7 +103,7 @@ impl PeerNetwork {
         asked.map_err(|error| self.failure(&error, RPCTypes::Vote, deadline))
     }
 
-    /// Sends a snapshot piece by piece, from the offset that the receiver asks for.
+    /// Sends a snapshot in chunks, starting at the offset that the receiver asks for.
     async fn send_snapshot(
         &self,
         vote: Vote,

@@ -1,4 +1,5 @@
-//! Client of the other servers: sends a request in its envelope, reads the answer, notes refusals.
+//! The client for the other servers: sends requests in their envelopes, reads responses, and
+//! records refusals.
 
 use std::collections::BTreeMap;
 use std::mem::Discriminant;
@@ -35,14 +36,14 @@ pub(crate) enum PeerError {
     Unreadable(CodecError),
 }
 
-/// Client of all other servers, with this server's own identity.
+/// A client for all other servers, which carries this server's identity.
 pub(crate) struct PeerClient {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) cluster_id: String,
     pub(crate) id: u64,
     pub(crate) store: u64,
     pub(crate) membership: Arc<MembershipView>,
-    /// Time without an answer after which a stream of appends is abandoned.
+    /// Time without a response after which an append stream is abandoned.
     pub(crate) append_timeout: Duration,
     /// Longest delay between two attempts to send entries to a server that does not answer.
     pub(crate) retry_max: Duration,
@@ -50,12 +51,13 @@ pub(crate) struct PeerClient {
     pub(crate) piece_bytes: usize,
     /// When the leader was last heard.
     heard: Mutex<Option<RunningInstant>>,
-    /// Whether a member has said that this server was removed.
+    /// Whether a member has reported that this server was removed.
     is_retired: AtomicBool,
     refusals: Mutex<BTreeMap<u64, PeerRefusal>>,
-    /// When a refusal of each server was logged last, and its kind: a server may accept heartbeats and refuse entries.
+    /// The time and kind of the last logged refusal of each server. A server may accept heartbeats
+    /// but refuse entries.
     logged: Mutex<BTreeMap<u64, (Instant, Discriminant<PeerRefusal>)>>,
-    /// What the other servers have acknowledged.
+    /// The entries that the other servers have acknowledged.
     pub(crate) acknowledged: AcknowledgedEntries,
     /// Why this server must stop: it has lost entries, or can't accept what the leader sent.
     lost: OnceLock<String>,
@@ -108,7 +110,7 @@ impl PeerClient {
         }
     }
 
-    /// Sends a request and reads the answer.
+    /// Sends a request and decodes the response.
     pub(crate) async fn ask<T>(
         &self,
         (to, known): (u64, &Peer),
@@ -124,7 +126,7 @@ impl PeerClient {
         self.read(to, &answer, read)
     }
 
-    /// Reads the answer of a peer.
+    /// Decodes a peer's response.
     pub(crate) fn read<T>(
         &self,
         from: u64,
@@ -162,7 +164,7 @@ impl PeerClient {
         }
     }
 
-    /// Notes an answer to entries that were sent in the leadership with this vote.
+    /// Records the response to entries that were sent in the leadership with this vote.
     ///
     /// # Errors
     /// [`PeerError::Refused`] if the server has lost entries that it acknowledged. It gets no more entries then.
@@ -204,13 +206,13 @@ impl PeerClient {
         self.lost.get_or_init(|| why);
     }
 
-    /// Returns why this server must stop: the leader has said that entries are lost here, or has sent what this version
-    /// can't read.
+    /// Returns why this server must stop: the leader has reported that this server lost entries, or
+    /// has sent data that this version can't read.
     pub(crate) fn lost(&self) -> Option<&String> {
         self.lost.get()
     }
 
-    /// Notes that the leader was heard.
+    /// Records that a message from the leader has arrived.
     pub(crate) fn note_leader(&self) {
         *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(RunningInstant::now());
     }
@@ -220,7 +222,7 @@ impl PeerClient {
         self.heard.lock().unwrap_or_else(PoisonError::into_inner).map(|heard| heard.elapsed())
     }
 
-    /// Returns whether a member has said that this server was removed.
+    /// Returns whether a member has reported that this server was removed.
     pub(crate) fn is_retired(&self) -> bool {
         self.is_retired.load(Ordering::Acquire)
     }

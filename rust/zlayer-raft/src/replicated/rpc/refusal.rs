@@ -3,27 +3,27 @@
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// Reason of refusing a request of another server. Nothing was done.
+/// The reason why a server refused another server's request. Nothing was done.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Error)]
 #[serde(rename_all = "snake_case")]
 pub enum PeerRefusal {
     /// The request is for another cluster.
     #[error("this server belongs to cluster {expected}, the request is for {found}")]
     WrongCluster {
-        /// Value of this server.
+        /// This server's cluster id.
         expected: String,
-        /// Value in the request.
+        /// The cluster id in the request.
         found: String,
     },
     /// The request is for another server.
     #[error("this is server {expected}, the request is for {found}")]
     WrongTarget {
-        /// Value of this server.
+        /// This server's id.
         expected: u64,
-        /// Value in the request.
+        /// The receiver's id in the request.
         found: u64,
     },
-    /// The request names another sender than the certificate does.
+    /// The sender's id in the request differs from the one in its certificate.
     #[error("the request claims to be from server {found}, but the certificate is for {expected}")]
     WrongSender {
         /// Id in the certificate.
@@ -31,7 +31,7 @@ pub enum PeerRefusal {
         /// Id in the request.
         found: u64,
     },
-    /// The server has another disk than the one that it joined with: it was wiped, or it is a copy.
+    /// The server's disk is not the one that it joined with: it was wiped, or it is a copy.
     #[error(
         "server {id}'s data directory was lost or replaced; remove it, and join under a new id"
     )]
@@ -51,8 +51,8 @@ pub enum PeerRefusal {
         /// Id of the sender.
         id: u64,
     },
-    /// The sender's log ends before what it acknowledged, to this server or to one that led before: its disk lost entries, or an old
-    /// copy of it was put back.
+    /// The sender's log ends before an entry that it acknowledged to this or an earlier leader: its
+    /// disk lost entries, or was restored from an old copy.
     #[error(
         "server {id} has lost entries that it acknowledged: its log ends before entry {before}, and it acknowledged all \
          up to {acknowledged}; remove it, and join under a new id"
@@ -81,7 +81,7 @@ pub enum PeerRefusal {
         /// What is wrong with it.
         why: String,
     },
-    /// The request is longer than it may be.
+    /// The request exceeds the size limit.
     #[error("the request of {bytes} bytes exceeds the limit of {max}")]
     TooLong {
         /// Length of the request.
@@ -92,7 +92,7 @@ pub enum PeerRefusal {
     /// This server's log has stopped.
     #[error("this server has stopped: {why}")]
     Stopped {
-        /// Reason.
+        /// Why the log stopped.
         why: String,
     },
 }

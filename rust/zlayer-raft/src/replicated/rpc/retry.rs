@@ -5,7 +5,8 @@ use std::time::Duration;
 /// Upper bound of the first delay; the bound doubles with each attempt.
 const FIRST: Duration = Duration::from_millis(20);
 
-/// Return the delays of one series of failures: each is random, between half of its bound and all of it.
+/// Return the delays for one series of failures. Each delay is random, between half of its bound
+/// and the full bound.
 ///
 /// A new series begins after a success.
 pub(crate) fn retry_delays(max: Duration) -> impl Iterator<Item = Duration> + Send + 'static {

@@ -1,4 +1,5 @@
-//! Server of the other servers' requests: checks the sender, passes the request to openraft, answers.
+//! Handles requests from other servers: checks the sender, passes the request to openraft, and
+//! responds.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,13 +36,13 @@ use crate::replicated::storage::snapshot_store::SnapshotHandle;
 use crate::replicated::types::{LogEntry, LogId, Types, Vote};
 use crate::spoken_levels::check_state;
 
-/// Timeout of confirming, for a reader on another server, that this one leads.
+/// Timeout for confirming this server's leadership on behalf of a reader on another server.
 const READ_INDEX_WAIT: Duration = Duration::from_secs(2);
 
 /// Maximum number of appends of one stream that are processed concurrently.
 const PIPELINE: usize = 64;
 
-/// Server of the other servers' requests.
+/// Handles requests from other servers.
 pub(crate) struct RpcServer {
     /// The engine's own runtime.
     pub(crate) runtime: Handle,
@@ -97,7 +98,7 @@ fn read_snapshot(
 }
 
 impl RpcServer {
-    /// Answers a request; `from` is the node id that the sender's certificate names.
+    /// Handles a request. `from` is the node id in the sender's certificate.
     pub(crate) async fn answer(&self, from: u64, request: Bytes) -> Bytes {
         let opened = Envelope::open(request).map_err(unreadable);
         let answered = match opened {
@@ -110,7 +111,8 @@ impl RpcServer {
         answered.unwrap_or_else(|refusal| envelope::refuse(&refusal))
     }
 
-    /// Checks that the sender is who the request names, addresses this server, and was not removed.
+    /// Checks that the request matches the sender's certificate and is addressed to this server,
+    /// and that the sender was not removed.
     fn check(&self, from: u64, envelope: &Envelope) -> Refused<()> {
         let peer_client = &self.peer_client;
         if envelope.cluster_id != peer_client.cluster_id {
@@ -202,9 +204,10 @@ impl RpcServer {
         }
     }
 
-    /// Reads an append request, and notes what the leader knows of the other servers. An entry of the leader that this
-    /// version can't read stops this server's log before anything has changed: the server could neither apply nor vote
-    /// for an entry that it does not understand.
+    /// Reads an append request, and records the acknowledgements that the leader reports for other
+    /// servers. An entry of the leader that this version can't read stops this server's log before
+    /// anything has changed: the server could neither apply nor vote for an entry that it does not
+    /// understand.
     fn read_append(
         &self,
         envelope: &Envelope,
@@ -227,7 +230,8 @@ impl RpcServer {
         Ok(request)
     }
 
-    /// Appends entries, and answers when they are durable. Also returns whether a stream continues after this answer.
+    /// Appends entries, and responds once they are durable. Also returns whether a stream continues
+    /// after this response.
     async fn append(&self, request: AppendEntriesRequest<Types>) -> Refused<(Bytes, bool)> {
         if !request.entries.is_empty()
             && let Some(FullLog { bytes, max }) = self.log_limit.exceeded()
@@ -346,8 +350,8 @@ impl RpcServer {
         Ok(envelope::answer(|put| put.bytes(&body)))
     }
 
-    /// Answers a stream of appends, in order; takes the next ones while one is still being written. Ends after a
-    /// refusal, or after an answer that the sender must react to.
+    /// Handles a stream of appends in order, and accepts further requests while one is still being
+    /// written. Ends after a refusal, or after a response that the sender must react to.
     pub(crate) fn answers(
         self: Arc<Self>,
         from: u64,

@@ -1,4 +1,4 @@
-//! Receiver of a snapshot that arrives piece by piece.
+//! Reassembles a snapshot that arrives in chunks.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -8,11 +8,12 @@ use crate::replicated::rpc::messages::Piece;
 use crate::replicated::rpc::refusal::PeerRefusal;
 use crate::replicated::types::{LogId, Vote};
 
-/// The snapshot that is arriving. Only one at a time: there is one leader.
+/// The snapshot that is being received. There is only one at a time, because there is only one
+/// leader.
 #[derive(Debug, Default)]
 pub(crate) struct SnapshotReceiver(Mutex<Option<PartialSnapshot>>);
 
-/// Identity of a snapshot: two pieces with the same key belong together.
+/// Identifies a snapshot: chunks with the same key belong together.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct SnapshotKey {
     vote: Vote,
@@ -27,10 +28,10 @@ struct PartialSnapshot {
     bytes: Vec<u8>,
 }
 
-/// Result of taking a piece.
+/// The result of adding a chunk.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Received {
-    /// The next piece must begin at this offset.
+    /// The next chunk must start at this offset.
     Want(u64),
     /// The snapshot is complete. Its checksum is not checked yet.
     Whole(Bytes),

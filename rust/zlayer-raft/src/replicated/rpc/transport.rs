@@ -1,5 +1,5 @@
-//! The trait that carries requests to other servers: opaque bytes, with a deadline for each call. The implementation
-//! knows sockets, TLS and certificates, and not the contents of the bytes.
+//! The trait that carries requests to other servers as opaque bytes, with a deadline for each call.
+//! An implementation handles sockets, TLS and certificates, but does not interpret the bytes.
 
 use std::fmt;
 use std::pin::Pin;
@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_core::Stream;
 use thiserror::Error;
 
-/// Kind of a request. Decides which connection carries it, and how long it may be.
+/// The kind of a request, which determines its connection and its size limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RequestKind {
     /// Appends a few entries, or none: a heartbeat.
@@ -18,7 +18,7 @@ pub enum RequestKind {
     Vote,
     /// Asks whether the server would vote for the sender.
     PreVote,
-    /// Sends a piece of a snapshot.
+    /// Sends a chunk of a snapshot.
     Snapshot,
     /// Hands the leadership over.
     TransferLeader,
@@ -97,13 +97,14 @@ pub enum TransportError {
     Broken(String),
 }
 
-/// Future of an answer.
+/// The future response to a request.
 pub type TransportFuture = Pin<Box<dyn Future<Output = Result<Bytes, TransportError>> + Send>>;
 
 /// The requests of a stream of appends, in order.
 pub type AppendRequests = Pin<Box<dyn Stream<Item = Bytes> + Send>>;
 
-/// The answers of a stream of appends, one for each request, in order. Ends after the last one or an error.
+/// The responses of an append stream, one for each request, in order. Ends after the last response
+/// or an error.
 pub type AppendAnswers = Pin<Box<dyn Stream<Item = Result<Bytes, TransportError>> + Send>>;
 
 /// Carries requests to the other servers.

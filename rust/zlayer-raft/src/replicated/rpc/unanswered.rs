@@ -1,9 +1,11 @@
-//! The requests of a stream of appends that wait for their answers, and the time at which openraft believes it sent them.
+//! Tracks the in-flight requests of an append stream, so that a late response can't confirm the
+//! leader for too long.
 //!
-//! An answer confirms the leader as of the time of its request. openraft finds that request by the last entry that the
-//! answer names, and takes the newest one. But a request that only says what is committed names the same entry as the one
-//! before it. An answer that was delayed for seconds would so confirm a leader that has been replaced, and its reads would be
-//! stale. Therefore no request is dated later than the oldest one that is still unanswered.
+//! A response confirms the leader as of the time of its request. openraft finds that request by the
+//! last entry that the response names, and takes the newest match. But a request that carries only
+//! the commit position names the same entry as the previous request. A response that was delayed
+//! for seconds would thus confirm a leader that has been replaced, and its reads would be stale.
+//! Therefore no request is dated later than the oldest request in flight.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -23,12 +25,12 @@ impl Unanswered {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes a request, before it goes to the transport.
+    /// Records a request, before it is passed to the transport.
     pub(crate) fn note_request(&self) {
         self.times().push_back(RunningInstant::now());
     }
 
-    /// Notes the answer to the oldest request, after openraft has taken it in.
+    /// Records the response to the oldest request, after openraft has processed it.
     pub(crate) fn note_answer(&self) {
         self.times().pop_front();
     }
@@ -38,8 +40,8 @@ impl Unanswered {
         self.times().front().copied()
     }
 
-    /// Returns openraft's requests, each dated no later than the oldest unanswered one. openraft dates a request while it
-    /// is polled for it.
+    /// Returns openraft's requests, each dated no later than the oldest request in flight. openraft
+    /// timestamps a request while its stream is being polled.
     pub(crate) fn backdate<S: Stream + Unpin>(
         &self,
         mut requests: S,

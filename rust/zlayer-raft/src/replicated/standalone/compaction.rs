@@ -7,7 +7,7 @@
 /// Obsolete bytes that are always tolerated: a partly purged segment of 8 MiB, and a margin.
 const SLACK_BYTES: u64 = 12 << 20;
 
-/// The same while the disk is full.
+/// Obsolete bytes that are tolerated while the disk is full.
 const SLACK_BYTES_WHEN_FULL: u64 = 64 << 10;
 
 /// The size of a log.

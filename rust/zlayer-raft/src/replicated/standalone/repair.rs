@@ -52,7 +52,7 @@ pub fn repair_standalone_log(dir: &Path) -> Result<RepairReport> {
     Ok(RepairReport { damage: Some(damage.to_string()), moved_to, ..report })
 }
 
-/// Collects what is left of a log.
+/// Collects the intact parts of a damaged log.
 #[derive(Default)]
 struct Salvage {
     header: LogHeader,

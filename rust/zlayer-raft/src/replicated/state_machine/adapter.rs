@@ -1,4 +1,5 @@
-//! The state machine as openraft drives it: applying, answering, snapshots.
+//! The adapter between openraft and the state machine: applies entries, responds, and handles
+//! snapshots.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};

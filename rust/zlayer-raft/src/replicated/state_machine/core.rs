@@ -20,8 +20,9 @@ use crate::replicated::types::{LogEntry, Payload, StoredMembership};
 use crate::spoken_levels::check_apply;
 use crate::state_view::StateView;
 
-/// A snapshot is begun at the latest when the log's memory limit divided by this has been applied. Memory holds the
-/// entries of two snapshots, those that arrive while one is saved, and as many again in reserve.
+/// A snapshot starts at the latest when `1 / KEPT_SHARES` of the log's memory limit has been
+/// applied. Memory must hold the entries of two snapshots, those that arrive while one is saved,
+/// and as many again in reserve.
 const KEPT_SHARES: u64 = 4;
 
 /// A copy of the applied state, to be saved as a snapshot.
@@ -53,7 +54,7 @@ fn is_half_gone(removed: u64, snapshot_bytes: impl FnOnce() -> u64) -> bool {
     removed >= REMOVALS_MIN && 2 * removed * SERVICE_BYTES >= snapshot_bytes()
 }
 
-/// The state machine's shared part: the state, and what applying keeps beside it.
+/// The shared part of the state machine: the state, and the bookkeeping for applying and snapshots.
 pub(crate) struct StateMachineCore {
     pub(super) cluster_id: String,
     pub(crate) view: Arc<StateView>,
@@ -79,7 +80,8 @@ pub(crate) struct StateMachineCore {
 }
 
 impl StateMachineCore {
-    /// Also returns the receiver of state copies, each to be saved as a snapshot.
+    /// Creates the state machine. Also returns the receiver of state copies, each to be saved as a
+    /// snapshot.
     pub(crate) fn new(
         contents: SnapshotContents,
         snapshot_store: Arc<SnapshotStore>,
@@ -165,8 +167,9 @@ impl StateMachineCore {
         is_half_gone(removed, || self.snapshot_store.newest().map_or(0, |newest| newest.bytes))
     }
 
-    /// Returns the bytes after which a snapshot is begun. Long snapshots are made less often, so that at most half of what
-    /// is written to the disk is snapshots, unless the log in memory would grow too long for that.
+    /// Returns the number of applied bytes that triggers a snapshot. Large snapshots are taken less
+    /// often, so that they make up at most half of all disk writes, unless the in-memory log would
+    /// then grow too large.
     fn threshold(&self) -> u64 {
         let newest = self.snapshot_store.newest().map_or(0, |newest| newest.bytes);
         self.snapshot_bytes.max((2 * newest).min(self.threshold_max))
@@ -180,7 +183,8 @@ impl StateMachineCore {
         });
     }
 
-    /// Hands a copy of the state to the snapshot thread, unless the one before is still being saved.
+    /// Passes a copy of the state to the snapshot thread, unless the previous copy is still being
+    /// saved.
     fn begin_snapshot(&self) {
         if self.is_saving.swap(true, Ordering::AcqRel) {
             return;
@@ -208,7 +212,7 @@ impl StateMachineCore {
     /// This leaves the disk to the log, unless so much was applied meanwhile that the next snapshot is due.
     ///
     /// # Errors
-    /// If the state machine was closed: nobody waits for the snapshot any more.
+    /// If the state machine was closed, so that the snapshot is no longer needed.
     pub(super) fn pace(&self, took: Duration) -> io::Result<()> {
         if self.is_closed() {
             return Err(io::Error::other("the log is being closed"));

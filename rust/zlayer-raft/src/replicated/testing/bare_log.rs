@@ -1,5 +1,5 @@
-//! The log of a server without the engine, for programs that cut its power: entries, votes, truncations, snapshots and
-//! purges, as openraft would ask for them.
+//! A server's log without the Raft engine, for power-cut tests. It offers entries, votes,
+//! truncations, snapshots and purges, as openraft would request them.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -30,7 +30,7 @@ use crate::replicated::types::{LogEntry, LogId, Payload, StoredMembership, Types
 /// An entry of the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BareEntry {
-    /// Index; from 1 on, without holes.
+    /// Index, consecutive from 1.
     pub index: u64,
     /// Term of the leader that made it.
     pub term: u64,
@@ -38,7 +38,7 @@ pub struct BareEntry {
     pub command: Command,
 }
 
-/// Future that resolves when an append is durable, or never will be.
+/// A future that resolves when an append is durable, or has failed.
 pub type Flushed = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
 
 /// The log of a server without the engine. Calls must be awaited one at a time, as openraft does it, within a tokio
@@ -112,7 +112,7 @@ impl BareLog {
         all.into_iter().map(read).collect()
     }
 
-    /// Appends entries behind the last one.
+    /// Appends entries after the last one.
     ///
     /// # Errors
     /// The error that ended the log.
@@ -138,7 +138,7 @@ impl BareLog {
         self.store.save_vote(&Vote::new(term, self.node_id)).await
     }
 
-    /// Voids the entries behind `index`; durable when it returns.
+    /// Truncates the entries after `index`; durable when it returns.
     ///
     /// # Errors
     /// As [`BareLog::append`]; if there is no such entry.
@@ -172,7 +172,7 @@ impl BareLog {
         self.store.purge(id).await
     }
 
-    /// Writes what waits, and unlocks the directory.
+    /// Flushes pending writes, and unlocks the directory.
     pub fn stop(&self) {
         self.wal.stop();
     }

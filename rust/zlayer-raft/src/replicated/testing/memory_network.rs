@@ -1,4 +1,5 @@
-//! A network in memory, for tests: the link between any two servers can be cut, one way or both, slowed, or made lossy.
+//! An in-memory network for tests. The link between any two servers can be cut in one or both
+//! directions, slowed, or made lossy.
 
 use std::collections::BTreeMap;
 use std::future::ready;
@@ -19,7 +20,7 @@ use crate::replicated::rpc::transport::{
 /// Quality of the link from one server to another.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct LinkQuality {
-    /// Whether messages wait until the link is mended, without an error.
+    /// Whether messages block without an error until the link is restored.
     pub is_cut: bool,
     /// Delay of each message.
     pub delay: Duration,
@@ -34,7 +35,7 @@ struct NetworkState {
     /// State of the random numbers that decide which messages are lost.
     seed: u64,
     calls: BTreeMap<RequestKind, u64>,
-    /// Streams of entries that were begun, from one server to another.
+    /// Number of append streams that were opened, by sender and receiver.
     streams: BTreeMap<(u64, u64), u64>,
     /// The only server whose requests for votes get through; `None` for all.
     candidate: Option<u64>,
@@ -62,7 +63,7 @@ impl MemoryNetwork {
         Arc::new(MemoryTransport { network: Arc::clone(self), from })
     }
 
-    /// Makes a server reachable, in place of the one that had its id.
+    /// Makes a server reachable, replacing any previous server with its id.
     pub fn connect(&self, id: u64, server: &Arc<Replicated>) {
         self.state().servers.insert(id, Arc::downgrade(server));
     }
@@ -89,12 +90,12 @@ impl MemoryNetwork {
         }
     }
 
-    /// Lets only this server ask for votes. The others still answer it.
+    /// Lets only this server request votes. The other servers still respond to it.
     pub fn keep_elections_for(&self, id: u64) {
         self.state().candidate = Some(id);
     }
 
-    /// Mends all links.
+    /// Restores all links.
     pub fn heal(&self) {
         self.state().links.clear();
         self.changed.send_modify(|count| *count += 1);
@@ -104,12 +105,13 @@ impl MemoryNetwork {
         self.state().links.get(&(from, to)).copied().unwrap_or_default()
     }
 
-    /// Streams of entries that one server began towards another, whether or not they got through.
+    /// Returns the number of append streams that one server opened to another, whether or not they
+    /// got through.
     pub fn streams(&self, from: u64, to: u64) -> u64 {
         self.state().streams.get(&(from, to)).copied().unwrap_or_default()
     }
 
-    /// Calls of a kind that were begun.
+    /// Returns the number of calls of a kind that were started.
     pub fn calls(&self, kind: RequestKind) -> u64 {
         self.state().calls.get(&kind).copied().unwrap_or_default()
     }
@@ -119,8 +121,8 @@ impl MemoryNetwork {
         server.ok_or_else(|| TransportError::Unreachable(format!("nobody listens at {id}")))
     }
 
-    /// Returns an error if a server was ended since it got a request: what it still does counts for nobody, also when
-    /// another one has its id by now.
+    /// Returns an error if a server was stopped after it received a request. Its response must be
+    /// discarded, even if a new server has its id by now.
     fn check_runs(&self, id: u64, server: &Weak<Replicated>) -> Result<(), TransportError> {
         match self.state().servers.get(&id) {
             Some(current) if current.ptr_eq(server) => Ok(()),
@@ -182,7 +184,8 @@ impl Transport for MemoryTransport {
         Box::pin(async move {
             let ask = async {
                 network.pass(from, to).await?;
-                // No reference is kept while it answers: the server may be ended meanwhile.
+                // Hold no reference while the server handles the request, because a test may stop
+                // it meanwhile.
                 let server = network.server(to)?;
                 let asked = Arc::downgrade(&server);
                 let answer = server.handle(from, request);
@@ -196,7 +199,7 @@ impl Transport for MemoryTransport {
         })
     }
 
-    /// Also through a link that is cut: tests cut those of a server that they end.
+    /// This works even across a cut link, because tests cut the links of a server that they stop.
     fn is_gone(&self, target: &Target) -> Pin<Box<dyn Future<Output = bool> + Send>> {
         Box::pin(ready(self.network.server(target.id).is_err()))
     }

@@ -13,8 +13,8 @@ use crate::{ControlLog, Replicated};
 
 const WRITES: u64 = 200;
 
-/// Proposes writes while every thread of the engine is held up, of which each second one is refused, and checks their outcomes.
-/// Returns the number of entries that they took.
+/// Proposes writes while every thread of the engine is blocked, and checks their outcomes; every
+/// second write is refused. Returns the number of entries that the writes used.
 async fn write_while_busy(leader: &Arc<Replicated>, round: u64) -> u64 {
     let handle = &leader.engine_for_test().handle;
     let hold = |_| {
@@ -29,7 +29,7 @@ async fn write_while_busy(leader: &Arc<Replicated>, round: u64) -> u64 {
     let put =
         |number| Command::Put { key: key(number), value: Value(vec![1]), if_revision: Some(0) };
     let writes: Vec<_> = (0..WRITES).map(|number| leader.propose(put(number))).collect();
-    // It does not overtake them.
+    // A later command does not overtake the writes.
     let other = leader.propose(create_token(round));
     drop(releases);
     for (number, outcome) in (0..).zip(join_all(writes).await) {
@@ -57,7 +57,7 @@ async fn they_share_entries_from_their_level_on_and_keep_their_revisions_over_sn
     assert_eq!(write_while_busy(&leader, 1).await, WRITES);
     cluster.write(&Command::RaiseFeatureLevel { to: BATCH_LEVEL }).await;
     for round in 2..5 {
-        // The first one is alone, and the others fill one entry and a half.
+        // The first write is sent alone, and the others fill one and a half entries.
         assert_eq!(write_while_busy(&leader, round).await, 3);
     }
     drop(leader);

@@ -79,14 +79,14 @@ async fn a_minority_commits_nothing_and_reads_nothing_stale() {
         let mut clients = Clients::start(&servers, token, 4);
         clients.await_more(50).await;
         let (old, leader) = cluster.leader().await;
-        // The leader, and as many others as make no majority.
+        // Isolate the leader with as many other servers as still form a minority.
         let mut island = vec![old];
         island
             .extend(cluster.ids().into_iter().filter(|id| *id != old).take(minority as usize - 1));
         cluster.network.isolate(&island, &cluster.ids());
         let rest: Vec<_> = cluster.ids().into_iter().filter(|id| !island.contains(id)).collect();
         let lost = leader.propose(create_token(1_000));
-        // It notices by itself, and soon.
+        // The leader soon notices that it has lost its quorum.
         let mut own = leader.leadership();
         timeout(PATIENCE, own.wait_for(|own| own.own.is_none())).await.unwrap().unwrap();
         let (new, _) = cluster.leader_among(&rest).await;
@@ -97,7 +97,7 @@ async fn a_minority_commits_nothing_and_reads_nothing_stale() {
         assert!(leader.read_barrier().await.is_err());
         clients.await_more(100).await;
         cluster.network.heal();
-        // The pending proposal may have been voided by then, and can't have been acknowledged.
+        // The pending proposal may have been truncated by then, and can't have been acknowledged.
         let answer = timeout(PATIENCE, lost).await.unwrap();
         assert!(matches!(answer, Err(ProposeError::Unknown { .. })), "{answer:?}");
         clients.stop().await;
@@ -130,7 +130,7 @@ async fn a_leader_that_only_hears_or_only_is_heard_is_replaced() {
         clients.await_more(100).await;
         assert!(leader.leadership().borrow().own.is_none());
         let terms: BTreeSet<_> = rest.iter().map(|id| cluster.server(*id).health().term).collect();
-        // A server that can't be heard does not drive the others from term to term.
+        // A server that can't be heard does not force the others into new terms.
         sleep(4 * cluster.timers.election_max).await;
         let later: BTreeSet<_> = rest.iter().map(|id| cluster.server(*id).health().term).collect();
         assert_eq!(terms.last(), later.last(), "an election without need");
@@ -148,7 +148,8 @@ async fn two_that_do_not_see_each_other_follow_a_third() {
     let (leader, _) = cluster.leader().await;
     let others: Vec<_> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
     let cut = LinkQuality { is_cut: true, ..LinkQuality::default() };
-    // First two followers, which changes nothing; then the leader and one of them.
+    // First cut the link between two followers, which changes nothing; then between the leader and
+    // a follower.
     for (a, b) in [(others[0], others[1]), (leader, others[0])] {
         cluster.network.heal();
         cluster.network.set(a, b, cut);
@@ -210,7 +211,7 @@ async fn a_server_that_lags_gets_a_snapshot() {
     let health = server.health();
     assert!(health.snapshots >= 1, "it came without a snapshot: {health:?}");
     assert!(cluster.network.calls(crate::RequestKind::Snapshot) > 10, "it came in one piece");
-    // The snapshot is durable, and the server goes on from it after a power cut.
+    // The snapshot is durable, and the server recovers from it after a power cut.
     cluster.cut_power(late, Survive::Nothing);
     cluster.restart(late);
     cluster.enrol(token, key).await;

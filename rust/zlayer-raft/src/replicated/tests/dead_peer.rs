@@ -1,4 +1,4 @@
-//! What a server that is down costs the others, and how soon it is found again.
+//! Tests of the cost of a dead peer to the other servers, and of how soon it is reached again.
 
 use std::time::Duration;
 
@@ -8,11 +8,12 @@ use super::rig::{Cluster, LOOK, PATIENCE};
 use crate::RequestKind;
 use crate::replicated::rpc::retry::retry_delays;
 
-/// Calls of heartbeats for which the attempts are counted: two peers are called in each interval.
+/// Number of heartbeats during which attempts are counted. Each interval sends one to each of two
+/// peers.
 const HEARTBEATS: u64 = 60;
 
-/// Attempts to send entries from one server to another while a number of heartbeats is sent, and that number: at
-/// least [`HEARTBEATS`], and more if the work takes longer.
+/// Returns the number of attempts to replicate from one server to another during `work`, and the
+/// number of heartbeats in that time, which is at least [`HEARTBEATS`].
 async fn attempts_during<T>(
     cluster: &Cluster,
     (from, to): (u64, u64),
@@ -35,7 +36,7 @@ async fn attempts_during<T>(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dead_follower_is_tried_no_more_often_than_heartbeats_are_sent() {
     let mut cluster = Cluster::empty();
-    // Who leads does not change while attempts are counted, however slow the machine is.
+    // The leader must not change while attempts are counted, however slow the machine is.
     cluster.timers.election_max = Duration::from_secs(5);
     let mut cluster = cluster.formed(3).await;
     let token = cluster.token().await;
@@ -43,9 +44,9 @@ async fn a_dead_follower_is_tried_no_more_often_than_heartbeats_are_sent() {
     let (leader, _) = cluster.leader().await;
     let dead = cluster.ids().into_iter().find(|id| *id != leader).unwrap();
     cluster.kill(dead);
-    // As a process that ended on a machine that runs: connections are refused, not lost.
+    // Simulate a dead process on a running machine: connections are refused, not lost.
     cluster.network.heal();
-    // There is something that it misses.
+    // Commit an entry that the dead server misses.
     let path = (leader, dead);
     let streams = cluster.network.streams(leader, dead);
     cluster.enrol(token, 1).await;
@@ -57,7 +58,7 @@ async fn a_dead_follower_is_tried_no_more_often_than_heartbeats_are_sent() {
     }
     let (attempts, heartbeats) = attempts_during(&cluster, path, async {}).await;
     assert!((1..=heartbeats).contains(&attempts), "{attempts} in {heartbeats} heartbeats");
-    // Nor do new entries end the pause between two attempts.
+    // New entries do not shorten the pause between attempts.
     let enrol_more = async {
         for key in 2..200 {
             cluster.enrol(token, key).await;
@@ -65,7 +66,7 @@ async fn a_dead_follower_is_tried_no_more_often_than_heartbeats_are_sent() {
     };
     let (attempts, heartbeats) = attempts_during(&cluster, path, enrol_more).await;
     assert!((1..=heartbeats).contains(&attempts), "{attempts} in {heartbeats} heartbeats");
-    // Once it is back it is found, and gets what it missed.
+    // After its restart, the server is reached again and catches up.
     cluster.restart(dead);
     cluster.converge().await;
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use zlayer_wal::sim::SimFs;
 use zlayer_wal::{File, Fs, Lock, LockError, ReadFile};
 
-/// What becomes of the sync of a snapshot.
+/// What the gate does with a sync.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Rule {
     #[default]
@@ -19,10 +19,10 @@ enum Rule {
 #[derive(Debug, Default)]
 struct Gate {
     rule: Rule,
-    /// It is for all files but snapshots.
+    /// Whether the gate applies to all files except snapshots.
     is_for_log: bool,
     waiting: usize,
-    /// Snapshots that were read whole.
+    /// Number of times that a snapshot was read in one call.
     read_whole: usize,
 }
 
@@ -38,7 +38,7 @@ impl SnapshotGate {
         gate
     }
 
-    /// Returns a file, behind the gate if it is for that.
+    /// Wraps a file in the gate, if the gate applies to it.
     fn file(&self, path: &Path, file: Box<dyn File>) -> Box<dyn File> {
         if is_snapshot(path) == self.gate().is_for_log {
             return file;
@@ -65,7 +65,7 @@ impl SnapshotGate {
         self.set(Rule::Full);
     }
 
-    /// Lets all snapshots through, those that were held back, too.
+    /// Lets all snapshots through, including those that were held back.
     pub(super) fn open(&self) {
         self.set(Rule::Pass);
     }

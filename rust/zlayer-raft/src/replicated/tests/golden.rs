@@ -114,7 +114,7 @@ fn written() -> BTreeMap<&'static str, Vec<u8>> {
     .into()
 }
 
-/// Reads a file of any level, and compares it with what its writer meant.
+/// Decodes a file of any level, and compares it with the values that were written.
 fn check(name: &str, bytes: &[u8]) {
     let record = || log_record::decode(bytes).unwrap().0;
     match name {

@@ -1,5 +1,5 @@
-//! Clients that write and read all the time, and a check that what they saw is linearizable: by position, since every
-//! write is answered with its position in the order.
+//! Clients that write and read continuously, and a check that their history is linearizable. The
+//! check uses positions, because every write returns its position in the total order.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,7 +14,7 @@ use zlayer_core::record::FIRST_WORKER_ID;
 use super::rig::{LOOK, jti, redeem};
 use crate::{ControlLog, ProposeError, Replicated};
 
-/// Time between two writes of a client: a token admits no more than some thousands.
+/// Time between two writes of a client, because a token admits only a few thousand nodes.
 const PACE: std::time::Duration = std::time::Duration::from_millis(4);
 
 /// Servers that the clients use. A test may remove and replace them.
@@ -97,7 +97,7 @@ async fn read(servers: &Servers, token: u64, at: usize, seen: &Mutex<Seen>) {
 }
 
 impl Clients {
-    /// Starts so many writers, and two readers.
+    /// Starts `writers` writers and two readers.
     pub(super) fn start(servers: &Servers, token: u64, writers: u64) -> Self {
         let (seen, stop) = (Arc::<Mutex<Seen>>::default(), Arc::<AtomicBool>::default());
         let next = Arc::new(AtomicU64::new(0));
@@ -131,7 +131,7 @@ impl Clients {
         self.seen.lock().unwrap().writes.len()
     }
 
-    /// Waits for so many more writes.
+    /// Waits for `more` further writes.
     pub(super) async fn await_more(&self, more: usize) {
         let goal = self.written() + more;
         let deadline = tokio::time::Instant::now() + super::rig::PATIENCE;
@@ -183,7 +183,8 @@ fn linearizable(seen: &Seen) {
     places.sort_unstable();
     places.dedup();
     assert_eq!(places.len(), seen.writes.len(), "a place was given twice");
-    // The most that was seen by the end of each operation: one that begins later must not see less.
+    // The highest position seen by the end of each operation. An operation that starts later must
+    // not see less.
     let mut ends: Vec<(Instant, u64)> =
         seen.writes.values().map(|op| (op.ended, op.seen + 1)).collect();
     ends.extend(seen.reads.iter().map(|op| (op.ended, op.seen)));

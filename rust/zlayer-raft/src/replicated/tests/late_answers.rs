@@ -1,4 +1,5 @@
-//! Tests that a follower's late answer confirms the leader for no later than the request that it answers.
+//! Tests that a follower's late response confirms the leader only as of the request that it
+//! answers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +11,8 @@ use super::rig::{Cluster, LOOK, PATIENCE, create_token};
 use crate::ControlLog;
 use crate::replicated::testing::memory_network::LinkQuality;
 
-/// Time for the leader to act on what it was given. If a slow machine needs longer, the test misses a bug and invents none.
+/// Time for the leader to process a response. If a slow machine needs longer, the test may miss a
+/// bug, but does not fail.
 const MOMENT: Duration = Duration::from_millis(200);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -38,7 +40,8 @@ async fn answers_to_older_entries_confirm_no_read() {
     }
     let read = tokio::spawn(leader.confirm_leader());
 
-    // The first answer commits the entry. The leader makes a request that says so, before the second answer comes.
+    // The first response commits the entry. The leader creates a request with the new commit
+    // position before the second response arrives.
     for follower in &followers {
         sleep(MOMENT).await;
         disks[follower].open();

@@ -1,4 +1,5 @@
-//! Tests of when another leader is elected, and when none is: the process has ended, its disk stands still, a server comes back.
+//! Tests of when a new leader is elected and when not: after the leader's process dies, its disk
+//! stalls, or a server comes back.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use super::gated_fs::SnapshotGate;
 use super::rig::{Cluster, LOOK, PATIENCE, create_token};
 use crate::{ControlLog, RequestKind, Timers};
 
-/// Returns three servers that wait for a silent leader for at least so long.
+/// Returns three servers that wait at least `election_min` for a silent leader.
 async fn patient(election_min: Duration) -> Cluster {
     let mut cluster = Cluster::empty();
     let election_max = election_min + Duration::from_secs(1);
@@ -17,7 +18,8 @@ async fn patient(election_min: Duration) -> Cluster {
     cluster.formed(3).await
 }
 
-/// Has the leader open the streams of entries whose ends the followers watch: it does for the first entry after one has caught up.
+/// Makes the leader open the append streams that the followers watch. It opens a stream for the
+/// first entry after a follower has caught up.
 async fn open_streams(cluster: &Cluster) {
     let deadline = Instant::now() + PATIENCE;
     while cluster.leader().await.1.health().peers.iter().any(|peer| peer.lag > 0) {
@@ -32,8 +34,8 @@ async fn open_streams(cluster: &Cluster) {
 async fn a_leader_that_was_killed_is_replaced_without_a_timeout() {
     let timeout = PATIENCE;
     let mut cluster = patient(timeout).await;
-    // Followers with the first turn and with the second. One stands at a time: on a slow machine two can stand against each
-    // other, and then the timeout decides.
+    // Cover followers with the first and the second turn. Only one is a candidate at a time: on a
+    // slow machine two can compete, and then the timeout decides.
     for next in [2, 3, 1] {
         open_streams(&cluster).await;
         let (killed, _) = cluster.leader().await;
@@ -98,20 +100,21 @@ async fn a_leader_that_is_silent_has_its_time() {
 async fn a_leader_whose_disk_stands_still_hands_over_unless_all_disks_do() {
     let disks: BTreeMap<_, _> = (1..=3).map(|id| (id, SnapshotGate::for_log())).collect();
     let mut cluster = Cluster::empty();
-    // Nobody is elected for want of a leader.
+    // Use long timeouts, so that no election starts on its own.
     let (election_min, election_max) = (PATIENCE, PATIENCE + Duration::from_secs(1));
     let propose = PATIENCE;
     cluster.timers = Timers { election_min, election_max, propose, ..Timers::default() };
     let of_server = disks.clone();
     cluster.wrap_fs = Box::new(move |id, fs| of_server[&id].fs(fs));
     let cluster = cluster.formed(3).await;
-    // A server knows its leader only once it has written the vote: before the disks stop.
+    // A server knows its leader only once it has written the vote, so wait for that before stalling
+    // the disks.
     cluster.token().await;
     cluster.converge().await;
     let (first, leader) = cluster.leader().await;
     let term = leader.health().term;
 
-    // All disks: a write waits, and the leader stays.
+    // With all disks stalled, a write waits and the leader stays.
     disks.values().for_each(SnapshotGate::hold);
     let waits = leader.propose(create_token(100));
     sleep(Duration::from_secs(8)).await;
@@ -129,7 +132,7 @@ async fn a_leader_whose_disk_stands_still_hands_over_unless_all_disks_do() {
     assert!(began.elapsed() < PATIENCE / 2, "{:?}", began.elapsed());
     next.propose(create_token(102)).await.unwrap();
     disks[&first].open();
-    // It was committed by the others; whether its proposer heard of that is another matter.
+    // The other servers have committed the write, but its proposer may not have learned that.
     drop(waits);
     cluster.converge().await;
 }
@@ -147,7 +150,7 @@ async fn a_server_that_was_cut_off_comes_back_without_an_election() {
         if cuts_leader {
             cluster.leader_among(&others).await;
         }
-        // It asks for votes in vain meanwhile, several times.
+        // Meanwhile the isolated server requests votes several times, without success.
         sleep(long).await;
         let (leader, server) = cluster.leader_among(&others).await;
         let term = server.health().term;

@@ -1,4 +1,5 @@
-//! Servers at two feature levels: a rolling upgrade, the way back while the level is held, and what is too old.
+//! Tests with servers at two feature levels: a rolling upgrade, a downgrade while the level is
+//! held, and servers that are too old.
 
 use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_core::feature_level::LevelRange;
@@ -20,14 +21,14 @@ fn correct() -> Command {
     Command::CorrectClock { to_ms: UnixMs(1) }
 }
 
-/// Starts three servers, of which these are of the version before.
+/// Starts three servers, of which those in `old` run the previous version.
 async fn cluster_with_old(old: &[u64]) -> Cluster {
     let mut cluster = Cluster::steady();
     cluster.levels = old.iter().map(|id| (*id, OLD)).collect();
     cluster.formed(3).await
 }
 
-/// Has a server's process replaced by one that speaks these levels.
+/// Restarts a server as a version that supports these levels.
 async fn replace(cluster: &mut Cluster, id: u64, levels: LevelRange) {
     cluster.kill(id);
     cluster.levels.insert(id, levels);
@@ -47,7 +48,7 @@ async fn a_rolling_upgrade_and_the_way_back() {
         cluster.token().await;
         cluster.converge().await;
     }
-    // Held: every server speaks level 2, and each can go back.
+    // While the level is held, every server supports level 2 but can still be downgraded.
     let held = Outcome::Refused { refusal: Refusal::FeatureLevelHeld { level: 1 } };
     assert_eq!(cluster.write(&RAISE).await, held);
     replace(&mut cluster, 2, OLD).await;
@@ -60,8 +61,8 @@ async fn a_rolling_upgrade_and_the_way_back() {
     assert_eq!(cluster.write(&RAISE).await, Outcome::Done);
     assert_eq!(cluster.write(&correct()).await, Outcome::Done);
     cluster.converge().await;
-    // From here on there is no way back: the version before refuses to start, by name.
-    // Stopped in order, it has written down that the raise is committed.
+    // From here on a downgrade is impossible: the previous version refuses to start, and says why.
+    // After a clean shutdown, the log records that the raise is committed.
     cluster.server(3).shutdown();
     cluster.kill(3);
     cluster.levels.insert(3, OLD);
@@ -108,7 +109,7 @@ async fn a_server_that_does_not_speak_the_level_is_not_taken_in() {
 async fn a_follower_that_missed_its_upgrade_stops_by_name_and_changes_nothing() {
     let mut cluster = cluster_with_old(&[3]).await;
     cluster.token().await;
-    // Nothing is recorded of the servers here, so that nothing holds the level back.
+    // The servers' levels are not recorded here, so nothing blocks the raise.
     while cluster.leader().await.0 == 3 {
         let _ = cluster.server(3).transfer_leadership(1).await;
     }

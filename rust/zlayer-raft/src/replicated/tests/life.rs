@@ -42,13 +42,13 @@ const SMALL: WalLimits = WalLimits {
 pub(super) enum Step {
     /// Saves a vote for a node in a term.
     Vote(u64, u64),
-    /// Appends so many entries of a term behind the last one.
+    /// Appends this many entries of a term.
     Append(u64, u64),
     /// Appends two entries, and does not wait until they are durable.
     AppendAhead(u64),
-    /// Voids the entries behind this index.
+    /// Truncates the entries after this index.
     Truncate(u64),
-    /// Notes that the log is committed up to this index.
+    /// Records that the log is committed up to this index.
     Commit(u64),
     /// Makes a snapshot up to this index.
     Snapshot(u64),
@@ -56,8 +56,8 @@ pub(super) enum Step {
     Purge(u64),
 }
 
-/// The script that every point of the matrix interrupts: two leaders, whose entries void each other's, over several
-/// segments, with snapshots and purges.
+/// The script that the crash matrix interrupts at every point: two leaders that overwrite each
+/// other's entries, over several segments, with snapshots and purges.
 pub(super) const LIFE: [Step; 34] = [
     Step::Vote(1, 1),
     Step::Append(1, 3),
@@ -222,7 +222,7 @@ impl Life {
         Ok(Self { store, snapshot_store, ahead: None, said })
     }
 
-    /// Takes the steps of the script, from `from` on, until an error. Returns whether it came to the end.
+    /// Runs the script from step `from` until an error. Returns whether it reached the end.
     pub(super) fn live(&mut self, from: usize, come: &mut Come) -> bool {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         runtime.block_on(async {

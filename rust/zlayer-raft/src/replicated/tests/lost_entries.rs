@@ -12,7 +12,7 @@ async fn a_server_that_lost_what_it_acknowledged_is_refused_by_name() {
     cluster.converge().await;
     let (leader, server) = cluster.leader().await;
     let victim = cluster.ids().into_iter().find(|id| *id != leader).unwrap();
-    // An old copy of the disk is put back, as an operator may do.
+    // Restore an old copy of the disk, as an operator might.
     let old = cluster.servers[&victim].fs.after_kill();
     let mut key = 0;
     for _ in 0..20 {
@@ -36,7 +36,7 @@ async fn a_server_that_lost_what_it_acknowledged_is_refused_by_name() {
     assert!(stopped.starts_with(&expected), "{stopped}");
     assert!(stopped.contains("remove it, and join under a new id"), "{stopped}");
     assert_eq!(put_back.health().role, Role::Stopped);
-    // The others go on, and say why.
+    // The other servers continue, and report the reason.
     key += 1;
     cluster.enrol(token, key).await;
     let health = server.health();
@@ -111,7 +111,7 @@ async fn a_server_keeps_committed_entries_that_its_leader_lacks_and_stops() {
     cluster.servers.get_mut(&rewound).unwrap().fs = old;
     cluster.restart(away);
     cluster.restart(rewound);
-    // Its term is above all that the keeper has seen, and its log longer.
+    // The new leader's term is above all that the keeper has seen, and its log is longer.
     for key in 21..=50 {
         cluster.enrol(token, key).await;
     }
@@ -121,7 +121,7 @@ async fn a_server_keeps_committed_entries_that_its_leader_lacks_and_stops() {
         if server.health().term > keeper_term + 1 {
             break;
         }
-        // A chance election may spoil the transfer, and does as well.
+        // A spontaneous election may make the transfer fail, but it raises the term too.
         let moved = server.transfer_leadership(if leader == away { rewound } else { away }).await;
         assert!(Instant::now() < deadline, "the term does not rise: {moved:?}");
     }

@@ -1,6 +1,7 @@
-//! The crash matrix of the log: a run is interrupted at every operation of its disk, in every known way, and the log is
-//! opened again. Its contents must be those after some step between the last acknowledged and the last begun one, so that
-//! no vote goes back, no entry is lost, and no voided entry comes back.
+//! The crash matrix of the log: a run is interrupted at every operation of its disk, in every known
+//! way, and the log is opened again. Its contents must be those after some step between the last
+//! acknowledged and the last begun one, so that no vote goes back, no entry is lost, and no
+//! truncated entry comes back.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -18,7 +19,7 @@ const SURVIVALS: [Survive; 5] = [
     Survive::Coin(7),
 ];
 
-/// Result of a check: what went wrong, for a test that expects it to.
+/// The result of a check. The error describes what went wrong, for tests that expect a failure.
 type Checked = Result<(), String>;
 
 fn live(fs: &SimFs, bug: Option<RaftBug>, come: &mut Come) -> bool {
@@ -48,8 +49,8 @@ fn reopen(
     }
 }
 
-/// Opens the log, and cuts the power with all unsynced data lost: what was served must be there again, and the script
-/// goes on to its end.
+/// Opens the log, and cuts the power so that all unsynced data is lost. Everything that was served
+/// must still be there, and the script must then run to its end.
 fn live_on(fs: &SimFs, bug: Option<RaftBug>, said: &[Said], come: Come) -> Checked {
     let (life, found) = reopen(fs, bug, said, come)?;
     drop(life);
@@ -115,7 +116,7 @@ fn a_failed_operation_is_final_and_loses_nothing() {
     faults(None).unwrap();
 }
 
-/// The matrix is not blind.
+/// Proves that the crash matrix can detect bugs.
 #[test]
 fn planted_bugs_are_found() {
     let bugs = [

@@ -31,7 +31,7 @@ async fn one_becomes_three_five_and_three_again_under_load() {
         assert!(!members.is_changing);
         clients.await_more(100).await;
     }
-    // The leader among them, which hands over.
+    // Remove the leader each time, so that it has to hand over.
     for _ in 0..2 {
         let (id, leader) = cluster.leader().await;
         let removed = leader.remove(id).await;
@@ -125,7 +125,7 @@ async fn a_server_that_lost_its_disk_counts_no_more() {
     let mut own = leader.leadership();
     timeout(PATIENCE, own.wait_for(|own| own.own.is_none())).await.unwrap().unwrap();
     assert!(leader.propose(create_token(99)).await.is_err());
-    // Replaced under a new id, it is three again.
+    // Replacing the server under a new id restores three voters.
     cluster.restart(third);
     let (_, leader) = cluster.leader().await;
     leader.remove(wiped).await.unwrap();

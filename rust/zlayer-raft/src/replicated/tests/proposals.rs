@@ -115,13 +115,14 @@ async fn what_no_quorum_answers_is_unknown_in_time() {
     let answer = timeout(PATIENCE, leader.propose(create_token(5))).await.unwrap();
     assert!(matches!(answer, Err(ProposeError::Unknown { .. })), "{answer:?}");
     assert!(began.elapsed() >= cluster.timers.propose);
-    // Nothing more is taken by then, and nothing waits.
+    // By then the leader accepts no more proposals, and none is pending.
     let refused = leader.propose(create_token(6)).await.unwrap_err();
     assert!(is_refused(&refused), "{refused:?}");
     assert_eq!(leader.health().proposals_waiting, 0);
     cluster.network.heal();
     cluster.converge().await;
-    // The unknown command is there or not, on all servers alike. The refused one is not.
+    // All servers agree on whether the command with the unknown outcome was applied. The refused
+    // command was not.
     let there = |number| {
         cluster
             .running()

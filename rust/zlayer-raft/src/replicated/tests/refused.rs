@@ -1,4 +1,5 @@
-//! Tests of refused requests: from strangers, for others, or undecodable. Nothing is done for them.
+//! Tests of refused requests: from non-members, for another receiver, or undecodable. They have no
+//! effect.
 
 use bytes::Bytes;
 
@@ -63,7 +64,7 @@ async fn strangers_are_refused_by_name() {
     let not_member = PeerRefusal::NotMember { id: 8 };
     assert_eq!(refused, Err(envelope::AnswerError::Refused(not_member)));
     assert_eq!(server.health().term, before);
-    // Nonsense is refused and ends nothing.
+    // Garbage is refused and does not stop the server.
     for length in 0..80 {
         for fill in [0, 1, 0x7f, 0xff] {
             let answer = server.handle(2, Bytes::from(vec![fill; length])).await;
@@ -119,7 +120,7 @@ async fn a_follower_stops_by_name_at_an_entry_that_it_cannot_read() {
     let why = stopped(&server).await;
     assert!(why.contains("dream!") && why.contains(&format!("of server {leader}")), "{why}");
     assert_eq!((hash(&server), server.health().log_index), (before, log_index));
-    // The others go on.
+    // The other servers continue.
     cluster.write(&create_token(50)).await;
     let others = cluster.running().filter(|(id, _)| *id != follower);
     assert!(others.into_iter().all(|(_, server)| server.health().stopped.is_none()));

@@ -1,4 +1,5 @@
-//! Removal of each server while another one is dead or cut off: it is carried through or refused, and never wedges.
+//! Tests of removing each server while another is dead or cut off. The removal either completes or
+//! is refused, and never blocks the cluster.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +34,7 @@ impl Fault {
     }
 }
 
-/// Asks the leader among `up` to remove a server, again while the leadership moves.
+/// Asks the leader among `up` to remove a server, and retries while the leadership changes.
 async fn remove(cluster: &Cluster, up: &[u64], id: u64) -> Result<(), MembershipError> {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -128,7 +129,7 @@ async fn of_five_each_server_is_removed_while_another_is_lost() {
                 await_write(&cluster, &left).await;
                 let voters = cluster.leader_among(&left).await.1.members().voters;
                 assert_eq!(voters.len(), 4, "remove {id}, {fault:?} {lost}");
-                // The lost one votes still, and so it can come back or be removed as well.
+                // The lost server is still a voter, so it can come back or be removed as well.
                 assert_eq!(remove(&cluster, &left, lost).await, Ok(()), "then {lost}");
                 await_write(&cluster, &left).await;
             }))
@@ -154,7 +155,7 @@ async fn of_five_no_live_server_is_removed_while_two_are_lost() {
         );
         assert!(is_refused, "{refused:?}");
     }
-    // One lost server after the other is.
+    // The lost servers can be removed one after the other.
     assert_eq!(remove(&cluster, &up, 2).await, Ok(()));
     assert_eq!(remove(&cluster, &up, 4).await, Ok(()));
     await_write(&cluster, &up).await;

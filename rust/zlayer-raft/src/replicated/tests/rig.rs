@@ -33,7 +33,7 @@ pub(super) struct TestServer {
     pub(super) server: Option<Arc<Replicated>>,
 }
 
-/// A function from a server's id and its disk to the file system that it works through.
+/// Maps a server's id and its disk to the file system that the server uses.
 pub(super) type WrapFs = Box<dyn Fn(u64, SimFs) -> Arc<dyn Fs> + Send + Sync>;
 
 /// A cluster of servers in one process.
@@ -45,7 +45,7 @@ pub(super) struct Cluster {
     pub(super) limits: ReplicatedLimits,
     pub(super) wal: WalLimits,
     pub(super) planted: PlantedRaftBug,
-    /// Feature levels of servers that speak others than this version does.
+    /// The feature levels of servers that simulate another version.
     pub(super) levels: BTreeMap<u64, LevelRange>,
     /// Returns the file system that the server with this id works through, over its simulated disk.
     pub(super) wrap_fs: WrapFs,
@@ -73,8 +73,8 @@ impl Cluster {
         }
     }
 
-    /// Returns a cluster without servers, for a test that needs its leader to stay: a stall of the machine of a few seconds ends
-    /// no leadership and no proposal.
+    /// Returns an empty cluster for a test that needs a stable leader: a machine stall of a few
+    /// seconds ends no leadership and fails no proposal.
     pub(super) fn steady() -> Self {
         let mut cluster = Self::empty();
         cluster.timers.election_max = Duration::from_secs(5);
@@ -82,8 +82,8 @@ impl Cluster {
         cluster
     }
 
-    /// Returns a cluster without servers, for a test that waits for several election timeouts and sees no election: a stall of the
-    /// machine of a second starts none.
+    /// Returns an empty cluster for a test that waits for several election timeouts and expects no
+    /// election: a machine stall of a second starts none.
     pub(super) fn calm() -> Self {
         let mut cluster = Self::empty();
         cluster.timers.election_max = Duration::from_secs(1);
@@ -155,7 +155,7 @@ impl Cluster {
         self.servers.keys().copied().collect()
     }
 
-    /// Ends a server as `kill -9` does: all that it had written is there, synced or not.
+    /// Stops a server like `kill -9`: everything that it wrote stays, synced or not.
     pub(super) fn kill(&mut self, id: u64) {
         self.end(id, SimFs::after_kill);
     }
@@ -165,8 +165,8 @@ impl Cluster {
         self.end(id, |fs| fs.after_power_cut(survive));
     }
 
-    /// Ends a server: cuts it off, then replaces its disk by what `leave` keeps of it. In this order, so that all that it
-    /// has promised to others is on the disk.
+    /// Stops a server: first cuts it off, then replaces its disk by the result of `leave`. This
+    /// order ensures that everything it has acknowledged is on the disk.
     fn end(&mut self, id: u64, leave: impl FnOnce(&SimFs) -> SimFs) {
         let all = self.ids();
         self.network.isolate(&[id], &all);
@@ -178,7 +178,7 @@ impl Cluster {
         }
     }
 
-    /// Starts a server again that was ended, and mends its links.
+    /// Restarts a stopped server, and restores its links.
     pub(super) fn restart(&mut self, id: u64) -> Arc<Replicated> {
         for other in self.ids() {
             self.network.set(
@@ -289,7 +289,7 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        // Each is ended on a thread of its own, so that none waits for another.
+        // Stop each server on its own thread, so that none waits for another.
         for server in self.servers.values_mut() {
             if let Some(server) = server.server.take() {
                 std::thread::spawn(move || server.abort_for_test());

@@ -1,4 +1,4 @@
-//! Tests of what goes on while a snapshot is saved.
+//! Tests of how the log behaves while a snapshot is being saved.
 
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use super::gated_fs::SnapshotGate;
 use super::rig::{Cluster, LOOK, PATIENCE, redeem};
 use crate::{ControlLog, ProposeError};
 
-/// Time for which a snapshot is held back. Longer than two looks of the supervisor for something to purge, each of
-/// which reads what is known of the newest snapshot.
+/// Time for which a snapshot is held back. It spans two of the supervisor's purge checks, each of
+/// which reads the newest snapshot's metadata.
 const HELD: Duration = Duration::from_millis(1_500);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -77,7 +77,8 @@ async fn a_snapshot_is_read_in_pieces_while_it_is_sent() {
     assert_eq!(gate.read_whole(), 0);
 }
 
-/// Returns a cluster whose servers with these ids have their snapshots behind the gate, and whose logs are full soon.
+/// Returns a cluster with a small log limit, in which the snapshots of the servers in `gated` are
+/// behind the gate.
 async fn small_cluster(gate: &SnapshotGate, gated: &'static [u64]) -> Cluster {
     let mut cluster = Cluster::steady();
     cluster.snapshot_bytes = 4 << 10;

@@ -1,4 +1,4 @@
-//! openraft's test suite for storages, run on this crate's.
+//! Runs openraft's storage test suite against this crate's storage.
 
 use std::sync::Arc;
 

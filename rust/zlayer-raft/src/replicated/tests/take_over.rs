@@ -52,7 +52,7 @@ async fn a_server_that_ran_alone_grows_to_three_with_all_it_knows() {
         assert_eq!(server.members().voters, [1].into());
         cluster.leader().await;
         assert_eq!(hash(&server), before);
-        // Again after a restart, before anything else was done.
+        // Restart once, before anything else is written.
         cluster.kill(1);
         cluster.restart(1);
         cluster.leader().await;
@@ -61,7 +61,7 @@ async fn a_server_that_ran_alone_grows_to_three_with_all_it_knows() {
         }
         cluster.promote(&[2, 3]).await.unwrap();
         assert_eq!(cluster.converge().await, before);
-        // Ids go on where they were.
+        // Node ids continue from where they were.
         let id = cluster.enrol(1, 77_777).await;
         assert_eq!(id, zlayer_core::record::FIRST_WORKER_ID + 2 * keys);
         cluster.kill(1);

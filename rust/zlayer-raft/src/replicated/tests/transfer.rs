@@ -5,7 +5,7 @@ use tokio::time::sleep;
 use super::rig::{Cluster, PATIENCE, create_token};
 use crate::{ControlLog, MembershipError, Timers};
 
-/// Returns three servers that elect nobody for want of a leader.
+/// Returns three servers with timeouts so long that no election starts on its own.
 async fn patient() -> Cluster {
     let mut cluster = Cluster::empty();
     let (election_min, election_max, propose) = (PATIENCE, 2 * PATIENCE, PATIENCE / 2);

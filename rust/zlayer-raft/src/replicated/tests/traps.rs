@@ -1,4 +1,4 @@
-//! Known mistakes of a log under openraft, one test each, T1 to T19.
+//! Known pitfalls of a log under openraft, with one test each, T1 to T19.
 //!
 //! Two of them can't be made here, and their tests are those of zlayer-wal: T15 (old frames in recycled
 //! blocks: no block is recycled, and batches are chained, `a_block_of_an_older_batch_in_place_of_a_newer_one_is_no_record`)
@@ -52,8 +52,8 @@ async fn append(life: &mut Life, term: u64, range: std::ops::Range<u64>) {
     flushed.await.unwrap().unwrap();
 }
 
-/// Returns the disk as a power cut leaves it when `write` returns. The sync is held back until `write` waits for it,
-/// so one that does not wait never has the luck of a quick disk.
+/// Returns the disk as a power cut leaves it when `write` returns. The sync is held back until
+/// `write` waits for it, so a write that does not wait can't pass thanks to a fast disk.
 fn cut_power_after(fs: &SimFs, gate: &SnapshotGate, write: impl Future<Output = ()>) -> SimFs {
     gate.hold();
     let disk = run(async {
@@ -104,8 +104,8 @@ fn t2_entries_are_durable_when_it_is_said_also_over_a_new_segment() {
     assert!(sees(RaftBug::AckBeforeDurable, entries_are_durable));
 }
 
-/// A waker that notes its callback's number on the thread that calls back. Tasks would show the order in which they
-/// were polled, which may be another.
+/// A waker that records its callback's number on the calling thread. Tasks would show the order in
+/// which they were polled, which may differ.
 struct NoteCall {
     index: u64,
     calls: mpsc::Sender<u64>,
@@ -247,8 +247,8 @@ fn the_older_snapshot_stands_in(bug: Option<RaftBug>) {
         };
         let deadline = tokio::time::Instant::now() + PATIENCE;
         let (mut key, mut seen) = (0, 0);
-        // It is ended when it has purged all that its newest snapshot lets it purge. Snapshots come when they come: one
-        // that was being made then is newer than that, and another try is made.
+        // Stop the server once it has purged everything that its newest snapshot allows. The timing
+        // of snapshots varies: if a newer one was being saved at that moment, try again.
         let (before, names) = loop {
             let known = loop {
                 match newest(&cluster).filter(|newest| newest.index > seen) {
@@ -287,7 +287,7 @@ fn t5_the_snapshot_before_stands_until_the_new_one_does_and_after() {
     assert!(sees(RaftBug::PurgeToNewest, the_older_snapshot_stands_in));
 }
 
-/// A tail of another leader is voided, a snapshot is installed in its place, and the power is cut.
+/// Truncates another leader's tail, installs a snapshot in its place, and cuts the power.
 fn starts_after_truncating(bug: Option<RaftBug>) {
     let fs = SimFs::default();
     let (mut store, mut state_machine) = halves(&fs, bug);
@@ -445,7 +445,7 @@ fn t11_names_of_segments_and_snapshots_are_durable() {
     let there = names(&fs);
     assert!(there.len() >= 4, "{there:?}");
     let after = names(&fs.after_power_cut(Survive::Nothing));
-    // What was removed may come back, and nothing else may differ.
+    // Removed files may come back, but nothing else may differ.
     assert!(there.iter().all(|name| after.contains(name)), "{there:?} {after:?}");
 }
 
@@ -470,7 +470,7 @@ async fn t13_a_full_disk_ends_one_server_and_no_more() {
     let (full, server) = cluster.leader().await;
     let fs = cluster.servers[&full].fs.clone();
     fs.set_fault(fs.operations(), Fault::Full);
-    // This command was not acknowledged, or it is there.
+    // If this command is acknowledged, it must survive.
     let first = server.propose(redeem(token, 1)).await;
     let rest: Vec<_> = cluster.ids().into_iter().filter(|id| *id != full).collect();
     cluster.servers.get_mut(&full).unwrap().server = None;
@@ -488,7 +488,7 @@ async fn t13_a_full_disk_ends_one_server_and_no_more() {
     let stopped = server.health().stopped.unwrap();
     assert!(stopped.contains("/log/"), "{stopped}");
     drop(server);
-    // With free space again it goes on.
+    // With free space, the server recovers.
     cluster.kill(full);
     cluster.restart(full);
     cluster.converge().await;

@@ -42,7 +42,7 @@ async fn they_bound_the_log_and_hold_the_state() {
     drop(log);
     let log = rig.open().unwrap();
     assert_eq!((hash(&log), uses(&log, 0), log.health().term), (before, 400, 2));
-    // Ids, revisions and events go on where they were.
+    // Ids, revisions and events continue from where they were.
     let revision = log.state().with_state(zlayer_core::state::State::revision);
     assert_eq!(enrol(&log, 0, 1_000).await, FIRST_WORKER_ID + 400);
     let page = log.state().with_state(|state| state.events_after(revision, 10));
