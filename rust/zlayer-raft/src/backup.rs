@@ -107,7 +107,7 @@ pub enum BackupError {
 }
 
 impl BackupHeader {
-    fn of(state: &State, created_ms: UnixMs) -> Self {
+    fn new(state: &State, created_ms: UnixMs) -> Self {
         Self {
             cluster_id: state.cluster_id().to_owned(),
             applied_index: state.applied_index(),
@@ -125,8 +125,8 @@ impl BackupError {
         Self::Io { what, path: path.to_owned(), error }
     }
 
-    pub(crate) fn unreadable(path: &Path, why: impl Into<String>) -> Self {
-        Self::Unreadable { path: path.to_owned(), why: why.into() }
+    pub(crate) fn unreadable(path: &Path, reason: impl Into<String>) -> Self {
+        Self::Unreadable { path: path.to_owned(), why: reason.into() }
     }
 }
 
@@ -135,8 +135,8 @@ impl BackupError {
 /// # Errors
 /// [`BackupError::Io`], also if the file exists already.
 pub fn save(path: &Path, state: &State, now: UnixMs) -> Result<BackupHeader, BackupError> {
-    let header = BackupHeader::of(state, now);
-    let unreadable = |why: String| BackupError::unreadable(path, why);
+    let header = BackupHeader::new(state, now);
+    let unreadable = |reason: String| BackupError::unreadable(path, reason);
     let head = serde_json::to_vec(&header).map_err(|error| unreadable(error.to_string()))?;
     let body = encode_snapshot(TERM, state).map_err(unreadable)?;
     let mut bytes = MAGIC.to_vec();
@@ -145,13 +145,13 @@ pub fn save(path: &Path, state: &State, now: UnixMs) -> Result<BackupHeader, Bac
     bytes.extend(head);
     bytes.extend(body);
     bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
-    let part = beside(path);
-    let written = write_new(&part, &bytes).and_then(|()| {
+    let temporary = temporary_path(path);
+    let written = write_new(&temporary, &bytes).and_then(|()| {
         // Unlike a rename, a hard link never replaces an existing file.
-        fs::hard_link(&part, path).map_err(|error| BackupError::io("make", path, error))
+        fs::hard_link(&temporary, path).map_err(|error| BackupError::io("make", path, error))
     });
     // The temporary file is no longer needed, or is incomplete.
-    let _ = fs::remove_file(&part);
+    let _ = fs::remove_file(&temporary);
     written?;
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     let folder = folder.unwrap_or(Path::new("."));
@@ -160,7 +160,7 @@ pub fn save(path: &Path, state: &State, now: UnixMs) -> Result<BackupHeader, Bac
 }
 
 /// Returns an unused name in the same directory.
-pub(crate) fn beside(path: &Path) -> PathBuf {
+pub(crate) fn temporary_path(path: &Path) -> PathBuf {
     static NUMBER: AtomicU64 = AtomicU64::new(0);
     let mut name = path.file_name().unwrap_or_default().to_owned();
     let number = NUMBER.fetch_add(1, Ordering::Relaxed);
@@ -181,7 +181,7 @@ fn write_new(path: &Path, bytes: &[u8]) -> Result<(), BackupError> {
 /// [`BackupError::Io`]; [`BackupError::Unreadable`] for any damage, and for contents that no server
 /// could have written.
 pub fn read(path: &Path) -> Result<(BackupHeader, State), BackupError> {
-    decode(&read_bytes(path)?).map_err(|why| BackupError::unreadable(path, why))
+    decode(&read_bytes(path)?).map_err(|reason| BackupError::unreadable(path, reason))
 }
 
 /// Returns the header of a backup of any version whose checksum is right. Its contents are not read.
@@ -190,7 +190,7 @@ pub fn read(path: &Path) -> Result<(BackupHeader, State), BackupError> {
 /// [`BackupError::Io`]; [`BackupError::Unreadable`] for any damage.
 pub fn read_header(path: &Path) -> Result<BackupHeader, BackupError> {
     let header = unframe(&read_bytes(path)?).map(|(header, _)| header);
-    header.map_err(|why| BackupError::unreadable(path, why))
+    header.map_err(|reason| BackupError::unreadable(path, reason))
 }
 
 fn read_bytes(path: &Path) -> Result<Vec<u8>, BackupError> {
@@ -240,7 +240,7 @@ fn decode(bytes: &[u8]) -> Result<(BackupHeader, State), String> {
     state.check_contents().map_err(|error| {
         format!("{error}; no server writes this: the backup was changed or made by hand")
     })?;
-    let computed = BackupHeader::of(&state, header.created_ms);
+    let computed = BackupHeader::new(&state, header.created_ms);
     let saved_hash = (version == VERSION_OF_HISTORY_HASH)
         .then(|| std::mem::replace(&mut header.hash, computed.hash.clone()));
     if header != computed {
@@ -278,16 +278,17 @@ pub fn restore_with(
         state.reseal_secrets(secrets);
     }
     if header.cluster_id == cluster_id {
-        let why = format!("belongs to cluster {cluster_id} itself; the new one needs another id");
-        return Err(BackupError::unreadable(path, why));
+        let reason =
+            format!("belongs to cluster {cluster_id} itself; the new one needs another id");
+        return Err(BackupError::unreadable(path, reason));
     }
     if !(1..=LAST_SERVER_ID).contains(&node_id) {
-        let why = format!("a server's id is 1 to {LAST_SERVER_ID}, got {node_id}");
-        return Err(BackupError::unreadable(path, why));
+        let reason = format!("a server's id is 1 to {LAST_SERVER_ID}, got {node_id}");
+        return Err(BackupError::unreadable(path, reason));
     }
     let now = (Environment::default().clock)();
     let state = state.restored(cluster_id.to_owned(), now);
-    make_whole(dir, &state, node_id, TERM)?;
+    create_atomically(dir, &state, node_id, TERM)?;
     Ok(header)
 }
 
@@ -298,31 +299,37 @@ pub fn restore_with(
 pub fn resume(path: &Path, dir: &Path, node_id: u64) -> Result<BackupHeader, BackupError> {
     let (header, state) = read(path)?;
     let resumed = state.resumed(node_id, (Environment::default().clock)());
-    let state = resumed.map_err(|why| BackupError::unreadable(path, why.to_string()))?;
+    let state = resumed.map_err(|reason| BackupError::unreadable(path, reason.to_string()))?;
     // Use a term above all terms of the lost servers, so that none of them can depose the new leader
     // if it is started again. Each term has at least one entry or was a failed election, and there
     // are fewer of those than the margin added to the index.
     let term = state.applied_index();
-    make_whole(dir, &state, node_id, term)?;
+    create_atomically(dir, &state, node_id, term)?;
     Ok(header)
 }
 
 /// Builds a control directory under a temporary name, and renames it once it is complete.
-fn make_whole(dir: &Path, state: &State, node_id: u64, term: u64) -> Result<(), BackupError> {
-    let part = beside(dir);
-    let made = make(&part, state, (state.cluster_id(), node_id), term).and_then(|()| {
-        // Succeeds only if the target is missing or an empty directory.
-        fs::rename(&part, dir).map_err(|error| match error.kind() {
-            ErrorKind::DirectoryNotEmpty | ErrorKind::AlreadyExists | ErrorKind::NotADirectory => {
-                BackupError::NotEmpty { path: dir.to_owned() }
-            }
-            _ => BackupError::io("make", dir, error),
-        })
-    });
-    if made.is_err() {
-        remove_unfinished(&part);
+fn create_atomically(
+    dir: &Path,
+    state: &State,
+    node_id: u64,
+    term: u64,
+) -> Result<(), BackupError> {
+    let temporary = temporary_path(dir);
+    let created = create_control_dir(&temporary, state, (state.cluster_id(), node_id), term)
+        .and_then(|()| {
+            // Succeeds only if the target is missing or an empty directory.
+            fs::rename(&temporary, dir).map_err(|error| match error.kind() {
+                ErrorKind::DirectoryNotEmpty
+                | ErrorKind::AlreadyExists
+                | ErrorKind::NotADirectory => BackupError::NotEmpty { path: dir.to_owned() },
+                _ => BackupError::io("make", dir, error),
+            })
+        });
+    if created.is_err() {
+        remove_unfinished(&temporary);
     }
-    made
+    created
 }
 
 /// Removes a control directory that was created under a temporary name. It has only files, so no
@@ -335,14 +342,15 @@ pub(crate) fn remove_unfinished(dir: &Path) {
 }
 
 /// Creates the control directory of a single server, whose log starts with this state.
-pub(crate) fn make(
+pub(crate) fn create_control_dir(
     dir: &Path,
     state: &State,
     (cluster_id, node_id): (&str, u64),
     term: u64,
 ) -> Result<(), BackupError> {
     let owner = LogOwner { cluster_id: cluster_id.to_owned(), node_id };
-    let body = encode_snapshot(term, state).map_err(|why| BackupError::unreadable(dir, why))?;
+    let body =
+        encode_snapshot(term, state).map_err(|reason| BackupError::unreadable(dir, reason))?;
     let environment = Environment::default();
     let log = LogDir::open(environment.fs, dir.to_owned(), owner)?;
     log.begin_behind(state.entry_index())?;

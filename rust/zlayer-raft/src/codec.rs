@@ -12,7 +12,7 @@ use zlayer_core::state::State;
 const FORMAT: u8 = 1;
 
 /// Initial capacity of the encoding buffer, in bytes. Most entries fit, and need no second allocation.
-const USUAL_BYTES: usize = 256;
+const INITIAL_CAPACITY: usize = 256;
 
 /// A record of a single voter's log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,13 +73,13 @@ pub(crate) fn encode_snapshot(term: u64, state: &State) -> Result<Vec<u8>, Codec
 
 /// Encodes a snapshot as a stream into the writer.
 pub(crate) fn write_snapshot(
-    mut to: &mut dyn Write,
+    mut writer: &mut dyn Write,
     term: u64,
     state: &State,
 ) -> Result<(), CodecError> {
-    to.write_all(&[FORMAT]).map_err(|error| error.to_string())?;
+    writer.write_all(&[FORMAT]).map_err(|error| error.to_string())?;
     let body = SnapshotRef { term, state };
-    rmp_serde::encode::write_named(&mut to, &body).map_err(|error| error.to_string())
+    rmp_serde::encode::write_named(&mut writer, &body).map_err(|error| error.to_string())
 }
 
 pub(crate) fn decode_snapshot(bytes: &[u8]) -> Result<SnapshotBody, CodecError> {
@@ -92,8 +92,8 @@ pub(crate) fn decode_snapshot(bytes: &[u8]) -> Result<SnapshotBody, CodecError> 
 ///
 /// # Errors
 /// The reason why the command can't be encoded.
-pub fn pack_command(to: &mut Vec<u8>, command: &Command) -> Result<(), String> {
-    rmp_serde::encode::write_named(to, command).map_err(|error| error.to_string())
+pub fn pack_command(buffer: &mut Vec<u8>, command: &Command) -> Result<(), String> {
+    rmp_serde::encode::write_named(buffer, command).map_err(|error| error.to_string())
 }
 
 /// Reads what [`pack_command`] wrote.
@@ -107,7 +107,7 @@ pub fn unpack_command(bytes: &[u8], depth_max: usize) -> Result<Command, String>
 }
 
 fn encode(value: &impl Serialize) -> Result<Vec<u8>, CodecError> {
-    let mut bytes = Vec::with_capacity(USUAL_BYTES);
+    let mut bytes = Vec::with_capacity(INITIAL_CAPACITY);
     bytes.push(FORMAT);
     rmp_serde::encode::write_named(&mut bytes, value).map_err(|error| error.to_string())?;
     Ok(bytes)

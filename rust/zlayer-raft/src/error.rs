@@ -49,13 +49,13 @@ pub enum ProposeError {
 
 impl ProposeError {
     /// Returns [`Self::NotLeader`], or [`Self::NoLeader`] if there is no leader.
-    pub(crate) fn elsewhere(leader: Option<u64>) -> Self {
+    pub(crate) fn not_leader(leader: Option<u64>) -> Self {
         leader.map_or(Self::NoLeader, |leader| Self::NotLeader { leader })
     }
 
     /// Returns [`Self::Stopped`] with this reason.
-    pub fn stopped(why: &impl ToString) -> Self {
-        Self::Stopped { error: why.to_string() }
+    pub fn stopped(reason: &impl ToString) -> Self {
+        Self::Stopped { error: reason.to_string() }
     }
 }
 

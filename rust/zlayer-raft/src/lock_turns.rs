@@ -45,23 +45,25 @@ impl LockTurns {
         if waiting.is_empty() {
             return Vec::new();
         }
-        let of = |fence: u64| waiting.get(&fence).into_iter().flatten().cloned();
+        let waiters_for = |fence: u64| waiting.get(&fence).into_iter().flatten().cloned();
         // A call may wait on a follower that has not yet applied the entry that requested the lock.
-        let mut found: Vec<_> = of(index).collect();
+        let mut to_wake: Vec<_> = waiters_for(index).collect();
         match command {
             Command::AcquireLock { .. } => {}
             Command::ReleaseLocks { items } => {
                 for HeldLock { name, fence } in items {
-                    found.extend(of(*fence));
-                    found.extend(state.lock(name).into_iter().flat_map(|next| of(next.fence)));
+                    to_wake.extend(waiters_for(*fence));
+                    to_wake.extend(
+                        state.lock(name).into_iter().flat_map(|next| waiters_for(next.fence)),
+                    );
                 }
             }
             _ if state.locks_revision() == index => {
-                found.extend(waiting.values().flatten().cloned());
+                to_wake.extend(waiting.values().flatten().cloned());
             }
             _ => {}
         }
-        found
+        to_wake
     }
 
     /// Return all waiters.
@@ -112,7 +114,7 @@ mod tests {
         view.apply(index, &Entry { stamp_ms: UnixMs(1), command });
     }
 
-    fn ask(view: &StateView, index: u64) {
+    fn request_lock(view: &StateView, index: u64) {
         let (name, holder) = ("a".to_owned(), format!("{index:032x}"));
         let command =
             Command::AcquireLock { name, holder, owner: String::new(), ttl_ms: 1_000, queue: true };
@@ -129,12 +131,12 @@ mod tests {
     }
 
     #[test]
-    fn a_release_wakes_the_next_holder_alone() {
+    fn a_release_wakes_only_the_next_holder() {
         let view = view();
-        (11..=14).for_each(|index| ask(&view, index));
+        (11..=14).for_each(|index| request_lock(&view, index));
         let (second, third, fourth) =
             (view.lock_turn(vec![12]), view.lock_turn(vec![13]), view.lock_turn(vec![14]));
-        ask(&view, 15);
+        request_lock(&view, 15);
         assert!(!is_woken(&second), "somebody else asked");
         release(&view, 16, 11);
         assert!(is_woken(&second) && !is_woken(&third) && !is_woken(&fourth));
@@ -146,17 +148,17 @@ mod tests {
     }
 
     #[test]
-    fn one_who_asked_before_the_entry_was_applied_is_woken_by_it() {
+    fn a_waiter_registered_before_its_entry_is_applied_is_woken_by_it() {
         let view = view();
         let turn = view.lock_turn(vec![12, 19]);
-        ask(&view, 11);
+        request_lock(&view, 11);
         assert!(!is_woken(&turn));
-        ask(&view, 12);
+        request_lock(&view, 12);
         assert!(is_woken(&turn));
     }
 
     #[test]
-    fn another_state_wakes_all() {
+    fn replacing_the_state_wakes_all_waiters() {
         let view = view();
         let (first, second) = (view.lock_turn(vec![1]), view.lock_turn(vec![2]));
         view.replace(State::new("c1".into()));

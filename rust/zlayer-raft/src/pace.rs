@@ -22,7 +22,7 @@ pub(crate) fn pause(took: Duration, unsaved: u64, threshold: u64) -> Duration {
 const SENDING_PAUSE_MAX: Duration = Duration::from_millis(5);
 
 /// Returns the pause after a chunk that took `took` to be read, sent and acknowledged.
-pub(crate) fn pause_of_sending(took: Duration) -> Duration {
+pub(crate) fn pause_after_sending(took: Duration) -> Duration {
     SENDING_PAUSE_MAX.min(took * PAUSE_SHARE as u32)
 }
 
@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_pause_ends_as_the_log_grows() {
+    fn the_pause_shrinks_to_zero_as_the_log_grows() {
         let took = Duration::from_millis(4);
         assert_eq!(pause(took, 0, 100), Duration::from_millis(12));
         assert_eq!(pause(took, 25, 100), Duration::from_millis(6));

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use zlayer_core::command::{Command, Entry};
 
-use crate::backup::{BackupError, beside, make, remove_unfinished};
+use crate::backup::{BackupError, create_control_dir, remove_unfinished, temporary_path};
 use crate::environment::Environment;
 use crate::replicated::{ReplicatedLimits, ReplicatedOptions, StoppedLog, Timers, read_stopped};
 
@@ -65,25 +65,25 @@ pub fn recover(
             state.apply(state.entry_index() + 1, &entry);
         }
     }
-    let kept = dir.with_extension(format!("before-recovery-{}", state.applied_index()));
+    let old_dir = dir.with_extension(format!("before-recovery-{}", state.applied_index()));
     if is_copy {
         let resumed = state.resumed(node_id, (Environment::default().clock)());
-        state = resumed.map_err(|why| BackupError::unreadable(dir, why.to_string()))?;
+        state = resumed.map_err(|reason| BackupError::unreadable(dir, reason.to_string()))?;
         // Above all terms of the lost servers, as in `backup::resume`.
         term = term.max(state.applied_index());
     }
-    let part = beside(dir);
-    let made = make(&part, &state, (cluster_id, node_id), term + 1);
-    let moved = made.and_then(|()| {
-        fs::rename(dir, &kept).map_err(|error| BackupError::io("rename", dir, error))?;
-        fs::rename(&part, dir).map_err(|error| {
+    let temporary = temporary_path(dir);
+    let created = create_control_dir(&temporary, &state, (cluster_id, node_id), term + 1);
+    let moved = created.and_then(|()| {
+        fs::rename(dir, &old_dir).map_err(|error| BackupError::io("rename", dir, error))?;
+        fs::rename(&temporary, dir).map_err(|error| {
             // Roll back. If that fails too, both directories still exist.
-            let _ = fs::rename(&kept, dir);
+            let _ = fs::rename(&old_dir, dir);
             BackupError::io("make", dir, error)
         })
     });
     if moved.is_err() {
-        remove_unfinished(&part);
+        remove_unfinished(&temporary);
     }
-    moved.map(|()| kept)
+    moved.map(|()| old_dir)
 }

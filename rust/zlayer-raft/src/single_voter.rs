@@ -135,7 +135,7 @@ fn load_snapshot(
         );
     }
     let index = snapshot.index;
-    let unreadable = |why| OpenError::Snapshot { index, why };
+    let unreadable = |reason| OpenError::Snapshot { index, why: reason };
     let SnapshotBody { term, state } = decode_snapshot(&snapshot.body).map_err(unreadable)?;
     if state.entry_index() != index || state.cluster_id() != cluster_id {
         return Err(unreadable("it has the state of a different log index or cluster".into()));
@@ -161,7 +161,7 @@ impl LoadedState {
 /// Durably begins a new term; a single voter needs no election. Returns the index of the record.
 fn elect(wal: &Wal, term: u64) -> Result<u64, OpenError> {
     let (elected, result) = mpsc::channel();
-    let record = encode_election(term).map_err(|why| OpenError::Record { why })?;
+    let record = encode_election(term).map_err(|reason| OpenError::Record { why: reason })?;
     let appended = wal.append(record, move |result| {
         // The receiver below waits for this result, so the send does not fail.
         let _ = elected.send(result);
@@ -176,9 +176,9 @@ fn answered<T: Send + 'static>(result: Result<T, ProposeError>) -> ProposeFuture
 }
 
 /// Returns the outcome of a command that does not enter the log.
-fn refused(why: String) -> ProposeFuture<Outcome> {
+fn refused(reason: String) -> ProposeFuture<Outcome> {
     let field = "command".into();
-    answered(Ok(Outcome::Refused { refusal: Refusal::Invalid { field, why } }))
+    answered(Ok(Outcome::Refused { refusal: Refusal::Invalid { field, why: reason } }))
 }
 
 impl ControlLog for SingleVoter {
@@ -190,7 +190,7 @@ impl ControlLog for SingleVoter {
         let entry = Entry { stamp_ms: (self.clock)(), command };
         let record = match encode_entry(&entry) {
             Ok(record) => record,
-            Err(why) => return refused(why),
+            Err(reason) => return refused(reason),
         };
         let bytes = record.len() as u64;
         let (answer, outcome) = oneshot::channel();

@@ -40,8 +40,8 @@ impl StateView {
 
     /// Calls `read` with the state. The log can't apply entries meanwhile, so `read` should copy
     /// what it needs and return quickly; it must not call the log.
-    pub fn with_state<T>(&self, look: impl FnOnce(&State) -> T) -> T {
-        look(&self.read())
+    pub fn with_state<T>(&self, read: impl FnOnce(&State) -> T) -> T {
+        read(&self.read())
     }
 
     /// Calls [`State::repack_events`]. Entries wait meanwhile.
@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_but_writes_of_values_count_as_other_changes() {
+    fn every_command_except_value_writes_counts_as_another_change() {
         let view = StateView::new(State::new("test".into()));
         let write = Command::Transact { conditions: Vec::new(), writes: Vec::new() };
         let grants = Command::SetGrants { node_id: 1, add: Vec::new(), remove: Vec::new() };

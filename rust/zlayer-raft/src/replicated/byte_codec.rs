@@ -77,7 +77,7 @@ impl ByteWriter {
             }
             Payload::Membership(membership) => {
                 self.u8(MEMBERSHIP);
-                self.bytes(&encode_named(&MembershipRecord::of(membership))?);
+                self.bytes(&encode_named(&MembershipRecord::from_membership(membership))?);
             }
         }
         Ok(())

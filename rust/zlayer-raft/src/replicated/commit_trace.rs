@@ -36,12 +36,12 @@ impl Marks {
     /// never recorded.
     fn time(&self, mark: Mark, index: u64) -> Option<Instant> {
         let marks = &self.by_kind[mark as usize];
-        let at = marks.partition_point(|(upto, _)| *upto < index);
-        if at == 0 && marks.len() == MARKS_MAX {
+        let position = marks.partition_point(|(upto, _)| *upto < index);
+        if position == 0 && marks.len() == MARKS_MAX {
             // An older mark, which was dropped, may have been the entry's.
             return None;
         }
-        marks.get(at).map(|(_, time)| *time)
+        marks.get(position).map(|(_, time)| *time)
     }
 }
 
@@ -69,7 +69,8 @@ impl CommitTrace {
     pub(crate) fn applied(&self, index: u64, began: Instant) {
         let now = Instant::now();
         let mut marks = self.marks();
-        let times = [Mark::Written, Mark::Durable, Mark::Committed].map(|m| marks.time(m, index));
+        let times =
+            [Mark::Written, Mark::Durable, Mark::Committed].map(|mark| marks.time(mark, index));
         let [Some(written), durable, Some(committed)] = times else { return };
         // A quorum of the other servers may persist the entry before this server does.
         let durable = durable.unwrap_or(committed).min(committed);
@@ -82,7 +83,7 @@ impl CommitTrace {
     }
 
     /// Records the delay between a result being ready and the caller receiving it.
-    pub(crate) fn taken(&self, waited: Duration) {
+    pub(crate) fn record_hand_over(&self, waited: Duration) {
         self.marks().stages.hand_over += waited;
     }
 
@@ -119,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_that_the_others_had_first_waited_for_no_disk_of_its_own() {
+    fn a_commit_does_not_wait_for_the_local_disk_if_a_quorum_was_faster() {
         let trace = CommitTrace::default();
         let began = Instant::now();
         trace.mark(Mark::Written, 1);
@@ -132,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_marks_is_not_counted() {
+    fn a_commit_without_marks_is_not_counted() {
         let trace = CommitTrace::default();
         trace.mark(Mark::Written, 1);
         trace.mark(Mark::Committed, 1);

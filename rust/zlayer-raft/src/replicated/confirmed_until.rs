@@ -24,7 +24,7 @@ impl ConfirmedUntil {
 
     /// Record that the leader stays confirmed for `left`. The clock is read before `left` is evaluated, so that a pause
     /// of the process in between can't extend the time.
-    pub(crate) fn note(&self, left: impl FnOnce() -> Option<Duration>) {
+    pub(crate) fn update(&self, left: impl FnOnce() -> Option<Duration>) {
         let now = self.origin.elapsed();
         let until = left().map_or(0, |left| micros(now.saturating_add(left)));
         self.until_us.store(until, Ordering::Release);
@@ -40,22 +40,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_time_that_is_left_ends_without_another_note() {
+    fn a_confirmation_expires_unless_it_is_updated() {
         let confirmed = ConfirmedUntil::default();
         assert!(!confirmed.is_now());
-        confirmed.note(|| Some(Duration::MAX));
+        confirmed.update(|| Some(Duration::MAX));
         assert!(confirmed.is_now());
-        confirmed.note(|| Some(Duration::ZERO));
+        confirmed.update(|| Some(Duration::ZERO));
         assert!(!confirmed.is_now());
-        confirmed.note(|| None);
+        confirmed.update(|| None);
         assert!(!confirmed.is_now());
     }
 
     #[test]
-    fn a_process_that_is_stopped_while_it_notes_gets_no_more_time() {
+    fn a_pause_during_an_update_does_not_extend_the_confirmation() {
         let confirmed = ConfirmedUntil::default();
         let acked = Instant::now();
-        confirmed.note(|| {
+        confirmed.update(|| {
             while acked.elapsed() < Duration::from_millis(20) {
                 std::hint::spin_loop();
             }

@@ -27,17 +27,17 @@ impl EncodedEntry {
     /// Encodes an entry.
     pub(crate) fn new(entry: Entry) -> Result<Self, CodecError> {
         let bytes = Bytes::copy_from_slice(&codec::encode_entry(&entry)?); // Without spare capacity.
-        Ok(Self::of(bytes, Box::new(entry)))
+        Ok(Self::from_parts(bytes, Box::new(entry)))
     }
 
     /// Decodes bytes from the log or a peer, so that an entry that this version can't read is
     /// rejected before it is acknowledged.
     pub(crate) fn read(bytes: Bytes) -> Result<Self, CodecError> {
         let entry = decode(&bytes)?;
-        Ok(Self::of(bytes, entry))
+        Ok(Self::from_parts(bytes, entry))
     }
 
-    fn of(bytes: Bytes, entry: Box<Entry>) -> Self {
+    fn from_parts(bytes: Bytes, entry: Box<Entry>) -> Self {
         let level = (entry.command.type_name(), entry.command.min_level());
         Self(Arc::new(Content { bytes, entry: Mutex::new(Some(entry)), level }))
     }

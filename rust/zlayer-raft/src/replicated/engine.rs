@@ -93,8 +93,8 @@ impl Engine {
         if let Some(error) = self.wal.failure() {
             return Some(error.to_string());
         }
-        if let Some(why) = self.peer_client.lost() {
-            return Some(why.clone());
+        if let Some(reason) = self.peer_client.lost() {
+            return Some(reason.clone());
         }
         self.ended.get().cloned()
     }
@@ -109,17 +109,17 @@ pub(crate) struct EngineRuntime {
 
 impl EngineRuntime {
     /// Returns the supplied runtime, or starts one with `threads` threads.
-    pub(crate) fn new(lent: Option<Handle>, threads: usize) -> Result<Self, OpenError> {
-        if let Some(handle) = lent {
+    pub(crate) fn new(supplied: Option<Handle>, threads: usize) -> Result<Self, OpenError> {
+        if let Some(handle) = supplied {
             return Ok(Self { own: None, handle });
         }
-        let own = Builder::new_multi_thread()
+        let runtime = Builder::new_multi_thread()
             .worker_threads(threads.max(1))
             .thread_name("zlayer-raft")
             .enable_time()
             .build()
             .map_err(OpenError::Thread)?;
-        Ok(Self { handle: own.handle().clone(), own: Some(own) })
+        Ok(Self { handle: runtime.handle().clone(), own: Some(runtime) })
     }
 
     pub(crate) fn handle(&self) -> &Handle {

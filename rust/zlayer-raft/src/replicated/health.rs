@@ -15,19 +15,19 @@ impl Engine {
         let stats = self.wal.stats();
         let stopped = self.failure();
         let refused = self.peer_client.refused();
-        let known = self.peer_client.membership.read();
+        let membership = self.peer_client.membership.read();
         let log_index = metrics.last_log_index.unwrap_or(0);
-        let others = known.members.peers.iter().filter(|(id, _)| **id != metrics.id);
+        let others = membership.members.peers.iter().filter(|(id, _)| **id != metrics.id);
         let peers = others.map(|(id, peer)| {
-            let matched = metrics.replication.as_ref().and_then(|all| all.get(id).copied());
+            let matched = metrics.replication.as_ref().and_then(|by_id| by_id.get(id).copied());
             let matched = matched.flatten().map_or(0, |id| id.index);
-            let acked = metrics.heartbeat.as_ref().and_then(|all| all.get(id).copied());
+            let acked = metrics.heartbeat.as_ref().and_then(|by_id| by_id.get(id).copied());
             let silent = acked.flatten().map(|acked| acked.elapsed().as_millis() as u64);
             let is_leader = metrics.state == ServerState::Leader;
             PeerHealth {
                 id: *id,
                 peer: peer.clone(),
-                is_voter: known.members.voters.contains(id),
+                is_voter: membership.members.voters.contains(id),
                 matched,
                 lag: if is_leader { log_index.saturating_sub(matched) } else { 0 },
                 silent_ms: silent,

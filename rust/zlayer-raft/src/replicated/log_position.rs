@@ -14,7 +14,7 @@ pub(crate) struct LogPosition {
 }
 
 impl LogPosition {
-    pub(crate) fn of(id: &LogId) -> Self {
+    pub(crate) fn from_log_id(id: &LogId) -> Self {
         Self { term: id.leader_id.term, node: id.leader_id.node_id, index: id.index }
     }
 

@@ -18,7 +18,7 @@ pub(crate) struct MembershipRecord {
 }
 
 impl MembershipRecord {
-    pub(crate) fn of(membership: &Membership) -> Self {
+    pub(crate) fn from_membership(membership: &Membership) -> Self {
         Self {
             configs: membership.get_joint_config().clone(),
             peers: membership.nodes().map(|(id, peer)| (*id, peer.clone())).collect(),
@@ -39,10 +39,10 @@ pub(crate) struct StoredMembershipRecord {
 }
 
 impl StoredMembershipRecord {
-    pub(crate) fn of(stored: &StoredMembership) -> Self {
+    pub(crate) fn from_stored(stored: &StoredMembership) -> Self {
         Self {
-            at: stored.log_id().as_ref().map(LogPosition::of),
-            members: MembershipRecord::of(stored.membership()),
+            at: stored.log_id().as_ref().map(LogPosition::from_log_id),
+            members: MembershipRecord::from_membership(stored.membership()),
         }
     }
 

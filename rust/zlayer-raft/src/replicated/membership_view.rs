@@ -45,7 +45,7 @@ pub(crate) struct KnownMembership {
 
 impl KnownMembership {
     /// Returns whether this view matches `newest`, including whether it is committed.
-    pub(crate) fn is(&self, newest: &StoredMembership, committed: &StoredMembership) -> bool {
+    pub(crate) fn matches(&self, newest: &StoredMembership, committed: &StoredMembership) -> bool {
         let is_committed = newest.log_id() == committed.log_id();
         self.at == *newest.log_id() && self.is_committed == is_committed
     }
@@ -61,7 +61,7 @@ impl MembershipView {
     }
 
     /// Stores openraft's newest membership, and whether it is committed.
-    fn note(&self, newest: &StoredMembership, committed: &StoredMembership) {
+    fn store(&self, newest: &StoredMembership, committed: &StoredMembership) {
         let configs = newest.get_joint_config().clone();
         let known = KnownMembership {
             at: *newest.log_id(),
@@ -78,14 +78,14 @@ impl MembershipView {
 
     /// Updates the view from openraft's current state. Concurrent updates are applied in the order
     /// of that state.
-    pub(crate) async fn look(
+    pub(crate) async fn refresh(
         self: &Arc<Self>,
         raft: &Raft<Types, StateMachine>,
     ) -> Result<(), Fatal<Types>> {
         let membership = Arc::clone(self);
         raft.with_raft_state(move |state| {
             let members = &state.membership_state;
-            membership.note(members.effective(), members.committed());
+            membership.store(members.effective(), members.committed());
         })
         .await
     }

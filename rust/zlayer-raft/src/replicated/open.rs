@@ -73,8 +73,8 @@ impl Replicated {
         let (limits, timers, node_id) = (options.limits, options.timers, options.node_id);
         let store = LogStore::new(Arc::clone(&wal), log, limits.message_bytes);
         // Stagger the snapshots: all servers apply the same entries, and should not all save one at the same time.
-        let turn = options.snapshot_bytes / 20 * (node_id % 5);
-        let snapshot_bytes = options.snapshot_bytes.saturating_add(turn);
+        let stagger = options.snapshot_bytes / 20 * (node_id % 5);
+        let snapshot_bytes = options.snapshot_bytes.saturating_add(stagger);
         let (state_machine, copies) = StateMachineCore::new(
             contents,
             snapshot_store,
@@ -144,7 +144,7 @@ impl Replicated {
             entry_bytes_max: limits.entry_bytes_max,
             levels: environment.levels,
         });
-        let (saved, news) = mpsc::unbounded_channel();
+        let (saved, snapshots_saved) = mpsc::unbounded_channel();
         let snapshot_thread =
             snapshot_thread::start(state_machine, copies, saved).map_err(OpenError::Thread)?;
         let (stop, stopping) = watch::channel(false);
@@ -155,12 +155,12 @@ impl Replicated {
         wait_for(&handle, async move {
             engine.raft.run();
             // The membership must be known before the first request, in either direction.
-            engine.peer_client.membership.look(&engine.raft).await?;
+            engine.peer_client.membership.refresh(&engine.raft).await?;
             if engine.peer_client.membership.is_sole_voter(node_id) {
                 // There is no other leader to disturb, and none to wait for.
                 engine.raft.trigger().elect(false).await?;
             }
-            tokio::spawn(Supervisor::new(engine, news, stopping).run());
+            tokio::spawn(Supervisor::new(engine, snapshots_saved, stopping).run());
             Ok(())
         })?;
         tracing::info!(node_id, "the control log is open");

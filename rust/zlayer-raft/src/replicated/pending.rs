@@ -100,8 +100,8 @@ impl PendingProposals {
                 if first.began.elapsed() < limit {
                     break;
                 }
-                let why = format!("no answer within {} s", limit.as_secs_f32());
-                first.finish(Err(ProposeError::Unknown { why }));
+                let reason = format!("no answer within {} s", limit.as_secs_f32());
+                first.finish(Err(ProposeError::Unknown { why: reason }));
             }
             slots.pop_front();
         }

@@ -45,10 +45,10 @@ impl Engine {
             let leadership = *self.leadership.borrow();
             return answered(match leadership.own {
                 Some(_) => Ok(Outcome::Refused { refusal }),
-                None => Err(ProposeError::elsewhere(leadership.leader)),
+                None => Err(ProposeError::not_leader(leadership.leader)),
             });
         }
-        let begun = match command.write_bytes() {
+        let admitted = match command.write_bytes() {
             Some(bytes) if only_as.is_none() && self.may_gather(bytes) => {
                 self.gather(command, bytes)
             }
@@ -57,7 +57,7 @@ impl Engine {
                 self.send_gathered();
                 let encoded = match self.encode(command) {
                     Ok(encoded) => encoded,
-                    Err(why) => return answered(Ok(refused(why))),
+                    Err(reason) => return answered(Ok(refused(reason))),
                 };
                 self.admit(encoded.bytes().len()).map(|(slot, answer)| {
                     self.send(encoded, only_as, vec![slot]);
@@ -67,10 +67,10 @@ impl Engine {
         };
         let trace = Arc::clone(self.store.trace());
         Box::pin(async move {
-            let Ok((answer, answered_at)) = begun?.await else {
+            let Ok((answer, answered_at)) = admitted?.await else {
                 return Err(ProposeError::stopped(&"nobody answered"));
             };
-            trace.taken(answered_at.elapsed());
+            trace.record_hand_over(answered_at.elapsed());
             answer
         })
     }
@@ -115,7 +115,7 @@ impl Engine {
             };
             match self.encode(command) {
                 Ok(encoded) => self.send(encoded, None, slots),
-                Err(why) => finish(&slots, Ok(refused(why))),
+                Err(reason) => finish(&slots, Ok(refused(reason))),
             }
         }
     }
@@ -216,15 +216,15 @@ pub(crate) fn answered<T: Send + 'static>(result: Result<T, ProposeError>) -> Pr
 }
 
 /// Returns the outcome of a command that does not enter the log.
-fn refused(why: String) -> Outcome {
-    Outcome::Refused { refusal: Refusal::Invalid { field: "command".into(), why } }
+fn refused(reason: String) -> Outcome {
+    Outcome::Refused { refusal: Refusal::Invalid { field: "command".into(), why: reason } }
 }
 
 fn outcome_of(result: Option<ClientWriteResult<Types>>) -> Result<Outcome, ProposeError> {
     match result {
         Some(Ok(response)) => Ok(response.data),
         Some(Err(ClientWriteError::ForwardToLeader(forward))) => {
-            Err(ProposeError::elsewhere(forward.leader_id))
+            Err(ProposeError::not_leader(forward.leader_id))
         }
         Some(Err(ClientWriteError::LogEntryDiscarded(_))) => {
             Err(ProposeError::Unknown { why: "the leader has changed".into() })

@@ -12,9 +12,9 @@ use crate::replicated::rpc::transport::RequestKind;
 impl Engine {
     /// Confirms that this server leads, and waits until all committed entries are applied.
     pub(crate) async fn confirm(&self) -> Result<(), ProposeError> {
-        let asked = self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
-        let linearizer = asked.map_err(|error| match error {
-            RaftError::APIError(error) => ProposeError::elsewhere(leader_of(&error)),
+        let result = self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
+        let linearizer = result.map_err(|error| match error {
+            RaftError::APIError(error) => ProposeError::not_leader(leader_of(&error)),
             RaftError::Fatal(error) => ProposeError::stopped(&error),
         })?;
         let limit = Some(self.timers.propose);
@@ -35,16 +35,16 @@ impl Engine {
         let Some(peer) = self.peer_client.membership.peer(leader) else {
             return Err(ProposeError::NoLeader);
         };
-        let nothing = |_: &mut _| Ok(());
+        let empty_body = |_: &mut _| Ok(());
         let deadline = self.timers.propose;
         let to = (leader, &peer);
-        let asked = self
+        let response = self
             .peer_client
-            .ask(to, RequestKind::ReadIndex, nothing, messages::get_read_index, deadline)
+            .request(to, RequestKind::ReadIndex, empty_body, messages::get_read_index, deadline)
             .await;
-        let index = match asked {
-            Ok(Ok(at)) => at.index,
-            Ok(Err(leader)) => return Err(ProposeError::elsewhere(leader)),
+        let index = match response {
+            Ok(Ok(log_id)) => log_id.index,
+            Ok(Err(leader)) => return Err(ProposeError::not_leader(leader)),
             Err(error) => {
                 tracing::debug!(%error, leader, "the leader did not say how far to read");
                 return Err(ProposeError::NoLeader);

@@ -30,10 +30,10 @@ use crate::state_view::StateView;
 pub type ChangeFuture = Pin<Box<dyn Future<Output = Result<(), MembershipError>> + Send>>;
 
 /// Maximum wait for the engine to stop: more than a slow disk needs for its last records.
-const END_WAIT: Duration = Duration::from_secs(10);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Interval between checks for pending proposals during a shutdown.
-const END_LOOK: Duration = Duration::from_millis(5);
+const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The control log of a cluster of several servers. Dropping it shuts it down.
 ///
@@ -58,7 +58,7 @@ impl Replicated {
     pub fn handle(&self, from: u64, request: Bytes) -> Pin<Box<dyn Future<Output = Bytes> + Send>> {
         let rpc_server = Arc::clone(&self.engine.rpc_server);
         let task = self.handle.spawn(async move { rpc_server.answer(from, request).await });
-        Box::pin(async move { task.await.unwrap_or_else(|_| refused_for_good()) })
+        Box::pin(async move { task.await.unwrap_or_else(|_| shutdown_refusal()) })
     }
 
     /// Handles a stream of append requests from another server, in order; otherwise as
@@ -144,7 +144,7 @@ impl Replicated {
     /// Stops the log without waiting for proposals.
     #[cfg(test)]
     pub(crate) fn abort_for_test(&self) {
-        self.end(Duration::ZERO);
+        self.shut_down_within(Duration::ZERO);
     }
 
     #[cfg(test)]
@@ -165,21 +165,21 @@ impl Replicated {
     }
 
     /// Runs a read on the engine's runtime, whether the future is polled or not.
-    fn ask<F: Future<Output = Result<(), ProposeError>> + Send + 'static>(
+    fn run_read<F: Future<Output = Result<(), ProposeError>> + Send + 'static>(
         &self,
-        ask: impl FnOnce(Arc<Engine>) -> F,
+        read: impl FnOnce(Arc<Engine>) -> F,
     ) -> ProposeFuture<()> {
         if let Some(error) = self.engine.failure() {
             return answered(Err(ProposeError::stopped(&error)));
         }
-        let task = self.handle.spawn(ask(Arc::clone(&self.engine)));
+        let task = self.handle.spawn(read(Arc::clone(&self.engine)));
         Box::pin(async move {
             task.await.unwrap_or_else(|_| Err(ProposeError::stopped(&"it was shut down")))
         })
     }
 }
 
-fn refused_for_good() -> Bytes {
+fn shutdown_refusal() -> Bytes {
     refuse(&PeerRefusal::Stopped { why: "it was shut down".into() })
 }
 
@@ -209,15 +209,15 @@ impl ControlLog for Replicated {
     }
 
     fn confirm_leader(&self) -> ProposeFuture<()> {
-        self.ask(
-            |engine| async move { engine.confirmations.join(Box::pin(engine.confirm())).await },
-        )
+        self.run_read(|engine| async move {
+            engine.confirmations.join(Box::pin(engine.confirm())).await
+        })
     }
 
     fn read_barrier(&self) -> ProposeFuture<()> {
-        self.ask(
-            |engine| async move { engine.barriers.join(Box::pin(engine.read_barrier())).await },
-        )
+        self.run_read(|engine| async move {
+            engine.barriers.join(Box::pin(engine.read_barrier())).await
+        })
     }
 
     fn health(&self) -> LogHealth {
@@ -226,12 +226,12 @@ impl ControlLog for Replicated {
 
     /// Waits for the proposals for as long as an election may take, and not longer.
     fn shutdown(&self) {
-        self.end(4 * self.engine.timers.election_max);
+        self.shut_down_within(4 * self.engine.timers.election_max);
     }
 }
 
 impl Replicated {
-    fn end(&self, patience: Duration) {
+    fn shut_down_within(&self, patience: Duration) {
         let engine = Arc::clone(&self.engine);
         engine.is_closing.store(true, Ordering::Release);
         // Locked until the engine has ended, so that other callers wait, too.
@@ -242,7 +242,7 @@ impl Replicated {
             && engine.failure().is_none()
             && Instant::now() < patience
         {
-            std::thread::sleep(END_LOOK);
+            std::thread::sleep(SHUTDOWN_POLL_INTERVAL);
         }
         let (done, ended) = std_mpsc::channel();
         self.handle.spawn({
@@ -256,7 +256,7 @@ impl Replicated {
                 let _ = done.send(());
             }
         });
-        if ended.recv_timeout(END_WAIT).is_err() {
+        if ended.recv_timeout(SHUTDOWN_TIMEOUT).is_err() {
             tracing::warn!("the Raft engine did not stop in time; abandoning it");
         }
         // Ends the supervisor.

@@ -26,12 +26,12 @@ impl SharedRounds {
     pub(crate) async fn join(&self, round: impl Future<Output = Answer>) -> Answer {
         let next = || self.next.lock().unwrap_or_else(PoisonError::into_inner);
         let answer = Arc::clone(next().get_or_insert_default());
-        let own = async {
+        let own_round = async {
             let _turn = tokio::time::timeout(TURN_WAIT, self.turn.lock()).await;
             next().take_if(|next| Arc::ptr_eq(next, &answer));
             round.await
         };
-        answer.get_or_init(|| own).await.clone()
+        answer.get_or_init(|| own_round).await.clone()
     }
 }
 
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn those_who_come_during_a_round_share_the_next() {
+    async fn callers_that_arrive_during_a_round_share_the_next() {
         let (rounds, begun) = (SharedRounds::default(), Cell::new(0));
         let round = async || {
             let leader = begun.replace(begun.get() + 1);

@@ -17,7 +17,7 @@ const STALL: Duration = Duration::from_secs(2);
 
 /// Minimum time that a server leads before it hands over, so that disks that stall now and then don't rotate the
 /// leadership endlessly.
-const REST: Duration = Duration::from_secs(5);
+const LEADING_MIN: Duration = Duration::from_secs(5);
 
 /// A log write that is taking too long.
 #[derive(Debug, Clone, Copy)]
@@ -37,10 +37,10 @@ pub(crate) struct DiskWatch {
 
 impl DiskWatch {
     /// Check the write in progress, and hand over if it takes too long.
-    pub(crate) fn look(&mut self, engine: &Engine) {
-        let own = engine.leadership.borrow().own;
+    pub(crate) fn check(&mut self, engine: &Engine) {
+        let own_leadership = engine.leadership.borrow().own;
         if own != self.leads.map(|(id, _)| id) {
-            self.leads = own.map(|id| (id, Instant::now()));
+            self.leads = own_leadership.map(|id| (id, Instant::now()));
         }
         let writing_for = engine.wal.writing_for();
         let Some((id, since)) = self.leads.filter(|_| writing_for >= STALL / 2) else {
@@ -53,13 +53,15 @@ impl DiskWatch {
             let log_end = metrics.last_log_index.unwrap_or(0);
             // Measure from when the stall was first noticed: after a pause of the process, every write looks old.
             let stall = *self.stall.get_or_insert(Stall { noticed: Instant::now(), log_end });
-            if stall.noticed.elapsed() < STALL / 2 || since.elapsed() < REST {
+            if stall.noticed.elapsed() < STALL / 2 || since.elapsed() < LEADING_MIN {
                 return;
             }
-            let known = engine.peer_client.membership.read();
+            let membership = engine.peer_client.membership.read();
             let matched = metrics.replication.iter().flatten();
-            let matched = matched.filter(|(id, _)| known.members.voters.contains(id));
-            let matched = matched.map(|(id, at)| (*id, at.map_or(0, |at| at.index))).collect();
+            let matched = matched.filter(|(id, _)| membership.members.voters.contains(id));
+            let matched = matched
+                .map(|(id, log_id)| (*id, log_id.map_or(0, |log_id| log_id.index)))
+                .collect();
             successor(id.node, stall.log_end, &matched)
         };
         let Some(successor) = successor else { return };
@@ -79,9 +81,9 @@ impl DiskWatch {
 }
 
 /// Return the voter with the newest log among the others that have all entries up to `log_end`.
-fn successor(own: u64, log_end: u64, matched: &BTreeMap<u64, u64>) -> Option<u64> {
-    let current = matched.iter().filter(|(id, at)| **id != own && **at >= log_end);
-    current.max_by_key(|(_, at)| **at).map(|(id, _)| *id)
+fn successor(own_id: u64, log_end: u64, matched: &BTreeMap<u64, u64>) -> Option<u64> {
+    let current = matched.iter().filter(|(id, index)| **id != own_id && **index >= log_end);
+    current.max_by_key(|(_, index)| **index).map(|(id, _)| *id)
 }
 
 #[cfg(test)]
@@ -89,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_server_whose_disk_has_taken_the_newest_entries_follows() {
+    fn the_successor_must_have_persisted_the_newest_entries() {
         let matched = BTreeMap::from([(1, 90), (2, 8), (3, 9), (4, 12)]);
         assert_eq!(successor(1, 9, &matched), Some(4));
         assert_eq!(successor(4, 9, &BTreeMap::from([(2, 8), (3, 9)])), Some(3));

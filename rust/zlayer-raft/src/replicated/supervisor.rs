@@ -55,7 +55,7 @@ pub(crate) struct Supervisor {
     transitions: TransitionLog,
     disk: DiskWatch,
     /// The last task that updated the view of the members.
-    looking: Option<JoinHandle<()>>,
+    refresh_task: Option<JoinHandle<()>>,
     /// Whether openraft's timer runs.
     is_ticking: bool,
 }
@@ -74,7 +74,7 @@ impl Supervisor {
             seen: None,
             transitions,
             disk,
-            looking: None,
+            refresh_task: None,
             is_ticking: true,
         }
     }
@@ -109,17 +109,17 @@ impl Supervisor {
                 Ok(()) = progress.changed(), if awaits_quorum => {}
                 changed = server.changed() => {
                     if changed.is_err() {
-                        return self.note_end();
+                        return self.record_stop();
                     }
                 }
                 _ = ticks.tick() => {
                     count += 1;
                     // A server that has lost entries which it acknowledged must not vote.
-                    if let Some(why) = self.engine.peer_client.lost() {
-                        return stop_for_good(&self.engine, why.clone()).await;
+                    if let Some(reason) = self.engine.peer_client.lost() {
+                        return stop_permanently(&self.engine, reason.clone()).await;
                     }
                     self.engine.pending.sweep(self.engine.timers.propose);
-                    self.disk.look(&self.engine);
+                    self.disk.check(&self.engine);
                     self.check_overdue_leader();
                     // openraft uses one setting for the heartbeat interval and timeout, so with a long timeout send
                     // extra heartbeats.
@@ -147,8 +147,8 @@ impl Supervisor {
             if self.tick_if_needed(&progress.borrow_watched()) {
                 ticks.reset();
             }
-            self.note_committed();
-            self.note_leadership();
+            self.record_committed();
+            self.publish_leadership();
             if !self.engine.is_in_doubt() {
                 self.engine.release_held();
             }
@@ -177,15 +177,15 @@ impl Supervisor {
     /// than the view, so only openraft's state can decide. A separate task reads that state,
     /// because openraft may be blocked on a slow disk.
     fn follow_members(&mut self, newest: &StoredMembership, committed: &StoredMembership) {
-        let is_looking = self.looking.as_ref().is_some_and(|look| !look.is_finished());
+        let is_refreshing = self.refresh_task.as_ref().is_some_and(|task| !task.is_finished());
         let membership = &self.engine.peer_client.membership;
-        if is_looking || membership.read().is(newest, committed) {
+        if is_refreshing || membership.read().matches(newest, committed) {
             return;
         }
         let (membership, raft) = (Arc::clone(membership), self.engine.raft.clone());
-        self.looking = Some(tokio::spawn(async move {
+        self.refresh_task = Some(tokio::spawn(async move {
             // Fails only if the engine has ended.
-            let _ = membership.look(&raft).await;
+            let _ = membership.refresh(&raft).await;
         }));
     }
 
@@ -202,42 +202,43 @@ impl Supervisor {
     }
 
     /// Records which of the other servers' acknowledged entries are committed, while this server leads.
-    fn note_committed(&self) {
+    fn record_committed(&self) {
         let metrics = self.engine.raft.metrics();
         let metrics = metrics.borrow_watched();
         if let Some(committed) = metrics.cluster_committed
             && leads(&metrics)
         {
-            self.engine.peer_client.acknowledged.note_committed(&metrics.vote, committed.index);
+            self.engine.peer_client.acknowledged.record_committed(&metrics.vote, committed.index);
         }
     }
 
     /// Records that openraft has stopped on its own.
-    fn note_end(&self) {
+    fn record_stop(&self) {
         let running = self.engine.raft.metrics().borrow_watched().running_state.clone();
         let is_ordered = matches!(running, Err(Fatal::Stopped));
-        let why =
-            running.err().map_or_else(|| "the consensus engine panicked".into(), |e| e.to_string());
+        let reason = running
+            .err()
+            .map_or_else(|| "the consensus engine panicked".into(), |error| error.to_string());
         if is_ordered {
-            tracing::debug!(why, "the control log has stopped");
+            tracing::debug!(why = reason, "the control log has stopped");
         } else {
-            tracing::error!(why, "the control log has stopped");
+            tracing::error!(why = reason, "the control log has stopped");
         }
-        self.engine.ended.get_or_init(|| why);
+        self.engine.ended.get_or_init(|| reason);
         self.engine.leadership.send_replace(Leadership::default());
     }
 
-    fn note_leadership(&mut self) {
+    fn publish_leadership(&mut self) {
         let now = leadership(
             &self.engine.raft.metrics().borrow_watched(),
             &self.engine.peer_client,
             self.engine.timers.election_max,
         );
-        self.transitions.note(&self.engine.raft.metrics().borrow_watched(), &now);
+        self.transitions.log_changes(&self.engine.raft.metrics().borrow_watched(), &now);
         let election_max = self.engine.timers.election_max;
         let age = || quorum_age(&self.engine.raft.metrics().borrow_watched());
-        self.engine.confirmed.note(|| age()?.left(|age| confirmed_for(age, election_max)));
-        self.engine.in_touch.note(|| age()?.left(|age| election_max.checked_sub(age)));
+        self.engine.confirmed.update(|| age()?.left(|age| confirmed_for(age, election_max)));
+        self.engine.in_touch.update(|| age()?.left(|age| election_max.checked_sub(age)));
         let leader = now.leader.map(|node| LeaderId { term: now.term, node });
         if leader.is_some() && leader != self.seen {
             self.seen = leader;
@@ -253,12 +254,12 @@ impl Supervisor {
     /// Purges the entries that two snapshots cover.
     async fn purge(&self) {
         let Some(stored) = self.engine.state_machine.snapshot_store.newest() else { return };
-        let (known, purged) = {
+        let (snapshot_index, purged) = {
             let metrics = self.engine.raft.metrics();
             let metrics = metrics.borrow_watched();
             (metrics.snapshot.map(|id| id.index), metrics.purged.map(|id| id.index))
         };
-        let is_known = known >= Some(stored.index);
+        let is_known = snapshot_index >= Some(stored.index);
         if is_known && stored.purge_to > 0 && purged < Some(stored.purge_to) {
             // Fails only if the engine has ended.
             let _ = self.engine.raft.trigger().purge_log(stored.purge_to).await;
@@ -268,19 +269,22 @@ impl Supervisor {
     /// Finishes a change of voters that a former leader started, or that this leader started before
     /// it was interrupted.
     fn finish_change(&self) {
-        let known = self.engine.peer_client.membership.read();
+        let membership = self.engine.peer_client.membership.read();
         let is_leader = self.engine.leadership.borrow().own.is_some();
-        let Some(goal) = known.configs.last().filter(|_| known.configs.len() > 1).cloned() else {
+        let Some(goal) =
+            membership.configs.last().filter(|_| membership.configs.len() > 1).cloned()
+        else {
             return;
         };
-        if !is_leader || !known.is_committed {
+        if !is_leader || !membership.is_committed {
             return;
         }
         let Ok(guard) = Arc::clone(&self.engine.changing).try_lock_owned() else { return };
         let raft = self.engine.raft.clone();
         tokio::spawn(async move {
             let _guard = guard;
-            let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: known.at };
+            let unchanged =
+                Precondition::LastMembershipLogId { last_membership_log_id: membership.at };
             let goal = ChangeMembers::ReplaceAllVoters(goal);
             let change = raft.change_membership_if(goal, false, [unchanged]);
             match timeout(FINISH_LIMIT, change).await {
@@ -299,19 +303,19 @@ impl Supervisor {
 /// Runs the supervising task. If it panics the engine ends: nothing else would report a lost leadership.
 pub(super) async fn stop_on_panic(engine: &Engine, task: impl Future<Output = ()>) {
     if AssertUnwindSafe(task).catch_unwind().await.is_err() {
-        stop_for_good(engine, "the supervisor of the consensus engine panicked".into()).await;
+        stop_permanently(engine, "the supervisor of the consensus engine panicked".into()).await;
     }
 }
 
 /// Stops the engine, so that it no longer leads or votes.
-async fn stop_for_good(engine: &Engine, why: String) {
-    tracing::error!(why, "the control log has stopped");
-    engine.confirmed.note(|| None);
-    engine.in_touch.note(|| None);
+async fn stop_permanently(engine: &Engine, reason: String) {
+    tracing::error!(why = reason, "the control log has stopped");
+    engine.confirmed.update(|| None);
+    engine.in_touch.update(|| None);
     if engine.raft.shutdown().await.is_err() {
         tracing::debug!("the engine had ended by a panic");
     }
-    engine.ended.get_or_init(|| why);
+    engine.ended.get_or_init(|| reason);
     engine.leadership.send_replace(Leadership::default());
 }
 

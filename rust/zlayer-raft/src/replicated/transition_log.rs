@@ -26,14 +26,14 @@ pub(crate) struct TransitionLog {
 
 impl TransitionLog {
     /// Logs what has changed since the last call.
-    pub(crate) fn note(&mut self, metrics: &RaftMetrics<Types>, now: &Leadership) {
-        self.note_campaign(metrics);
-        self.note_leader(now);
-        self.note_followers(metrics);
-        self.note_members(metrics);
+    pub(crate) fn log_changes(&mut self, metrics: &RaftMetrics<Types>, now: &Leadership) {
+        self.log_campaign(metrics);
+        self.log_leader(now);
+        self.log_followers(metrics);
+        self.log_members(metrics);
     }
 
-    fn note_members(&mut self, metrics: &RaftMetrics<Types>) {
+    fn log_members(&mut self, metrics: &RaftMetrics<Types>) {
         let membership = metrics.membership_config.membership();
         let now: (BTreeSet<u64>, BTreeSet<u64>) =
             (membership.voter_ids().collect(), membership.learner_ids().collect());
@@ -47,7 +47,7 @@ impl TransitionLog {
         self.members = Some(now);
     }
 
-    fn note_campaign(&mut self, metrics: &RaftMetrics<Types>) {
+    fn log_campaign(&mut self, metrics: &RaftMetrics<Types>) {
         let term = metrics.current_term;
         if metrics.state == ServerState::Candidate {
             if self.campaign != Some(term) {
@@ -76,7 +76,7 @@ impl TransitionLog {
         }
     }
 
-    fn note_leader(&mut self, now: &Leadership) {
+    fn log_leader(&mut self, now: &Leadership) {
         if self.leadership.leader != now.leader || self.leadership.own != now.own {
             match (now.leader, self.leadership.leader) {
                 (Some(leader), _) if now.own.is_none() => {
@@ -92,7 +92,7 @@ impl TransitionLog {
     }
 
     /// Logs the members that stop or resume responding. Only a leader knows this.
-    fn note_followers(&mut self, metrics: &RaftMetrics<Types>) {
+    fn log_followers(&mut self, metrics: &RaftMetrics<Types>) {
         let Some(heard) = &metrics.heartbeat else { return self.lost.clear() };
         self.lost.retain(|id| heard.contains_key(id));
         for (&id, acked) in heard.iter().filter(|(id, _)| **id != metrics.id) {

@@ -44,8 +44,8 @@ impl SnapshotThread {
     fn save(&self, state: &State) {
         let index = state.entry_index();
         let pace = |took| self.applier.pace(took);
-        let saved = self.snapshots.save_with(index, &pace, |to| {
-            write_snapshot(to, self.term, state).map_err(io::Error::other)
+        let saved = self.snapshots.save_with(index, &pace, |writer| {
+            write_snapshot(writer, self.term, state).map_err(io::Error::other)
         });
         match saved {
             Ok(saved) => {

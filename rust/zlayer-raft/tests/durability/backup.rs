@@ -41,7 +41,7 @@ async fn saved(dir: &Path) -> std::path::PathBuf {
 }
 
 #[tokio::test]
-async fn what_is_restored_is_another_cluster_that_goes_on() {
+async fn a_backup_restores_into_a_new_working_cluster() {
     let dir = tempfile::tempdir().unwrap();
     let file = saved(dir.path()).await;
     assert_eq!(std::fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
@@ -50,10 +50,10 @@ async fn what_is_restored_is_another_cluster_that_goes_on() {
     assert_eq!(backup::restore(&file, &new, "zl-new", 1).unwrap(), header);
     for opening in 0..2_u64 {
         let log = open(&new, "zl-new");
-        log.state().with_state(|now| {
-            assert_eq!(now.cluster_id(), "zl-new");
-            assert_eq!(now.value("b").unwrap().value, state.value("b").unwrap().value);
-            now.check_invariants();
+        log.state().with_state(|restored| {
+            assert_eq!(restored.cluster_id(), "zl-new");
+            assert_eq!(restored.value("b").unwrap().value, state.value("b").unwrap().value);
+            restored.check_invariants();
         });
         let revision = put(&log, "d").await;
         assert!(revision > header.applied_index + opening, "indexes go on");
@@ -65,7 +65,7 @@ async fn what_is_restored_is_another_cluster_that_goes_on() {
     assert!(matches!(again, Err(BackupError::NotEmpty { .. })), "{again:?}");
     open(&new, "zl-new");
     let mut names: Vec<_> =
-        std::fs::read_dir(dir.path()).unwrap().map(|e| e.unwrap().file_name()).collect();
+        std::fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     names.sort();
     assert_eq!(names, ["backup", "new", "old"], "nothing half made is left");
 }
@@ -91,7 +91,7 @@ async fn after_a_batch_a_restored_or_resumed_cluster_goes_on_above_its_revisions
 }
 
 #[tokio::test]
-async fn each_time_that_a_cluster_is_resumed_its_terms_are_above_all_before() {
+async fn each_resume_starts_above_all_earlier_terms() {
     let dir = tempfile::tempdir().unwrap();
     let (mut file, mut last) = (saved(dir.path()).await, 0);
     for time in 0..3 {
@@ -167,7 +167,7 @@ async fn contents_that_no_server_writes_are_refused_whatever_the_checksum_says()
 }
 
 #[tokio::test]
-async fn a_header_that_says_other_than_the_contents_is_refused() {
+async fn a_header_that_contradicts_the_contents_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let file = saved(dir.path()).await;
     let bytes = std::fs::read(&file).unwrap();

@@ -33,23 +33,26 @@ pub const SERVERS_MAX: usize = 7;
 const CHANGE_WAIT: Duration = Duration::from_secs(10);
 
 /// Polling interval for the conditions that a change waits for.
-pub(super) const LOOK: Duration = Duration::from_millis(20);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) type Changed<T> = Result<T, MembershipError>;
 
 impl Engine {
     /// Confirms that this server leads, and waits until all committed entries are applied. Returns its leadership.
-    pub(super) async fn lead(&self) -> Changed<RaftLeaderId> {
-        let asked = self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
-        let linearizer = asked.map_err(MembershipError::of_read)?;
+    pub(super) async fn confirm_leadership(&self) -> Changed<RaftLeaderId> {
+        let result = self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
+        let linearizer = result.map_err(MembershipError::from_read_error)?;
         let leader = *linearizer.read_log_id().committed_leader_id();
-        linearizer.await_ready(&self.raft).await.map_err(|e| MembershipError::stopped(&e))?;
+        linearizer
+            .await_ready(&self.raft)
+            .await
+            .map_err(|error| MembershipError::stopped(&error))?;
         Ok(leader)
     }
 
-    pub(super) async fn look_at_members(&self) -> Changed<()> {
-        let looked = self.peer_client.membership.look(&self.raft).await;
-        looked.map_err(|error| MembershipError::stopped(&error))
+    pub(super) async fn refresh_members(&self) -> Changed<()> {
+        let refreshed = self.peer_client.membership.refresh(&self.raft).await;
+        refreshed.map_err(|error| MembershipError::stopped(&error))
     }
 
     /// Makes one change, provided that this server still has the leadership under which it was
@@ -60,20 +63,20 @@ impl Engine {
         change: ChangeMembers<u64, Peer>,
         retain: bool,
     ) -> Changed<()> {
-        let still = Precondition::CommittedLeaderId { committed_leader_id: leader };
-        let change = self.raft.change_membership_if(change, retain, [still]);
+        let same_leader = Precondition::CommittedLeaderId { committed_leader_id: leader };
+        let change = self.raft.change_membership_if(change, retain, [same_leader]);
         match timeout(CHANGE_WAIT, change).await {
             // Refresh the view, so that the next read of the members sees the change.
-            Ok(Ok(_)) => self.look_at_members().await,
-            Ok(Err(error)) => Err(MembershipError::of_write(error)),
+            Ok(Ok(_)) => self.refresh_members().await,
+            Ok(Err(error)) => Err(MembershipError::from_write_error(error)),
             Err(_) => {
                 let voters = self.peer_client.membership.read().members.voters.clone();
                 let silent = self.silent_among(&voters).await;
-                let why = format!(
+                let reason = format!(
                     "it is in the log and not committed, since too few servers answer: {silent:?} of {voters:?} are \
                      silent; the leader finishes it as soon as they answer again"
                 );
-                Err(MembershipError::Unknown { why })
+                Err(MembershipError::Unknown { why: reason })
             }
         }
     }
@@ -89,12 +92,14 @@ impl Engine {
     }
 
     pub(super) async fn hello(&self, id: u64, peer: &Peer) -> Changed<Hello> {
-        let nothing = |_: &mut _| Ok(());
+        let empty_body = |_: &mut _| Ok(());
         let read =
             |get: &mut crate::replicated::byte_codec::ByteReader<'_>| decode_named(get.bytes()?);
-        let asked =
-            self.peer_client.ask((id, peer), RequestKind::Hello, nothing, read, HELLO_WAIT).await;
-        asked.map_err(|error| MembershipError::of_peer(id, error))
+        let response = self
+            .peer_client
+            .request((id, peer), RequestKind::Hello, empty_body, read, HELLO_WAIT)
+            .await;
+        response.map_err(|error| MembershipError::from_peer_error(id, error))
     }
 
     /// Forms a cluster of these servers, which must all be running and new. A server that already
@@ -137,11 +142,11 @@ impl Engine {
     ) -> Changed<()> {
         let _changing = self.changing.lock().await;
         check_id(id)?;
-        let leader = self.lead().await?;
+        let leader = self.confirm_leadership().await?;
         if self.state_machine.is_retired(id) {
             return Err(MembershipError::Retired { id });
         }
-        self.look_at_members().await?;
+        self.refresh_members().await?;
         if let Some(member) = self.peer_client.membership.peer(id) {
             let is_same = member.raft_addr == raft_addr && member.api_addr == api_addr;
             let addr = member.raft_addr;
@@ -163,8 +168,8 @@ impl Engine {
     /// Promotes learners to voters when they have caught up.
     pub(crate) async fn promote(&self, ids: BTreeSet<u64>) -> Changed<()> {
         let _changing = self.changing.lock().await;
-        let leader = self.lead().await?;
-        self.look_at_members().await?;
+        let leader = self.confirm_leadership().await?;
+        self.refresh_members().await?;
         let members = self.peer_client.membership.read().members.clone();
         for id in &ids {
             if !members.peers.contains_key(id) {
@@ -187,7 +192,7 @@ impl Engine {
                 let metrics = self.raft.metrics();
                 let metrics = metrics.borrow_watched();
                 let Some(replication) = &metrics.replication else {
-                    return Err(MembershipError::elsewhere(metrics.current_leader));
+                    return Err(MembershipError::not_leader(metrics.current_leader));
                 };
                 let matched = replication.get(&id).copied().flatten().map(|id| id.index);
                 let last = metrics.last_log_index.map_or(0, |index| index + 1);
@@ -199,7 +204,7 @@ impl Engine {
             if Instant::now() >= deadline {
                 return Err(MembershipError::Behind { id, lag });
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -207,8 +212,8 @@ impl Engine {
     /// respond afterwards, unless `even_without_quorum` is set.
     pub(crate) async fn remove(&self, id: u64, even_without_quorum: bool) -> Changed<()> {
         let _changing = self.changing.lock().await;
-        let leader = self.lead().await?;
-        self.look_at_members().await?;
+        let leader = self.confirm_leadership().await?;
+        self.refresh_members().await?;
         let members = self.peer_client.membership.read().members.clone();
         if !members.peers.contains_key(&id) {
             return Err(MembershipError::NotMember { id });
@@ -234,7 +239,7 @@ impl Engine {
         api_addr: String,
     ) -> Changed<()> {
         let _changing = self.changing.lock().await;
-        let leader = self.lead().await?;
+        let leader = self.confirm_leadership().await?;
         let Some(member) = self.peer_client.membership.peer(id) else {
             return Err(MembershipError::NotMember { id });
         };

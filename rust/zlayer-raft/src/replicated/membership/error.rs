@@ -76,7 +76,7 @@ pub enum MembershipError {
     #[error(
         "the change would leave no quorum: of {} voters, {} must answer, and {} not; nothing was \
          changed",
-        voters.len(), majority(voters.len()), do_not(silent)
+        voters.len(), majority(voters.len()), format_silent(silent)
     )]
     TooFewAnswer {
         /// Ids of the voters after the change, or before it if too few of those respond.
@@ -87,7 +87,7 @@ pub enum MembershipError {
     /// There is no leader, because too few voters respond.
     #[error(
         "there is no leader: a quorum of {} of {} servers must answer, and {} not",
-        majority(voters.len()), voters.len(), do_not(silent)
+        majority(voters.len()), voters.len(), format_silent(silent)
     )]
     NoQuorum {
         /// Ids of the voters.
@@ -164,7 +164,7 @@ pub enum MembershipError {
 }
 
 /// Formats the ids as "server 2 does" or "servers 2 and 4 do".
-fn do_not(silent: &BTreeSet<u64>) -> String {
+fn format_silent(silent: &BTreeSet<u64>) -> String {
     let ids: Vec<String> = silent.iter().map(u64::to_string).collect();
     match ids.split_last() {
         None => "some do".into(),
@@ -174,7 +174,7 @@ fn do_not(silent: &BTreeSet<u64>) -> String {
 }
 
 impl MembershipError {
-    pub(crate) fn elsewhere(leader: Option<u64>) -> Self {
+    pub(crate) fn not_leader(leader: Option<u64>) -> Self {
         leader.map_or(Self::NoLeader, |leader| Self::NotLeader { leader })
     }
 
@@ -182,27 +182,27 @@ impl MembershipError {
         Self::Stopped { error: error.to_string() }
     }
 
-    pub(crate) fn of_peer(id: u64, error: PeerError) -> Self {
+    pub(crate) fn from_peer_error(id: u64, error: PeerError) -> Self {
         match error {
             PeerError::Refused(refusal) => Self::Refused { id, refusal },
             error => Self::Unreachable { id, why: error.to_string() },
         }
     }
 
-    pub(crate) fn of_read(error: RaftError<Types, LinearizableReadError<Types>>) -> Self {
+    pub(crate) fn from_read_error(error: RaftError<Types, LinearizableReadError<Types>>) -> Self {
         match error {
-            RaftError::APIError(error) => Self::elsewhere(leader_of(&error)),
+            RaftError::APIError(error) => Self::not_leader(leader_of(&error)),
             RaftError::Fatal(error) => Self::stopped(&error),
         }
     }
 
-    pub(crate) fn of_write(error: RaftError<Types, ClientWriteError<Types>>) -> Self {
+    pub(crate) fn from_write_error(error: RaftError<Types, ClientWriteError<Types>>) -> Self {
         let error = match error {
             RaftError::APIError(error) => error,
             RaftError::Fatal(error) => return Self::stopped(&error),
         };
         match error {
-            ClientWriteError::ForwardToLeader(forward) => Self::elsewhere(forward.leader_id),
+            ClientWriteError::ForwardToLeader(forward) => Self::not_leader(forward.leader_id),
             ClientWriteError::ChangeMembershipError(ChangeMembershipError::LearnerNotFound(
                 missing,
             )) => Self::NotMember { id: missing.node_id },

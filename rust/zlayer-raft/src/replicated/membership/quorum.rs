@@ -12,13 +12,13 @@ impl Engine {
     /// Sends Hello to the servers concurrently, and returns those that do not respond. This server always counts as
     /// responding.
     pub(crate) async fn silent_among(&self, ids: &BTreeSet<u64>) -> BTreeSet<u64> {
-        let known = self.peer_client.membership.read();
+        let membership = self.peer_client.membership.read();
         let others = ids.iter().filter(|id| **id != self.peer_client.id);
-        let asked = others.map(|id| {
-            let peer = known.members.peers.get(id).cloned().unwrap_or_default();
+        let requests = others.map(|id| {
+            let peer = membership.members.peers.get(id).cloned().unwrap_or_default();
             async move { self.hello(*id, &peer).await.err().map(|_| *id) }
         });
-        join_all(asked).await.into_iter().flatten().collect()
+        join_all(requests).await.into_iter().flatten().collect()
     }
 
     /// Checks that a change to these voters could be committed, and that a majority would be left to commit what follows.

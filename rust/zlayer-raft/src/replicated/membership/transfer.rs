@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::peer::Peer;
 use crate::replicated::engine::Engine;
-use crate::replicated::membership::change::{Changed, LOOK};
+use crate::replicated::membership::change::{Changed, POLL_INTERVAL};
 use crate::replicated::membership::error::MembershipError;
 
 /// How long to wait for the next leader, in election timeouts: enough for a failed transfer and two elections.
@@ -20,8 +20,8 @@ impl Engine {
     /// the leader.
     pub(crate) async fn transfer(&self, to: u64) -> Changed<()> {
         let _changing = self.changing.lock().await;
-        let term = self.lead().await?.term;
-        self.look_at_members().await?;
+        let term = self.confirm_leadership().await?.term;
+        self.refresh_members().await?;
         let members = self.peer_client.membership.read().members.clone();
         let Some(peer) = members.peers.get(&to).filter(|_| members.voters.contains(&to)) else {
             return Err(MembershipError::NoVoter { id: to });
@@ -34,8 +34,8 @@ impl Engine {
         // works.
         let newest = self.raft.metrics().borrow_watched().last_log_index;
         self.await_caught_up(to, newest).await?;
-        let asked = self.raft.trigger().transfer_leader(to).await;
-        asked.map_err(|error| MembershipError::stopped(&error))?;
+        let triggered = self.raft.trigger().transfer_leader(to).await;
+        triggered.map_err(|error| MembershipError::stopped(&error))?;
         match self.leader_after(term).await {
             Some(leader) if leader == to => Ok(()),
             Some(leader) => Err(MembershipError::NotLeader { leader }),
@@ -69,7 +69,7 @@ impl Engine {
             if leader.is_some() || Instant::now() >= deadline {
                 return leader;
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }

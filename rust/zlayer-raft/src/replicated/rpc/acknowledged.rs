@@ -34,58 +34,58 @@ impl AcknowledgedEntries {
     }
 
     /// Records that a server has all entries up to `upto`, in this server's leadership with this vote.
-    pub(crate) fn note(&self, id: u64, vote: &Vote, upto: u64) {
-        let mut all = self.all();
-        let noted = all.entry(id).or_default();
-        let before = if noted.vote == Some(*vote) { noted.upto } else { 0 };
-        noted.vote = Some(*vote);
-        noted.upto = before.max(upto);
+    pub(crate) fn record(&self, id: u64, vote: &Vote, upto: u64) {
+        let mut servers = self.all();
+        let server = servers.entry(id).or_default();
+        let before = if server.vote == Some(*vote) { server.upto } else { 0 };
+        server.vote = Some(*vote);
+        server.upto = before.max(upto);
     }
 
     /// Records the newest committed index of this server's leadership with this vote.
-    pub(crate) fn note_committed(&self, vote: &Vote, index: u64) {
-        for noted in self.all().values_mut().filter(|noted| noted.vote == Some(*vote)) {
-            noted.committed = noted.committed.max(noted.upto.min(index));
+    pub(crate) fn record_committed(&self, vote: &Vote, index: u64) {
+        for server in self.all().values_mut().filter(|server| server.vote == Some(*vote)) {
+            server.committed = server.committed.max(server.upto.min(index));
         }
     }
 
     /// Merges the acknowledgements that the leader has reported for other servers.
     pub(crate) fn learn(&self, committed: &[CommittedUpTo]) {
-        let mut all = self.all();
+        let mut servers = self.all();
         for (id, index) in committed {
-            let noted = all.entry(*id).or_default();
-            noted.committed = noted.committed.max(*index);
+            let server = servers.entry(*id).or_default();
+            server.committed = server.committed.max(*index);
         }
     }
 
     /// Returns the committed entries that the other servers have acknowledged, by node id.
     pub(crate) fn committed(&self) -> Vec<CommittedUpTo> {
-        let all = self.all();
-        let known = all.iter().map(|(id, noted)| (*id, noted.committed));
-        known.filter(|(_, index)| *index > 0).collect()
+        let servers = self.all();
+        let acknowledged = servers.iter().map(|(id, server)| (*id, server.committed));
+        acknowledged.filter(|(_, index)| *index > 0).collect()
     }
 
     /// Records that a server is missing the entry at this index. Returns the refusal if the server
     /// had acknowledged that entry.
-    pub(crate) fn note_missing(&self, id: u64, vote: &Vote, index: u64) -> Option<PeerRefusal> {
-        let mut all = self.all();
-        let noted = all.get_mut(&id)?;
-        let here = if noted.vote == Some(*vote) { noted.upto } else { 0 };
-        let acknowledged = here.max(noted.committed);
+    pub(crate) fn record_missing(&self, id: u64, vote: &Vote, index: u64) -> Option<PeerRefusal> {
+        let mut servers = self.all();
+        let server = servers.get_mut(&id)?;
+        let in_this_term = if server.vote == Some(*vote) { server.upto } else { 0 };
+        let acknowledged = in_this_term.max(server.committed);
         if index > acknowledged {
             return None;
         }
-        noted.upto = acknowledged;
-        noted.lost = Some(noted.lost.map_or(index, |lost| lost.min(index)));
-        drop(all);
+        server.upto = acknowledged;
+        server.lost = Some(server.lost.map_or(index, |lost| lost.min(index)));
+        drop(servers);
         self.lost(id)
     }
 
     /// Returns the refusal of a server that has lost entries which it acknowledged.
     pub(crate) fn lost(&self, id: u64) -> Option<PeerRefusal> {
-        let all = self.all();
-        let noted = all.get(&id)?;
-        let (before, acknowledged) = (noted.lost?, noted.upto.max(noted.committed));
+        let servers = self.all();
+        let server = servers.get(&id)?;
+        let (before, acknowledged) = (server.lost?, server.upto.max(server.committed));
         Some(PeerRefusal::LostEntries { id, before, acknowledged })
     }
 }
@@ -99,42 +99,42 @@ mod tests {
     }
 
     #[test]
-    fn what_was_acknowledged_counts_within_the_leadership() {
+    fn an_acknowledgement_binds_only_within_its_leadership() {
         let [before, now] = votes();
-        let known = AcknowledgedEntries::default();
-        known.note(2, &before, 10);
-        assert_eq!(known.note_missing(2, &before, 11), None);
+        let acknowledged = AcknowledgedEntries::default();
+        acknowledged.record(2, &before, 10);
+        assert_eq!(acknowledged.record_missing(2, &before, 11), None);
         // A later leader may have replaced uncommitted entries.
-        assert_eq!(known.note_missing(2, &now, 10), None);
-        assert_eq!(known.lost(2), None);
-        assert!(known.note_missing(2, &before, 10).is_some());
-        assert!(known.lost(2).is_some());
+        assert_eq!(acknowledged.record_missing(2, &now, 10), None);
+        assert_eq!(acknowledged.lost(2), None);
+        assert!(acknowledged.record_missing(2, &before, 10).is_some());
+        assert!(acknowledged.lost(2).is_some());
     }
 
     #[test]
-    fn what_is_committed_of_it_counts_in_every_leadership() {
+    fn a_committed_acknowledgement_binds_in_every_leadership() {
         let [before, now] = votes();
-        let known = AcknowledgedEntries::default();
-        known.note(2, &before, 10);
-        known.note_committed(&before, 8);
+        let acknowledged = AcknowledgedEntries::default();
+        acknowledged.record(2, &before, 10);
+        acknowledged.record_committed(&before, 8);
         // This commit is from another leadership, which may have different entries at the same
         // index.
-        known.note_committed(&now, 10);
-        known.note(2, &now, 1);
-        assert_eq!(known.committed(), [(2, 8)]);
-        assert_eq!(known.note_missing(2, &now, 9), None);
+        acknowledged.record_committed(&now, 10);
+        acknowledged.record(2, &now, 1);
+        assert_eq!(acknowledged.committed(), [(2, 8)]);
+        assert_eq!(acknowledged.record_missing(2, &now, 9), None);
         let expected = PeerRefusal::LostEntries { id: 2, before: 8, acknowledged: 8 };
-        assert_eq!(known.note_missing(2, &now, 8), Some(expected.clone()));
-        assert_eq!(known.lost(2), Some(expected));
+        assert_eq!(acknowledged.record_missing(2, &now, 8), Some(expected.clone()));
+        assert_eq!(acknowledged.lost(2), Some(expected));
     }
 
     #[test]
-    fn a_follower_knows_what_its_leader_knew() {
+    fn a_follower_learns_the_acknowledgements_from_its_leader() {
         let [before, now] = votes();
         let (leader, follower) = (AcknowledgedEntries::default(), AcknowledgedEntries::default());
-        leader.note(3, &before, 10);
-        leader.note_committed(&before, 10);
+        leader.record(3, &before, 10);
+        leader.record_committed(&before, 10);
         follower.learn(&leader.committed());
-        assert!(follower.note_missing(3, &now, 7).is_some());
+        assert!(follower.record_missing(3, &now, 7).is_some());
     }
 }

@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn only_large_requests_wait_that_no_proposal_waits_for() {
+    fn only_large_requests_of_committed_entries_are_delayed() {
         assert_eq!(delay(&request(LARGE_BYTES, 6), || false), None);
         assert_eq!(delay(&request(100, 7), || false), None);
         let behind = request(LARGE_BYTES, 7);

@@ -98,14 +98,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_committed_goes_with_the_next_entries() {
+    async fn the_commit_position_is_sent_with_the_next_entries() {
         let requests = vec![request(1, 0, 1), request(1, 2, 1), request(3, 0, 3)];
         // Nothing follows the last request, so it is sent on its own.
         assert_eq!(sent(Duration::ZERO, requests).await, [(2, 1), (0, 3)]);
     }
 
     #[tokio::test]
-    async fn a_stream_may_end_while_what_is_committed_waits() {
+    async fn a_stream_may_end_while_the_commit_position_is_held() {
         // Like openraft's stream, this one must not be polled again after it has ended.
         let once = stream::unfold(Some(request(1, 0, 1)), async |next| Some((next?, None)));
         let requests = Box::pin(once).fuse();
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_committed_does_not_wait_where_entries_are_rare() {
+    async fn the_commit_position_is_not_held_when_entries_are_rare() {
         let requests = vec![request(1, 0, 1), request(1, 2, 1), request(3, 0, 3)];
         assert_eq!(sent(Duration::MAX, requests).await, [(0, 1), (2, 1), (0, 3)]);
     }

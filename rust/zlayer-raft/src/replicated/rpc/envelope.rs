@@ -34,21 +34,21 @@ impl Envelope {
         &self,
         body: impl FnOnce(&mut ByteWriter) -> Result<(), CodecError>,
     ) -> Result<Bytes, CodecError> {
-        let mut put = ByteWriter::default();
-        put.u8(VERSION);
-        put.u8(self.kind.number());
-        put.bytes(self.cluster_id.as_bytes());
+        let mut writer = ByteWriter::default();
+        writer.u8(VERSION);
+        writer.u8(self.kind.number());
+        writer.bytes(self.cluster_id.as_bytes());
         for number in [self.from, self.from_store, self.to, self.to_store] {
-            put.u64(number);
+            writer.u64(number);
         }
-        body(&mut put)?;
-        Ok(put.0.into())
+        body(&mut writer)?;
+        Ok(writer.0.into())
     }
 
     /// Decodes an envelope. Returns it and the body that follows it.
     pub(crate) fn open(mut bytes: Bytes) -> Result<(Self, Bytes), CodecError> {
-        let mut get = ByteReader(&bytes);
-        match get.u8()? {
+        let mut reader = ByteReader(&bytes);
+        match reader.u8()? {
             VERSION => {}
             other => {
                 return Err(format!(
@@ -56,23 +56,24 @@ impl Envelope {
                 ));
             }
         }
-        let number = get.u8()?;
-        let kind = RequestKind::of_number(number);
+        let number = reader.u8()?;
+        let kind = RequestKind::from_number(number);
         let kind = kind.ok_or_else(|| format!("this version knows no request of kind {number}"))?;
-        let cluster_id = get.text()?;
-        let [from, from_store, to, to_store] = [get.u64()?, get.u64()?, get.u64()?, get.u64()?];
-        let read = bytes.len() - get.0.len();
+        let cluster_id = reader.text()?;
+        let [from, from_store, to, to_store] =
+            [reader.u64()?, reader.u64()?, reader.u64()?, reader.u64()?];
+        let read = bytes.len() - reader.0.len();
         bytes.advance(read);
         Ok((Self { kind, cluster_id, from, from_store, to, to_store }, bytes))
     }
 }
 
 pub(crate) fn answer(body: impl FnOnce(&mut ByteWriter)) -> Bytes {
-    let mut put = ByteWriter::default();
-    put.u8(VERSION);
-    put.u8(DONE);
-    body(&mut put);
-    put.0.into()
+    let mut writer = ByteWriter::default();
+    writer.u8(VERSION);
+    writer.u8(DONE);
+    body(&mut writer);
+    writer.0.into()
 }
 
 pub(crate) fn refuse(refusal: &PeerRefusal) -> Bytes {
@@ -93,26 +94,26 @@ pub(crate) fn read_answer<T>(
     bytes: &[u8],
     read: impl FnOnce(&mut ByteReader<'_>) -> Result<T, CodecError>,
 ) -> Result<T, AnswerError> {
-    let mut get = ByteReader(bytes);
+    let mut reader = ByteReader(bytes);
     let body = || {
-        let version = get.u8()?;
+        let version = reader.u8()?;
         if version != VERSION {
             return Err(format!(
                 "unsupported protocol version {version}; this server uses {VERSION}"
             ));
         }
-        match get.u8()? {
+        match reader.u8()? {
             DONE => {
-                let body = read(&mut get)?;
-                get.end()?;
+                let body = read(&mut reader)?;
+                reader.end()?;
                 Ok(Ok(body))
             }
-            _ => Ok(Err(decode_named(get.0)?)),
+            _ => Ok(Err(decode_named(reader.0)?)),
         }
     };
     match body() {
         Ok(Ok(answer)) => Ok(answer),
         Ok(Err(refusal)) => Err(AnswerError::Refused(refusal)),
-        Err(why) => Err(AnswerError::Unreadable(why)),
+        Err(reason) => Err(AnswerError::Unreadable(reason)),
     }
 }

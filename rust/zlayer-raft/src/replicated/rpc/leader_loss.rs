@@ -81,32 +81,32 @@ impl LeaderWatch {
     }
 
     /// Drop the leader's lease if its process is gone; return whether it is gone.
-    async fn give_up(&self, vote: Vote) -> bool {
-        let (leader, known) = (leader_of(&vote), self.peer_client.membership.read());
-        let Some(peer) = known.members.peers.get(&leader) else { return false };
+    async fn drop_lease_if_gone(&self, vote: Vote) -> bool {
+        let (leader, membership) = (leader_of(&vote), self.peer_client.membership.read());
+        let Some(peer) = membership.members.peers.get(&leader) else { return false };
         let target = self.peer_client.target(leader, peer);
         if !self.peer_client.transport.is_gone(&target).await {
             return false;
         }
         // A transfer from the leader to itself drops the lease, and has no other effect.
-        let give_up = TransferLeaderRequest::new(vote, leader, None);
-        self.raft.handle_transfer_leader(give_up).await.is_ok()
+        let request = TransferLeaderRequest::new(vote, leader, None);
+        self.raft.handle_transfer_leader(request).await.is_ok()
     }
 
     /// Check the leader's process before answering a pre-vote, so that a dead leader's lease does not reject it.
     pub(crate) async fn check_for(&self, candidate: u64) {
         if let Some(vote) = self.leader().filter(|vote| leader_of(vote) != candidate) {
-            self.give_up(vote).await;
+            self.drop_lease_if_gone(vote).await;
         }
     }
 
     /// Start an election if the process of the leader with this vote is gone.
     async fn replace_if_gone(self, vote: Vote) {
-        let known = self.peer_client.membership.read();
-        let mut others = known.members.voters.iter().filter(|id| **id != leader_of(&vote));
+        let membership = self.peer_client.membership.read();
+        let mut others = membership.members.voters.iter().filter(|id| **id != leader_of(&vote));
         let Some(turn) = others.position(|id| *id == self.peer_client.id) else { return };
         let mut pauses = CHECKS_MS.into_iter();
-        while !self.give_up(vote).await {
+        while !self.drop_lease_if_gone(vote).await {
             let Some(pause) = pauses.next() else { return };
             sleep(Duration::from_millis(pause)).await;
         }

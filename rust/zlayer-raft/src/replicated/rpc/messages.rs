@@ -23,21 +23,21 @@ const HEAD_LEN: usize = 256;
 
 /// Encodes an append request, with the acknowledgements that the leader knows of.
 pub(crate) fn put_append(
-    put: &mut ByteWriter,
+    writer: &mut ByteWriter,
     request: &AppendEntriesRequest<Types>,
     acknowledged: &[CommittedUpTo],
 ) -> Result<(), CodecError> {
-    put.0.reserve(HEAD_LEN + entries_len(&request.entries));
-    put.u32(acknowledged.len() as u32);
+    writer.0.reserve(HEAD_LEN + entries_len(&request.entries));
+    writer.u32(acknowledged.len() as u32);
     for (id, index) in acknowledged {
-        put.u64(*id);
-        put.u64(*index);
+        writer.u64(*id);
+        writer.u64(*index);
     }
-    put.vote(&request.vote);
-    put.optional_log_id(request.prev_log_id.as_ref());
-    put.optional_log_id(request.leader_commit.as_ref());
-    put.u32(request.entries.len() as u32);
-    request.entries.iter().try_for_each(|entry| put.entry(entry))
+    writer.vote(&request.vote);
+    writer.optional_log_id(request.prev_log_id.as_ref());
+    writer.optional_log_id(request.leader_commit.as_ref());
+    writer.u32(request.entries.len() as u32);
+    request.entries.iter().try_for_each(|entry| writer.entry(entry))
 }
 
 /// Why an append request can't be read.
@@ -56,136 +56,137 @@ pub(crate) enum UnreadableAppend {
 }
 
 impl From<CodecError> for UnreadableAppend {
-    fn from(why: CodecError) -> Self {
-        Self::Malformed(why)
+    fn from(reason: CodecError) -> Self {
+        Self::Malformed(reason)
     }
 }
 
 /// Decodes an append request. A server that supports `levels` must be able to apply all its entries.
 pub(crate) fn get_append(
-    get: &mut ByteReader<'_>,
+    reader: &mut ByteReader<'_>,
     levels: LevelRange,
 ) -> Result<(AppendEntriesRequest<Types>, Vec<CommittedUpTo>), UnreadableAppend> {
     let mut acknowledged = Vec::new();
-    for _ in 0..get.u32()? {
-        acknowledged.push((get.u64()?, get.u64()?));
+    for _ in 0..reader.u32()? {
+        acknowledged.push((reader.u64()?, reader.u64()?));
     }
-    let vote = get.vote()?;
-    let prev_log_id = get.optional_log_id()?;
-    let leader_commit = get.optional_log_id()?;
-    let count = get.u32()?;
+    let vote = reader.vote()?;
+    let prev_log_id = reader.optional_log_id()?;
+    let leader_commit = reader.optional_log_id()?;
+    let count = reader.u32()?;
     let mut entries = Vec::new();
     let mut next = prev_log_id.map(|id| id.index + 1);
     for _ in 0..count {
         let index = next.unwrap_or(0);
-        let entry = get.entry().and_then(|entry| match &entry.payload {
+        let entry = reader.entry().and_then(|entry| match &entry.payload {
             Payload::Normal(command) => command.check_level(levels).map(|()| entry),
             _ => Ok(entry),
         });
-        let entry = entry.map_err(|why| UnreadableAppend::Entry { vote, index, why })?;
+        let entry = entry.map_err(|reason| UnreadableAppend::Entry { vote, index, why: reason })?;
         if next.is_some_and(|next| next != entry.log_id.index) {
             return Err(CodecError::from("the entries are not consecutive").into());
         }
         next = Some(entry.log_id.index + 1);
         entries.push(entry);
     }
-    get.end()?;
+    reader.end()?;
     Ok((AppendEntriesRequest { vote, prev_log_id, entries, leader_commit }, acknowledged))
 }
 
-pub(crate) fn put_appended(put: &mut ByteWriter, result: &StreamAppendResult<Types>) {
+pub(crate) fn put_appended(writer: &mut ByteWriter, result: &StreamAppendResult<Types>) {
     match result {
         Ok(matched) => {
-            put.u8(0);
-            put.optional_log_id(matched.as_ref());
+            writer.u8(0);
+            writer.optional_log_id(matched.as_ref());
         }
         Err(StreamAppendError::Conflict(at)) => {
-            put.u8(1);
-            put.log_id(at);
+            writer.u8(1);
+            writer.log_id(at);
         }
         Err(StreamAppendError::HigherVote(vote)) => {
-            put.u8(2);
-            put.vote(vote);
+            writer.u8(2);
+            writer.vote(vote);
         }
     }
 }
 
 pub(crate) fn get_appended(
-    get: &mut ByteReader<'_>,
+    reader: &mut ByteReader<'_>,
 ) -> Result<StreamAppendResult<Types>, CodecError> {
-    match get.u8()? {
-        0 => Ok(Ok(get.optional_log_id()?)),
-        1 => Ok(Err(StreamAppendError::Conflict(get.log_id()?))),
-        2 => Ok(Err(StreamAppendError::HigherVote(get.vote()?))),
+    match reader.u8()? {
+        0 => Ok(Ok(reader.optional_log_id()?)),
+        1 => Ok(Err(StreamAppendError::Conflict(reader.log_id()?))),
+        2 => Ok(Err(StreamAppendError::HigherVote(reader.vote()?))),
         other => Err(format!("{other} is not a valid result of an append")),
     }
 }
 
-pub(crate) fn put_vote(put: &mut ByteWriter, request: &VoteRequest<Types>) {
-    put.vote(&request.vote);
-    put.optional_log_id(request.last_log_id.as_ref());
-    put.u8(u8::from(request.leadership_transfer));
+pub(crate) fn put_vote(writer: &mut ByteWriter, request: &VoteRequest<Types>) {
+    writer.vote(&request.vote);
+    writer.optional_log_id(request.last_log_id.as_ref());
+    writer.u8(u8::from(request.leadership_transfer));
 }
 
-pub(crate) fn get_vote(get: &mut ByteReader<'_>) -> Result<VoteRequest<Types>, CodecError> {
-    let mut request = VoteRequest::new(get.vote()?, get.optional_log_id()?);
-    request.leadership_transfer = get.flag()?;
-    get.end()?;
+pub(crate) fn get_vote(reader: &mut ByteReader<'_>) -> Result<VoteRequest<Types>, CodecError> {
+    let mut request = VoteRequest::new(reader.vote()?, reader.optional_log_id()?);
+    request.leadership_transfer = reader.flag()?;
+    reader.end()?;
     Ok(request)
 }
 
-pub(crate) fn put_voted(put: &mut ByteWriter, answer: &VoteResponse<Types>) {
-    put.vote(&answer.vote);
-    put.u8(u8::from(answer.vote_granted));
-    put.optional_log_id(answer.last_log_id.as_ref());
+pub(crate) fn put_voted(writer: &mut ByteWriter, answer: &VoteResponse<Types>) {
+    writer.vote(&answer.vote);
+    writer.u8(u8::from(answer.vote_granted));
+    writer.optional_log_id(answer.last_log_id.as_ref());
 }
 
-pub(crate) fn get_voted(get: &mut ByteReader<'_>) -> Result<VoteResponse<Types>, CodecError> {
-    let (vote, granted) = (get.vote()?, get.flag()?);
-    Ok(VoteResponse::new(vote, get.optional_log_id()?, granted))
+pub(crate) fn get_voted(reader: &mut ByteReader<'_>) -> Result<VoteResponse<Types>, CodecError> {
+    let (vote, granted) = (reader.vote()?, reader.flag()?);
+    Ok(VoteResponse::new(vote, reader.optional_log_id()?, granted))
 }
 
-pub(crate) fn put_transfer(put: &mut ByteWriter, request: &TransferLeaderRequest<Types>) {
-    put.vote(request.from_leader());
-    put.u64(*request.to_node_id());
-    put.optional_log_id(request.last_log_id());
+pub(crate) fn put_transfer(writer: &mut ByteWriter, request: &TransferLeaderRequest<Types>) {
+    writer.vote(request.from_leader());
+    writer.u64(*request.to_node_id());
+    writer.optional_log_id(request.last_log_id());
 }
 
 pub(crate) fn get_transfer(
-    get: &mut ByteReader<'_>,
+    reader: &mut ByteReader<'_>,
 ) -> Result<TransferLeaderRequest<Types>, CodecError> {
-    let request = TransferLeaderRequest::new(get.vote()?, get.u64()?, get.optional_log_id()?);
-    get.end()?;
+    let request =
+        TransferLeaderRequest::new(reader.vote()?, reader.u64()?, reader.optional_log_id()?);
+    reader.end()?;
     Ok(request)
 }
 
-pub(crate) fn put_transferred(put: &mut ByteWriter, answer: &TransferLeaderResponse<Types>) {
+pub(crate) fn put_transferred(writer: &mut ByteWriter, answer: &TransferLeaderResponse<Types>) {
     match answer {
-        Ok(()) => put.u8(0),
+        Ok(()) => writer.u8(0),
         Err(TransferLeaderError::VoteChanged { expected, actual }) => {
-            put.u8(1);
-            put.vote(expected);
-            put.vote(actual);
+            writer.u8(1);
+            writer.vote(expected);
+            writer.vote(actual);
         }
         Err(TransferLeaderError::LogNotFlushed { expected, actual }) => {
-            put.u8(2);
-            put.optional_log_id(expected.as_ref());
-            put.optional_log_id(actual.as_ref());
+            writer.u8(2);
+            writer.optional_log_id(expected.as_ref());
+            writer.optional_log_id(actual.as_ref());
         }
     }
 }
 
 pub(crate) fn get_transferred(
-    get: &mut ByteReader<'_>,
+    reader: &mut ByteReader<'_>,
 ) -> Result<TransferLeaderResponse<Types>, CodecError> {
-    match get.u8()? {
+    match reader.u8()? {
         0 => Ok(Ok(())),
         1 => {
-            let (expected, actual) = (get.vote()?, get.vote()?);
+            let (expected, actual) = (reader.vote()?, reader.vote()?);
             Ok(Err(TransferLeaderError::VoteChanged { expected, actual }))
         }
         2 => {
-            let (expected, actual) = (get.optional_log_id()?, get.optional_log_id()?);
+            let (expected, actual) = (reader.optional_log_id()?, reader.optional_log_id()?);
             Ok(Err(TransferLeaderError::LogNotFlushed { expected, actual }))
         }
         other => Err(format!("{other} is not a valid result of a transfer")),
@@ -205,27 +206,27 @@ pub(crate) struct Piece {
     pub(crate) data: Bytes,
 }
 
-pub(crate) fn put_piece(put: &mut ByteWriter, piece: &Piece) -> Result<(), CodecError> {
-    put.0.reserve(HEAD_LEN + piece.data.len());
-    put.vote(&piece.vote);
-    put.optional_log_id(piece.meta.last_log_id.as_ref());
-    put.bytes(&encode_named(&StoredMembershipRecord::of(&piece.meta.last_membership))?);
-    put.u64(piece.length);
-    put.u32(piece.crc);
-    put.u64(piece.offset);
-    put.bytes(&piece.data);
+pub(crate) fn put_piece(writer: &mut ByteWriter, piece: &Piece) -> Result<(), CodecError> {
+    writer.0.reserve(HEAD_LEN + piece.data.len());
+    writer.vote(&piece.vote);
+    writer.optional_log_id(piece.meta.last_log_id.as_ref());
+    writer.bytes(&encode_named(&StoredMembershipRecord::from_stored(&piece.meta.last_membership))?);
+    writer.u64(piece.length);
+    writer.u32(piece.crc);
+    writer.u64(piece.offset);
+    writer.bytes(&piece.data);
     Ok(())
 }
 
 pub(crate) fn get_piece(body: &Bytes) -> Result<Piece, CodecError> {
-    let mut get = ByteReader(body);
-    let vote = get.vote()?;
-    let last_log_id = get.optional_log_id()?;
-    let members: StoredMembershipRecord = decode_named(get.bytes()?)?;
+    let mut reader = ByteReader(body);
+    let vote = reader.vote()?;
+    let last_log_id = reader.optional_log_id()?;
+    let members: StoredMembershipRecord = decode_named(reader.bytes()?)?;
     let last_membership = members.into_stored()?;
-    let (length, crc, offset) = (get.u64()?, get.u32()?, get.u64()?);
-    let data = body.slice_ref(get.bytes()?);
-    get.end()?;
+    let (length, crc, offset) = (reader.u64()?, reader.u32()?, reader.u64()?);
+    let data = body.slice_ref(reader.bytes()?);
+    reader.end()?;
     let meta = SnapshotMeta { last_log_id, last_membership };
     Ok(Piece { vote, meta, length, crc, offset, data })
 }
@@ -239,23 +240,23 @@ pub(crate) enum PieceAnswer {
     Done(SnapshotResponse<Types>),
 }
 
-pub(crate) fn put_piece_answer(put: &mut ByteWriter, answer: &PieceAnswer) {
+pub(crate) fn put_piece_answer(writer: &mut ByteWriter, answer: &PieceAnswer) {
     match answer {
         PieceAnswer::Want(offset) => {
-            put.u8(0);
-            put.u64(*offset);
+            writer.u8(0);
+            writer.u64(*offset);
         }
         PieceAnswer::Done(response) => {
-            put.u8(1);
-            put.vote(&response.vote);
+            writer.u8(1);
+            writer.vote(&response.vote);
         }
     }
 }
 
-pub(crate) fn get_piece_answer(get: &mut ByteReader<'_>) -> Result<PieceAnswer, CodecError> {
-    match get.u8()? {
-        0 => Ok(PieceAnswer::Want(get.u64()?)),
-        1 => Ok(PieceAnswer::Done(SnapshotResponse::new(get.vote()?))),
+pub(crate) fn get_piece_answer(reader: &mut ByteReader<'_>) -> Result<PieceAnswer, CodecError> {
+    match reader.u8()? {
+        0 => Ok(PieceAnswer::Want(reader.u64()?)),
+        1 => Ok(PieceAnswer::Done(SnapshotResponse::new(reader.vote()?))),
         other => Err(format!("{other} is not a valid response to a snapshot chunk")),
     }
 }
@@ -279,23 +280,23 @@ pub(crate) struct Hello {
 /// if one is known.
 pub(crate) type ReadIndex = Result<LogId, Option<u64>>;
 
-pub(crate) fn put_read_index(put: &mut ByteWriter, answer: &ReadIndex) {
+pub(crate) fn put_read_index(writer: &mut ByteWriter, answer: &ReadIndex) {
     match answer {
         Ok(at) => {
-            put.u8(0);
-            put.log_id(at);
+            writer.u8(0);
+            writer.log_id(at);
         }
         Err(leader) => {
-            put.u8(1);
-            put.optional(leader.as_ref(), |put, leader| put.u64(*leader));
+            writer.u8(1);
+            writer.optional(leader.as_ref(), |writer, leader| writer.u64(*leader));
         }
     }
 }
 
-pub(crate) fn get_read_index(get: &mut ByteReader<'_>) -> Result<ReadIndex, CodecError> {
-    match get.u8()? {
-        0 => Ok(Ok(get.log_id()?)),
-        1 => Ok(Err(get.optional(ByteReader::u64)?)),
+pub(crate) fn get_read_index(reader: &mut ByteReader<'_>) -> Result<ReadIndex, CodecError> {
+    match reader.u8()? {
+        0 => Ok(Ok(reader.log_id()?)),
+        1 => Ok(Err(reader.optional(ByteReader::u64)?)),
         other => Err(format!("{other} is not a valid response to a read")),
     }
 }

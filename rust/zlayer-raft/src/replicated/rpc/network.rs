@@ -20,7 +20,7 @@ use openraft::{RaftNetworkV2, Snapshot};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::pace::pause_of_sending;
+use crate::pace::pause_after_sending;
 use crate::peer::Peer;
 use crate::replicated::rpc::catch_up;
 use crate::replicated::rpc::commit_carrier::carry_commits;
@@ -85,7 +85,7 @@ impl PeerNetwork {
         }
     }
 
-    async fn votes(
+    async fn request_vote(
         &self,
         kind: RequestKind,
         request: &VoteRequest<Types>,
@@ -96,11 +96,11 @@ impl PeerNetwork {
             Ok(())
         };
         let deadline = option.soft_ttl();
-        let asked = self
+        let response = self
             .peer_client
-            .ask((self.to, &self.peer), kind, put, messages::get_voted, deadline)
+            .request((self.to, &self.peer), kind, put, messages::get_voted, deadline)
             .await;
-        asked.map_err(|error| self.failure(&error, RPCTypes::Vote, deadline))
+        response.map_err(|error| self.failure(&error, RPCTypes::Vote, deadline))
     }
 
     /// Sends a snapshot in chunks, starting at the offset that the receiver asks for.
@@ -112,7 +112,7 @@ impl PeerNetwork {
     ) -> Result<SnapshotResponse<Types>, PeerError> {
         let Snapshot { meta, snapshot: handle } = snapshot;
         // A snapshot that was removed for a newer one fails here, and openraft asks for the newer one.
-        let broken = |why: String| PeerError::Transport(TransportError::Broken(why));
+        let broken = |reason: String| PeerError::Transport(TransportError::Broken(reason));
         let opened = spawn_blocking(move || {
             let pieces = handle.open()?;
             Ok::<_, std::io::Error>((pieces.length_and_crc(), Arc::new(pieces)))
@@ -134,12 +134,12 @@ impl PeerNetwork {
             let to = (self.to, &self.peer);
             let answer = self
                 .peer_client
-                .ask(to, RequestKind::Snapshot, put, messages::get_piece_answer, deadline)
+                .request(to, RequestKind::Snapshot, put, messages::get_piece_answer, deadline)
                 .await?;
             match answer {
                 PieceAnswer::Want(next) => {
                     wanted = next;
-                    sleep(pause_of_sending(began.elapsed())).await;
+                    sleep(pause_after_sending(began.elapsed())).await;
                 }
                 PieceAnswer::Done(response) => {
                     tracing::info!(server = self.to, index, "the snapshot was sent");
@@ -158,18 +158,18 @@ impl RaftNetworkV2<Types> for PeerNetwork {
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, Failure> {
-        let known = self.peer_client.acknowledged.committed();
-        let put = |put: &mut _| messages::put_append(put, &request, &known);
+        let acknowledged = self.peer_client.acknowledged.committed();
+        let put = |put: &mut _| messages::put_append(put, &request, &acknowledged);
         let deadline = option.soft_ttl();
         let to = (self.to, &self.peer);
         let failed = |error| self.failure(&error, RPCTypes::AppendEntries, deadline);
-        self.peer_client.check_whole(self.to).map_err(failed)?;
-        let asked = self
+        self.peer_client.check_no_lost_entries(self.to).map_err(failed)?;
+        let response = self
             .peer_client
-            .ask(to, RequestKind::Append, put, messages::get_appended, deadline)
+            .request(to, RequestKind::Append, put, messages::get_appended, deadline)
             .await;
-        let result = asked.map_err(failed)?;
-        self.peer_client.note_appended(self.to, &request.vote, &result).map_err(failed)?;
+        let result = response.map_err(failed)?;
+        self.peer_client.record_append_result(self.to, &request.vote, &result).map_err(failed)?;
         Ok(match result {
             // A request is accepted entirely or not at all.
             Ok(_) => AppendEntriesResponse::Success,
@@ -193,7 +193,7 @@ impl RaftNetworkV2<Types> for PeerNetwork {
             let unanswered = Unanswered::default();
             let sent = unanswered.clone();
             let vote = Arc::new(OnceLock::new());
-            let of_stream = Arc::clone(&vote);
+            let stream_vote = Arc::clone(&vote);
             let client = Arc::clone(&self.peer_client);
             let (membership, to) = (Arc::clone(&client.membership), self.to);
             let paced = carry_commits(unanswered.backdate(input)).then(move |request| {
@@ -207,11 +207,18 @@ impl RaftNetworkV2<Types> for PeerNetwork {
                 }
             });
             let requests = paced.scan((), move |(), request| {
-                of_stream.get_or_init(|| request.vote);
-                let known = client.acknowledged.committed();
-                let sealed = envelope.seal(|put| messages::put_append(put, &request, &known));
-                sent.note_request();
-                ready(sealed.inspect_err(|why| tracing::error!(why, "entries can't be sent")).ok())
+                stream_vote.get_or_init(|| request.vote);
+                let acknowledged = client.acknowledged.committed();
+                let sealed =
+                    envelope.seal(|put| messages::put_append(put, &request, &acknowledged));
+                sent.record_request();
+                ready(
+                    sealed
+                        .inspect_err(|reason| {
+                            tracing::error!(why = reason, "entries can't be sent")
+                        })
+                        .ok(),
+                )
             });
             let reading = AppendStream {
                 network: self,
@@ -230,7 +237,7 @@ impl RaftNetworkV2<Types> for PeerNetwork {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, Failure> {
-        self.votes(RequestKind::Vote, &request, &option).await
+        self.request_vote(RequestKind::Vote, &request, &option).await
     }
 
     async fn pre_vote(
@@ -238,7 +245,7 @@ impl RaftNetworkV2<Types> for PeerNetwork {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, Failure> {
-        self.votes(RequestKind::PreVote, &request, &option).await
+        self.request_vote(RequestKind::PreVote, &request, &option).await
     }
 
     async fn full_snapshot(
@@ -272,11 +279,11 @@ impl RaftNetworkV2<Types> for PeerNetwork {
         };
         let deadline = option.soft_ttl();
         let to = (self.to, &self.peer);
-        let asked = self
+        let response = self
             .peer_client
-            .ask(to, RequestKind::TransferLeader, put, messages::get_transferred, deadline)
+            .request(to, RequestKind::TransferLeader, put, messages::get_transferred, deadline)
             .await;
-        asked.map_err(|error| self.failure(&error, RPCTypes::TransferLeader, deadline))
+        response.map_err(|error| self.failure(&error, RPCTypes::TransferLeader, deadline))
     }
 }
 
@@ -302,7 +309,7 @@ impl AppendStream<'_> {
         let mut requests = requests.peekable();
         Pin::new(&mut requests).peek().await?;
         let client = &self.network.peer_client;
-        if let Err(error) = client.check_whole(self.network.to) {
+        if let Err(error) = client.check_no_lost_entries(self.network.to) {
             return Some(Err(error));
         }
         let target = client.target(self.network.to, &self.network.peer);
@@ -313,7 +320,7 @@ impl AppendStream<'_> {
     async fn next(mut self) -> Option<(Result<StreamAppendResult<Types>, Failure>, Self)> {
         if self.answers.is_some() {
             // openraft polls for the next response only after it has processed the previous one.
-            self.unanswered.note_answer();
+            self.unanswered.record_answer();
         }
         if let Some(requests) = self.requests.take()
             && let Err(error) = self.open(requests).await?
@@ -343,7 +350,7 @@ impl AppendStream<'_> {
             })
             .and_then(|result| {
                 if let Some(vote) = self.vote.get() {
-                    network.peer_client.note_appended(network.to, vote, &result)?;
+                    network.peer_client.record_append_result(network.to, vote, &result)?;
                 }
                 Ok(result)
             })

@@ -111,7 +111,7 @@ impl PeerClient {
     }
 
     /// Sends a request and decodes the response.
-    pub(crate) async fn ask<T>(
+    pub(crate) async fn request<T>(
         &self,
         (to, known): (u64, &Peer),
         kind: RequestKind,
@@ -138,15 +138,15 @@ impl PeerClient {
                 self.refusals().remove(&from);
                 Ok(answer)
             }
-            Err(AnswerError::Unreadable(why)) => Err(PeerError::Unreadable(why)),
+            Err(AnswerError::Unreadable(reason)) => Err(PeerError::Unreadable(reason)),
             Err(AnswerError::Refused(refusal)) => {
-                self.note_refusal(from, &refusal);
+                self.record_refusal(from, &refusal);
                 Err(PeerError::Refused(refusal))
             }
         }
     }
 
-    fn note_refusal(&self, from: u64, refusal: &PeerRefusal) {
+    fn record_refusal(&self, from: u64, refusal: &PeerRefusal) {
         if matches!(refusal, PeerRefusal::Retired { id } if *id == self.id) {
             self.is_retired.store(true, Ordering::Release);
         }
@@ -157,7 +157,8 @@ impl PeerClient {
         let (kind, now) = (std::mem::discriminant(refusal), Instant::now());
         let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
         let before = logged.get(&from);
-        let is_new = before.is_none_or(|(at, of)| *of != kind || at.elapsed() > LOG_PAUSE);
+        let is_new = before
+            .is_none_or(|(logged_at, logged_kind)| *of != kind || logged_at.elapsed() > LOG_PAUSE);
         if is_new {
             logged.insert(from, (now, kind));
             tracing::warn!(peer = from, %refusal, "a peer rejected this server");
@@ -168,7 +169,7 @@ impl PeerClient {
     ///
     /// # Errors
     /// [`PeerError::Refused`] if the server has lost entries that it acknowledged. It gets no more entries then.
-    pub(crate) fn note_appended(
+    pub(crate) fn record_append_result(
         &self,
         to: u64,
         vote: &Vote,
@@ -176,13 +177,13 @@ impl PeerClient {
     ) -> Result<(), PeerError> {
         let missing = match result {
             Ok(Some(matched)) => {
-                self.acknowledged.note(to, vote, matched.index);
+                self.acknowledged.record(to, vote, matched.index);
                 return Ok(());
             }
             Err(StreamAppendError::Conflict(at)) => at.index,
             Ok(None) | Err(StreamAppendError::HigherVote(_)) => return Ok(()),
         };
-        let Some(refusal) = self.acknowledged.note_missing(to, vote, missing) else {
+        let Some(refusal) = self.acknowledged.record_missing(to, vote, missing) else {
             return Ok(());
         };
         tracing::error!(
@@ -197,13 +198,13 @@ impl PeerClient {
     ///
     /// # Errors
     /// [`PeerError::Refused`] if it has.
-    pub(crate) fn check_whole(&self, to: u64) -> Result<(), PeerError> {
+    pub(crate) fn check_no_lost_entries(&self, to: u64) -> Result<(), PeerError> {
         self.acknowledged.lost(to).map_or(Ok(()), |refusal| Err(PeerError::Refused(refusal)))
     }
 
     /// Marks this server's log as failed, because it can't accept what the leader sent.
-    pub(crate) fn end(&self, why: String) {
-        self.lost.get_or_init(|| why);
+    pub(crate) fn end(&self, reason: String) {
+        self.lost.get_or_init(|| reason);
     }
 
     /// Returns why this server must stop: the leader has reported that this server lost entries, or
@@ -213,7 +214,7 @@ impl PeerClient {
     }
 
     /// Records that a message from the leader has arrived.
-    pub(crate) fn note_leader(&self) {
+    pub(crate) fn record_leader_contact(&self) {
         *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(RunningInstant::now());
     }
 

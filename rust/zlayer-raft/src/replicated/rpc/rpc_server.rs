@@ -59,8 +59,8 @@ pub(crate) struct RpcServer {
 
 type Refused<T> = Result<T, PeerRefusal>;
 
-fn unreadable(why: CodecError) -> PeerRefusal {
-    PeerRefusal::Unreadable { why }
+fn unreadable(reason: CodecError) -> PeerRefusal {
+    PeerRefusal::Unreadable { why: reason }
 }
 
 fn stopped(error: &impl ToString) -> PeerRefusal {
@@ -81,10 +81,10 @@ fn read_snapshot(
     }
     let contents = snapshot_contents::decode(&body, &peer_client.cluster_id)
         .and_then(|contents| check_state(levels, &contents.state).map(|()| contents))
-        .map_err(|why| {
+        .map_err(|reason| {
             // The checksum matches, so this is what the leader sent: this version will never be able to read it.
-            peer_client.end(format!("a snapshot of the leader can't be read: {why}"));
-            unreadable(why)
+            peer_client.end(format!("a snapshot of the leader can't be read: {reason}"));
+            unreadable(reason)
         })?;
     if contents.applied.meta() != piece.meta {
         return Err(unreadable("the snapshot is not the one that was announced".into()));
@@ -103,7 +103,7 @@ impl RpcServer {
         let opened = Envelope::open(request).map_err(unreadable);
         let answered = match opened {
             Ok((envelope, body)) => match self.check(from, &envelope) {
-                Ok(()) => self.let_in(&envelope, body).await,
+                Ok(()) => self.dispatch(&envelope, body).await,
                 Err(refusal) => Err(refusal),
             },
             Err(refusal) => Err(refusal),
@@ -130,7 +130,7 @@ impl RpcServer {
         if envelope.to_store != 0 && envelope.to_store != peer_client.store {
             return Err(PeerRefusal::WrongStore { id: peer_client.id });
         }
-        if self.state_machine.is_retired(from) && !self.hands_over(from, envelope.kind) {
+        if self.state_machine.is_retired(from) && !self.is_handing_over(from, envelope.kind) {
             return Err(PeerRefusal::Retired { id: from });
         }
         if let Some(refusal) = peer_client.acknowledged.lost(from) {
@@ -145,7 +145,7 @@ impl RpcServer {
 
     /// Returns whether a removed server still leads: a leader that removed itself keeps leading until it has handed
     /// over.
-    fn hands_over(&self, from: u64, kind: RequestKind) -> bool {
+    fn is_handing_over(&self, from: u64, kind: RequestKind) -> bool {
         let leader = self.raft.server_metrics().borrow_watched().current_leader;
         matches!(kind, RequestKind::Append | RequestKind::TransferLeader) && leader == Some(from)
     }
@@ -154,20 +154,20 @@ impl RpcServer {
     /// may be in one that has not arrived yet. As a leader it was elected by a quorum; as a candidate it must have a
     /// longer log than the membership here. Before there is a membership, any server with the cluster's certificate is
     /// accepted: that is how a server joins.
-    fn check_stranger(&self, from: u64, last: Option<&LogId>) -> Refused<()> {
-        let known = self.peer_client.membership.read();
-        let is_known = known.members.peers.contains_key(&from);
-        if is_known || known.at.is_none() || last > known.at.as_ref() {
+    fn check_unknown_sender(&self, from: u64, last: Option<&LogId>) -> Refused<()> {
+        let membership = self.peer_client.membership.read();
+        let is_known = membership.members.peers.contains_key(&from);
+        if is_known || membership.at.is_none() || last > membership.at.as_ref() {
             return Ok(());
         }
         Err(PeerRefusal::NotMember { id: from })
     }
 
     fn check_member(&self, from: u64) -> Refused<()> {
-        self.check_stranger(from, None)
+        self.check_unknown_sender(from, None)
     }
 
-    async fn let_in(&self, envelope: &Envelope, body: Bytes) -> Refused<Bytes> {
+    async fn dispatch(&self, envelope: &Envelope, body: Bytes) -> Refused<Bytes> {
         let mut get = ByteReader(&body);
         match envelope.kind {
             RequestKind::Append => {
@@ -180,11 +180,11 @@ impl RpcServer {
             }
             RequestKind::Snapshot => {
                 let piece = messages::get_piece(&body).map_err(unreadable)?;
-                let answer = self.take_piece(piece).await?;
+                let answer = self.receive_piece(piece).await?;
                 Ok(envelope::answer(|put| messages::put_piece_answer(put, &answer)))
             }
             RequestKind::TransferLeader => {
-                if !self.hands_over(envelope.from, envelope.kind) {
+                if !self.is_handing_over(envelope.from, envelope.kind) {
                     self.check_member(envelope.from)?;
                 }
                 let request = messages::get_transfer(&mut get).map_err(unreadable)?;
@@ -214,19 +214,19 @@ impl RpcServer {
         get: &mut ByteReader<'_>,
     ) -> Refused<AppendEntriesRequest<Types>> {
         let read = messages::get_append(get, self.levels).map_err(|error| match error {
-            UnreadableAppend::Malformed(why) => unreadable(why),
-            UnreadableAppend::Entry { vote, index, why } => {
-                let own = self.raft.server_metrics().borrow_watched().vote;
-                if vote.leader_id.node_id == envelope.from && vote >= own {
-                    let what = format!("entry {index} of server {}", envelope.from);
-                    self.peer_client.end(format!("{what} can't be read: {why}"));
+            UnreadableAppend::Malformed(reason) => unreadable(reason),
+            UnreadableAppend::Entry { vote, index, why: reason } => {
+                let local_vote = self.raft.server_metrics().borrow_watched().vote;
+                if vote.leader_id.node_id == envelope.from && vote >= local_vote {
+                    let entry_name = format!("entry {index} of server {}", envelope.from);
+                    self.peer_client.end(format!("{entry_name} can't be read: {reason}"));
                 }
-                unreadable(format!("entry {index}: {why}"))
+                unreadable(format!("entry {index}: {reason}"))
             }
         });
-        let (request, mut known) = read?;
-        known.retain(|(id, _)| *id != self.peer_client.id);
-        self.peer_client.acknowledged.learn(&known);
+        let (request, mut acknowledged) = read?;
+        acknowledged.retain(|(id, _)| *id != self.peer_client.id);
+        self.peer_client.acknowledged.learn(&acknowledged);
         Ok(request)
     }
 
@@ -239,7 +239,7 @@ impl RpcServer {
             return Err(PeerRefusal::LogFull { bytes, max });
         }
         let before = request.prev_log_id;
-        self.keep_committed(&request.vote, before.as_ref(), &request.entries)?;
+        self.check_keeps_committed(&request.vote, before.as_ref(), &request.entries)?;
         let last = request.entries.last().map(|entry| entry.log_id).or(before);
         let answer = self.raft.append_entries(request).await.map_err(|error| stopped(&error))?;
         let result = match (answer, before) {
@@ -254,13 +254,13 @@ impl RpcServer {
             }
         };
         if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
-            self.peer_client.note_leader();
+            self.peer_client.record_leader_contact();
         }
         Ok((envelope::answer(|put| messages::put_appended(put, &result)), result.is_ok()))
     }
 
     /// Stops this server's log, before anything has changed, if the leader is missing committed entries.
-    fn keep_committed(
+    fn check_keeps_committed(
         &self,
         vote: &Vote,
         before: Option<&LogId>,
@@ -276,11 +276,11 @@ impl RpcServer {
                 vote.leader_id.node_id, self.peer_client.id, committed.index
             ));
         }
-        self.peer_client.lost().map_or(Ok(()), |why| Err(stopped(why)))
+        self.peer_client.lost().map_or(Ok(()), |reason| Err(stopped(reason)))
     }
 
     async fn vote(&self, envelope: &Envelope, request: VoteRequest<Types>) -> Refused<Bytes> {
-        self.check_stranger(envelope.from, request.last_log_id.as_ref())?;
+        self.check_unknown_sender(envelope.from, request.last_log_id.as_ref())?;
         if request.vote.leader_id().node_id != envelope.from {
             return Err(unreadable("the vote names a server other than its sender".into()));
         }
@@ -301,13 +301,13 @@ impl RpcServer {
     }
 
     /// Accepts a chunk of a snapshot; installs the snapshot when it is complete.
-    async fn take_piece(&self, piece: Piece) -> Refused<PieceAnswer> {
-        let own = self.raft.with_raft_state(|state| *state.vote_ref()).await;
-        let own = own.map_err(|error| stopped(&error))?;
-        if piece.vote < own {
-            return Ok(PieceAnswer::Done(SnapshotResponse::new(own)));
+    async fn receive_piece(&self, piece: Piece) -> Refused<PieceAnswer> {
+        let local_vote = self.raft.with_raft_state(|state| *state.vote_ref()).await;
+        let local_vote = local_vote.map_err(|error| stopped(&error))?;
+        if piece.vote < local_vote {
+            return Ok(PieceAnswer::Done(SnapshotResponse::new(local_vote)));
         }
-        self.keep_committed(&piece.vote, piece.meta.last_log_id.as_ref(), &[])?;
+        self.check_keeps_committed(&piece.vote, piece.meta.last_log_id.as_ref(), &[])?;
         let body = match self.snapshot_receiver.take(&piece, self.snapshot_bytes_max)? {
             Received::Want(offset) => return Ok(PieceAnswer::Want(offset)),
             Received::Whole(body) => body,
@@ -327,8 +327,8 @@ impl RpcServer {
     }
 
     async fn read_index(&self) -> Refused<Bytes> {
-        let asked = self.raft.get_read_linearizer(ReadPolicy::ReadIndex);
-        let answer = match tokio::time::timeout(READ_INDEX_WAIT, asked).await {
+        let request = self.raft.get_read_linearizer(ReadPolicy::ReadIndex);
+        let answer = match tokio::time::timeout(READ_INDEX_WAIT, request).await {
             Ok(Ok(linearizer)) => Ok(*linearizer.read_log_id().log_id()),
             Ok(Err(RaftError::APIError(error))) => Err(leader_of(&error)),
             Ok(Err(RaftError::Fatal(error))) => return Err(stopped(&error)),
@@ -338,12 +338,12 @@ impl RpcServer {
     }
 
     async fn hello(&self) -> Refused<Bytes> {
-        self.peer_client.membership.look(&self.raft).await.map_err(|error| stopped(&error))?;
-        let known = self.peer_client.membership.read();
+        self.peer_client.membership.refresh(&self.raft).await.map_err(|error| stopped(&error))?;
+        let membership = self.peer_client.membership.read();
         let hello = Hello {
             store: self.peer_client.store,
-            last: known.at.as_ref().map(LogPosition::of),
-            voters: known.members.voters.clone(),
+            last: membership.at.as_ref().map(LogPosition::from_log_id),
+            voters: membership.members.voters.clone(),
             levels: self.levels,
         };
         let body = encode_named(&hello).map_err(unreadable)?;
@@ -376,11 +376,11 @@ impl RpcServer {
                 rpc_server.append(request).await
             })
         });
-        let begin = (Some(answers.buffered(PIPELINE)), watch);
-        stream::unfold(begin, |(answers, watch)| async move {
+        let initial = (Some(answers.buffered(PIPELINE)), watch);
+        stream::unfold(initial, |(answers, watch)| async move {
             let mut answers = answers?;
             match answers.next().await? {
-                Ok((answer, goes_on)) => Some((answer, (goes_on.then_some(answers), watch))),
+                Ok((answer, continues)) => Some((answer, (continues.then_some(answers), watch))),
                 Err(refusal) => Some((envelope::refuse(&refusal), (None, watch))),
             }
         })

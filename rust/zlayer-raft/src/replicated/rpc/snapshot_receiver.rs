@@ -52,18 +52,18 @@ impl SnapshotReceiver {
         let mut arriving = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if arriving.as_ref().is_none_or(|part| part.name != name) {
             // Reserve the full length, so that the buffer is never reallocated.
-            let room = usize::try_from(piece.length).unwrap_or(0);
-            *arriving = Some(PartialSnapshot { name, bytes: Vec::with_capacity(room) });
+            let capacity = usize::try_from(piece.length).unwrap_or(0);
+            *arriving = Some(PartialSnapshot { name, bytes: Vec::with_capacity(capacity) });
         }
         let Some(part) = arriving.as_mut() else { return Ok(Received::Want(0)) };
-        let here = part.bytes.len() as u64;
-        if piece.offset == here {
-            let room = usize::try_from(piece.length - here).unwrap_or(usize::MAX);
-            part.bytes.extend(piece.data.iter().take(room));
+        let received = part.bytes.len() as u64;
+        if piece.offset == received {
+            let capacity = usize::try_from(piece.length - received).unwrap_or(usize::MAX);
+            part.bytes.extend(piece.data.iter().take(capacity));
         }
-        let here = part.bytes.len() as u64;
-        if here < piece.length {
-            return Ok(Received::Want(here));
+        let received = part.bytes.len() as u64;
+        if received < piece.length {
+            return Ok(Received::Want(received));
         }
         let whole = arriving.take().map(|part| part.bytes).unwrap_or_default();
         Ok(Received::Whole(whole.into()))

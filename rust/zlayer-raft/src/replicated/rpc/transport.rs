@@ -63,7 +63,7 @@ impl RequestKind {
         Self::ALL.iter().position(|kind| *kind == self).map_or(0, |at| at as u8 + 1)
     }
 
-    pub(crate) fn of_number(number: u8) -> Option<Self> {
+    pub(crate) fn from_number(number: u8) -> Option<Self> {
         Self::ALL.get(usize::from(number.checked_sub(1)?)).copied()
     }
 }

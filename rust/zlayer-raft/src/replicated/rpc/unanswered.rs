@@ -26,12 +26,12 @@ impl Unanswered {
     }
 
     /// Records a request, before it is passed to the transport.
-    pub(crate) fn note_request(&self) {
+    pub(crate) fn record_request(&self) {
         self.times().push_back(RunningInstant::now());
     }
 
     /// Records the response to the oldest request, after openraft has processed it.
-    pub(crate) fn note_answer(&self) {
+    pub(crate) fn record_answer(&self) {
         self.times().pop_front();
     }
 

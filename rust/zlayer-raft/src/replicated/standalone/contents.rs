@@ -55,7 +55,7 @@ impl Loader {
     /// Checks that no needed record is missing before the oldest one. `last_record` is 0 in a new log.
     pub(super) fn finish(self, dir: &Path, last_record: u64) -> Result<Contents, WalError> {
         let Self { mut contents, oldest_record } = self;
-        let missing = |why| WalError::Missing { dir: dir.to_owned(), why };
+        let missing = |reason| WalError::Missing { dir: dir.to_owned(), why: reason };
         if last_record == 0 {
             contents.header.purged = Some(position(0, 0));
         } else if !contents.has_header()

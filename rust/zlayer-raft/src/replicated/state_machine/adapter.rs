@@ -37,9 +37,9 @@ impl RaftStateMachine<Types> for StateMachine {
             let state_machine = &self.0;
             let applied = catch_unwind(AssertUnwindSafe(|| state_machine.apply(&entry)))
                 .unwrap_or_else(|_| Err("the state machine panicked".into()));
-            let outcome = applied.map_err(|why| {
-                let why = format!("applying entry {}: {why}", entry.log_id.index);
-                io::Error::other(state_machine.failed.get_or_init(|| why).clone())
+            let outcome = applied.map_err(|reason| {
+                let reason = format!("applying entry {}: {reason}", entry.log_id.index);
+                io::Error::other(state_machine.failed.get_or_init(|| reason).clone())
             })?;
             if let Some(responder) = responder {
                 responder.send(outcome);
@@ -80,7 +80,7 @@ impl RaftStateMachine<Types> for StateMachine {
             }
             state_machine
                 .snapshot_store
-                .save(meta, &|took| state_machine.pace(took), |to| to.write_all(&body))
+                .save(meta, &|took| state_machine.pace(took), |writer| writer.write_all(&body))
                 .map_err(|error| io::Error::other(error.to_string()))?;
             // The old state, which may be large, is also dropped here and not on an async worker.
             state_machine.replace(contents);

@@ -33,9 +33,9 @@ pub(crate) struct StateCopy {
 
 impl StateCopy {
     /// Saves the copy durably. Blocks.
-    pub(crate) fn save(&self, of: &StateMachineCore) -> io::Result<()> {
-        let pace = |took| of.pace(took);
-        let saved = of.snapshot_store.save_state(&self.applied, &self.state, &pace);
+    pub(crate) fn save(&self, state_machine: &StateMachineCore) -> io::Result<()> {
+        let pace = |took| state_machine.pace(took);
+        let saved = state_machine.snapshot_store.save_state(&self.applied, &self.state, &pace);
         saved.map_err(|error| io::Error::other(error.to_string()))
     }
 
@@ -70,7 +70,7 @@ pub(crate) struct StateMachineCore {
     /// Bytes applied since the last snapshot was begun.
     unsaved_bytes: AtomicU64,
     /// Peak number of services and jobs since the last snapshot was begun.
-    most_services: AtomicU64,
+    services_peak: AtomicU64,
     /// Bytes after which a snapshot is begun.
     snapshot_bytes: u64,
     /// Upper bound of the snapshot threshold in bytes, however large snapshots are.
@@ -102,7 +102,7 @@ impl StateMachineCore {
             planted,
             levels,
             unsaved_bytes: AtomicU64::new(0),
-            most_services: AtomicU64::new(0),
+            services_peak: AtomicU64::new(0),
             snapshot_bytes,
             threshold_max: log_bytes_max / KEPT_SHARES,
             is_saving: AtomicBool::new(false),
@@ -133,18 +133,18 @@ impl StateMachineCore {
                     self.view.with_state(|state| check_apply(levels, state, &command.command))?;
                 }
                 let (outcome, revision) = self.view.apply(index, &command);
-                self.note_revision(revision);
+                self.publish_revision(revision);
                 outcome
             }
             Payload::Membership(membership) => {
                 let mut applied = self.applied();
-                let gone: Vec<u64> = applied
+                let removed: Vec<u64> = applied
                     .members
                     .nodes()
                     .map(|(id, _)| *id)
                     .filter(|id| membership.get_node(id).is_none())
                     .collect();
-                applied.retired.extend(gone);
+                applied.retired.extend(removed);
                 applied.members = StoredMembership::new(Some(entry.log_id), membership.clone());
                 Outcome::Done
             }
@@ -163,7 +163,7 @@ impl StateMachineCore {
     /// one. A snapshot is then cheap, and allows purging the log that was kept for the larger state.
     fn has_shrunk(&self) -> bool {
         let count = self.view.with_state(State::service_count) as u64;
-        let removed = self.most_services.fetch_max(count, Ordering::Relaxed).saturating_sub(count);
+        let removed = self.services_peak.fetch_max(count, Ordering::Relaxed).saturating_sub(count);
         is_half_gone(removed, || self.snapshot_store.newest().map_or(0, |newest| newest.bytes))
     }
 
@@ -175,7 +175,7 @@ impl StateMachineCore {
         self.snapshot_bytes.max((2 * newest).min(self.threshold_max))
     }
 
-    fn note_revision(&self, revision: u64) {
+    fn publish_revision(&self, revision: u64) {
         self.revision.send_if_modified(|newest| {
             let is_newer = revision > *newest;
             *newest = revision;
@@ -190,7 +190,7 @@ impl StateMachineCore {
             return;
         }
         self.unsaved_bytes.store(0, Ordering::Relaxed);
-        self.most_services.store(0, Ordering::Relaxed);
+        self.services_peak.store(0, Ordering::Relaxed);
         let copy = self.copy();
         let copies = self.copies();
         if copies.as_ref().is_none_or(|copies| copies.try_send(copy).is_err()) {
@@ -252,7 +252,7 @@ impl StateMachineCore {
         *self.applied() = applied;
         self.last_index.store(index, Ordering::Release);
         self.unsaved_bytes.store(0, Ordering::Relaxed);
-        self.note_revision(revision);
+        self.publish_revision(revision);
     }
 }
 
@@ -261,7 +261,7 @@ mod tests {
     use super::is_half_gone;
 
     #[test]
-    fn removals_bring_a_snapshot_only_if_they_are_many_and_much_of_the_state() {
+    fn removals_trigger_a_snapshot_only_if_they_are_many_and_half_of_the_state() {
         assert!(is_half_gone(10_000, || 30_000_000));
         assert!(!is_half_gone(9_000, || 30_000_000));
         assert!(!is_half_gone(999, || 0));

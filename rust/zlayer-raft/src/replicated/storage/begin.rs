@@ -70,7 +70,7 @@ pub(super) fn take_over(
     let vote = Vote::new_committed(last.leader_id.term, node);
     let mut log = MemoryLog::default();
     log.committed = Some(last);
-    log.purge(last).map_err(|why| OpenError::Record { why })?;
+    log.purge(last).map_err(|reason| OpenError::Record { why: reason })?;
     write_first_header(&wal, &mut log, LogHeader { store, vote: Some(vote), purged: Some(last) })?;
     wal.purge(log.last_obsolete_record());
     tracing::info!(index = last.index, "converted the single-voter log to a replicated log");

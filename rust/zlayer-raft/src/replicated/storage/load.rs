@@ -41,7 +41,7 @@ fn decode_newest(
             "a snapshot is damaged; using the previous snapshot and the log instead"
         );
     }
-    let unreadable = |why| OpenError::Snapshot { index: *index, why };
+    let unreadable = |reason| OpenError::Snapshot { index: *index, why: reason };
     if body.first() == Some(&log_record::SINGLE_VOTER) {
         let SnapshotBody { term, state } = codec::decode_snapshot(body).map_err(unreadable)?;
         if state.cluster_id() != cluster_id || state.entry_index() != *index {
@@ -63,7 +63,7 @@ fn check_entries(log: &MemoryLog, levels: LevelRange) -> Result<(), OpenError> {
     for entry in log.range(0..u64::MAX) {
         let Payload::Normal(command) = &entry.payload else { continue };
         let index = entry.log_id.index;
-        command.check_level(levels).map_err(|why| OpenError::Entry { index, why })?;
+        command.check_level(levels).map_err(|reason| OpenError::Entry { index, why: reason })?;
     }
     Ok(())
 }
@@ -109,7 +109,7 @@ pub(crate) fn load(
     })?;
     let wal = Arc::new(wal);
     if log.has_header() {
-        log.check_no_gap().map_err(|why| OpenError::Missing { why })?;
+        log.check_no_gap().map_err(|reason| OpenError::Missing { why: reason })?;
         check_entries(&log, environment.levels)?;
         return load_replicated(
             options,
@@ -120,19 +120,19 @@ pub(crate) fn load(
         );
     }
     if log.len() > 0 || first.is_none() && wal.first_index() > 1 {
-        let why = format!(
+        let reason = format!(
             "the log begins at record {}, and what stood before it is nowhere: records are missing",
             first.unwrap_or(wal.first_index())
         );
-        return Err(OpenError::Missing { why });
+        return Err(OpenError::Missing { why: reason });
     }
     if wal.first_index() != single_voter.last + 1 {
-        let why = format!(
+        let reason = format!(
             "the log ends at record {}, and the snapshot reaches {}: acknowledged records are missing",
             wal.first_index() - 1,
             single_voter.last
         );
-        return Err(OpenError::Missing { why });
+        return Err(OpenError::Missing { why: reason });
     }
     if single_voter.last == 0 {
         return create_log(wal, options, snapshots, planted);
@@ -159,18 +159,18 @@ fn load_replicated(
         DecodedSnapshot::Replicated(contents) => Some(contents),
         DecodedSnapshot::Nothing => None,
         DecodedSnapshot::SingleVoter { state, .. } => {
-            let why = "it is of a single voter, and the log went on from a later one".into();
-            return Err(OpenError::Snapshot { index: state.entry_index(), why });
+            let reason = "it is of a single voter, and the log went on from a later one".into();
+            return Err(OpenError::Snapshot { index: state.entry_index(), why: reason });
         }
     };
     let snapshot_end = contents.as_ref().and_then(|contents| contents.applied.last);
     if log.header.purged.map(|id| id.index) > snapshot_end.map(|id| id.index) {
-        let why = format!(
+        let reason = format!(
             "the newest snapshot that is whole ends at {}, the log begins behind {}: what is between is missing",
             snapshot_end.map_or(0, |id| id.index),
             log.header.purged.map_or(0, |id| id.index),
         );
-        return Err(OpenError::Missing { why });
+        return Err(OpenError::Missing { why: reason });
     }
     let stored = contents.as_ref().map(|contents| StoredSnapshot {
         meta: contents.applied.meta(),

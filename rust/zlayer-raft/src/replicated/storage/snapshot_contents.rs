@@ -63,8 +63,8 @@ pub(crate) fn write(
     state: &State,
 ) -> Result<(), CodecError> {
     let body = BodyRef {
-        last: applied.last.as_ref().map(LogPosition::of),
-        members: StoredMembershipRecord::of(&applied.members),
+        last: applied.last.as_ref().map(LogPosition::from_log_id),
+        members: StoredMembershipRecord::from_stored(&applied.members),
         retired: &applied.retired,
         state,
     };

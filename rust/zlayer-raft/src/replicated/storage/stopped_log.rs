@@ -39,7 +39,7 @@ pub(crate) fn read_stopped(options: &ReplicatedOptions) -> Result<StoppedLog, Op
         match &entry.payload {
             Payload::Blank => {}
             Payload::Normal(command) => {
-                let command = command.take().map_err(|why| OpenError::Record { why })?;
+                let command = command.take().map_err(|reason| OpenError::Record { why: reason })?;
                 state.apply(entry.log_id.index, &command);
             }
             Payload::Membership(membership) => members = addresses(membership),

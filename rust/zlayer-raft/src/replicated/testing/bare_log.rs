@@ -51,8 +51,8 @@ pub struct BareLog {
     node_id: u64,
 }
 
-fn failed(why: &impl ToString) -> io::Error {
-    io::Error::other(why.to_string())
+fn failed(reason: &impl ToString) -> io::Error {
+    io::Error::other(reason.to_string())
 }
 
 impl BareLog {
@@ -106,7 +106,7 @@ impl BareLog {
             let Payload::Normal(command) = entry.payload else {
                 return Err(failed(&format!("entry {index} is no command")));
             };
-            let Entry { command, .. } = command.take().map_err(|why| failed(&why))?;
+            let Entry { command, .. } = command.take().map_err(|reason| failed(&reason))?;
             Ok(BareEntry { index, term: leader_id.term, command })
         };
         all.into_iter().map(read).collect()
@@ -124,7 +124,7 @@ impl BareLog {
             Ok(LogEntry { log_id, payload: Payload::Normal(command) })
         };
         let entries: Result<Vec<_>, String> = entries.into_iter().map(encode).collect();
-        let entries = entries.map_err(|why| failed(&why))?;
+        let entries = entries.map_err(|reason| failed(&reason))?;
         let (sender, flushed) = Types::oneshot();
         self.store.append(entries, IOFlushed::signal(sender)).await?;
         Ok(Box::pin(async { flushed.await.map_err(|_| failed(&"it was not told"))? }))
@@ -178,8 +178,8 @@ impl BareLog {
     }
 
     async fn id_of(&mut self, index: u64) -> io::Result<LogId> {
-        let found = self.store.try_get_log_entries(index..=index).await?;
-        let found = found.first().map(|entry| entry.log_id);
-        found.ok_or_else(|| failed(&format!("there is no entry {index}")))
+        let entries = self.store.try_get_log_entries(index..=index).await?;
+        let entries = entries.first().map(|entry| entry.log_id);
+        entries.ok_or_else(|| failed(&format!("there is no entry {index}")))
     }
 }

@@ -123,7 +123,11 @@ impl MemoryNetwork {
 
     /// Returns an error if a server was stopped after it received a request. Its response must be
     /// discarded, even if a new server has its id by now.
-    fn check_runs(&self, id: u64, server: &Weak<Replicated>) -> Result<(), TransportError> {
+    fn check_still_running(
+        &self,
+        id: u64,
+        server: &Weak<Replicated>,
+    ) -> Result<(), TransportError> {
         match self.state().servers.get(&id) {
             Some(current) if current.ptr_eq(server) => Ok(()),
             _ => Err(TransportError::Broken(format!("server {id} has ended"))),
@@ -131,7 +135,7 @@ impl MemoryNetwork {
     }
 
     /// Returns a random number from 0 to 1: a step of `SplitMix64` (Steele, Lea, Flood 2014).
-    fn toss(&self) -> f64 {
+    fn random_fraction(&self) -> f64 {
         let mut network = self.state();
         network.seed = network.seed.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut word = network.seed;
@@ -149,7 +153,7 @@ impl MemoryNetwork {
                 if !quality.delay.is_zero() {
                     sleep(quality.delay).await;
                 }
-                if quality.loss > 0.0 && self.toss() < quality.loss {
+                if quality.loss > 0.0 && self.random_fraction() < quality.loss {
                     return Err(TransportError::Broken("a message was lost".into()));
                 }
                 return Ok(());
@@ -187,12 +191,12 @@ impl Transport for MemoryTransport {
                 // Hold no reference while the server handles the request, because a test may stop
                 // it meanwhile.
                 let server = network.server(to)?;
-                let asked = Arc::downgrade(&server);
+                let receiver = Arc::downgrade(&server);
                 let answer = server.handle(from, request);
                 drop(server);
                 let answer = answer.await;
                 network.pass(to, from).await?;
-                network.check_runs(to, &asked)?;
+                network.check_still_running(to, &receiver)?;
                 Ok(answer)
             };
             timeout(deadline, ask).await.unwrap_or(Err(TransportError::TimedOut))
@@ -228,10 +232,10 @@ impl Transport for MemoryTransport {
             }
         });
         let answers = server.handle_appends(from, Box::pin(arriving));
-        let asked = Arc::downgrade(&server);
+        let receiver = Arc::downgrade(&server);
         drop(server);
         Box::pin(stream::unfold(Some((answers, broken)), move |state| {
-            let (network, asked) = (Arc::clone(&network), asked.clone());
+            let (network, receiver) = (Arc::clone(&network), receiver.clone());
             async move {
                 let (mut answers, broken) = state?;
                 let Some(answer) = answers.next().await else {
@@ -239,7 +243,7 @@ impl Transport for MemoryTransport {
                     return Some((Err(error), None));
                 };
                 let passed = network.pass(to, from).await;
-                match passed.and_then(|()| network.check_runs(to, &asked)) {
+                match passed.and_then(|()| network.check_still_running(to, &receiver)) {
                     Ok(()) => Some((Ok(answer), Some((answers, broken)))),
                     Err(error) => Some((Err(error), None)),
                 }

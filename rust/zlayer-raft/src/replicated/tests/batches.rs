@@ -24,7 +24,8 @@ async fn write_while_busy(leader: &Arc<Replicated>, round: u64) -> u64 {
         release
     };
     let releases: Vec<_> = (0..handle.metrics().num_workers()).map(hold).collect();
-    let (entry, index) = leader.state().with_state(|s| (s.entry_index(), s.applied_index()));
+    let (entry, index) =
+        leader.state().with_state(|state| (state.entry_index(), state.applied_index()));
     let key = |number| format!("{round}/{}", number / 2);
     let put =
         |number| Command::Put { key: key(number), value: Value(vec![1]), if_revision: Some(0) };
@@ -47,7 +48,7 @@ async fn write_while_busy(leader: &Arc<Replicated>, round: u64) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn they_share_entries_from_their_level_on_and_keep_their_revisions_over_snapshots() {
+async fn writes_share_entries_from_the_batch_level_on_and_keep_their_revisions_over_snapshots() {
     let mut cluster = Cluster::empty();
     cluster.snapshot_bytes = 4 << 10;
     cluster.timers.propose = super::rig::PATIENCE;

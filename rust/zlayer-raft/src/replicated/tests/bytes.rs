@@ -100,7 +100,7 @@ fn messages_are_read_back() {
 }
 
 #[test]
-fn a_hole_in_the_entries_is_refused() {
+fn a_gap_in_the_entries_is_refused() {
     let mut request = append_request(5);
     request.entries.remove(2);
     let mut put = ByteWriter::default();
@@ -134,7 +134,7 @@ proptest! {
     }
 
     #[test]
-    fn what_was_right_but_for_a_byte_is_read_or_refused(
+    fn a_corrupted_or_truncated_message_causes_no_panic(
         at in any::<prop::sample::Index>(),
         byte in any::<u8>(),
         length in any::<prop::sample::Index>(),

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep, timeout};
 use zlayer_wal::sim::Survive;
 
 use super::history::{Clients, Servers};
-use super::rig::{Cluster, LOOK, PATIENCE, create_token, is_refused, redeem};
+use super::rig::{Cluster, PATIENCE, POLL_INTERVAL, create_token, is_refused, redeem};
 use crate::replicated::testing::memory_network::LinkQuality;
 use crate::{ControlLog, ProposeError};
 
@@ -87,8 +87,11 @@ async fn a_minority_commits_nothing_and_reads_nothing_stale() {
         let rest: Vec<_> = cluster.ids().into_iter().filter(|id| !island.contains(id)).collect();
         let lost = leader.propose(create_token(1_000));
         // The leader soon notices that it has lost its quorum.
-        let mut own = leader.leadership();
-        timeout(PATIENCE, own.wait_for(|own| own.own.is_none())).await.unwrap().unwrap();
+        let mut leadership = leader.leadership();
+        timeout(PATIENCE, leadership.wait_for(|leadership| leadership.own.is_none()))
+            .await
+            .unwrap()
+            .unwrap();
         let (new, _) = cluster.leader_among(&rest).await;
         assert_ne!(new, old);
         let answer = leader.propose(create_token(1_001)).await.unwrap_err();
@@ -116,7 +119,7 @@ fn cut_one_way(cluster: &Cluster, id: u64, outward: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_only_hears_or_only_is_heard_is_replaced() {
+async fn a_leader_that_can_only_send_or_only_receive_is_replaced() {
     for outward in [true, false] {
         let cluster = Cluster::calm().formed(3).await;
         let token = cluster.token().await;
@@ -142,7 +145,7 @@ async fn a_leader_that_only_hears_or_only_is_heard_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_that_do_not_see_each_other_follow_a_third() {
+async fn two_servers_that_cannot_reach_each_other_follow_a_third() {
     let cluster = Cluster::calm().formed(3).await;
     let token = cluster.token().await;
     let (leader, _) = cluster.leader().await;
@@ -167,7 +170,7 @@ async fn two_that_do_not_see_each_other_follow_a_third() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn messages_that_are_lost_or_late_cost_time_and_nothing_else() {
+async fn lost_or_delayed_messages_do_not_break_linearizability() {
     let cluster = Cluster::of(3).await;
     let token = cluster.token().await;
     let servers = servers(&cluster);
@@ -219,7 +222,7 @@ async fn a_server_that_lags_gets_a_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_at_once_are_killed_and_come_back() {
+async fn the_state_survives_killing_all_servers_at_once() {
     let mut cluster = Cluster::empty();
     cluster.snapshot_bytes = 16 << 10;
     let mut cluster = cluster.formed(3).await;
@@ -252,7 +255,7 @@ async fn all_at_once_are_killed_and_come_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_may_be_behind_and_a_barrier_is_not() {
+async fn a_read_barrier_waits_for_a_lagging_follower() {
     let cluster = Cluster::steady().formed(3).await;
     let token = cluster.token().await;
     let (leader, _) = cluster.leader().await;
@@ -311,7 +314,7 @@ async fn leadership_is_handed_over() {
         let refused = cluster.server(to).propose_if_leader(own, create_token(1_001)).await;
         assert_eq!(refused, Err(ProposeError::NotLeader { leader: to }));
         cluster.server(to).propose_if_leader(newest, create_token(1_002 + to)).await.unwrap();
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     clients.check().await;
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::rig::{Cluster, LOOK, PATIENCE};
+use super::rig::{Cluster, PATIENCE, POLL_INTERVAL};
 use crate::RequestKind;
 use crate::replicated::rpc::retry::retry_delays;
 
@@ -25,7 +25,7 @@ async fn attempts_during<T>(
     work.await;
     while cluster.network.calls(RequestKind::Append) < heartbeats + HEARTBEATS {
         assert!(Instant::now() < deadline, "no heartbeats");
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     (
         cluster.network.streams(from, to) - attempts,
@@ -54,7 +54,7 @@ async fn a_dead_follower_is_tried_no_more_often_than_heartbeats_are_sent() {
     let deadline = Instant::now() + PATIENCE;
     while cluster.network.streams(leader, dead) == streams {
         assert!(Instant::now() < deadline, "it is not tried again");
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     let (attempts, heartbeats) = attempts_during(&cluster, path, async {}).await;
     assert!((1..=heartbeats).contains(&attempts), "{attempts} in {heartbeats} heartbeats");

@@ -166,12 +166,12 @@ fn commands(entries: &[LogEntry]) -> Vec<Option<Entry>> {
 }
 
 #[test]
-fn what_this_version_writes_is_kept_for_the_next_ones() {
-    let own = folder(MAX);
+fn this_version_writes_the_same_bytes_as_its_golden_files() {
+    let level_dir = folder(MAX);
     for (name, bytes) in written() {
-        let path = own.join(name);
+        let path = level_dir.join(name);
         if !path.exists() && std::env::var_os("ZLAYER_WRITE_GOLDEN").is_some() {
-            fs::create_dir_all(&own).unwrap();
+            fs::create_dir_all(&level_dir).unwrap();
             fs::write(&path, &bytes).unwrap();
         }
         let kept = fs::read(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
@@ -183,7 +183,7 @@ fn what_this_version_writes_is_kept_for_the_next_ones() {
 }
 
 #[test]
-fn every_level_that_this_version_speaks_can_be_read() {
+fn golden_files_of_every_supported_level_can_be_read() {
     let mut read = 0;
     for level in MIN..=MAX {
         // A level without a folder was never the highest of a released version.

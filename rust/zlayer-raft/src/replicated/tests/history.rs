@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use zlayer_core::command::Outcome;
 use zlayer_core::record::FIRST_WORKER_ID;
 
-use super::rig::{LOOK, jti, redeem};
+use super::rig::{POLL_INTERVAL, jti, redeem};
 use crate::{ControlLog, ProposeError, Replicated};
 
 /// Time between two writes of a client, because a token admits only a few thousand nodes.
@@ -73,7 +73,7 @@ async fn write(servers: &Servers, token: u64, key: u64, stop: &AtomicBool, seen:
         if stop.load(Ordering::Acquire) {
             return;
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -120,7 +120,7 @@ impl Clients {
                 while !stop.load(Ordering::Acquire) {
                     read(&servers, token, at, &seen).await;
                     at += 1;
-                    sleep(LOOK).await;
+                    sleep(POLL_INTERVAL).await;
                 }
             }));
         }
@@ -137,7 +137,7 @@ impl Clients {
         let deadline = tokio::time::Instant::now() + super::rig::PATIENCE;
         while self.written() < goal {
             assert!(tokio::time::Instant::now() < deadline, "writes do not flow");
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -157,7 +157,7 @@ impl Clients {
             // The last acknowledged writes may still be on their way to some servers.
             let caught_up = async {
                 while server.read_barrier().await.is_err() {
-                    sleep(LOOK).await;
+                    sleep(POLL_INTERVAL).await;
                 }
             };
             tokio::time::timeout(super::rig::PATIENCE, caught_up).await.unwrap();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use super::gated_fs::SnapshotGate;
-use super::rig::{Cluster, LOOK, PATIENCE, create_token};
+use super::rig::{Cluster, PATIENCE, POLL_INTERVAL, create_token};
 use crate::ControlLog;
 use crate::replicated::testing::memory_network::LinkQuality;
 
@@ -31,7 +31,7 @@ async fn answers_to_older_entries_confirm_no_read() {
     let write = leader.propose(create_token(1));
     let arrived = async {
         while followers.iter().any(|follower| disks[follower].waiting() == 0) {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
     let arrived = timeout(PATIENCE, arrived).await;

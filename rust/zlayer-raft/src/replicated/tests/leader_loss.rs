@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::gated_fs::SnapshotGate;
-use super::rig::{Cluster, LOOK, PATIENCE, create_token};
+use super::rig::{Cluster, PATIENCE, POLL_INTERVAL, create_token};
 use crate::{ControlLog, RequestKind, Timers};
 
 /// Returns three servers that wait at least `election_min` for a silent leader.
@@ -24,7 +24,7 @@ async fn open_streams(cluster: &Cluster) {
     let deadline = Instant::now() + PATIENCE;
     while cluster.leader().await.1.health().peers.iter().any(|peer| peer.lag > 0) {
         assert!(Instant::now() < deadline, "they do not catch up: {:?}", cluster.healths());
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     cluster.token().await;
     cluster.converge().await;
@@ -64,7 +64,7 @@ async fn a_killed_leader_is_replaced_without_a_timeout_in_a_cluster_that_has_had
     let deadline = Instant::now() + PATIENCE;
     while cluster.healths().values().any(|health| health.leader != Some(killed)) {
         assert!(Instant::now() < deadline, "they do not follow: {:?}", cluster.healths());
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     cluster.network.keep_elections_for(others[0]);
     let began = Instant::now();
@@ -74,7 +74,7 @@ async fn a_killed_leader_is_replaced_without_a_timeout_in_a_cluster_that_has_had
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_silent_has_its_time() {
+async fn a_silent_leader_is_not_replaced_before_the_election_timeout() {
     let timeout = Duration::from_secs(2);
     let cluster = patient(timeout).await;
     let (silent, leader) = cluster.leader().await;
@@ -97,7 +97,7 @@ async fn a_leader_that_is_silent_has_its_time() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_whose_disk_stands_still_hands_over_unless_all_disks_do() {
+async fn a_leader_whose_disk_stalls_hands_over_unless_all_disks_stall() {
     let disks: BTreeMap<_, _> = (1..=3).map(|id| (id, SnapshotGate::for_log())).collect();
     let mut cluster = Cluster::empty();
     // Use long timeouts, so that no election starts on its own.
@@ -168,7 +168,7 @@ async fn a_server_that_was_cut_off_comes_back_without_an_election() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_was_idle_alone_commits_and_sends_heartbeats_to_who_joins() {
+async fn an_idle_sole_leader_still_commits_and_sends_heartbeats_to_a_new_server() {
     let mut cluster = Cluster::of(1).await;
     let (_, leader) = cluster.leader().await;
     let idle = 3 * cluster.timers.election_max;

@@ -37,7 +37,7 @@ async fn replace(cluster: &mut Cluster, id: u64, levels: LevelRange) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rolling_upgrade_and_the_way_back() {
+async fn a_rolling_upgrade_can_be_reverted_while_the_level_is_held() {
     let mut cluster = cluster_with_old(&[1, 2, 3]).await;
     for id in 1..=3 {
         assert_eq!(cluster.write(&announce(id, OLD)).await, Outcome::Done);
@@ -91,7 +91,7 @@ async fn a_command_above_the_level_does_not_enter_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_does_not_speak_the_level_is_not_taken_in() {
+async fn a_server_that_does_not_support_the_level_cannot_join() {
     let mut cluster = Cluster::of(1).await;
     assert_eq!(cluster.write(&RAISE).await, Outcome::Done);
     cluster.levels.insert(2, OLD);
@@ -106,7 +106,7 @@ async fn a_server_that_does_not_speak_the_level_is_not_taken_in() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_missed_its_upgrade_stops_by_name_and_changes_nothing() {
+async fn a_follower_that_missed_its_upgrade_stops_with_a_reason_and_changes_nothing() {
     let mut cluster = cluster_with_old(&[3]).await;
     cluster.token().await;
     // The servers' levels are not recorded here, so nothing blocks the raise.
@@ -116,9 +116,9 @@ async fn a_follower_that_missed_its_upgrade_stops_by_name_and_changes_nothing() 
     let before = cluster.converge().await;
     assert_eq!(cluster.write(&RAISE).await, Outcome::Done);
     let old = cluster.server(3);
-    let why = stopped(&old).await;
-    assert!(why.contains("the cluster has moved to feature level 2"), "{why}");
-    assert!(why.contains("start a version that supports that level"), "{why}");
+    let reason = stopped(&old).await;
+    assert!(reason.contains("the cluster has moved to feature level 2"), "{reason}");
+    assert!(reason.contains("start a version that supports that level"), "{reason}");
     assert_eq!(hash(&old), before);
     assert_eq!(old.state().with_state(State::feature_level), 1);
     cluster.write(&create_token(50)).await;
@@ -129,7 +129,7 @@ async fn a_follower_that_missed_its_upgrade_stops_by_name_and_changes_nothing() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_snapshot_of_a_later_level_stops_an_older_server_by_name() {
+async fn a_snapshot_of_a_later_level_stops_an_older_server_with_a_reason() {
     let mut cluster = Cluster::empty();
     cluster.snapshot_bytes = 4 << 10;
     let mut cluster = cluster.formed(3).await;
@@ -146,8 +146,8 @@ async fn a_snapshot_of_a_later_level_stops_an_older_server_by_name() {
     }
     cluster.levels.insert(old, OLD);
     let server = cluster.restart(old);
-    let why = stopped(&server).await;
-    assert!(why.contains("snapshot") && why.contains("feature level 2"), "{why}");
+    let reason = stopped(&server).await;
+    assert!(reason.contains("snapshot") && reason.contains("feature level 2"), "{reason}");
     let left = server.state().with_state(|state| (state.feature_level(), state.node_count()));
     assert_eq!(left, (1, 0), "nothing of the snapshot is there");
 }

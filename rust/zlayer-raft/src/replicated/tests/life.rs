@@ -58,7 +58,7 @@ pub(super) enum Step {
 
 /// The script that the crash matrix interrupts at every point: two leaders that overwrite each
 /// other's entries, over several segments, with snapshots and purges.
-pub(super) const LIFE: [Step; 34] = [
+pub(super) const SCRIPT: [Step; 34] = [
     Step::Vote(1, 1),
     Step::Append(1, 3),
     Step::Append(1, 2),
@@ -97,13 +97,13 @@ pub(super) const LIFE: [Step; 34] = [
 
 /// Contents of a log: the vote, the purged position, and each entry's index and term.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Said {
+pub(super) struct LogContents {
     pub(super) vote: Option<Vote>,
     pub(super) purged: Option<LogId>,
     pub(super) entries: Vec<(u64, u64)>,
 }
 
-impl Said {
+impl LogContents {
     fn next(&self) -> u64 {
         let purged = self.purged.map_or(0, |id| id.index + 1);
         self.entries.last().map_or(purged, |(index, _)| index + 1)
@@ -116,28 +116,28 @@ impl Said {
 
     /// Returns the contents after a step.
     pub(super) fn after(&self, step: Step) -> Self {
-        let mut said = self.clone();
+        let mut contents = self.clone();
         match step {
-            Step::Vote(term, node) => said.vote = Some(Vote::new(term, node)),
-            Step::Append(term, count) => said.append(term, count),
-            Step::AppendAhead(term) => said.append(term, 2),
-            Step::Truncate(after) => said.entries.retain(|(index, _)| *index <= after),
+            Step::Vote(term, node) => contents.vote = Some(Vote::new(term, node)),
+            Step::Append(term, count) => contents.append(term, count),
+            Step::AppendAhead(term) => contents.append(term, 2),
+            Step::Truncate(after) => contents.entries.retain(|(index, _)| *index <= after),
             Step::Purge(upto) => {
-                let at = said.entries.iter().find(|(index, _)| *index == upto).copied();
+                let at = contents.entries.iter().find(|(index, _)| *index == upto).copied();
                 let (_, term) = at.expect("it purges what is there");
-                said.purged = Some(log_id(term, 1, upto));
-                said.entries.retain(|(index, _)| *index > upto);
+                contents.purged = Some(log_id(term, 1, upto));
+                contents.entries.retain(|(index, _)| *index > upto);
             }
             Step::Commit(_) | Step::Snapshot(_) => {}
         }
-        said
+        contents
     }
 }
 
 /// Returns the contents before the first step and after each.
-pub(super) fn history() -> Vec<Said> {
-    let mut all = vec![Said::default()];
-    for step in LIFE {
+pub(super) fn history() -> Vec<LogContents> {
+    let mut all = vec![LogContents::default()];
+    for step in SCRIPT {
         let before = all.last().unwrap().clone();
         all.push(before.after(step));
     }
@@ -166,24 +166,24 @@ pub(super) fn members() -> Membership {
 }
 
 /// An open log.
-pub(super) struct Life {
+pub(super) struct ScriptedLog {
     pub(super) store: BuggyLogStore,
     snapshot_store: Arc<SnapshotStore>,
     /// The flush that [`Step::AppendAhead`] has not waited for.
     ahead: Option<oneshot::Receiver<Result<(), std::io::Error>>>,
-    pub(super) said: Said,
+    pub(super) contents: LogContents,
 }
 
 /// Progress of a run.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Come {
+pub(super) struct Progress {
     /// Steps that were acknowledged, or read back and served.
     pub(super) promised: usize,
     /// Steps that were begun.
     pub(super) begun: usize,
 }
 
-impl Life {
+impl ScriptedLog {
     /// Opens the log, and reads its contents.
     pub(super) fn open(fs: &SimFs, bug: Option<RaftBug>) -> Result<Self, OpenError> {
         Self::open_on(Arc::new(fs.clone()), bug)
@@ -200,7 +200,7 @@ impl Life {
         let options = Cluster::empty().options(1);
         let planted = PlantedRaftBug { bug };
         let LoadedLog { wal, log, snapshot_store, .. } = load(&options, &environment, planted)?;
-        let said = Said {
+        let contents = LogContents {
             vote: log.header.vote,
             purged: log.header.purged,
             entries: log
@@ -214,22 +214,22 @@ impl Life {
         };
         if let Some(committed) = log.committed_here() {
             assert!(
-                committed.index < said.next(),
-                "committed beyond the log: {committed:?} of {said:?}"
+                committed.index < contents.next(),
+                "committed beyond the log: {committed:?} of {contents:?}"
             );
         }
         let store = BuggyLogStore::new(wal, log, 1 << 20, bug);
-        Ok(Self { store, snapshot_store, ahead: None, said })
+        Ok(Self { store, snapshot_store, ahead: None, contents })
     }
 
     /// Runs the script from step `from` until an error. Returns whether it reached the end.
-    pub(super) fn live(&mut self, from: usize, come: &mut Come) -> bool {
+    pub(super) fn run_script(&mut self, from: usize, progress: &mut Progress) -> bool {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         runtime.block_on(async {
-            for (at, step) in LIFE.iter().enumerate().skip(from) {
-                come.begun = come.begun.max(at + 1);
+            for (at, step) in SCRIPT.iter().enumerate().skip(from) {
+                progress.begun = progress.begun.max(at + 1);
                 match self.step(*step).await {
-                    Ok(true) => come.promised = at + 1,
+                    Ok(true) => progress.promised = at + 1,
                     // This step is durable when a later one is.
                     Ok(false) => {}
                     Err(_) => return false,
@@ -241,7 +241,7 @@ impl Life {
 
     /// Takes one step. Returns whether it is durable now.
     async fn step(&mut self, step: Step) -> Result<bool, std::io::Error> {
-        let next = self.said.next();
+        let next = self.contents.next();
         let taken = match step {
             Step::Vote(term, node) => {
                 self.store.save_vote(&Vote::new(term, node)).await?;
@@ -260,17 +260,18 @@ impl Life {
                 false
             }
             Step::Truncate(after) => {
-                let term = self.said.entries.iter().find(|(index, _)| *index == after).unwrap().1;
+                let term =
+                    self.contents.entries.iter().find(|(index, _)| *index == after).unwrap().1;
                 self.store.truncate_after(Some(log_id(term, 1, after))).await?;
                 true
             }
             Step::Commit(index) => {
-                let term = self.said.entries.iter().find(|(at, _)| *at == index).unwrap().1;
+                let term = self.contents.entries.iter().find(|(at, _)| *at == index).unwrap().1;
                 self.store.save_committed(Some(log_id(term, 1, index))).await?;
                 false
             }
             Step::Snapshot(index) => {
-                let term = self.said.entries.iter().find(|(at, _)| *at == index).unwrap().1;
+                let term = self.contents.entries.iter().find(|(at, _)| *at == index).unwrap().1;
                 let applied = AppliedMeta {
                     last: Some(log_id(term, 1, index)),
                     members: StoredMembership::new(Some(log_id(1, 1, 0)), members()),
@@ -285,12 +286,12 @@ impl Life {
             Step::Purge(index) => {
                 let saved = self.snapshot_store.newest().map_or(0, |stored| stored.index);
                 assert!(index <= saved, "the script purges what a snapshot stands for");
-                let term = self.said.entries.iter().find(|(at, _)| *at == index).unwrap().1;
+                let term = self.contents.entries.iter().find(|(at, _)| *at == index).unwrap().1;
                 self.store.purge(log_id(term, 1, index)).await?;
                 false
             }
         };
-        self.said = self.said.after(step);
+        self.contents = self.contents.after(step);
         Ok(taken)
     }
 

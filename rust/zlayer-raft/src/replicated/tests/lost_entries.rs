@@ -2,11 +2,11 @@
 
 use tokio::time::{Instant, sleep};
 
-use super::rig::{Cluster, LOOK, PATIENCE, hash, stopped};
+use super::rig::{Cluster, PATIENCE, POLL_INTERVAL, hash, stopped};
 use crate::{ControlLog, Role};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_lost_what_it_acknowledged_is_refused_by_name() {
+async fn a_server_that_lost_acknowledged_entries_is_refused_with_a_reason() {
     let mut cluster = Cluster::steady().formed(3).await;
     let token = cluster.token().await;
     cluster.converge().await;
@@ -30,7 +30,7 @@ async fn a_server_that_lost_what_it_acknowledged_is_refused_by_name() {
             break stopped;
         }
         assert!(Instant::now() < deadline, "not refused: {:?}", cluster.healths());
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     };
     let expected = format!("server {victim} has lost entries that it acknowledged");
     assert!(stopped.starts_with(&expected), "{stopped}");
@@ -46,7 +46,7 @@ async fn a_server_that_lost_what_it_acknowledged_is_refused_by_name() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_later_leader_refuses_it_too() {
+async fn a_later_leader_also_refuses_a_server_that_lost_entries() {
     let mut cluster = Cluster::steady().formed(3).await;
     let token = cluster.token().await;
     cluster.converge().await;
@@ -64,14 +64,14 @@ async fn a_later_leader_refuses_it_too() {
     let last = server.health().last_index;
     // The next leader was told what the victim has acknowledged.
     let deadline = Instant::now() + PATIENCE;
-    let told = |cluster: &Cluster| {
+    let has_learned = |cluster: &Cluster| {
         let known = cluster.server(next);
         let known = known.engine_for_test().peer_client.acknowledged.committed();
         known.iter().any(|(id, index)| *id == victim && *index >= last)
     };
-    while !told(&cluster) {
+    while !has_learned(&cluster) {
         assert!(Instant::now() < deadline, "not told: {:?}", cluster.healths());
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     cluster.kill(victim);
     server.transfer_leadership(next).await.unwrap();
@@ -86,7 +86,7 @@ async fn a_later_leader_refuses_it_too() {
         let caught_up = put_back.health().last_index >= last;
         assert!(!caught_up, "it was taken back: {:?}", cluster.healths());
         assert!(Instant::now() < deadline, "not refused: {:?}", cluster.healths());
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     };
     assert!(stopped.starts_with(&expected), "{stopped}");
     cluster.enrol(token, 21).await;
@@ -126,9 +126,9 @@ async fn a_server_keeps_committed_entries_that_its_leader_lacks_and_stops() {
         assert!(Instant::now() < deadline, "the term does not rise: {moved:?}");
     }
 
-    let why = stopped(&cluster.restart(keeper)).await;
-    assert!(why.contains("leads without entries that were committed"), "{why}");
-    assert!(why.contains("`zlayerd raft recover --from-copy` on this one"), "{why}");
+    let reason = stopped(&cluster.restart(keeper)).await;
+    assert!(reason.contains("leads without entries that were committed"), "{reason}");
+    assert!(reason.contains("`zlayerd raft recover --from-copy` on this one"), "{reason}");
     cluster.enrol(token, 51).await;
     for id in cluster.ids() {
         cluster.kill(id);

@@ -7,7 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use zlayer_wal::sim::{Fault, SimFs, Survive};
 
-use super::life::{Come, Life, Said, history};
+use super::life::{LogContents, Progress, ScriptedLog, history};
 use crate::replicated::planted::RaftBug;
 
 /// Ways for unsynced data to survive a power cut.
@@ -22,81 +22,89 @@ const SURVIVALS: [Survive; 5] = [
 /// The result of a check. The error describes what went wrong, for tests that expect a failure.
 type Checked = Result<(), String>;
 
-fn live(fs: &SimFs, bug: Option<RaftBug>, come: &mut Come) -> bool {
-    Life::open(fs, bug).is_ok_and(|mut life| life.live(0, come))
+fn run_script(fs: &SimFs, bug: Option<RaftBug>, progress: &mut Progress) -> bool {
+    ScriptedLog::open(fs, bug).is_ok_and(|mut life| life.run_script(0, progress))
 }
 
 /// Opens the log on a sound disk and checks it. Returns it, and the number of steps that it contains.
 fn reopen(
     fs: &SimFs,
     bug: Option<RaftBug>,
-    said: &[Said],
-    come: Come,
-) -> Result<(Life, usize), String> {
-    let opened = catch_unwind(AssertUnwindSafe(|| Life::open(fs, bug)));
+    contents: &[LogContents],
+    progress: Progress,
+) -> Result<(ScriptedLog, usize), String> {
+    let opened = catch_unwind(AssertUnwindSafe(|| ScriptedLog::open(fs, bug)));
     let life = match opened {
         Ok(Ok(life)) => life,
         Ok(Err(error)) => return Err(format!("refused to open: {error}")),
         Err(_) => return Err("it says what nobody said".into()),
     };
-    let fits = (come.promised..=come.begun).find(|at| said[*at] == life.said);
+    let fits =
+        (progress.promised..=progress.begun).find(|position| contents[*position] == life.contents);
     match fits {
-        Some(found) => Ok((life, found)),
-        None => match said.iter().rposition(|one| *one == life.said) {
-            Some(at) => Err(format!("it is at step {at}: {come:?}")),
-            None => Err(format!("it was never so: {:?}", life.said)),
+        Some(step) => Ok((life, step)),
+        None => match contents.iter().rposition(|candidate| *candidate == life.contents) {
+            Some(position) => Err(format!("it is at step {position}: {progress:?}")),
+            None => Err(format!("it was never so: {:?}", life.contents)),
         },
     }
 }
 
 /// Opens the log, and cuts the power so that all unsynced data is lost. Everything that was served
 /// must still be there, and the script must then run to its end.
-fn live_on(fs: &SimFs, bug: Option<RaftBug>, said: &[Said], come: Come) -> Checked {
-    let (life, found) = reopen(fs, bug, said, come)?;
+fn recover_and_finish(
+    fs: &SimFs,
+    bug: Option<RaftBug>,
+    contents: &[LogContents],
+    progress: Progress,
+) -> Checked {
+    let (life, step) = reopen(fs, bug, contents, progress)?;
     drop(life);
     let fs = fs.after_power_cut(Survive::Nothing);
-    let served = Come { promised: found, begun: found };
-    let (mut life, found) = reopen(&fs, bug, said, served)?;
-    let mut come = Come { promised: found, begun: found };
-    let lived = catch_unwind(AssertUnwindSafe(|| life.live(found, &mut come)));
+    let served = Progress { promised: step, begun: step };
+    let (mut life, step) = reopen(&fs, bug, contents, served)?;
+    let mut progress = Progress { promised: step, begun: step };
+    let lived = catch_unwind(AssertUnwindSafe(|| life.run_script(step, &mut progress)));
     drop(life);
     match lived {
         Ok(true) => {}
         Ok(false) => return Err("a sound disk refused".into()),
         Err(_) => return Err("it could not go on".into()),
     }
-    reopen(&fs.after_power_cut(Survive::Nothing), bug, said, come).map(|_| ())
+    reopen(&fs.after_power_cut(Survive::Nothing), bug, contents, progress).map(|_| ())
 }
 
 fn power_cuts(bug: Option<RaftBug>) -> Checked {
-    let said = history();
+    let contents = history();
     for operation in 0.. {
-        let (fs, mut come) = (SimFs::default(), Come::default());
+        let (fs, mut progress) = (SimFs::default(), Progress::default());
         fs.set_fault(operation, Fault::PowerCut);
-        if live(&fs, bug, &mut come) {
+        if run_script(&fs, bug, &mut progress) {
             return Ok(());
         }
         for survive in SURVIVALS {
-            let at = |why| format!("power cut at {operation}, {survive:?}: {why}");
-            live_on(&fs.after_power_cut(survive), bug, &said, come).map_err(at)?;
+            let at = |reason| format!("power cut at {operation}, {survive:?}: {reason}");
+            recover_and_finish(&fs.after_power_cut(survive), bug, &contents, progress)
+                .map_err(at)?;
         }
-        live_on(&fs.after_kill(), bug, &said, come)
-            .map_err(|why| format!("kill at {operation}: {why}"))?;
+        recover_and_finish(&fs.after_kill(), bug, &contents, progress)
+            .map_err(|reason| format!("kill at {operation}: {reason}"))?;
     }
     Ok(())
 }
 
 fn faults(bug: Option<RaftBug>) -> Checked {
-    let said = history();
+    let contents = history();
     for fault in [Fault::Io, Fault::Full, Fault::Torn] {
         for operation in 0.. {
-            let (fs, mut come) = (SimFs::default(), Come::default());
+            let (fs, mut progress) = (SimFs::default(), Progress::default());
             fs.set_fault(operation, fault);
-            let finished = live(&fs, bug, &mut come);
-            let at = |why| format!("{fault:?} at {operation}: {why}");
-            live_on(&fs.after_kill(), bug, &said, come).map_err(at)?;
+            let finished = run_script(&fs, bug, &mut progress);
+            let at = |reason| format!("{fault:?} at {operation}: {reason}");
+            recover_and_finish(&fs.after_kill(), bug, &contents, progress).map_err(at)?;
             for survive in [Survive::Nothing, Survive::Everything] {
-                live_on(&fs.after_power_cut(survive), bug, &said, come).map_err(at)?;
+                recover_and_finish(&fs.after_power_cut(survive), bug, &contents, progress)
+                    .map_err(at)?;
             }
             if finished && fs.operations() <= operation {
                 break;
@@ -107,7 +115,7 @@ fn faults(bug: Option<RaftBug>) -> Checked {
 }
 
 #[test]
-fn acknowledged_is_recovered_recovered_was_begun_and_no_vote_goes_back() {
+fn a_power_cut_at_any_operation_keeps_acknowledged_entries_and_votes() {
     power_cuts(None).unwrap();
 }
 
@@ -131,7 +139,7 @@ fn planted_bugs_are_found() {
         RaftBug::SnapshotNotSaved,
     ];
     for bug in bugs {
-        let found = power_cuts(Some(bug)).and_then(|()| faults(Some(bug)));
-        assert!(found.is_err(), "nothing noticed {bug:?}");
+        let result = power_cuts(Some(bug)).and_then(|()| faults(Some(bug)));
+        assert!(result.is_err(), "nothing noticed {bug:?}");
     }
 }

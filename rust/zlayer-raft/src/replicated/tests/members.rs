@@ -8,11 +8,11 @@ use tokio::time::{sleep, timeout};
 use zlayer_wal::sim::SimFs;
 
 use super::history::Clients;
-use super::rig::{Cluster, LOOK, PATIENCE, addresses, create_token};
+use super::rig::{Cluster, PATIENCE, POLL_INTERVAL, addresses, create_token};
 use crate::{ControlLog, MembershipError, Replicated};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_becomes_three_five_and_three_again_under_load() {
+async fn a_cluster_grows_from_one_to_five_and_shrinks_to_three_under_load() {
     let mut cluster = Cluster::steady();
     cluster.snapshot_bytes = 64 << 10;
     let mut cluster = cluster.formed(1).await;
@@ -70,7 +70,7 @@ async fn an_id_that_was_removed_does_not_come_back() {
     let server = cluster.server(gone);
     let told = async {
         while !server.health().is_retired {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
     timeout(PATIENCE, told).await.unwrap();
@@ -94,7 +94,7 @@ async fn an_id_that_was_removed_does_not_come_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_lost_its_disk_counts_no_more() {
+async fn a_server_that_lost_its_disk_no_longer_counts_for_the_quorum() {
     let mut cluster = Cluster::of(3).await;
     let token = cluster.token().await;
     for key in 0..10 {
@@ -110,10 +110,10 @@ async fn a_server_that_lost_its_disk_counts_no_more() {
         loop {
             let health = leader.health();
             let peer = health.peers.iter().find(|peer| peer.id == wiped).unwrap();
-            if peer.refused.as_ref().is_some_and(|why| why.contains("lost or replaced")) {
+            if peer.refused.as_ref().is_some_and(|reason| reason.contains("lost or replaced")) {
                 return;
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
     timeout(PATIENCE, seen).await.unwrap();
@@ -137,7 +137,7 @@ async fn a_server_that_lost_its_disk_counts_no_more() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_that_was_left_half_done_is_finished() {
+async fn an_interrupted_membership_change_is_finished() {
     let mut cluster = Cluster::steady().formed(3).await;
     let token = cluster.token().await;
     for id in [4, 5] {
@@ -159,14 +159,14 @@ async fn a_change_that_was_left_half_done_is_finished() {
     raft.append_membership(joint, blank, nothing).await.unwrap();
     let begun = async {
         while !leader.members().is_changing {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
     timeout(PATIENCE, begun).await.unwrap();
     drop(held);
     let done = async {
         while leader.members().is_changing || leader.members().voters.len() != 5 {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
     timeout(PATIENCE, done).await.unwrap();
@@ -175,7 +175,7 @@ async fn a_change_that_was_left_half_done_is_finished() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_makes_no_sense_is_refused_by_name() {
+async fn invalid_membership_changes_are_refused_with_a_reason() {
     let mut cluster = Cluster::steady().formed(3).await;
     cluster.token().await;
     let (leader_id, leader) = cluster.leader().await;
@@ -208,12 +208,12 @@ async fn what_makes_no_sense_is_refused_by_name() {
     // A server that has formed a cluster of its own is refused.
     let alone = cluster.start(8);
     alone.form([(8, addresses(8))].into()).await.unwrap();
-    let elsewhere = add(&leader, 8).await;
-    assert_eq!(elsewhere, Err(MembershipError::Elsewhere { id: 8, voters: [8].into() }));
+    let error = add(&leader, 8).await;
+    assert_eq!(error, Err(MembershipError::Elsewhere { id: 8, voters: [8].into() }));
     let last = async {
         loop {
             match alone.remove(8).await {
-                Err(MembershipError::NoLeader) => sleep(LOOK).await,
+                Err(MembershipError::NoLeader) => sleep(POLL_INTERVAL).await,
                 other => return other,
             }
         }

@@ -10,7 +10,7 @@ use crate::replicated::supervisor::stop_on_panic;
 use crate::{ControlLog, LeaderId, ProposeError, Role};
 
 #[test]
-fn it_needs_no_runtime_and_is_on_its_way_unpolled() {
+fn a_proposal_needs_no_runtime_and_is_submitted_without_polling() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let cluster = runtime.block_on(Cluster::steady().formed(3));
     let (_, leader) = runtime.block_on(cluster.leader());
@@ -28,7 +28,11 @@ fn it_needs_no_runtime_and_is_on_its_way_unpolled() {
                     (0..50).map(|key| leader.propose(redeem(1, thread * 50 + key))).collect();
                 let answers = futures_util::future::join_all(proposals);
                 let answers = block_on(answers);
-                assert!(answers.into_iter().all(|one| matches!(one, Ok(Outcome::Redeemed { .. }))));
+                assert!(
+                    answers
+                        .into_iter()
+                        .all(|answer| matches!(answer, Ok(Outcome::Redeemed { .. })))
+                );
                 block_on(leader.confirm_leader()).unwrap();
                 block_on(leader.read_barrier()).unwrap();
             })
@@ -67,7 +71,7 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn there_are_limits_and_over_them_nothing_is_done() {
+async fn proposals_beyond_the_limits_are_refused_and_change_nothing() {
     let mut cluster = Cluster::empty();
     cluster.limits.proposals_max = 4;
     let cluster = cluster.formed(1).await;
@@ -103,7 +107,7 @@ async fn there_are_limits_and_over_them_nothing_is_done() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_no_quorum_answers_is_unknown_in_time() {
+async fn a_proposal_without_a_quorum_times_out_as_unknown() {
     let cluster = Cluster::of(3).await;
     cluster.token().await;
     let (_, leader) = cluster.leader().await;
@@ -123,18 +127,20 @@ async fn what_no_quorum_answers_is_unknown_in_time() {
     cluster.converge().await;
     // All servers agree on whether the command with the unknown outcome was applied. The refused
     // command was not.
-    let there = |number| {
+    let is_applied = |number| {
         cluster
             .running()
-            .map(|(_, server)| server.state().with_state(|s| s.token(&jti(number)).is_some()))
+            .map(|(_, server)| {
+                server.state().with_state(|state| state.token(&jti(number)).is_some())
+            })
             .collect::<std::collections::BTreeSet<_>>()
     };
-    assert_eq!(there(5).len(), 1);
-    assert_eq!(there(6), [false].into());
+    assert_eq!(is_applied(5).len(), 1);
+    assert_eq!(is_applied(6), [false].into());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_decision_of_an_earlier_leadership_is_void() {
+async fn a_proposal_for_an_earlier_leadership_is_refused() {
     let mut cluster = Cluster::of(1).await;
     let token = cluster.token().await;
     let (_, leader) = cluster.leader().await;
@@ -158,7 +164,7 @@ async fn a_decision_of_an_earlier_leadership_is_void() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_panic_while_applying_ends_one_server_by_name() {
+async fn a_panic_while_applying_stops_only_that_server_with_a_reason() {
     let cluster = Cluster::of(3).await;
     cluster.token().await;
     let (id, leader) = cluster.leader().await;
@@ -175,7 +181,7 @@ async fn a_panic_while_applying_ends_one_server_by_name() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_panic_of_the_supervisor_ends_the_log_by_name() {
+async fn a_panic_of_the_supervisor_stops_the_log() {
     let cluster = Cluster::of(1).await;
     let (_, leader) = cluster.leader().await;
     stop_on_panic(leader.engine_for_test(), async { panic!("a bug") }).await;

@@ -11,18 +11,22 @@ use crate::replicated::types::{Vote, log_id};
 use crate::{ControlLog, PeerRefusal, Replicated};
 
 /// Sends an empty request to a server, with a certificate of node `proved`.
-async fn say(server: &Replicated, proved: u64, envelope: &Envelope) -> Result<(), PeerRefusal> {
+async fn send_empty(
+    server: &Replicated,
+    proved: u64,
+    envelope: &Envelope,
+) -> Result<(), PeerRefusal> {
     let request = envelope.seal(|_| Ok(())).unwrap();
     let answer = server.handle(proved, request).await;
     match envelope::read_answer(&answer, |get| get.raw(get.0.len()).map(drop)) {
         Ok(()) => Ok(()),
         Err(envelope::AnswerError::Refused(refusal)) => Err(refusal),
-        Err(envelope::AnswerError::Unreadable(why)) => panic!("{why}"),
+        Err(envelope::AnswerError::Unreadable(reason)) => panic!("{reason}"),
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn strangers_are_refused_by_name() {
+async fn requests_with_a_wrong_identity_are_refused_with_a_reason() {
     let cluster = Cluster::steady().formed(3).await;
     cluster.token().await;
     cluster.converge().await;
@@ -31,27 +35,27 @@ async fn strangers_are_refused_by_name() {
     let peer_client = &two.engine_for_test().peer_client;
     let store = server.engine_for_test().peer_client.store;
     let right = peer_client.envelope(RequestKind::Hello, 1, store);
-    assert_eq!(say(&server, 2, &right).await, Ok(()));
+    assert_eq!(send_empty(&server, 2, &right).await, Ok(()));
     let cluster_id = Envelope { cluster_id: "zl-other".into(), ..right.clone() };
-    let refusal = say(&server, 2, &cluster_id).await.unwrap_err();
+    let refusal = send_empty(&server, 2, &cluster_id).await.unwrap_err();
     assert_eq!(
         refusal.to_string(),
         "this server belongs to cluster zl-test, the request is for zl-other"
     );
     let target = Envelope { to: 3, ..right.clone() };
     let refused = Err(PeerRefusal::WrongTarget { expected: 1, found: 3 });
-    assert_eq!(say(&server, 2, &target).await, refused);
+    assert_eq!(send_empty(&server, 2, &target).await, refused);
     let refused = Err(PeerRefusal::WrongSender { expected: 3, found: 2 });
-    assert_eq!(say(&server, 3, &right).await, refused);
+    assert_eq!(send_empty(&server, 3, &right).await, refused);
     let disk = Envelope { to_store: 5, ..right.clone() };
-    assert_eq!(say(&server, 2, &disk).await, Err(PeerRefusal::WrongStore { id: 1 }));
+    assert_eq!(send_empty(&server, 2, &disk).await, Err(PeerRefusal::WrongStore { id: 1 }));
     let disk = Envelope { from_store: 5, ..right.clone() };
-    assert_eq!(say(&server, 2, &disk).await, Err(PeerRefusal::WrongStore { id: 2 }));
+    assert_eq!(send_empty(&server, 2, &disk).await, Err(PeerRefusal::WrongStore { id: 2 }));
     // A server that is not a member may send Hello, and nothing else.
     let stranger = Envelope { from: 8, from_store: 8, ..right.clone() };
-    assert_eq!(say(&server, 8, &stranger).await, Ok(()));
+    assert_eq!(send_empty(&server, 8, &stranger).await, Ok(()));
     let reader = Envelope { kind: RequestKind::ReadIndex, ..stranger.clone() };
-    assert_eq!(say(&server, 8, &reader).await, Err(PeerRefusal::NotMember { id: 8 }));
+    assert_eq!(send_empty(&server, 8, &reader).await, Err(PeerRefusal::NotMember { id: 8 }));
     let vote = openraft::raft::VoteRequest::new(Vote::new(99, 8), None);
     let stranger = Envelope { kind: RequestKind::Vote, ..stranger };
     let request = stranger.seal(|put| {
@@ -86,7 +90,7 @@ async fn strangers_are_refused_by_name() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_stops_by_name_at_an_entry_that_it_cannot_read() {
+async fn a_follower_stops_with_a_reason_at_an_entry_that_it_cannot_read() {
     let cluster = Cluster::steady().formed(3).await;
     cluster.token().await;
     let before = cluster.converge().await;
@@ -112,13 +116,16 @@ async fn a_follower_stops_by_name_at_an_entry_that_it_cannot_read() {
     });
     let answer = server.handle(leader, entries.unwrap()).await;
     match envelope::read_answer(&answer, |_| Ok(())) {
-        Err(envelope::AnswerError::Refused(PeerRefusal::Unreadable { why })) => {
-            assert!(why.contains("dream!"), "{why}");
+        Err(envelope::AnswerError::Refused(PeerRefusal::Unreadable { why: reason })) => {
+            assert!(reason.contains("dream!"), "{reason}");
         }
         other => panic!("{other:?}"),
     }
-    let why = stopped(&server).await;
-    assert!(why.contains("dream!") && why.contains(&format!("of server {leader}")), "{why}");
+    let reason = stopped(&server).await;
+    assert!(
+        reason.contains("dream!") && reason.contains(&format!("of server {leader}")),
+        "{reason}"
+    );
     assert_eq!((hash(&server), server.health().log_index), (before, log_index));
     // The other servers continue.
     cluster.write(&create_token(50)).await;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
-use super::rig::{Cluster, LOOK, PATIENCE};
+use super::rig::{Cluster, PATIENCE, POLL_INTERVAL};
 use crate::{ControlLog, MembershipError};
 
 /// How a server is lost.
@@ -19,7 +19,7 @@ enum Fault {
 const FAULTS: [Fault; 2] = [Fault::Dead, Fault::CutOff];
 
 impl Fault {
-    fn befall(self, cluster: &mut Cluster, id: u64) {
+    fn inject(self, cluster: &mut Cluster, id: u64) {
         match self {
             Self::Dead => cluster.kill(id),
             Self::CutOff => cluster.network.isolate(&[id], &cluster.ids()),
@@ -44,7 +44,7 @@ async fn remove(cluster: &Cluster, up: &[u64], id: u64) -> Result<(), Membership
                 MembershipError::NoLeader
                 | MembershipError::NotLeader { .. }
                 | MembershipError::InProgress,
-            ) if Instant::now() < deadline => sleep(LOOK).await,
+            ) if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
             // A leader that removed itself may have lost the leadership before it can answer.
             Err(MembershipError::Unknown { .. }) if leader == id => return Ok(()),
             other => return other,
@@ -61,7 +61,7 @@ async fn await_write(cluster: &Cluster, up: &[u64]) {
             Ok(()) => return,
             Err(error) => assert!(Instant::now() < deadline, "{error}"),
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -76,15 +76,18 @@ async fn of_three_no_live_server_is_removed_while_another_is_lost() {
     let all = cluster.ids();
     for fault in FAULTS {
         for lost in 1..=3 {
-            fault.befall(&mut cluster, lost);
+            fault.inject(&mut cluster, lost);
             let up = without(&all, &[lost]);
             for id in up.clone() {
                 let refused = remove(&cluster, &up, id).await;
                 let voters: BTreeSet<u64> = without(&all, &[id]).into_iter().collect();
                 let silent = BTreeSet::from([lost]);
-                let why = MembershipError::TooFewAnswer { voters, silent };
-                assert_eq!(refused, Err(why.clone()), "remove {id}, {fault:?} {lost}");
-                assert!(why.to_string().contains(&format!("server {lost} does not")), "{why}");
+                let reason = MembershipError::TooFewAnswer { voters, silent };
+                assert_eq!(refused, Err(reason.clone()), "remove {id}, {fault:?} {lost}");
+                assert!(
+                    reason.to_string().contains(&format!("server {lost} does not")),
+                    "{reason}"
+                );
                 await_write(&cluster, &up).await;
                 assert_eq!(cluster.leader_among(&up).await.1.members().voters.len(), 3);
             }
@@ -101,7 +104,7 @@ async fn of_three_the_lost_server_is_removed() {
             let mut cluster = Cluster::of(3).await;
             cluster.token().await;
             let up = without(&cluster.ids(), &[lost]);
-            fault.befall(&mut cluster, lost);
+            fault.inject(&mut cluster, lost);
             assert_eq!(remove(&cluster, &up, lost).await, Ok(()), "{fault:?} {lost}");
             await_write(&cluster, &up).await;
             let voters = cluster.leader_among(&up).await.1.members().voters;
@@ -119,7 +122,7 @@ async fn of_five_each_server_is_removed_while_another_is_lost() {
                 let mut cluster = Cluster::of(5).await;
                 cluster.token().await;
                 let up = without(&cluster.ids(), &[lost]);
-                fault.befall(&mut cluster, lost);
+                fault.inject(&mut cluster, lost);
                 assert_eq!(
                     remove(&cluster, &up, id).await,
                     Ok(()),
@@ -163,7 +166,7 @@ async fn of_five_no_live_server_is_removed_while_two_are_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removal_that_was_insisted_on_is_finished_when_the_lost_server_is_back() {
+async fn a_forced_removal_finishes_when_the_lost_server_is_back() {
     let mut cluster = Cluster::of(3).await;
     cluster.token().await;
     let (id, leader) = cluster.leader().await;
@@ -175,27 +178,27 @@ async fn a_removal_that_was_insisted_on_is_finished_when_the_lost_server_is_back
     let deadline = Instant::now() + PATIENCE;
     while !leader.members().is_changing {
         assert!(Instant::now() < deadline, "the change is not begun");
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     cluster.restart(lost);
     let left = [id, lost];
     let deadline = Instant::now() + PATIENCE;
     while cluster.leader_among(&left).await.1.members().voters != left.into_iter().collect() {
         assert!(Instant::now() < deadline, "{:?}", cluster.healths());
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     await_write(&cluster, &left).await;
     drop(begun);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_two_the_one_that_is_left_says_who_is_missing() {
+async fn the_survivor_of_two_servers_names_the_missing_one() {
     let mut cluster = Cluster::of(2).await;
     cluster.token().await;
     cluster.kill(2);
-    let why = cluster.server(1).why_no_quorum().await;
+    let reason = cluster.server(1).why_no_quorum().await;
     let expected = MembershipError::NoQuorum { voters: [1, 2].into(), silent: [2].into() };
-    assert_eq!(why.as_ref(), Some(&expected));
+    assert_eq!(reason.as_ref(), Some(&expected));
     assert!(expected.to_string().contains("2 of 2 servers"), "{expected}");
     cluster.restart(2);
     cluster.leader().await;

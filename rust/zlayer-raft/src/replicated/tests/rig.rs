@@ -24,7 +24,7 @@ use crate::{
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Time between two checks.
-pub(super) const LOOK: Duration = Duration::from_millis(5);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A disk, and the server that runs on it, if one does.
 #[derive(Default)]
@@ -209,7 +209,7 @@ impl Cluster {
                 }
             }
             assert!(Instant::now() < deadline, "nobody leads: {:?}", self.healths());
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -226,7 +226,7 @@ impl Cluster {
                 Ok(outcome) => return outcome,
                 Err(error) => assert!(Instant::now() < deadline, "{error}"),
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -263,7 +263,7 @@ impl Cluster {
                 }
             }
             assert!(Instant::now() < deadline, "they do not converge: {:?}", self.healths());
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -309,11 +309,11 @@ pub(super) fn hash(server: &Replicated) -> u64 {
 pub(super) async fn stopped(server: &Replicated) -> String {
     let deadline = Instant::now() + PATIENCE;
     loop {
-        if let Some(why) = server.health().stopped {
-            return why;
+        if let Some(reason) = server.health().stopped {
+            return reason;
         }
         assert!(Instant::now() < deadline, "it does not stop");
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

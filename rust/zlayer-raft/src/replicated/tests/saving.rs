@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::gated_fs::SnapshotGate;
-use super::rig::{Cluster, LOOK, PATIENCE, redeem};
+use super::rig::{Cluster, PATIENCE, POLL_INTERVAL, redeem};
 use crate::{ControlLog, ProposeError};
 
 /// Time for which a snapshot is held back. It spans two of the supervisor's purge checks, each of
@@ -43,7 +43,7 @@ async fn commits_and_heartbeats_go_on_while_snapshots_are_saved() {
     gate.open();
     while cluster.healths().values().any(|health| health.snapshots == 0) {
         assert!(Instant::now() < deadline, "not saved: {:?}", cluster.healths());
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     cluster.converge().await;
 }
@@ -96,7 +96,7 @@ const LOG_BYTES_MAX: u64 = 64 << 10;
 const SLACK: u64 = 8 << 10;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_that_can_not_be_saved_is_full_at_its_limit_and_goes_on_when_it_can() {
+async fn a_log_without_snapshots_fills_up_and_recovers_once_they_can_be_saved() {
     let gate = SnapshotGate::default();
     let cluster = small_cluster(&gate, &[1, 2, 3]).await;
     let token = cluster.token().await;
@@ -142,7 +142,7 @@ async fn a_follower_that_can_not_save_is_full_and_catches_up_later() {
     let mut key = 0;
     let refused = |cluster: &Cluster| {
         let mut peers = cluster.healths().into_values().flat_map(|health| health.peers);
-        peers.any(|peer| peer.refused.is_some_and(|why| why.contains("log is full")))
+        peers.any(|peer| peer.refused.is_some_and(|reason| reason.contains("log is full")))
     };
     while !refused(&cluster) {
         assert!(Instant::now() < deadline, "it is not full: {:?}", cluster.healths());

@@ -6,7 +6,7 @@ use tokio::time::{sleep, timeout};
 use zlayer_core::time::UnixMs;
 use zlayer_wal::sim::{Fault, SimFs, Survive};
 
-use super::rig::{Cluster, LOOK, PATIENCE, TestServer, create_token, hash, redeem};
+use super::rig::{Cluster, PATIENCE, POLL_INTERVAL, TestServer, create_token, hash, redeem};
 use crate::{ControlLog, Environment, LogOptions, SingleVoter};
 
 fn single_voter(fs: &SimFs) -> SingleVoter {
@@ -41,7 +41,7 @@ async fn ran_alone(keys: u64) -> (SimFs, u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_ran_alone_grows_to_three_with_all_it_knows() {
+async fn a_single_voter_grows_to_three_servers_and_keeps_its_state() {
     // After snapshots and purges, and without any.
     for keys in [100, 3] {
         let (fs, before) = ran_alone(keys).await;
@@ -92,7 +92,7 @@ async fn taking_over_survives_a_power_cut_at_every_operation() {
         if let Ok(server) = cluster.try_start(1) {
             let settled = async {
                 while server.health().stopped.is_none() && server.confirm_leader().await.is_err() {
-                    sleep(LOOK).await;
+                    sleep(POLL_INTERVAL).await;
                 }
             };
             timeout(PATIENCE, settled).await.unwrap();
@@ -106,7 +106,8 @@ async fn taking_over_survives_a_power_cut_at_every_operation() {
             let mut cluster = Cluster::empty();
             let fs = disk.after_power_cut(survive);
             cluster.servers.insert(1, TestServer { fs, server: None });
-            let server = cluster.try_start(1).unwrap_or_else(|e| panic!("{operation}: {e}"));
+            let server =
+                cluster.try_start(1).unwrap_or_else(|error| panic!("{operation}: {error}"));
             cluster.leader().await;
             server.confirm_leader().await.unwrap();
             assert_eq!(hash(&server), before, "{operation} {survive:?}");

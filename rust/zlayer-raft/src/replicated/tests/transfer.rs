@@ -23,10 +23,10 @@ async fn a_transfer_to_a_server_that_is_down_is_refused_and_the_leader_goes_on()
         if is_killed {
             cluster.kill(to);
         }
-        let asked = tokio::time::timeout(PATIENCE, leader.transfer_leadership(to)).await;
+        let result = tokio::time::timeout(PATIENCE, leader.transfer_leadership(to)).await;
         assert!(
-            matches!(asked, Ok(Err(MembershipError::Unreachable { id, .. })) if id == to),
-            "{asked:?}"
+            matches!(result, Ok(Err(MembershipError::Unreachable { id, .. })) if id == to),
+            "{result:?}"
         );
         leader.propose(create_token(token)).await.unwrap();
         assert_eq!(leader.health().term, term);

@@ -20,7 +20,7 @@ use zlayer_wal::Fs;
 use zlayer_wal::sim::{Fault, SimFs, Survive};
 
 use super::gated_fs::SnapshotGate;
-use super::life::{Come, LIFE, Life, entry, history};
+use super::life::{Progress, SCRIPT, ScriptedLog, entry, history};
 use super::rig::{Cluster, PATIENCE, create_token, hash, redeem};
 use crate::replicated::planted::{PlantedRaftBug, RaftBug};
 use crate::replicated::state_machine::adapter::StateMachine;
@@ -40,12 +40,12 @@ fn run<T>(test: impl Future<Output = T>) -> T {
 }
 
 /// Returns whether a check fails when the bug is planted.
-fn sees(bug: RaftBug, check: fn(Option<RaftBug>)) -> bool {
+fn detects(bug: RaftBug, check: fn(Option<RaftBug>)) -> bool {
     catch_unwind(AssertUnwindSafe(|| check(Some(bug)))).is_err()
 }
 
 /// Appends entries and waits until they are durable.
-async fn append(life: &mut Life, term: u64, range: std::ops::Range<u64>) {
+async fn append(life: &mut ScriptedLog, term: u64, range: std::ops::Range<u64>) {
     let (sender, flushed) = Types::oneshot();
     let entries: Vec<_> = range.map(|index| entry(term, index)).collect();
     life.store.append(entries, IOFlushed::signal(sender)).await.unwrap();
@@ -70,58 +70,58 @@ fn cut_power_after(fs: &SimFs, gate: &SnapshotGate, write: impl Future<Output = 
 
 fn vote_is_durable(bug: Option<RaftBug>) {
     let (fs, gate) = (SimFs::default(), SnapshotGate::for_log());
-    let mut life = Life::open_on(gate.fs(fs.clone()), bug).unwrap();
+    let mut life = ScriptedLog::open_on(gate.fs(fs.clone()), bug).unwrap();
     for term in 1..20 {
         let save = async { life.store.save_vote(&Vote::new(term, 1)).await.unwrap() };
         let disk = cut_power_after(&fs, &gate, save);
-        assert_eq!(Life::open(&disk, None).unwrap().said.vote, Some(Vote::new(term, 1)));
+        assert_eq!(ScriptedLog::open(&disk, None).unwrap().contents.vote, Some(Vote::new(term, 1)));
     }
 }
 
 #[test]
 fn t1_a_vote_is_durable_when_it_is_saved() {
     vote_is_durable(None);
-    assert!(sees(RaftBug::VoteNotAwaited, vote_is_durable));
-    assert!(sees(RaftBug::VoteBehindEntries, vote_is_durable));
+    assert!(detects(RaftBug::VoteNotAwaited, vote_is_durable));
+    assert!(detects(RaftBug::VoteBehindEntries, vote_is_durable));
 }
 
 fn entries_are_durable(bug: Option<RaftBug>) {
     let (fs, gate) = (SimFs::default(), SnapshotGate::for_log());
-    let mut life = Life::open_on(gate.fs(fs.clone()), bug).unwrap();
+    let mut life = ScriptedLog::open_on(gate.fs(fs.clone()), bug).unwrap();
     let mut index = 0;
     // Until there are several segments.
     while fs.list(Path::new("/log")).unwrap().iter().filter(|name| name.contains('-')).count() < 4 {
         let disk = cut_power_after(&fs, &gate, append(&mut life, 1, index..index + 3));
         index += 3;
-        let there = Life::open(&disk, None).unwrap().said.entries.len() as u64;
+        let there = ScriptedLog::open(&disk, None).unwrap().contents.entries.len() as u64;
         assert_eq!(there, index);
     }
 }
 
 #[test]
-fn t2_entries_are_durable_when_it_is_said_also_over_a_new_segment() {
+fn t2_acknowledged_entries_are_durable_across_segments() {
     entries_are_durable(None);
-    assert!(sees(RaftBug::AckBeforeDurable, entries_are_durable));
+    assert!(detects(RaftBug::AckBeforeDurable, entries_are_durable));
 }
 
 /// A waker that records its callback's number on the calling thread. Tasks would show the order in
 /// which they were polled, which may differ.
-struct NoteCall {
+struct RecordingWaker {
     index: u64,
     calls: mpsc::Sender<u64>,
 }
 
-impl Wake for NoteCall {
+impl Wake for RecordingWaker {
     fn wake(self: Arc<Self>) {
         let _ = self.calls.send(self.index);
     }
 }
 
 /// Several appends at once, in the middle of which the disk fails: each callback is called once, in order.
-fn all_are_told_in_order(bug: Option<RaftBug>) {
+fn callbacks_are_called_in_order(bug: Option<RaftBug>) {
     for fault_at in [3, 5, usize::MAX] {
         let fs = SimFs::default();
-        let mut life = Life::open(&fs, bug).unwrap();
+        let mut life = ScriptedLog::open(&fs, bug).unwrap();
         fs.set_fault(fs.operations().saturating_add(fault_at), Fault::Io);
         let (calls, called) = mpsc::channel();
         let mut last_ok = true;
@@ -129,7 +129,7 @@ fn all_are_told_in_order(bug: Option<RaftBug>) {
             let (mut results, mut taken) = (Vec::new(), Vec::new());
             for index in first..first + 4 {
                 let (sender, mut flushed) = Types::oneshot();
-                let waker = Waker::from(Arc::new(NoteCall { index, calls: calls.clone() }));
+                let waker = Waker::from(Arc::new(RecordingWaker { index, calls: calls.clone() }));
                 assert!(flushed.poll_unpin(&mut Context::from_waker(&waker)).is_pending());
                 if run(life.store.append([entry(1, index)], IOFlushed::signal(sender))).is_ok() {
                     taken.push(index);
@@ -153,9 +153,9 @@ fn all_are_told_in_order(bug: Option<RaftBug>) {
 
 #[test]
 fn t3_callbacks_come_once_and_in_order_with_the_error_at_the_end() {
-    all_are_told_in_order(None);
-    assert!(sees(RaftBug::AckLost, all_are_told_in_order));
-    assert!(sees(RaftBug::AckOutOfOrder, all_are_told_in_order));
+    callbacks_are_called_in_order(None);
+    assert!(detects(RaftBug::AckLost, callbacks_are_called_in_order));
+    assert!(detects(RaftBug::AckOutOfOrder, callbacks_are_called_in_order));
 }
 
 fn environment(fs: &SimFs) -> Environment {
@@ -163,7 +163,7 @@ fn environment(fs: &SimFs) -> Environment {
 }
 
 /// Opens the log and the state machine of a server without openraft.
-fn halves(fs: &SimFs, bug: Option<RaftBug>) -> (BuggyLogStore, StateMachine) {
+fn open_log_and_state_machine(fs: &SimFs, bug: Option<RaftBug>) -> (BuggyLogStore, StateMachine) {
     let planted = PlantedRaftBug { bug };
     let loaded = load(&Cluster::empty().options(1), &environment(fs), planted).unwrap();
     let (state_machine, _) = StateMachineCore::new(
@@ -193,11 +193,12 @@ fn snapshot(term: u64, index: u64) -> (SnapshotMeta, SnapshotHandle) {
 
 fn snapshots_are_durable(bug: Option<RaftBug>) {
     let fs = SimFs::default();
-    let (_store, mut state_machine) = halves(&fs, bug);
+    let (_store, mut state_machine) = open_log_and_state_machine(&fs, bug);
     let (meta, handle) = snapshot(1, 7);
     run(state_machine.install_snapshot(&meta, handle)).unwrap();
     let read = |fs: &SimFs| {
-        let (_store, mut state_machine) = halves(&fs.after_power_cut(Survive::Nothing), None);
+        let (_store, mut state_machine) =
+            open_log_and_state_machine(&fs.after_power_cut(Survive::Nothing), None);
         run(state_machine.applied_state()).unwrap()
     };
     let expected = (meta.last_log_id, meta.last_membership.clone());
@@ -209,8 +210,8 @@ fn snapshots_are_durable(bug: Option<RaftBug>) {
 #[test]
 fn t4_a_snapshot_is_durable_when_it_is_installed_or_made() {
     snapshots_are_durable(None);
-    assert!(sees(RaftBug::SnapshotNotSaved, snapshots_are_durable));
-    assert!(sees(RaftBug::SnapshotWithoutMembers, snapshots_are_durable));
+    assert!(detects(RaftBug::SnapshotNotSaved, snapshots_are_durable));
+    assert!(detects(RaftBug::SnapshotWithoutMembers, snapshots_are_durable));
 }
 
 /// Return the names of the snapshots on the disk of a server that has ended, and the index that it has purged to.
@@ -228,7 +229,7 @@ fn snapshots_and_purged(fs: &SimFs) -> (Vec<String>, u64) {
 }
 
 /// A single server makes snapshots and purges; then the newest snapshot is damaged.
-fn the_older_snapshot_stands_in(bug: Option<RaftBug>) {
+fn the_older_snapshot_is_a_fallback(bug: Option<RaftBug>) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
         let mut cluster = Cluster::empty();
@@ -253,7 +254,7 @@ fn the_older_snapshot_stands_in(bug: Option<RaftBug>) {
             let known = loop {
                 match newest(&cluster).filter(|newest| newest.index > seen) {
                     Some(known) if purged(&cluster) >= known.purge_to => break known,
-                    Some(_) => tokio::time::sleep(super::rig::LOOK).await,
+                    Some(_) => tokio::time::sleep(super::rig::POLL_INTERVAL).await,
                     None => {
                         cluster.enrol(token, key).await;
                         key += 1;
@@ -282,15 +283,15 @@ fn the_older_snapshot_stands_in(bug: Option<RaftBug>) {
 }
 
 #[test]
-fn t5_the_snapshot_before_stands_until_the_new_one_does_and_after() {
-    the_older_snapshot_stands_in(None);
-    assert!(sees(RaftBug::PurgeToNewest, the_older_snapshot_stands_in));
+fn t5_the_previous_snapshot_replaces_a_damaged_newest_one() {
+    the_older_snapshot_is_a_fallback(None);
+    assert!(detects(RaftBug::PurgeToNewest, the_older_snapshot_is_a_fallback));
 }
 
 /// Truncates another leader's tail, installs a snapshot in its place, and cuts the power.
 fn starts_after_truncating(bug: Option<RaftBug>) {
     let fs = SimFs::default();
-    let (mut store, mut state_machine) = halves(&fs, bug);
+    let (mut store, mut state_machine) = open_log_and_state_machine(&fs, bug);
     run(async {
         store.save_vote(&Vote::new_committed(1, 1)).await.unwrap();
         let (sender, flushed) = Types::oneshot();
@@ -301,7 +302,8 @@ fn starts_after_truncating(bug: Option<RaftBug>) {
         let (meta, handle) = snapshot(2, 10);
         state_machine.install_snapshot(&meta, handle).await.unwrap();
     });
-    let (mut store, mut state_machine) = halves(&fs.after_power_cut(Survive::Nothing), None);
+    let (mut store, mut state_machine) =
+        open_log_and_state_machine(&fs.after_power_cut(Survive::Nothing), None);
     let helper = async {
         StorageHelper::new(&mut store, &mut state_machine).with_id(1).get_initial_state().await
     };
@@ -311,7 +313,7 @@ fn starts_after_truncating(bug: Option<RaftBug>) {
 #[test]
 fn t6_a_truncation_is_durable_before_a_snapshot_takes_its_place() {
     starts_after_truncating(None);
-    assert!(sees(RaftBug::TruncateNotWritten, starts_after_truncating));
+    assert!(detects(RaftBug::TruncateNotWritten, starts_after_truncating));
 }
 
 /// A committed position that is ahead of the entries, as one in a file of its own may be.
@@ -336,7 +338,7 @@ fn committed_is_not_believed(bug: Option<RaftBug>) {
         assert_eq!(log.committed_here().map(|id| id.index), Some(expected));
     }
     let fs = SimFs::default();
-    let mut life = Life::open(&fs, bug).unwrap();
+    let mut life = ScriptedLog::open(&fs, bug).unwrap();
     let read = run(async {
         append(&mut life, 1, 0..4).await;
         life.store.save_committed(Some(log_id(1, 1, 9))).await.unwrap();
@@ -346,16 +348,16 @@ fn committed_is_not_believed(bug: Option<RaftBug>) {
 }
 
 #[test]
-fn t7_nothing_is_committed_that_is_not_here() {
+fn t7_a_committed_position_beyond_the_log_is_ignored() {
     committed_is_not_believed(None);
-    assert!(sees(RaftBug::CommittedBelieved, committed_is_not_believed));
+    assert!(detects(RaftBug::CommittedBelieved, committed_is_not_believed));
 }
 
-fn an_old_tail_stays_void(bug: Option<RaftBug>) {
+fn a_truncated_tail_stays_truncated(bug: Option<RaftBug>) {
     // Short, so that the old tail is in the same segment; long, so that it is in others.
     for length in [10, 400] {
         let fs = SimFs::default();
-        let mut life = Life::open(&fs, bug).unwrap();
+        let mut life = ScriptedLog::open(&fs, bug).unwrap();
         run(async {
             for at in 0..length / 10 {
                 append(&mut life, 1, at * 10..at * 10 + 10).await;
@@ -364,16 +366,17 @@ fn an_old_tail_stays_void(bug: Option<RaftBug>) {
             append(&mut life, 2, 6..9).await;
         });
         drop(life);
-        let said = Life::open(&fs.after_power_cut(Survive::Nothing), None).unwrap().said;
+        let contents =
+            ScriptedLog::open(&fs.after_power_cut(Survive::Nothing), None).unwrap().contents;
         let expected: Vec<_> = (0..9).map(|index| (index, if index < 6 { 1 } else { 2 })).collect();
-        assert_eq!(said.entries, expected);
+        assert_eq!(contents.entries, expected);
     }
 }
 
 #[test]
-fn t8_an_old_tail_does_not_come_again() {
-    an_old_tail_stays_void(None);
-    assert!(sees(RaftBug::TruncateNotWritten, an_old_tail_stays_void));
+fn t8_a_truncated_tail_does_not_come_back() {
+    a_truncated_tail_stays_truncated(None);
+    assert!(detects(RaftBug::TruncateNotWritten, a_truncated_tail_stays_truncated));
 }
 
 fn reads_are_never_empty(bug: Option<RaftBug>) {
@@ -400,13 +403,13 @@ fn reads_are_never_empty(bug: Option<RaftBug>) {
 }
 
 #[test]
-fn t9_a_read_gives_something_and_leaves_nothing_out() {
+fn t9_a_read_returns_at_least_one_entry_and_skips_none() {
     reads_are_never_empty(None);
-    assert!(sees(RaftBug::LongEntryNotRead, reads_are_never_empty));
+    assert!(detects(RaftBug::LongEntryNotRead, reads_are_never_empty));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn t10_a_failed_sync_is_final_and_said_by_name() {
+async fn t10_a_failed_sync_is_final_and_reported() {
     let mut cluster = Cluster::of(1).await;
     cluster.token().await;
     let (_, server) = cluster.leader().await;
@@ -434,8 +437,8 @@ async fn t10_a_failed_sync_is_final_and_said_by_name() {
 #[test]
 fn t11_names_of_segments_and_snapshots_are_durable() {
     let fs = SimFs::default();
-    let mut come = Come::default();
-    assert!(Life::open(&fs, None).unwrap().live(0, &mut come));
+    let mut progress = Progress::default();
+    assert!(ScriptedLog::open(&fs, None).unwrap().run_script(0, &mut progress));
     let names = |fs: &SimFs| {
         let mut names = fs.list(Path::new("/log")).unwrap();
         names.retain(|name| name.contains('-'));
@@ -450,21 +453,24 @@ fn t11_names_of_segments_and_snapshots_are_durable() {
 }
 
 #[test]
-fn t12_a_short_write_is_written_on() {
+fn t12_a_short_write_is_continued() {
     let clean = SimFs::default();
-    assert!(Life::open(&clean, None).unwrap().live(0, &mut Come::default()));
+    assert!(ScriptedLog::open(&clean, None).unwrap().run_script(0, &mut Progress::default()));
     for operation in 0..clean.operations() {
         let fs = SimFs::default();
         fs.set_fault(operation, Fault::Short);
-        let mut come = Come::default();
-        let lived = Life::open(&fs, None).unwrap().live(0, &mut come);
+        let mut progress = Progress::default();
+        let lived = ScriptedLog::open(&fs, None).unwrap().run_script(0, &mut progress);
         assert!(lived, "a short write at {operation} was an error");
-        assert_eq!(Life::open(&fs.after_kill(), None).unwrap().said, history()[LIFE.len()]);
+        assert_eq!(
+            ScriptedLog::open(&fs.after_kill(), None).unwrap().contents,
+            history()[SCRIPT.len()]
+        );
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn t13_a_full_disk_ends_one_server_and_no_more() {
+async fn t13_a_full_disk_stops_only_that_server() {
     let mut cluster = Cluster::of(3).await;
     let token = cluster.token().await;
     let (full, server) = cluster.leader().await;
@@ -518,9 +524,9 @@ fn t16_a_directory_has_one_owner() {
 }
 
 #[test]
-fn t18_noting_what_is_committed_costs_nothing() {
+fn t18_saving_the_committed_position_needs_no_disk_operation() {
     let fs = SimFs::default();
-    let mut life = Life::open(&fs, None).unwrap();
+    let mut life = ScriptedLog::open(&fs, None).unwrap();
     run(async {
         append(&mut life, 1, 0..100).await;
         let before = fs.operations();
@@ -532,7 +538,7 @@ fn t18_noting_what_is_committed_costs_nothing() {
         append(&mut life, 1, 100..101).await;
     });
     drop(life);
-    let mut life = Life::open(&fs.after_power_cut(Survive::Nothing), None).unwrap();
+    let mut life = ScriptedLog::open(&fs.after_power_cut(Survive::Nothing), None).unwrap();
     assert_eq!(run(life.store.read_committed()).unwrap(), Some(log_id(1, 1, 99)));
 }
 

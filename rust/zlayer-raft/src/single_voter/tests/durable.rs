@@ -31,7 +31,7 @@ async fn a_restart_gives_the_same_state_in_a_new_term() {
 }
 
 /// Returns the commands of the script: a token, and keys that use it up, each command sent twice.
-fn life() -> Vec<Command> {
+fn script() -> Vec<Command> {
     let mut commands = vec![create_token(1, 3)];
     for key in 0..4 {
         commands.extend([redeem(1, key), redeem(1, key)]);
@@ -42,11 +42,11 @@ fn life() -> Vec<Command> {
 
 /// Proposes the commands one after another. Returns the answers up to the first error, and the state's hash before the
 /// first and after each.
-async fn live(rig: &Rig) -> (Vec<Outcome>, Vec<u64>) {
+async fn run_script(rig: &Rig) -> (Vec<Outcome>, Vec<u64>) {
     let mut answers = Vec::new();
     let Ok(log) = rig.open() else { return (answers, Vec::new()) };
     let mut hashes = vec![hash(&log)];
-    for command in life() {
+    for command in script() {
         match log.propose(command).await {
             Ok(outcome) => answers.push(outcome),
             Err(error) => {
@@ -65,13 +65,13 @@ async fn live(rig: &Rig) -> (Vec<Outcome>, Vec<u64>) {
 /// script goes on from there to the same end.
 async fn check(rig: &Rig, answered: usize, hashes: &[u64], at: &str) {
     let log = rig.open().unwrap_or_else(|error| panic!("{at}: {error}"));
-    let found = hashes.iter().position(|one| *one == hash(&log));
-    let found = found.unwrap_or_else(|| panic!("{at}: a state that never was"));
+    let applied = hashes.iter().position(|candidate| *candidate == hash(&log));
+    let applied = applied.unwrap_or_else(|| panic!("{at}: a state that never was"));
     assert!(
-        (answered..=answered + 1).contains(&found),
-        "{at}: {answered} commands answered, {found} there"
+        (answered..=answered + 1).contains(&applied),
+        "{at}: {answered} commands answered, {applied} there"
     );
-    for command in life().split_off(found) {
+    for command in script().split_off(applied) {
         propose(&log, command).await;
     }
     assert_eq!(uses(&log, 1), 3, "{at}");
@@ -84,15 +84,15 @@ async fn check(rig: &Rig, answered: usize, hashes: &[u64], at: &str) {
 }
 
 #[tokio::test]
-async fn what_was_answered_survives_a_power_cut_or_a_fault_at_every_operation() {
+async fn acknowledged_commands_survive_a_power_cut_or_a_fault_at_every_operation() {
     let clean = Rig::new();
-    let (expected, hashes) = live(&clean).await;
-    assert_eq!((expected.len(), hashes.len()), (life().len(), life().len() + 1));
+    let (expected, hashes) = run_script(&clean).await;
+    assert_eq!((expected.len(), hashes.len()), (script().len(), script().len() + 1));
     for fault in [Fault::PowerCut, Fault::Io, Fault::Full, Fault::Torn] {
         for operation in 0..clean.fs.operations() {
             let rig = Rig::new();
             rig.fs.set_fault(operation, fault);
-            let (answers, _) = live(&rig).await;
+            let (answers, _) = run_script(&rig).await;
             assert_eq!(answers, expected[..answers.len()]);
             for survive in [Survive::Nothing, Survive::Everything, Survive::FirstHalfOfLast] {
                 let disk = rig.fs.after_power_cut(survive);

@@ -7,7 +7,7 @@ use super::{Rig, create_token, enrol, propose, redeem, stopped, uses};
 use crate::{ControlLog, OpenError, WalError};
 
 #[tokio::test]
-async fn a_failed_sync_stops_it_by_name_and_for_good() {
+async fn a_failed_sync_stops_the_log_permanently_with_a_reason() {
     let rig = Rig::new();
     let log = rig.open().unwrap();
     propose(&log, create_token(1, 1)).await;
@@ -28,7 +28,7 @@ async fn a_failed_sync_stops_it_by_name_and_for_good() {
 }
 
 #[tokio::test]
-async fn all_that_waits_when_it_fails_is_told() {
+async fn every_pending_proposal_gets_a_result_when_the_log_fails() {
     let rig = Rig::new();
     let log = rig.open().unwrap();
     propose(&log, create_token(1, 100)).await;
@@ -72,7 +72,7 @@ async fn shutdown_finishes_what_was_proposed() {
 }
 
 #[test]
-fn two_at_once_are_refused_by_name() {
+fn a_second_open_is_refused_with_a_reason() {
     let rig = Rig::new();
     let _log = rig.open().unwrap();
     let Err(error) = rig.open() else { panic!("opened twice") };
@@ -81,7 +81,7 @@ fn two_at_once_are_refused_by_name() {
 }
 
 #[tokio::test]
-async fn a_panic_while_applying_is_an_end_by_name() {
+async fn a_panic_while_applying_stops_the_log_with_a_reason() {
     let rig = Rig::new();
     let log = rig.open().unwrap();
     propose(&log, create_token(1, 1)).await;

@@ -12,7 +12,7 @@ use super::{Rig, create_token, enrol, hash, jti, propose, redeem, uses};
 use crate::{ControlLog, ProposeError};
 
 #[tokio::test]
-async fn a_command_is_applied_when_its_answer_comes() {
+async fn a_command_is_applied_before_its_result_arrives() {
     let log = Rig::new().open().unwrap();
     let mut revisions = log.watch();
     assert_eq!(*revisions.borrow_and_update(), 0);
@@ -30,7 +30,7 @@ async fn a_command_is_applied_when_its_answer_comes() {
 }
 
 #[tokio::test]
-async fn a_refusal_says_why_and_wakes_nobody() {
+async fn a_refusal_has_a_reason_and_wakes_no_watcher() {
     let log = Rig::new().open().unwrap();
     propose(&log, create_token(1, 1)).await;
     enrol(&log, 1, 7).await;
@@ -87,7 +87,7 @@ async fn a_clock_that_goes_back_revives_no_token() {
 }
 
 #[tokio::test]
-async fn a_command_that_is_too_long_is_refused_and_nothing_else_is() {
+async fn a_command_that_is_too_long_is_refused_and_the_log_continues() {
     let log = Rig::new().open().unwrap();
     let mut command = create_token(1, 1);
     if let zlayer_core::command::Command::CreateToken { name, .. } = &mut command {
@@ -103,7 +103,7 @@ async fn a_command_that_is_too_long_is_refused_and_nothing_else_is() {
 }
 
 #[tokio::test]
-async fn too_many_at_once_are_turned_away_and_leave_no_trace() {
+async fn proposals_beyond_the_queue_limit_are_refused_and_change_nothing() {
     let mut rig = Rig::new();
     rig.limits.queue_records_max = 4;
     let log = rig.open().unwrap();

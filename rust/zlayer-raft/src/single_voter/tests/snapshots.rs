@@ -27,7 +27,7 @@ async fn enrol_many(log: &SingleVoter, keys: std::ops::Range<u64>) {
 }
 
 #[tokio::test]
-async fn they_bound_the_log_and_hold_the_state() {
+async fn snapshots_bound_the_log_and_hold_the_state() {
     let rig = rig();
     let log = rig.open().unwrap();
     enrol_many(&log, 0..400).await;
@@ -50,7 +50,7 @@ async fn they_bound_the_log_and_hold_the_state() {
 }
 
 #[tokio::test]
-async fn a_damaged_one_is_stood_in_for() {
+async fn a_damaged_snapshot_falls_back_to_the_previous_one() {
     let rig = rig();
     let log = rig.open().unwrap();
     enrol_many(&log, 0..200).await;
@@ -63,7 +63,7 @@ async fn a_damaged_one_is_stood_in_for() {
 }
 
 #[tokio::test]
-async fn one_that_fails_is_tried_later_and_stops_nothing() {
+async fn a_failed_snapshot_is_retried_and_does_not_stop_the_log() {
     // With one large segment, every file that is created is a snapshot.
     let mut rig = rig();
     rig.limits.segment_bytes = 8 << 20;
@@ -99,7 +99,7 @@ async fn one_that_fails_is_tried_later_and_stops_nothing() {
 }
 
 #[tokio::test]
-async fn transitions_come_through_snapshot_and_replay_alike() {
+async fn transitions_survive_both_snapshots_and_replay() {
     use zlayer_core::command::{Command, Transition};
     let rig = rig();
     let log = rig.open().unwrap();
