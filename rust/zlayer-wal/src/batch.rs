@@ -18,7 +18,7 @@ pub(crate) const BATCH_HEAD: usize = 32;
 /// Alignment of batches, in bytes.
 const ALIGN: usize = 8;
 
-/// First bytes of a batch. None is zero, so they differ from an unwritten block.
+/// First bytes of a batch. No byte is zero, so they differ from an unwritten block.
 pub(crate) const MAGIC: [u8; 4] = *b"ZLB1";
 
 /// The values that connect a batch to the previous one.

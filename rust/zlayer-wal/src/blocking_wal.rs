@@ -1,4 +1,5 @@
-//! The open log for callers that wait anyway. They write and sync it themselves, which saves two thread switches.
+//! The open log for callers that block anyway. They write and sync the log themselves, which saves
+//! two thread switches.
 //!
 //! One caller at a time takes the writer and commits all queued records. The others wait, and share the next sync.
 

@@ -52,7 +52,7 @@ pub(crate) fn recover(
     };
     let mut sealed = VecDeque::new();
     for segment in &older[..start] {
-        // A snapshot covers these; the next purge removes them.
+        // A snapshot covers these segments; the next purge removes them.
         let path = segment.path(&files);
         sealed
             .push_back((*segment, files.fs.len(&path).map_err(WalError::io_at("measure", &path))?));

@@ -60,7 +60,7 @@ pub(super) struct Disk {
 }
 
 impl Change {
-    /// Returns the number of bytes that it writes.
+    /// Returns the number of bytes that the change writes.
     pub(super) fn bytes(&self) -> usize {
         match self {
             Self::Write { bytes, .. } => bytes.len(),

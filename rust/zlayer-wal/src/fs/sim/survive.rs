@@ -5,9 +5,9 @@ use super::disk::Inode;
 /// Unsynced changes that survive a power cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Survive {
-    /// None of them.
+    /// No unsynced change survives.
     Nothing,
-    /// All of them.
+    /// All unsynced changes survive.
     Everything,
     /// All but the latter half of the last write.
     FirstHalfOfLast,
