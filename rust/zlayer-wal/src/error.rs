@@ -127,8 +127,8 @@ impl WalError {
         if let Self::NotWritten(error) = self { *error } else { self }
     }
 
-    pub(crate) fn corrupt(file: &Path, offset: usize, why: impl Into<String>) -> Self {
-        Self::Corrupt { file: file.to_owned(), offset: offset as u64, why: why.into() }
+    pub(crate) fn corrupt(file: &Path, offset: usize, reason: impl Into<String>) -> Self {
+        Self::Corrupt { file: file.to_owned(), offset: offset as u64, why: reason.into() }
     }
 
     pub(crate) fn panicked(panic: &(dyn Any + Send)) -> Self {
@@ -136,8 +136,8 @@ impl WalError {
         Self::Panicked(text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_default())
     }
 
-    pub(crate) fn missing(dir: &Path, why: impl Into<String>) -> Self {
-        Self::Missing { dir: dir.to_owned(), why: why.into() }
+    pub(crate) fn missing(dir: &Path, reason: impl Into<String>) -> Self {
+        Self::Missing { dir: dir.to_owned(), why: reason.into() }
     }
 }
 

@@ -86,7 +86,8 @@ impl Latency {
 
     /// Returns a percentile in microseconds; 0 if the histogram is empty.
     pub fn quantile_us(&self, percent: u64) -> u64 {
-        let counts: Vec<u64> = self.buckets.iter().map(|n| n.load(Ordering::Relaxed)).collect();
+        let counts: Vec<u64> =
+            self.buckets.iter().map(|bucket| bucket.load(Ordering::Relaxed)).collect();
         let total: u64 = counts.iter().sum();
         let rank = (total * percent).div_ceil(100);
         let mut seen = 0;

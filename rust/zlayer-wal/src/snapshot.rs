@@ -242,18 +242,18 @@ impl Snapshots {
     /// [`WalError::Io`] are returned without trying an older snapshot.
     pub fn newest(&self) -> Result<Option<Snapshot>, WalError> {
         let mut damaged = Vec::new();
-        let mut first = None;
+        let mut first_error = None;
         for index in self.indexes()? {
             match self.read(&self.path(index), index) {
                 Ok(body) => return Ok(Some(Snapshot { index, body, damaged })),
                 Err(error @ WalError::Corrupt { .. }) => {
                     damaged.push(error.to_string());
-                    first.get_or_insert(error);
+                    first_error.get_or_insert(error);
                 }
                 Err(error) => return Err(error),
             }
         }
-        first.map_or(Ok(None), Err)
+        first_error.map_or(Ok(None), Err)
     }
 
     /// Reads the snapshot with this index.

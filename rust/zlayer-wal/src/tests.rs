@@ -29,6 +29,6 @@ const SMALL: WalLimits = WalLimits {
 fn record(index: u64) -> Vec<u8> {
     let length = (index * 37 % 191) as usize;
     let mut record = format!("record {index}:").into_bytes();
-    record.extend((0..length).map(|at| (at as u64 * index) as u8));
+    record.extend((0..length).map(|position| (position as u64 * index) as u8));
     record
 }

@@ -43,8 +43,8 @@ fn one_last_batch(shift: usize, records: &[&[u8]]) -> (SimFs, PathBuf, usize) {
     let before = vec![7; shift + 512 - 36];
     writer.commit([before.as_slice()].into_iter()).unwrap();
     writer.commit(records.iter().copied()).unwrap();
-    let at = 4096 + 512 + shift;
-    (fs, PathBuf::from("/log/0000000001-00000000000000000001.wal"), at)
+    let batch_offset = 4096 + 512 + shift;
+    (fs, PathBuf::from("/log/0000000001-00000000000000000001.wal"), batch_offset)
 }
 
 /// Opens the log of [`one_last_batch`]. Returns the number of records.
@@ -70,31 +70,34 @@ fn damage_to_any_byte_of_the_last_batch_is_detected() {
         &[b"one", b"", b"three"],
         &[&long, b"last"],
     ];
-    for (records, shift) in
-        batches.iter().flat_map(|records| [0, 8, 488, 496, 504].map(|at| (records, at)))
+    for (records, shift) in batches
+        .iter()
+        .flat_map(|records| [0, 8, 488, 496, 504].map(|batch_offset| (records, batch_offset)))
     {
-        let (fs, path, at) = one_last_batch(shift, records);
+        let (fs, path, batch_offset) = one_last_batch(shift, records);
         assert_eq!(count_records(&fs).unwrap(), 1 + records.len() as u64);
         let bytes = fs.read(&path).unwrap();
-        let end = at + 32 + records.iter().map(|record| 4 + record.len()).sum::<usize>();
+        let end = batch_offset + 32 + records.iter().map(|record| 4 + record.len()).sum::<usize>();
         // Where a sector of the batch has only zeros, a damaged batch looks like a torn one.
-        let zeros = (at..end).any(|byte| {
+        let zeros = (batch_offset..end).any(|byte| {
             let sector = byte / 512 * 512;
-            bytes[sector.max(at)..(sector + 512).min(bytes.len())].iter().all(|byte| *byte == 0)
+            bytes[sector.max(batch_offset)..(sector + 512).min(bytes.len())]
+                .iter()
+                .all(|byte| *byte == 0)
         });
         for (offset, flip) in
-            (at..end).flat_map(|offset| [1, 0x80, 0x5a, 0xff].map(|flip| (offset, flip)))
+            (batch_offset..end).flat_map(|offset| [1, 0x80, 0x5a, 0xff].map(|flip| (offset, flip)))
         {
             let fs = fs.copy();
             overwrite(&fs, &path, offset, &[bytes[offset] ^ flip]);
             match count_records(&fs) {
-                Err(WalError::Corrupt { file, offset: reported, why }) => {
-                    assert_eq!((file, reported), (path.clone(), at as u64));
-                    assert!(why.contains("last batch is damaged"), "{why}");
+                Err(WalError::Corrupt { file, offset: reported, why: reason }) => {
+                    assert_eq!((file, reported), (path.clone(), batch_offset as u64));
+                    assert!(reason.contains("last batch is damaged"), "{reason}");
                 }
                 Err(error) => panic!("damage at {offset}: {error}"),
                 Ok(count) => {
-                    assert!(zeros, "{flip:#x} at {} of {records:?} was cut", offset - at);
+                    assert!(zeros, "{flip:#x} at {} of {records:?} was cut", offset - batch_offset);
                     assert_eq!(count, 1);
                 }
             }
@@ -106,16 +109,16 @@ fn damage_to_any_byte_of_the_last_batch_is_detected() {
 fn a_batch_with_missing_sectors_is_a_torn_tail() {
     let long = [b'x'; 900];
     for shift in [0, 8, 488, 496, 504] {
-        let (fs, path, at) = one_last_batch(shift, &[&long, b"and", &long]);
+        let (fs, path, batch_offset) = one_last_batch(shift, &[&long, b"and", &long]);
         let bytes = fs.read(&path).unwrap();
-        let end = at + 32 + 3 * 4 + 1_803;
-        let sectors: Vec<_> = (at / 512..=(end - 1) / 512).collect();
+        let end = batch_offset + 32 + 3 * 4 + 1_803;
+        let sectors: Vec<_> = (batch_offset / 512..=(end - 1) / 512).collect();
         for missing in 1_u32..1 << sectors.len() {
             let fs = fs.copy();
             for (bit, sector) in
                 sectors.iter().enumerate().filter(|(bit, _)| missing & 1 << bit != 0)
             {
-                let start = (sector * 512).max(at);
+                let start = (sector * 512).max(batch_offset);
                 overwrite(
                     &fs,
                     &path,
@@ -133,11 +136,11 @@ fn a_batch_with_missing_sectors_is_a_torn_tail() {
 fn a_file_that_ends_within_a_batch_has_a_torn_tail() {
     let long = [b'x'; 900];
     for shift in [0, 8, 488, 496, 504] {
-        let (fs, path, at) = one_last_batch(shift, &[&long, b"and", b"", &long]);
+        let (fs, path, batch_offset) = one_last_batch(shift, &[&long, b"and", b"", &long]);
         for length in 1..32 + 4 * 4 + 1_803 {
             let fs = fs.copy();
             let mut file = fs.open(&path).unwrap();
-            file.cut((at + length) as u64).unwrap();
+            file.cut((batch_offset + length) as u64).unwrap();
             file.sync_data().unwrap();
             drop(file);
             assert_eq!(count_records(&fs).unwrap(), 1, "{length} bytes, shift {shift}");
@@ -149,8 +152,10 @@ fn a_file_that_ends_within_a_batch_has_a_torn_tail() {
 fn segments(fs: &SimFs, count: usize) -> PathBuf {
     let dir = PathBuf::from("/log");
     let names = fs.list(&dir).unwrap();
-    let found = names.iter().filter(|name| Path::new(name).extension().is_some_and(|e| e == "wal"));
-    assert_eq!(found.count(), count);
+    let segments = names
+        .iter()
+        .filter(|name| Path::new(name).extension().is_some_and(|extension| extension == "wal"));
+    assert_eq!(segments.count(), count);
     dir
 }
 
@@ -162,8 +167,8 @@ fn open_error(fs: &SimFs) -> WalError {
 fn damage_to_any_byte_before_the_last_batch_is_detected() {
     let (fs, path) = three_batches();
     let bytes = fs.read(&path).unwrap();
-    let magics = bytes.windows(4).enumerate().filter(|(_, four)| four == b"ZLB1");
-    let starts: Vec<usize> = magics.map(|(at, _)| at).collect();
+    let magics = bytes.windows(4).enumerate().filter(|(_, window)| window == b"ZLB1");
+    let starts: Vec<usize> = magics.map(|(position, _)| position).collect();
     assert_eq!(starts.len(), 3);
     for offset in 0..starts[2] {
         let fs = fs.copy();
@@ -201,14 +206,16 @@ fn a_later_segment_proves_that_an_invalid_batch_is_damage() {
     drop(log);
     let dir = segments(&fs, 2);
     let mut names = fs.list(&dir).unwrap();
-    names.retain(|name| Path::new(name).extension().is_some_and(|e| e == "wal"));
+    names.retain(|name| Path::new(name).extension().is_some_and(|extension| extension == "wal"));
     let first = dir.join(names.iter().min().unwrap());
     let bytes = fs.read(&first).unwrap();
-    let last = bytes.windows(4).rposition(|four| four == b"ZLB1").unwrap();
+    let last = bytes.windows(4).rposition(|window| window == b"ZLB1").unwrap();
     fs.damage(&first, last + 40);
-    let WalError::Corrupt { file, offset, why } = open_error(&fs) else { panic!("another error") };
-    assert_eq!((file, offset), (first, last as u64), "{why}");
-    assert!(why.contains("next segment"), "{why}");
+    let WalError::Corrupt { file, offset, why: reason } = open_error(&fs) else {
+        panic!("another error")
+    };
+    assert_eq!((file, offset), (first, last as u64), "{reason}");
+    assert!(reason.contains("next segment"), "{reason}");
     // The next segment's link detects the damage even without the search for later batches.
     assert!(OpenLog::open(&fs, Some(WalBug::DamageCut)).is_err());
 }
@@ -231,7 +238,7 @@ fn missing_segments_are_detected() {
     drop(log);
     let dir = PathBuf::from("/log");
     let mut names = fs.list(&dir).unwrap();
-    names.retain(|name| Path::new(name).extension().is_some_and(|e| e == "wal"));
+    names.retain(|name| Path::new(name).extension().is_some_and(|extension| extension == "wal"));
     names.sort();
     assert!(names.len() >= 4, "{names:?}");
     for name in &names {
@@ -257,16 +264,18 @@ fn missing_snapshots_or_a_missing_log_are_detected() {
     drop(log);
     let dir = PathBuf::from("/log");
     let names = fs.list(&dir).unwrap();
-    let is = |ending: &str, name: &str| Path::new(name).extension().is_some_and(|e| e == ending);
+    let has_extension = |ending: &str, name: &str| {
+        Path::new(name).extension().is_some_and(|extension| extension == ending)
+    };
 
     let without_log = fs.copy();
-    for name in names.iter().filter(|name| is("wal", name)) {
+    for name in names.iter().filter(|name| has_extension("wal", name)) {
         without_log.remove(&dir.join(name)).unwrap();
     }
     assert!(matches!(open_error(&without_log), WalError::Missing { .. }));
 
     let without_snapshots = fs.copy();
-    for name in names.iter().filter(|name| is("snap", name)) {
+    for name in names.iter().filter(|name| has_extension("snap", name)) {
         without_snapshots.remove(&dir.join(name)).unwrap();
     }
     assert!(matches!(open_error(&without_snapshots), WalError::Missing { .. }));
@@ -280,7 +289,7 @@ fn recovery_falls_back_to_the_older_snapshot() {
     drop(log);
     let dir = PathBuf::from("/log");
     let mut names = fs.list(&dir).unwrap();
-    names.retain(|name| Path::new(name).extension().is_some_and(|e| e == "snap"));
+    names.retain(|name| Path::new(name).extension().is_some_and(|extension| extension == "snap"));
     names.sort();
     assert_eq!(names.len(), 2);
     for offset in [0, 50, 4090, 4096, 4100, 4108] {
@@ -311,7 +320,9 @@ fn a_damaged_snapshot_does_not_count_towards_retention() {
     drop(log);
     let snapshots = || {
         let mut names = fs.list(Path::new("/log")).unwrap();
-        names.retain(|name| Path::new(name).extension().is_some_and(|e| e == "snap"));
+        names.retain(|name| {
+            Path::new(name).extension().is_some_and(|extension| extension == "snap")
+        });
         names.sort();
         names
     };
@@ -337,7 +348,10 @@ fn a_failed_segment_removal_is_retried_by_the_next_purge() {
     }
     let wals = |fs: &SimFs| {
         let names = fs.list(Path::new("/log")).unwrap();
-        names.iter().filter(|name| Path::new(name).extension().is_some_and(|e| e == "wal")).count()
+        names
+            .iter()
+            .filter(|name| Path::new(name).extension().is_some_and(|extension| extension == "wal"))
+            .count()
     };
     let before = wals(&fs);
     fs.set_fault(fs.operations(), crate::fs::sim::Fault::Io);
@@ -398,8 +412,8 @@ fn a_misplaced_copy_of_an_older_batch_is_detected() {
     let starts: Vec<usize> = bytes
         .windows(4)
         .enumerate()
-        .filter(|(_, four)| four == b"ZLB1")
-        .map(|(at, _)| at)
+        .filter(|(_, window)| window == b"ZLB1")
+        .map(|(position, _)| position)
         .collect();
     let first = bytes[starts[0]..starts[1]].to_vec();
     let mut file = fs.open(&path).unwrap();

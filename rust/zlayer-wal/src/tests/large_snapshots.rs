@@ -14,7 +14,7 @@ use crate::tests::owner;
 const BYTES: usize = 3 * CHUNK_BYTES + 1234;
 
 fn body(seed: usize) -> Vec<u8> {
-    (0..BYTES).map(|at| (at * 7 + at / 251 + seed) as u8).collect()
+    (0..BYTES).map(|position| (position * 7 + position / 251 + seed) as u8).collect()
 }
 
 fn open(fs: &SimFs) -> (LogDir, Snapshots) {
@@ -38,7 +38,9 @@ fn a_large_snapshot_is_synced_in_chunks_and_read_back() {
         Ok(())
     };
     let saved = snapshots
-        .save_with(7, &pace, |to| body(1).chunks(1000).try_for_each(|part| to.write_all(part)))
+        .save_with(7, &pace, |writer| {
+            body(1).chunks(1000).try_for_each(|part| writer.write_all(part))
+        })
         .unwrap();
     assert_eq!((saved.bytes, chunks.get()), (BYTES as u64, 3));
     drop(dir);
@@ -53,7 +55,7 @@ fn a_failed_snapshot_keeps_the_older_one_and_leaves_no_temporary_file() {
     let (_dir, snapshots) = open(&fs);
     snapshots.save(7, &body(1)).unwrap();
     let give_up = |_| Err(io::Error::other("enough"));
-    let error = snapshots.save_with(9, &give_up, |to| to.write_all(&body(2))).unwrap_err();
+    let error = snapshots.save_with(9, &give_up, |writer| writer.write_all(&body(2))).unwrap_err();
     assert!(error.to_string().ends_with("enough"), "{error}");
     let failing = |_: &mut dyn io::Write| Err(io::Error::other("no such state"));
     let error = snapshots.save_with(9, &|_| Ok(()), failing).unwrap_err();

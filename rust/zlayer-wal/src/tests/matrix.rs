@@ -113,7 +113,7 @@ fn faults(bug: Option<WalBug>) -> Checked {
 }
 
 #[test]
-fn acknowledged_is_recovered_and_recovered_was_submitted() {
+fn a_power_cut_keeps_all_acknowledged_records_and_invents_none() {
     power_cuts(None).unwrap();
 }
 
@@ -148,7 +148,7 @@ fn planted_bugs_are_found() {
         WalBug::TailNotCut,
     ];
     for bug in bugs {
-        let found = power_cuts(Some(bug)).and_then(|()| faults(Some(bug)));
-        assert!(found.is_err(), "nothing noticed {bug:?}");
+        let result = power_cuts(Some(bug)).and_then(|()| faults(Some(bug)));
+        assert!(result.is_err(), "nothing noticed {bug:?}");
     }
 }

@@ -129,9 +129,10 @@ impl Disk {
         if self.is_down {
             return Err(io::Error::other("the power is off"));
         }
-        let at = self.operations;
+        let operation = self.operations;
         self.operations += 1;
-        let fault = self.fault.filter(|(when, _)| *when == at).map(|(_, fault)| fault);
+        let fault =
+            self.fault.filter(|(scheduled, _)| *scheduled == operation).map(|(_, fault)| fault);
         match fault {
             Some(Fault::PowerCut) => {
                 self.is_down = true;
