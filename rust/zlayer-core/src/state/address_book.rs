@@ -60,7 +60,8 @@ mod tests {
 
     #[test]
     fn reuses_a_number_only_after_all_others_and_returns_none_when_full() {
-        let (mut book, mut used) = (AddressBook::default(), BTreeSet::new());
+        let mut book = AddressBook::default();
+        let mut used = BTreeSet::new();
         let first = book.take(&mut BTreeSet::new());
         let all: Vec<_> = std::iter::from_fn(|| book.take(&mut used)).collect();
         assert_eq!((all.len(), all.last().copied()), (256 * 254, first));

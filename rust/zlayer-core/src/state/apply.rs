@@ -133,7 +133,8 @@ impl State {
             Command::Transact { conditions, writes } => self.transact(conditions, writes),
             Command::Batch { .. } => Err(rules::invalid("command", "a batch can't be nested")),
             Command::AcquireLock { name, holder, owner, ttl_ms, queue } => {
-                let (holder, owner) = (holder.clone(), owner.clone());
+                let holder = holder.clone();
+                let owner = owner.clone();
                 let wanted = LockWaiter { holder, owner, ttl_ms: *ttl_ms, fence: 0 };
                 self.acquire_lock(name, wanted, *queue)
             }

@@ -190,7 +190,8 @@ impl EventLog {
         fn texts(event: &mut EventRecord) -> [&mut String; 4] {
             [&mut event.node_name, &mut event.service, &mut event.detail, &mut event.actor]
         }
-        let (mut buffer, mut stripped) = (String::new(), Vec::new());
+        let mut buffer = String::new();
+        let mut stripped = Vec::new();
         for event in self.rings.iter_mut().flat_map(|ring| ring.events.drain(..)) {
             let mut event = Arc::unwrap_or_clone(event);
             let ranges = texts(&mut event).map(|text| {

@@ -60,7 +60,8 @@ impl State {
     }
 
     pub(super) fn note_incident(&mut self, node_id: NodeId, incident: &Incident) -> Outcome {
-        let (kind, detail) = (incident.kind(), incident.detail());
+        let kind = incident.kind();
+        let detail = incident.detail();
         let last = self.incidents().filter(|event| event.node_id == node_id).last();
         let is_repeated = last.is_some_and(|last| last.kind == kind && last.detail == detail);
         if !is_repeated && self.nodes.contains_key(&node_id) {
@@ -103,7 +104,8 @@ impl State {
         service: &str,
         detail: &str,
     ) {
-        let (event, names_secret) = (self.new_event(kind, 0, detail), self.feature_level >= 6);
+        let event = self.new_event(kind, 0, detail);
+        let names_secret = self.feature_level >= 6;
         self.push_event(EventRecord { service: service.to_owned(), names_secret, ..event });
     }
 

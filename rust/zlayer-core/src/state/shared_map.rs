@@ -210,14 +210,16 @@ mod tests {
     proptest! {
         #[test]
         fn behaves_like_a_btree_map(steps in prop::collection::vec((0..2_000_u32, 0..5_u8), 1..4_000)) {
-            let (mut map, mut model) = (SharedMap::default(), BTreeMap::new());
+            let mut map = SharedMap::default();
+            let mut model = BTreeMap::new();
             let mut copies = Vec::new();
             for (index, (key, step)) in steps.into_iter().enumerate() {
                 match step {
                     0..=2 => prop_assert_eq!(map.insert(key, index), model.insert(key, index)),
                     3 => prop_assert_eq!(map.remove(&key), model.remove(&key)),
                     _ => {
-                        let (actual, expected) = (map.get_mut(&key), model.get_mut(&key));
+                        let actual = map.get_mut(&key);
+                        let expected = model.get_mut(&key);
                         prop_assert_eq!(actual.is_some(), expected.is_some());
                         if let (Some(actual), Some(expected)) = (actual, expected) {
                             (*actual, *expected) = (index, index);

@@ -236,7 +236,8 @@ impl State {
     /// saved.
     #[must_use]
     pub fn copy_to_save(&self) -> Self {
-        let (index, revisions) = (self.applied_index, self.assignments.revisions());
+        let index = self.applied_index;
+        let revisions = self.assignments.revisions();
         let assignments = AssignmentIndex::restored(index, revisions, &BTreeMap::new());
         Self { assignments, ..self.clone() }
     }
@@ -433,9 +434,11 @@ fn index_services(
     records: Vec<ServiceRecord>,
     next_id: ServiceId,
 ) -> Result<Services, StateSnapshotError> {
-    let (mut services, mut ids) = (BTreeMap::new(), BTreeMap::new());
+    let mut services = BTreeMap::new();
+    let mut ids = BTreeMap::new();
     for service in records {
-        let (id, name) = (service.id, service.name.clone());
+        let id = service.id;
+        let name = service.name.clone();
         let is_new = ids.insert(name.clone(), id).is_none();
         if id >= next_id || !is_new || services.insert(id, Arc::new(service)).is_some() {
             return Err(StateSnapshotError::Service(id, rules::cut(&name, 64).to_owned()));
@@ -484,7 +487,8 @@ fn index_keys(snapshot: &StateSnapshot) -> Result<KeyIndex, StateSnapshotError> 
         }
     }
     for remembered in &snapshot.keys_remembered {
-        let (hash, node_id) = (&remembered.key_hash, remembered.node_id);
+        let hash = &remembered.key_hash;
+        let node_id = remembered.node_id;
         let key = key_index::parse(hash).ok_or_else(|| key_error(hash, node_id))?;
         index.release(key, node_id, remembered.until_ms);
         count += 1;

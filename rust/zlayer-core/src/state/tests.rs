@@ -174,7 +174,8 @@ fn first_certificate(key: u64) -> CertificateRecord {
 }
 
 fn redeem_with(token: u64, labels: Labels, certificate: CertificateRecord) -> Command {
-    let (name, profile) = (String::new(), Profile::default());
+    let name = String::new();
+    let profile = Profile::default();
     Command::Redeem { jti: jti(token), name, labels, profile, certificate }
 }
 

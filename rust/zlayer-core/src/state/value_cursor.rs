@@ -88,7 +88,9 @@ impl ValueCursor {
     fn begin_listing(&mut self, state: &State) {
         let records = state.values.records.clone();
         self.listing = Some(Listing { records, from: self.prefix.clone() });
-        (self.revision, self.mark, self.reset) = (state.applied_index(), EMPTY_MARK, true);
+        self.revision = state.applied_index();
+        self.mark = EMPTY_MARK;
+        self.reset = true;
     }
 
     /// Return the prefix of the watched keys.
@@ -122,7 +124,8 @@ impl ValueCursor {
     /// Take the next part, of at most [`STREAM_PART_BYTES`]. If nothing has changed, it carries
     /// only the position.
     pub fn take_part(&mut self) -> ValuesNews {
-        let (mut changes, mut bytes) = (Vec::new(), 0);
+        let mut changes = Vec::new();
+        let mut bytes = 0;
         let mut fits = |change: &ValueChange| {
             bytes += message_bytes(change);
             bytes <= STREAM_PART_BYTES

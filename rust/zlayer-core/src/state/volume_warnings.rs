@@ -134,7 +134,8 @@ impl State {
         else {
             return Vec::new();
         };
-        let (mut changes, mut left_over) = (Changes::new(), Vec::new());
+        let mut changes = Changes::new();
+        let mut left_over = Vec::new();
         for member in after.members(app) {
             let member_name = local_name(&member.name);
             if release.part(member_name).is_some() {
@@ -172,7 +173,8 @@ impl State {
             }
         }
 
-        let (mut warnings, mut sources) = (Vec::new(), Vec::<Source<'_>>::new());
+        let mut warnings = Vec::new();
+        let mut sources = Vec::<Source<'_>>::new();
         for old in old_mounts() {
             let is_kept =
                 |new: &&Mount<'_>| new.is_of_same_service(&old) && new.is_same_volume(&old);
@@ -267,7 +269,8 @@ impl State {
             }
         }
         candidates.sort_unstable();
-        let (mut successors, mut taken) = (BTreeMap::new(), BTreeSet::new());
+        let mut successors = BTreeMap::new();
+        let mut taken = BTreeSet::new();
         for (_, _, source, target) in candidates {
             if !successors.contains_key(&source) && taken.insert(target) {
                 successors.insert(source, target);
@@ -281,7 +284,8 @@ impl State {
         source: &Source<'_>,
         target: Option<&Mount<'_>>,
     ) -> Vec<VolumeWarning> {
-        let (mut warnings, mut unreplaced) = (Vec::new(), Vec::new());
+        let mut warnings = Vec::new();
+        let mut unreplaced = Vec::new();
         for &slot in &source.slots {
             match target.and_then(|target| Some((target, source.target_slot(slot, target)?))) {
                 Some((target, target_slot)) => {
@@ -299,7 +303,8 @@ impl State {
         (source, source_slot): (&Source<'_>, u32),
         (target, target_slot): (&Mount<'_>, u32),
     ) -> VolumeWarning {
-        let (from, to) = (source.mount.slot_name(source_slot), target.slot_name(target_slot));
+        let from = source.mount.slot_name(source_slot);
+        let to = target.slot_name(target_slot);
         let recorded = self.volumes().of_slot(&target.key, target_slot);
         let (start, import) =
             if recorded.is_some_and(|volumes| volumes.names.contains_key(target.name)) {
@@ -307,7 +312,8 @@ impl State {
             } else {
                 ("starts empty", AdviceVerb::VolumeFill)
             };
-        let (old, new) = (local_name(&from), local_name(&to));
+        let old = local_name(&from);
+        let new = local_name(&to);
         let fate = if source.is_unused { "is left unused" } else { "keeps its data" };
         let advice = if source.is_foreign {
             format!("The data in {old} may be another application's")

@@ -217,10 +217,11 @@ impl State {
         mut release: Release,
         released: Vec<ReleasedService>,
     ) -> Result<String, Refusal> {
-        let (mut next_id, mut services) = (self.next_service_id, Vec::new());
+        let mut next_id = self.next_service_id;
+        let mut services = Vec::new();
         for ReleasedService { mut service, spec, replicas } in released {
-            let (name, existing) =
-                (local_name(&service.name).to_owned(), self.service(&service.name));
+            let name = local_name(&service.name).to_owned();
+            let existing = self.service(&service.name);
             let proven = app.current().and_then(|current| current.part(&name));
             let proven = proven.map(|part| Arc::clone(&part.spec)).filter(|old| *old == spec);
             if let Some(existing) = existing {
@@ -235,7 +236,8 @@ impl State {
                 }
                 self.prove_first_replicas(existing, &mut service);
             } else {
-                (service.id, next_id) = (next_id, next_id + 1);
+                service.id = next_id;
+                next_id += 1;
                 app.before.insert(name.clone(), None);
             }
             app.members.insert(name.clone(), service.id);
@@ -291,7 +293,8 @@ impl State {
     ) -> Result<String, Refusal> {
         let release = app.newest().filter(|newest| newest.state == ReleaseState::Rolling);
         let release = release.cloned().ok_or_else(release_ended_error)?;
-        let (number, returned_to) = (release.number, app.current().map(|current| current.number));
+        let number = release.number;
+        let returned_to = app.current().map(|current| current.number);
         let mut changed: Vec<_> = std::mem::take(&mut app.before).into_iter().collect();
         // Remove created members first, so that they release their routes.
         changed.sort_by_key(|(_, before)| before.is_some());
@@ -396,7 +399,8 @@ fn save_previous_state(
     after: &ServiceRecord,
 ) -> Result<(), Refusal> {
     let spec = existing.proven_spec().map_err(|error| refusal(&existing.name, error))?;
-    let (spec, was_stopped) = (Arc::new(spec.clone()), existing.intent == Intent::Stop);
+    let spec = Arc::new(spec.clone());
+    let was_stopped = existing.intent == Intent::Stop;
     let before = app.before.entry(local_name(&existing.name).to_owned());
     if let Some(before) = before.or_insert(Some(Before { spec, replicas: None, was_stopped }))
         && existing.wanted != after.wanted

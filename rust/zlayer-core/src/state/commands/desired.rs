@@ -136,7 +136,8 @@ impl State {
         let before = self.service(name).cloned();
         let id = before.as_ref().map_or(self.next_service_id, |existing| existing.id);
         let after = record.map(|copy| ServiceRecord { id, revision: index, ..copy.clone() });
-        let (old, new) = (assigned(before.as_deref()), assigned(after.as_ref()));
+        let old = assigned(before.as_deref());
+        let new = assigned(after.as_ref());
         let removed = old.iter().filter(|(fence, _)| !new.contains_key(fence));
         self.assignments.remove(index, removed.map(|(fence, (node, _))| (*node, *fence)));
         for (fence, (node, item)) in new {

@@ -33,7 +33,8 @@ impl State {
     /// # Errors
     /// [`Refusal::FeatureLevelTooLow`].
     pub fn check_level(&self, command: &Command) -> Result<(), Refusal> {
-        let (needed, level) = (command.min_level(), self.feature_level);
+        let needed = command.min_level();
+        let level = self.feature_level;
         if needed <= level {
             return Ok(());
         }

@@ -133,7 +133,8 @@ impl State {
         if newest.is_some_and(|newest| newest.key_hash != certificate.key_hash) {
             return Err(Refusal::KeyInUse);
         }
-        let (name, labels) = (node.name.clone(), node.labels.clone());
+        let name = node.name.clone();
+        let labels = node.labels.clone();
         self.check_key_available(node_id, &key)?;
         self.record_certificate(node_id, key, certificate);
         Ok(Outcome::Redeemed { node_id, name, labels, first: false })

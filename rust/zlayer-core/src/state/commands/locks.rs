@@ -93,7 +93,8 @@ impl State {
             });
         }
         if !queue {
-            let (owner, fence) = (lock.owner.clone(), lock.fence);
+            let owner = lock.owner.clone();
+            let fence = lock.fence;
             return Err(Refusal::LockHeld { name: name.to_owned(), owner, fence });
         }
         let ahead = lock.waiters.len();
@@ -116,7 +117,8 @@ impl State {
     /// Grant a free lock to `next`, with `waiters` as its queue.
     fn grant_lock(&mut self, name: &str, next: LockWaiter, waiters: VecDeque<LockWaiter>) {
         let LockWaiter { holder, owner, ttl_ms, fence } = next;
-        let (name, since_ms) = (name.to_owned(), self.now);
+        let name = name.to_owned();
+        let since_ms = self.now;
         let mut record = LockRecord {
             name: name.clone(),
             holder,

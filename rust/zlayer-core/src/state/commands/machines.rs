@@ -97,7 +97,8 @@ impl State {
         refused.standing = Standing::Rejected;
         self.digest.fold(&(node_id, holder, &refused));
         let node = Arc::make_mut(node);
-        (node.machine, node.other_machine) = (Some(holder), Some(refused));
+        node.machine = Some(holder);
+        node.other_machine = Some(refused);
         self.record_event(EventKind::MachineChosen, Some(node_id), None, detail);
         Ok(Outcome::Done)
     }

@@ -153,7 +153,8 @@ impl State {
         };
         if node.draining {
             let node = Arc::make_mut(node);
-            (node.draining, node.drain) = (false, None);
+            node.draining = false;
+            node.drain = None;
             self.digest.fold(&(node_id, false));
             self.record_event(EventKind::DrainStopped, Some(node_id), None, "");
         }
@@ -204,7 +205,8 @@ impl State {
         commit: &str,
     ) -> Applied {
         let node = self.nodes.get_mut(&node_id).ok_or(Refusal::NodeNotFound { node_id })?;
-        let (version, commit) = (version.to_owned(), commit.to_owned());
+        let version = version.to_owned();
+        let commit = commit.to_owned();
         let profile = Profile { version, commit, ..node.profile.clone() };
         rules::check_profile(&profile)?;
         self.digest.fold(&(node_id, &profile));

@@ -81,7 +81,8 @@ impl State {
         project: &str,
         after: &str,
     ) -> impl Iterator<Item = &'a Arc<ServiceRecord>> + use<'a> {
-        let (prefix, is_default) = (qualify(project, ""), project == DEFAULT);
+        let prefix = qualify(project, "");
+        let is_default = project == DEFAULT;
         let first = std::ops::Bound::Excluded(after.max(&prefix).to_owned());
         let names = self.service_ids.range((first, std::ops::Bound::Unbounded));
         names
@@ -96,7 +97,8 @@ impl State {
     pub fn outdated(&self, service: &ServiceRecord, version: u64) -> Option<String> {
         let project =
             self.project(project_of(&service.name)).filter(|project| project.name != DEFAULT)?;
-        let (spec, name) = (service.spec(version).ok()?, local_name(&service.name));
+        let spec = service.spec(version).ok()?;
+        let name = local_name(&service.name);
         let has_token = spec.owner.is_empty()
             || self.api_tokens.get(&spec.owner).is_some_and(|token| {
                 token.user == spec.user && token.project.as_ref() == Some(&project.name)
@@ -139,7 +141,8 @@ impl State {
         settings: &ProjectRecord,
         if_revision: Option<u64>,
     ) -> Applied {
-        let (name, existing) = (&settings.name, self.projects.get(&settings.name));
+        let name = &settings.name;
+        let existing = self.projects.get(&settings.name);
         let uploads = existing.map(|existing| existing.uploads.clone()).unwrap_or_default();
         let stored =
             StoredProject { settings: settings.clone(), revision: self.applied_index, uploads };

@@ -42,7 +42,8 @@ pub(super) fn check_path(
     other: &ServiceRecord,
 ) -> Result<(), Refusal> {
     route.common_host(declared).filter(|_| route.path == declared.path).map_or(Ok(()), |host| {
-        let (path, name) = (&route.path, local_name(&other.name));
+        let path = &route.path;
+        let name = local_name(&other.name);
         Err(route_taken_error(&format!(
             "{host}{path} leads to service {name}: choose another host or path"
         )))
@@ -124,8 +125,9 @@ impl State {
                 // A user who edits the middlewares of the same route does so on purpose, and gets
                 // no warning.
                 if !lost.is_empty() && (fallback, &route.path) != (name, &old.path) {
-                    let (name, fallback, path) =
-                        (local_name(name), local_name(fallback), &old.path);
+                    let name = local_name(name);
+                    let fallback = local_name(fallback);
+                    let path = &old.path;
                     warnings.push(format!(
                         "warning: without the route of {name}, requests for {host}{path} go to {fallback}, and no longer pass {lost}: make sure that {fallback} serves nothing private there"
                     ));

@@ -91,7 +91,8 @@ impl State {
             RunState::Cancelled => EventKind::RunCancelled,
             RunState::Queued | RunState::Running | RunState::Cancelling => return,
         };
-        let (succeeded, count) = (run.succeeded, run.count);
+        let succeeded = run.succeeded;
+        let count = run.count;
         let failed = match run.failures.iter().max_by_key(|group| group.tasks.count()) {
             // All members of a gang count as failed, so name the task that caused the failure.
             Some(FailureGroup { first, .. }) if run.history.is_some() => {

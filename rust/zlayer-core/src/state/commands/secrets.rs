@@ -362,8 +362,9 @@ impl State {
     fn check_secret_capacity(&self, new: &[SecretRecord]) -> Result<(), Refusal> {
         // Job secrets are counted separately, so that they never crowd out other secrets.
         let Some(first) = new.first() else { return Ok(()) };
-        let (for_job, project, level) =
-            (first.value.for_job, project_of(&first.name), self.feature_level);
+        let for_job = first.value.for_job;
+        let project = project_of(&first.name);
+        let level = self.feature_level;
         let (count_max, bytes_max) = if for_job && level >= RESERVE_LEVEL {
             (JOB_SECRETS_MAX, JOB_SECRETS_BYTES_MAX)
         } else {
@@ -451,7 +452,8 @@ impl State {
             .filter(|record| project_of(&record.name) == project)
             .cloned()
             .partition(is_admitted);
-        let (mut restarted, mut released) = (Vec::new(), BTreeSet::new());
+        let mut restarted = Vec::new();
+        let mut released = BTreeSet::new();
         for before in behind {
             let mut service = ServiceRecord::clone(&before);
             // Scheduled runs keep the owner of their version, and so does a service that runs under

@@ -55,7 +55,8 @@ impl State {
     /// id.
     pub(in crate::state) fn redeem_server(&mut self, request: &RedeemServerRequest<'_>) -> Applied {
         let token = self.valid_token(request.jti, &[TokenRole::Server])?;
-        let (uses, uses_max) = (token.uses.len() as u64, token.uses_max);
+        let uses = token.uses.len() as u64;
+        let uses_max = token.uses_max;
         let existing_id = token.uses.get(&request.certificate.key_hash).copied();
         let key = rules::check_certificate(request.certificate)?;
         rules::check_name(request.name)?;

@@ -92,7 +92,8 @@ impl State {
     /// Apply all writes, or none if a limit would be exceeded or a binding's lease or lock has
     /// ended.
     fn write(&mut self, writes: &[WriteRef<'_>]) -> Applied {
-        let (mut count, mut bytes) = (self.values.records.len(), self.values.bytes);
+        let mut count = self.values.records.len();
+        let mut bytes = self.values.bytes;
         for WriteRef { key, value, binding } in writes {
             if let Some(before) = self.value(key) {
                 count -= 1;

@@ -27,7 +27,8 @@ impl State {
         if !may_hold(service, slot, shared.unwrap_or_default()) {
             return Err(rules::invalid("service", "the name of a service"));
         }
-        let (mut by_slot, now) = (self.volumes.of_service(service), self.now);
+        let mut by_slot = self.volumes.of_service(service);
+        let now = self.now;
         let label = shared.map_or_else(|| format!("{}.{slot}", local_name(service)), str::to_owned);
         let hold = by_slot.get(&slot).and_then(|volumes| volumes.hold);
         let is_holder = hold.is_some_and(|hold| hold.token == token);
@@ -54,7 +55,8 @@ impl State {
             }
             (VolumeChange::Renew | VolumeChange::HandOver, Some(volumes)) if is_holder => {
                 if let Some(hold) = &mut volumes.hold {
-                    (hold.renewals, hold.renewed_ms) = (hold.renewals.wrapping_add(1), now);
+                    hold.renewals = hold.renewals.wrapping_add(1);
+                    hold.renewed_ms = now;
                     hold.is_handed_over |= *change == VolumeChange::HandOver;
                 }
                 None
@@ -77,7 +79,8 @@ impl State {
                     _ => self.check_switch((service, slot), *node_id, ids)?,
                 }
                 let volumes = by_slot.entry(slot).or_insert_with(|| SlotVolumes::on(*node_id));
-                (volumes.node, volumes.hold) = (*node_id, None);
+                volumes.node = *node_id;
+                volumes.hold = None;
                 for (name, id) in ids {
                     volumes.names.entry(name.clone()).or_insert(now);
                     volumes.identities.insert(name.clone(), VolumeIdentity { id: *id, made: true });

@@ -255,8 +255,8 @@ impl State {
             }
             let Ok(spec) = service.spec(new.version) else { continue };
             for name in spec.named_volumes() {
-                let (slot_volumes, owner) =
-                    (self.volumes.of_slot(&service.name, new.slot), spec.volume_owner());
+                let slot_volumes = self.volumes.of_slot(&service.name, new.slot);
+                let owner = spec.volume_owner();
                 if slot_volumes.is_none_or(|slot_volumes| {
                     !slot_volumes.names.contains_key(name)
                         || slot_volumes.owners.get(name) != owner.as_ref()

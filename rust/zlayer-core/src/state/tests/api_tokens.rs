@@ -12,7 +12,8 @@ fn secret(number: u64, expires_ms: Option<u64>) -> ApiSecret {
 }
 
 fn create(name: &str, number: u64, expires_ms: Option<u64>) -> Command {
-    let (name, secret) = (name.to_owned(), secret(number, expires_ms));
+    let name = name.to_owned();
+    let secret = secret(number, expires_ms);
     Command::CreateApiToken {
         name,
         scope: ApiScope::Read,

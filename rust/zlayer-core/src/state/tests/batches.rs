@@ -15,7 +15,8 @@ fn put(key: &str, if_revision: Option<u64>) -> Command {
 }
 
 fn lock(name: &str) -> Command {
-    let (holder, owner) = (jti(1), String::new());
+    let holder = jti(1);
+    let owner = String::new();
     Command::AcquireLock { name: name.into(), holder, owner, ttl_ms: 9_000, queue: false }
 }
 
@@ -47,7 +48,8 @@ proptest! {
     fn outcomes_fences_and_the_hash_are_those_of_one_entry_for_each_write(
         runs in prop::collection::vec(prop::collection::vec(any_write(), 1..6), 1..5),
     ) {
-        let (mut batched, mut single) = (Log::at_level(BATCH_LEVEL), Log::at_level(BATCH_LEVEL));
+        let mut batched = Log::at_level(BATCH_LEVEL);
+        let mut single = Log::at_level(BATCH_LEVEL);
         for (number, run) in runs.into_iter().enumerate() {
             let expected: Vec<_> = run.iter().map(|write| single.apply(write.clone())).collect();
             prop_assert_eq!(outcomes(&mut batched, run), expected);

@@ -16,7 +16,8 @@ fn start(next: &str) -> Command {
 }
 
 fn note_server(id: NodeId) -> Command {
-    let (raft_addr, api_addr) = (format!("h{id}:1"), String::new());
+    let raft_addr = format!("h{id}:1");
+    let api_addr = String::new();
     Command::NoteServer { id, raft_addr, api_addr, levels: None }
 }
 

@@ -28,7 +28,8 @@ fn a_client_has_an_identity_but_is_not_a_node() {
     let mut log = Log::at_level(3);
     log.apply(token(1, TokenRole::Client, &["kv:r:app/"]));
     log.apply(token(2, TokenRole::Worker, &[]));
-    let (client, worker) = (log.enrol(1, 1), log.enrol(2, 2));
+    let client = log.enrol(1, 1);
+    let worker = log.enrol(2, 2);
     assert_ne!(client, worker);
     assert_eq!(log.state.nodes().map(|node| node.id).collect::<Vec<_>>(), [worker]);
     assert!(log.state.is_client(client) && !log.state.is_client(worker));

@@ -20,7 +20,8 @@ fn poisoned(ahead_ms: u64) -> (Log, u64) {
         items: vec![super::transition(before, 0, Liveness::Ready, Reason::SessionOpened)],
     });
     log.apply(Command::Put { key: "k".into(), value: Value(vec![1]), if_revision: None });
-    let (name, holder) = ("lock".to_owned(), jti(9));
+    let name = "lock".to_owned();
+    let holder = jti(9);
     log.apply(Command::AcquireLock {
         name,
         holder,

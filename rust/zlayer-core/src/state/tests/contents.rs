@@ -13,11 +13,14 @@ fn full() -> State {
     log.token(1, 9);
     let id = log.enrol(1, 1);
     log.shift(id, Liveness::Ready, Reason::SessionOpened, 7);
-    let (raft_addr, api_addr) = ("a:1".to_owned(), String::new());
+    let raft_addr = "a:1".to_owned();
+    let api_addr = String::new();
     log.apply(Command::NoteServer { id: 1, raft_addr, api_addr, levels: None });
     log.apply(Command::JoinPeer { id: 1, name: "one".into(), labels: Labels::new() });
     log.apply(Command::Put { key: "k".into(), value: Bytes(vec![0, 255]), if_revision: None });
-    let (name, holder, owner) = ("l".to_owned(), jti(5), "me".to_owned());
+    let name = "l".to_owned();
+    let holder = jti(5);
+    let owner = "me".to_owned();
     log.apply(Command::AcquireLock { name, holder, owner, ttl_ms: 9_000, queue: false });
     let command = Box::new(Command::SetDraining {
         node_id: id,

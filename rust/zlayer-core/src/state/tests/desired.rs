@@ -58,7 +58,8 @@ fn wanted(log: &Log) -> u32 {
 
 #[test]
 fn a_copy_has_the_services_and_what_each_node_runs() {
-    let (mut node1, mut node2) = (node(), node());
+    let mut node1 = node();
+    let mut node2 = node();
     scale(&mut node1, 1, 2, 1);
     scale(&mut node1, 1, 2, 2);
     let cordon = Command::SetCordoned { node_id: 3, cordoned: true };
@@ -73,7 +74,8 @@ fn a_copy_has_the_services_and_what_each_node_runs() {
     assert!(node2.state.node(3).unwrap().cordoned);
     assert_eq!(node2.state.assignments_hash(1), node1.state.assignments_hash(1));
     assert_eq!(node2.state.desired_beyond(node1.state.lineages()).count(), 0);
-    let (index, before) = (node2.state.applied_index(), node2.state.revision());
+    let index = node2.state.applied_index();
+    let before = node2.state.revision();
     copy(&node1, &mut node2);
     assert_eq!(node2.state.assigned_after(index), Some([].into()), "it was known");
     assert_eq!(node2.state.revision(), before);
@@ -87,7 +89,9 @@ fn a_copy_has_the_services_and_what_each_node_runs() {
 
 #[test]
 fn all_nodes_resolve_concurrent_changes_the_same_way() {
-    let (mut node1, mut node2, mut node3) = (node(), node(), node());
+    let mut node1 = node();
+    let mut node2 = node();
+    let mut node3 = node();
     scale(&mut node1, 1, 2, 1);
     copy(&node1, &mut node2);
     copy(&node1, &mut node3);
@@ -96,7 +100,8 @@ fn all_nodes_resolve_concurrent_changes_the_same_way() {
     scale(&mut node3, 3, 7, 3);
     scale(&mut node3, 3, 8, 3);
     assert!(fences(&node1, 1).iter().all(|fence| !fences(&node3, 3).contains(fence)));
-    let (mut there, here) = (node3.clone(), node1.clone());
+    let mut there = node3.clone();
+    let here = node1.clone();
     copy(&node3, &mut node1);
     copy(&here, &mut there);
     assert_eq!((wanted(&node1), wanted(&there)), (8, 8), "3 changed it more often");
@@ -117,7 +122,9 @@ fn all_nodes_resolve_concurrent_changes_the_same_way() {
 
 #[test]
 fn the_leader_learns_of_a_conflict_that_another_node_has_found() {
-    let (mut node1, mut node2, mut node3) = (node(), node(), node());
+    let mut node1 = node();
+    let mut node2 = node();
+    let mut node3 = node();
     scale(&mut node1, 1, 2, 1);
     copy(&node1, &mut node3);
     scale(&mut node1, 1, 5, 1);
@@ -144,11 +151,13 @@ fn several_leaders_cause_a_split_brain_event() {
 
 #[test]
 fn a_removed_service_does_not_come_back_with_an_old_copy() {
-    let (mut node1, mut node2) = (node(), node());
+    let mut node1 = node();
+    let mut node2 = node();
     scale(&mut node1, 1, 1, 2);
     copy(&node1, &mut node2);
     let service = node1.state.service("web").unwrap();
-    let (if_revision, fence) = (service.revision, service.highest_fence);
+    let if_revision = service.revision;
+    let fence = service.highest_fence;
     let step = Box::new(ServiceStep { forget: vec![fence], ..ServiceStep::default() });
     let verb = Some(ServiceVerb::Remove);
     let remove = Command::ChangeService { name: "web".into(), if_revision, verb, step };
@@ -189,7 +198,8 @@ fn an_api_token_is_copied_and_its_revocation_wins_over_rotations_in_the_majority
     for log in [&mut node1, &mut node3] {
         log.apply(Command::RaiseFeatureLevel { to: 4 });
     }
-    let (scope, grants) = (ApiScope::Monitor, Vec::new());
+    let scope = ApiScope::Monitor;
+    let grants = Vec::new();
     let create = Command::CreateApiToken {
         name: name(),
         scope,
@@ -204,7 +214,8 @@ fn an_api_token_is_copied_and_its_revocation_wins_over_rotations_in_the_majority
 
     decide(&mut node3, 3, false, Command::RevokeApiToken { name: name() });
     for digit in 2..5 {
-        let (secret, keep_until_ms) = (secret(digit), UnixMs(0));
+        let secret = secret(digit);
+        let keep_until_ms = UnixMs(0);
         decide(
             &mut node1,
             1,

@@ -54,7 +54,8 @@ fn the_newest_events_of_a_class_are_kept() {
 fn repacking_changes_no_event_and_no_copy_of_the_state() {
     let (mut log, id) = Log::with_node();
     audit(&mut log, id, MIN + 500);
-    let (copy, before) = (log.state.clone(), log.state.events_after(0, usize::MAX));
+    let copy = log.state.clone();
+    let before = log.state.events_after(0, usize::MAX);
     log.state.repack_events();
     log.state.check_invariants();
     assert_eq!(log.state.events_after(0, usize::MAX), before);

@@ -28,8 +28,10 @@ fn join_with(key: u64, levels: LevelRange) -> Command {
 
 /// One command of each kind, with every field filled.
 fn one_of_each() -> Vec<Command> {
-    let (jti, held) = (jti(1), certificate(5, 7, 8));
-    let (raft_addr, api_addr) = ("a:1".to_owned(), "a:2".to_owned());
+    let jti = jti(1);
+    let held = certificate(5, 7, 8);
+    let raft_addr = "a:1".to_owned();
+    let api_addr = "a:2".to_owned();
     vec![
         Command::CreateToken {
             jti: jti.clone(),
@@ -160,7 +162,8 @@ fn a_held_level_stays_until_it_is_released() {
     assert_eq!(log.apply(Command::HoldFeatureLevel { held: false }), Outcome::Done);
     assert_eq!(log.apply(raise), Outcome::Done);
     let kinds: Vec<_> = log.events().into_iter().map(|event| (event.kind, event.detail)).collect();
-    let (held, released) = (EventKind::FeatureLevelHeld, EventKind::FeatureLevelReleased);
+    let held = EventKind::FeatureLevelHeld;
+    let released = EventKind::FeatureLevelReleased;
     assert_eq!(kinds, [(held, "level 1".into()), (released, "level 1".into())]);
     let beyond = Command::RaiseFeatureLevel { to: MAX + 1 };
     assert!(matches!(log.refused(beyond), Refusal::Invalid { field, .. } if field == "to"));
@@ -268,7 +271,8 @@ fn an_unknown_field_anywhere_in_a_snapshot_is_refused() {
     log.apply(Command::RemoveNode { node_id: gone, force: false });
     log.enrol(2, 9);
     log.apply(Command::Put { key: "k".into(), value: Bytes(vec![1]), if_revision: None });
-    let (name, holder) = ("lock".to_owned(), jti(9));
+    let name = "lock".to_owned();
+    let holder = jti(9);
     log.apply(Command::AcquireLock {
         name,
         holder,

@@ -197,7 +197,9 @@ fn outcomes_keep_their_format() {
         &Outcome::Transitioned { epochs: vec![Some(2), None] },
         &json!({"type": "transitioned", "epochs": [2, null]}),
     );
-    let (jti, key, reason) = ("t".to_owned(), "k".to_owned(), "w".to_owned());
+    let jti = "t".to_owned();
+    let key = "k".to_owned();
+    let reason = "w".to_owned();
     let refusals = [
         (Refusal::TokenInvalid, json!({"code": "token_invalid"})),
         (

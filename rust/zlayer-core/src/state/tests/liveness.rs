@@ -84,7 +84,8 @@ fn a_first_session_always_records_a_joined_event() {
 fn a_transition_for_another_epoch_does_nothing() {
     let (mut log, id) = Log::with_node();
     log.shift(id, Liveness::Ready, SessionOpened, 11);
-    let (before, kinds) = (log.state.node(id).unwrap().clone(), log.kinds());
+    let before = log.state.node(id).unwrap().clone();
+    let kinds = log.kinds();
     let expire = |epoch| transition(id, epoch, Liveness::Unreachable, LeaseExpired);
     let unknown = transition(id + 1, 0, Liveness::Ready, SessionOpened);
     let items = vec![expire(0), expire(2), expire(u64::MAX), unknown];

@@ -59,7 +59,8 @@ fn declare(nodes: &[(NodeId, &Labels)]) -> Command {
 #[test]
 fn declared_nodes_match_the_list() {
     let mut log = log();
-    let (none, zone) = (Labels::new(), labels(&[("zone", "x")]));
+    let none = Labels::new();
+    let zone = labels(&[("zone", "x")]);
     assert_eq!(log.apply(declare(&[(1, &none), (2, &none), (3, &none)])), Outcome::Done);
     assert_eq!(log.apply(declare(&[(1, &none), (3, &zone)])), Outcome::Done);
     assert!(log.state.node(2).is_none());

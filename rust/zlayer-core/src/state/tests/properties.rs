@@ -191,7 +191,8 @@ proptest! {
             prop_assert_eq!(whole.hash(), halves.hash());
         }
         halves.check_invariants();
-        let (whole, halves) = (serde_json::to_value(&whole), serde_json::to_value(&halves));
+        let whole = serde_json::to_value(&whole);
+        let halves = serde_json::to_value(&halves);
         prop_assert_eq!(whole.unwrap(), halves.unwrap());
     }
 

@@ -18,7 +18,8 @@ fn full() -> Log {
     log.apply(Command::Transition { items: vec![ready] });
     let gone = log.enrol(1, 2);
     log.shift(gone, Liveness::Left, Reason::Leaving, 0);
-    let (raft_addr, api_addr) = ("a:1".to_owned(), "a:2".to_owned());
+    let raft_addr = "a:1".to_owned();
+    let api_addr = "a:2".to_owned();
     log.apply(Command::NoteServer { id: 1, raft_addr, api_addr, levels: None });
     log.apply(Command::JoinPeer { id: 1, name: "one".into(), labels: Labels::new() });
     log.apply(Command::JoinPeer { id: 2, name: "two".into(), labels: Labels::new() });
@@ -108,7 +109,8 @@ fn resume(log: Log) -> Log {
 
 /// Have the only server announce its feature levels, and activate the newest one.
 fn activate_newest_level(log: &mut Log) {
-    let (raft_addr, api_addr) = ("a:1".to_owned(), "a:2".to_owned());
+    let raft_addr = "a:1".to_owned();
+    let api_addr = "a:2".to_owned();
     let levels = Some(LevelRange::OWN);
     log.apply(Command::NoteServer { id: 1, raft_addr, api_addr, levels });
     log.raise_level(LevelRange::OWN.max);
@@ -117,7 +119,8 @@ fn activate_newest_level(log: &mut Log) {
 #[test]
 fn a_resumed_cluster_reuses_no_id_fence_or_revision() {
     let mut before = full();
-    let (raft_addr, api_addr) = ("b:1".to_owned(), "b:2".to_owned());
+    let raft_addr = "b:1".to_owned();
+    let api_addr = "b:2".to_owned();
     let levels = Some(LevelRange::OWN);
     before.apply(Command::NoteServer { id: 2, raft_addr, api_addr, levels });
     let acquire = |number| Command::AcquireLock {
@@ -129,7 +132,8 @@ fn a_resumed_cluster_reuses_no_id_fence_or_revision() {
     };
     activate_newest_level(&mut before);
     assert!(matches!(before.apply(acquire(8)), Outcome::Queued { .. }));
-    let (index, revision) = (before.index, before.state.revision());
+    let index = before.index;
+    let revision = before.state.revision();
     let mut log = resume(before.clone());
     assert_eq!(log.state.cluster_id(), before.state.cluster_id());
     assert_eq!(log.state.node(1_000), before.state.node(1_000), "it is as it was");
@@ -194,7 +198,8 @@ fn a_certificate_that_is_newer_than_the_backup_is_renewed() {
         old_key_hash: old.key_hash.clone(),
         certificate: new.clone(),
     };
-    let (lost, next) = (lasting(50, 25), lasting(51, 26));
+    let lost = lasting(50, 25);
+    let next = lasting(51, 26);
     assert_eq!(log.refused(renew(&lost, &next)), Refusal::KeyUnknown { node_id: 1_000 });
     let note = |certificate: &CertificateRecord| Command::NoteCertificate {
         node_id: 1_000,

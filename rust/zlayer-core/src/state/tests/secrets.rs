@@ -102,7 +102,8 @@ fn changes_that_would_leave_a_service_without_its_secret_are_refused() {
 
 #[test]
 fn in_static_mode_a_new_value_is_copied_with_the_versions_that_it_created() {
-    let (mut leader, mut other) = (Log::at_level(4), Log::at_level(4));
+    let mut leader = Log::at_level(4);
+    let mut other = Log::at_level(4);
     let mut decide = |make: &dyn Fn(&Log) -> Command| {
         let command = Box::new(make(&leader));
         leader.apply(Command::ByLeader { leader: 1, is_backed: true, command });

@@ -56,7 +56,8 @@ fn each_key_gets_one_id_and_ids_are_never_reused() {
     assert_eq!(log.refused(join(1, 9, 0)), used_up);
     assert_eq!(log.refused(Command::RemoveServer { id: 9 }), Refusal::ServerNotFound { id: 9 });
     let kinds: Vec<_> = log.kinds().into_iter().skip(1).collect();
-    let (added, removed) = (EventKind::ServerJoined, EventKind::ServerRemoved);
+    let added = EventKind::ServerJoined;
+    let removed = EventKind::ServerRemoved;
     assert_eq!(kinds, [added, added, added, removed, added]);
 }
 

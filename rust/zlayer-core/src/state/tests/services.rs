@@ -229,7 +229,8 @@ fn a_node_is_cordoned_and_labelled_by_operators() {
 fn a_drain_records_its_actor_and_reason() {
     let mut log = log();
     let drain = |reason: &str, force| {
-        let (node_id, reason) = (1_000, reason.to_owned());
+        let node_id = 1_000;
+        let reason = reason.to_owned();
         let command = Box::new(Command::SetDraining {
             node_id,
             draining: true,
@@ -303,7 +304,8 @@ fn a_restored_backup_has_its_replicas_on_the_lost_workers() {
 #[test]
 fn a_resumed_cluster_starts_its_replicas_once_more_where_they_are() {
     let mut log = log();
-    let (raft_addr, api_addr) = ("a:1".to_owned(), "a:2".to_owned());
+    let raft_addr = "a:1".to_owned();
+    let api_addr = "a:2".to_owned();
     log.apply(Command::NoteServer { id: 1, raft_addr, api_addr, levels: None });
     let step = ServiceStep { start: vec![start(0, 1, 1_000)], ..ServiceStep::default() };
     log.apply(change(0, Some(apply(1, "a")), step));

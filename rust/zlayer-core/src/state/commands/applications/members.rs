@@ -130,7 +130,8 @@ impl State {
         replicas: Option<u32>,
         actor: &str,
     ) -> Result<ServiceRecord, Refusal> {
-        let (existing, refused) = (self.service(name), |error| refusal(name, error));
+        let existing = self.service(name);
+        let refused = |error| refusal(name, error);
         let verb = ServiceVerb::Apply { replicas, spec: Box::new(spec.clone()) };
         let mut service = if let Some(existing) = existing {
             let mut service = ServiceRecord::clone(existing);

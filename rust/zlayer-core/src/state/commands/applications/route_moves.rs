@@ -84,7 +84,8 @@ impl State {
 
     /// Whether a service of a release waits for the one with this name, directly or through others.
     fn waits_for(&self, service: &ServiceRecord, name: &str, released: &[ServiceRecord]) -> bool {
-        let (mut stack, mut seen) = (vec![service], BTreeSet::new());
+        let mut stack = vec![service];
+        let mut seen = BTreeSet::new();
         while let Some(next) = stack.pop() {
             let bound = next.waiting.iter().flat_map(|waiting| waiting.needs.bound.keys());
             for need in next.needs_of(next.declared()).iter().chain(bound) {
