@@ -115,7 +115,8 @@ mod tests {
     }
 
     fn request_lock(view: &StateView, index: u64) {
-        let (name, holder) = ("a".to_owned(), format!("{index:032x}"));
+        let name = "a".to_owned();
+        let holder = format!("{index:032x}");
         let command =
             Command::AcquireLock { name, holder, owner: String::new(), ttl_ms: 1_000, queue: true };
         apply(view, index, command);
@@ -134,8 +135,9 @@ mod tests {
     fn a_release_wakes_only_the_next_holder() {
         let view = view();
         (11..=14).for_each(|index| request_lock(&view, index));
-        let (second, third, fourth) =
-            (view.lock_turn(vec![12]), view.lock_turn(vec![13]), view.lock_turn(vec![14]));
+        let second = view.lock_turn(vec![12]);
+        let third = view.lock_turn(vec![13]);
+        let fourth = view.lock_turn(vec![14]);
         request_lock(&view, 15);
         assert!(!is_woken(&second), "somebody else asked");
         release(&view, 16, 11);
@@ -160,7 +162,8 @@ mod tests {
     #[test]
     fn replacing_the_state_wakes_all_waiters() {
         let view = view();
-        let (first, second) = (view.lock_turn(vec![1]), view.lock_turn(vec![2]));
+        let first = view.lock_turn(vec![1]);
+        let second = view.lock_turn(vec![2]);
         view.replace(State::new("c1".into()));
         assert!(is_woken(&first) && is_woken(&second));
     }

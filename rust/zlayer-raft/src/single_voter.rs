@@ -87,7 +87,8 @@ impl SingleVoter {
         let index = elect(&wal, term)?;
         let LoadedState { state, unsaved_bytes, .. } = loaded;
         let (applier, copies) = Applier::new(state, index, unsaved_bytes, snapshot_bytes);
-        let (wal, applier) = (Arc::new(wal), Arc::new(applier));
+        let wal = Arc::new(wal);
+        let applier = Arc::new(applier);
         let counts = Arc::new(SnapshotCounts::default());
         let saver = SnapshotThread {
             term,
@@ -194,7 +195,8 @@ impl ControlLog for SingleVoter {
         };
         let bytes = record.len() as u64;
         let (answer, outcome) = oneshot::channel();
-        let (began, commit) = (Instant::now(), Arc::clone(&self.commit));
+        let began = Instant::now();
+        let commit = Arc::clone(&self.commit);
         let applier = Arc::clone(&self.applier);
         let appended = self.wal.append(record, move |result| {
             // The proposer may have gone; the command is committed regardless.

@@ -34,7 +34,8 @@ impl StateView {
     pub(crate) fn new(state: State) -> Self {
         let values = watch::channel(state.values_revision()).0;
         let assignments = watch::channel(state.assignments_revision()).0;
-        let (lock_turns, other_changes) = Default::default();
+        let lock_turns = LockTurns::default();
+        let other_changes = AtomicU64::default();
         Self { state: RwLock::new(state), lock_turns, values, assignments, other_changes }
     }
 
@@ -79,7 +80,8 @@ impl StateView {
         }
         let outcome = state.apply(index, entry);
         let revision = state.revision();
-        let (values, assignments) = (state.values_revision(), state.assignments_revision());
+        let values = state.values_revision();
+        let assignments = state.assignments_revision();
         let waiters = self.lock_turns.decided(&state, state.applied_index(), &entry.command);
         drop(state);
         self.notify(&waiters, values, assignments);
@@ -88,7 +90,8 @@ impl StateView {
 
     /// Replaces the state.
     pub(crate) fn replace(&self, state: State) {
-        let (values, assignments) = (state.values_revision(), state.assignments_revision());
+        let values = state.values_revision();
+        let assignments = state.assignments_revision();
         let mut current = self.write();
         self.other_changes.fetch_add(1, Ordering::Release);
         let old = std::mem::replace(&mut *current, state);

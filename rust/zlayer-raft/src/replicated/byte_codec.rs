@@ -143,7 +143,8 @@ impl<'a> ByteReader<'a> {
     }
 
     pub(crate) fn vote(&mut self) -> Result<Vote, CodecError> {
-        let (term, node) = (self.u64()?, self.u64()?);
+        let term = self.u64()?;
+        let node = self.u64()?;
         let committed = self.flag()?;
         Ok(if committed { Vote::new_committed(term, node) } else { Vote::new(term, node) })
     }

@@ -25,7 +25,8 @@ pub(crate) struct FullLog {
 impl LogLimit {
     /// Returns the log's size if it may not grow now.
     pub(crate) fn exceeded(&self) -> Option<FullLog> {
-        let (bytes, max) = (self.store.bytes_kept(), self.bytes_max);
+        let bytes = self.store.bytes_kept();
+        let max = self.bytes_max;
         (bytes > max && self.state_machine.is_saving()).then_some(FullLog { bytes, max })
     }
 }

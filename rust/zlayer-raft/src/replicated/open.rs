@@ -70,7 +70,9 @@ impl Replicated {
         let config = Arc::new(options.timers.config(&options.cluster_id)?);
         let LoadedLog { wal, log, contents, snapshot_store } =
             load(&options, &environment, planted)?;
-        let (limits, timers, node_id) = (options.limits, options.timers, options.node_id);
+        let limits = options.limits;
+        let timers = options.timers;
+        let node_id = options.node_id;
         let store = LogStore::new(Arc::clone(&wal), log, limits.message_bytes);
         // Stagger the snapshots: all servers apply the same entries, and should not all save one at the same time.
         let stagger = options.snapshot_bytes / 20 * (node_id % 5);
@@ -92,10 +94,8 @@ impl Replicated {
         ));
         let runtime = EngineRuntime::new(environment.runtime, limits.threads)?;
         let handle = runtime.handle().clone();
-        let (network, adapter) = (
-            PeerNetworkFactory(Arc::clone(&peer_client)),
-            StateMachine(Arc::clone(&state_machine)),
-        );
+        let network = PeerNetworkFactory(Arc::clone(&peer_client));
+        let adapter = StateMachine(Arc::clone(&state_machine));
         let build = Raft::build(node_id, config, network, store.clone(), adapter);
         let raft = wait_for(&handle, build)?;
         let log_limit = LogLimit {

@@ -123,7 +123,8 @@ impl Engine {
     /// Timestamps and encodes a command.
     fn encode(&self, command: Command) -> Result<EncodedEntry, String> {
         let encoded = EncodedEntry::new(Entry { stamp_ms: (self.clock)(), command })?;
-        let (bytes, max) = (encoded.bytes().len(), self.entry_bytes_max);
+        let bytes = encoded.bytes().len();
+        let max = self.entry_bytes_max;
         if bytes > max {
             return Err(format!("a command of {bytes} bytes exceeds the limit of {max}"));
         }

@@ -45,7 +45,8 @@ mod tests {
 
     #[tokio::test]
     async fn callers_that_arrive_during_a_round_share_the_next() {
-        let (rounds, begun) = (SharedRounds::default(), Cell::new(0));
+        let rounds = SharedRounds::default();
+        let begun = Cell::new(0);
         let round = async || {
             let leader = begun.replace(begun.get() + 1);
             tokio::task::yield_now().await;

@@ -66,7 +66,8 @@ impl Supervisor {
         saved: mpsc::UnboundedReceiver<()>,
         stopping: watch::Receiver<bool>,
     ) -> Self {
-        let (transitions, disk) = Default::default();
+        let transitions = TransitionLog::default();
+        let disk = DiskWatch::default();
         Self {
             engine,
             saved,
@@ -182,7 +183,8 @@ impl Supervisor {
         if is_refreshing || membership.read().matches(newest, committed) {
             return;
         }
-        let (membership, raft) = (Arc::clone(membership), self.engine.raft.clone());
+        let membership = Arc::clone(membership);
+        let raft = self.engine.raft.clone();
         self.refresh_task = Some(tokio::spawn(async move {
             // Fails only if the engine has ended.
             let _ = membership.refresh(&raft).await;
@@ -363,7 +365,8 @@ pub(crate) fn leadership(
     peer_client: &PeerClient,
     election_max: Duration,
 ) -> Leadership {
-    let (id, term) = (metrics.id, metrics.current_term);
+    let id = metrics.id;
+    let term = metrics.current_term;
     if leads(metrics) {
         let mut voters = metrics.membership_config.voter_ids();
         let is_alone = voters.next() == Some(id) && voters.next().is_none();

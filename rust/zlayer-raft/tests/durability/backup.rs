@@ -22,7 +22,8 @@ fn open(dir: &Path, cluster_id: &str) -> SingleVoter {
 }
 
 async fn put(log: &SingleVoter, key: &str) -> u64 {
-    let (key, value) = (key.to_owned(), Value(key.as_bytes().to_vec()));
+    let value = Value(key.as_bytes().to_vec());
+    let key = key.to_owned();
     match log.propose(Command::Put { key, value, if_revision: None }).await.unwrap() {
         Outcome::Written { revision } => revision,
         other => panic!("{other:?}"),
@@ -93,7 +94,8 @@ async fn after_a_batch_a_restored_or_resumed_cluster_goes_on_above_its_revisions
 #[tokio::test]
 async fn each_resume_starts_above_all_earlier_terms() {
     let dir = tempfile::tempdir().unwrap();
-    let (mut file, mut last) = (saved(dir.path()).await, 0);
+    let mut file = saved(dir.path()).await;
+    let mut last = 0;
     for time in 0..3 {
         let control = dir.path().join(format!("resumed-{time}"));
         backup::resume(&file, &control, 1).unwrap();

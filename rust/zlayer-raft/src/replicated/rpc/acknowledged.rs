@@ -85,7 +85,8 @@ impl AcknowledgedEntries {
     pub(crate) fn lost(&self, id: u64) -> Option<PeerRefusal> {
         let servers = self.all();
         let server = servers.get(&id)?;
-        let (before, acknowledged) = (server.lost?, server.upto.max(server.committed));
+        let before = server.lost?;
+        let acknowledged = server.upto.max(server.committed);
         Some(PeerRefusal::LostEntries { id, before, acknowledged })
     }
 }
@@ -131,7 +132,8 @@ mod tests {
     #[test]
     fn a_follower_learns_the_acknowledgements_from_its_leader() {
         let [before, now] = votes();
-        let (leader, follower) = (AcknowledgedEntries::default(), AcknowledgedEntries::default());
+        let leader = AcknowledgedEntries::default();
+        let follower = AcknowledgedEntries::default();
         leader.record(3, &before, 10);
         leader.record_committed(&before, 10);
         follower.learn(&leader.committed());

@@ -82,7 +82,8 @@ impl LeaderWatch {
 
     /// Drop the leader's lease if its process is gone; return whether it is gone.
     async fn drop_lease_if_gone(&self, vote: Vote) -> bool {
-        let (leader, membership) = (leader_of(&vote), self.peer_client.membership.read());
+        let leader = leader_of(&vote);
+        let membership = self.peer_client.membership.read();
         let Some(peer) = membership.members.peers.get(&leader) else { return false };
         let target = self.peer_client.target(leader, peer);
         if !self.peer_client.transport.is_gone(&target).await {

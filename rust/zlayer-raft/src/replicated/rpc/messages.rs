@@ -141,7 +141,8 @@ pub(crate) fn put_voted(writer: &mut ByteWriter, answer: &VoteResponse<Types>) {
 }
 
 pub(crate) fn get_voted(reader: &mut ByteReader<'_>) -> Result<VoteResponse<Types>, CodecError> {
-    let (vote, granted) = (reader.vote()?, reader.flag()?);
+    let vote = reader.vote()?;
+    let granted = reader.flag()?;
     Ok(VoteResponse::new(vote, reader.optional_log_id()?, granted))
 }
 
@@ -182,11 +183,13 @@ pub(crate) fn get_transferred(
     match reader.u8()? {
         0 => Ok(Ok(())),
         1 => {
-            let (expected, actual) = (reader.vote()?, reader.vote()?);
+            let expected = reader.vote()?;
+            let actual = reader.vote()?;
             Ok(Err(TransferLeaderError::VoteChanged { expected, actual }))
         }
         2 => {
-            let (expected, actual) = (reader.optional_log_id()?, reader.optional_log_id()?);
+            let expected = reader.optional_log_id()?;
+            let actual = reader.optional_log_id()?;
             Ok(Err(TransferLeaderError::LogNotFlushed { expected, actual }))
         }
         other => Err(format!("{other} is not a valid result of a transfer")),
@@ -224,7 +227,9 @@ pub(crate) fn get_piece(body: &Bytes) -> Result<Piece, CodecError> {
     let last_log_id = reader.optional_log_id()?;
     let members: StoredMembershipRecord = decode_named(reader.bytes()?)?;
     let last_membership = members.into_stored()?;
-    let (length, crc, offset) = (reader.u64()?, reader.u32()?, reader.u64()?);
+    let length = reader.u64()?;
+    let crc = reader.u32()?;
+    let offset = reader.u64()?;
     let data = body.slice_ref(reader.bytes()?);
     reader.end()?;
     let meta = SnapshotMeta { last_log_id, last_membership };

@@ -124,7 +124,8 @@ impl PeerNetwork {
         let index = meta.last_log_id.map_or(0, |id| id.index);
         tracing::info!(server = self.to, index, bytes = length, "sending a snapshot");
         loop {
-            let (began, offset) = (Instant::now(), length.min(wanted));
+            let began = Instant::now();
+            let offset = length.min(wanted);
             let pieces = Arc::clone(&pieces);
             let read = spawn_blocking(move || pieces.read_at(offset, bytes_max)).await;
             let data = read.map_err(|error| broken(error.to_string()))?;
@@ -195,7 +196,8 @@ impl RaftNetworkV2<Types> for PeerNetwork {
             let vote = Arc::new(OnceLock::new());
             let stream_vote = Arc::clone(&vote);
             let client = Arc::clone(&self.peer_client);
-            let (membership, to) = (Arc::clone(&client.membership), self.to);
+            let membership = Arc::clone(&client.membership);
+            let to = self.to;
             let paced = carry_commits(unanswered.backdate(input)).then(move |request| {
                 let delay =
                     catch_up::delay(&request, || membership.read().members.voters.contains(&to));

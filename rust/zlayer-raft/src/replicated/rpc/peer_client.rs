@@ -154,7 +154,8 @@ impl PeerClient {
             self.lost.get_or_init(|| refusal.to_string());
         }
         self.refusals().insert(from, refusal.clone());
-        let (kind, now) = (std::mem::discriminant(refusal), Instant::now());
+        let kind = std::mem::discriminant(refusal);
+        let now = Instant::now();
         let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
         let before = logged.get(&from);
         let is_new = before

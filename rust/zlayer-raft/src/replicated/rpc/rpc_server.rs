@@ -312,8 +312,10 @@ impl RpcServer {
             Received::Want(offset) => return Ok(PieceAnswer::Want(offset)),
             Received::Whole(body) => body,
         };
-        let (vote, meta) = (piece.vote, piece.meta.clone());
-        let (peer_client, levels) = (Arc::clone(&self.peer_client), self.levels);
+        let vote = piece.vote;
+        let meta = piece.meta.clone();
+        let peer_client = Arc::clone(&self.peer_client);
+        let levels = self.levels;
         // Decode on a blocking thread: a snapshot may be large, and heartbeats must be answered meanwhile.
         let read = move || read_snapshot(body, &piece, &peer_client, levels);
         let handle = spawn_blocking(read).await;

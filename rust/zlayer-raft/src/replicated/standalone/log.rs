@@ -170,7 +170,8 @@ impl StandaloneLog {
     pub fn backup(&self, dir: &Path) -> Result<()> {
         let image = Image::new(&self.lock_open()?.contents);
         let existed = dir.exists();
-        let (records, note) = (&mut image.records(1), image.end_note());
+        let records = &mut image.records(1);
+        let note = image.end_note();
         zlayer_wal::export(Arc::new(RealFs), dir.to_owned(), owner(), records, note).map_err(
             |error| {
                 if !existed {

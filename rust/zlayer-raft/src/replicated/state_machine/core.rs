@@ -247,7 +247,8 @@ impl StateMachineCore {
 
     /// Replaces the applied state by a snapshot.
     pub(super) fn replace(&self, SnapshotContents { applied, state }: SnapshotContents) {
-        let (revision, index) = (state.revision(), applied.last.map_or(0, |last| last.index));
+        let revision = state.revision();
+        let index = applied.last.map_or(0, |last| last.index);
         self.view.replace(state);
         *self.applied() = applied;
         self.last_index.store(index, Ordering::Release);

@@ -315,7 +315,8 @@ impl RaftLogStorage<Types> for LogStore {
     {
         let entries: Vec<_> = entries.into_iter().collect();
         let last = entries.last().map_or(0, |entry| entry.log_id.index);
-        let (mut callback, trace) = (FlushCallback(Some(callback)), Arc::clone(self.trace()));
+        let mut callback = FlushCallback(Some(callback));
+        let trace = Arc::clone(self.trace());
         let done = Box::new(move |result: Result<u64, WalError>| {
             trace.mark(Mark::Durable, last);
             callback.finish(result.map(drop).map_err(|error| io_error(&error)));

@@ -79,7 +79,8 @@ impl SnapshotStore {
     ) -> Result<(), WalError> {
         let index = meta.last_log_id.map_or(0, |id| id.index);
         let _saving = self.saving.lock().unwrap_or_else(PoisonError::into_inner);
-        let (mut purge_to, mut length) = (index, 0);
+        let mut purge_to = index;
+        let mut length = 0;
         if !self.planted.has(RaftBug::SnapshotNotSaved) {
             (purge_to, length) = match self.snapshots.save_with(index, pace, write) {
                 Ok(Saved { bytes, purge_to, warnings }) => {

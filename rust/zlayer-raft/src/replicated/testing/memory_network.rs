@@ -178,7 +178,9 @@ impl Transport for MemoryTransport {
         request: Bytes,
         deadline: Duration,
     ) -> TransportFuture {
-        let (network, from, to) = (Arc::clone(&self.network), self.from, target.id);
+        let network = Arc::clone(&self.network);
+        let from = self.from;
+        let to = target.id;
         *network.state().calls.entry(kind).or_default() += 1;
         if matches!(kind, RequestKind::PreVote | RequestKind::Vote)
             && network.state().candidate.is_some_and(|only| only != from)
@@ -209,7 +211,9 @@ impl Transport for MemoryTransport {
     }
 
     fn appends(&self, target: &Target, requests: AppendRequests) -> AppendAnswers {
-        let (network, from, to) = (Arc::clone(&self.network), self.from, target.id);
+        let network = Arc::clone(&self.network);
+        let from = self.from;
+        let to = target.id;
         *network.state().streams.entry((from, to)).or_default() += 1;
         let server = match network.server(to) {
             Ok(server) => server,
@@ -235,7 +239,8 @@ impl Transport for MemoryTransport {
         let receiver = Arc::downgrade(&server);
         drop(server);
         Box::pin(stream::unfold(Some((answers, broken)), move |state| {
-            let (network, receiver) = (Arc::clone(&network), receiver.clone());
+            let network = Arc::clone(&network);
+            let receiver = receiver.clone();
             async move {
                 let (mut answers, broken) = state?;
                 let Some(answer) = answers.next().await else {

@@ -20,8 +20,8 @@ async fn attempts_during<T>(
     work: impl Future<Output = T>,
 ) -> (u64, u64) {
     let deadline = Instant::now() + PATIENCE;
-    let (heartbeats, attempts) =
-        (cluster.network.calls(RequestKind::Append), cluster.network.streams(from, to));
+    let heartbeats = cluster.network.calls(RequestKind::Append);
+    let attempts = cluster.network.streams(from, to);
     work.await;
     while cluster.network.calls(RequestKind::Append) < heartbeats + HEARTBEATS {
         assert!(Instant::now() < deadline, "no heartbeats");

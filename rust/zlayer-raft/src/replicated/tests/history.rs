@@ -99,11 +99,14 @@ async fn read(servers: &Servers, token: u64, at: usize, seen: &Mutex<Seen>) {
 impl Clients {
     /// Starts `writers` writers and two readers.
     pub(super) fn start(servers: &Servers, token: u64, writers: u64) -> Self {
-        let (seen, stop) = (Arc::<Mutex<Seen>>::default(), Arc::<AtomicBool>::default());
+        let seen = Arc::<Mutex<Seen>>::default();
+        let stop = Arc::<AtomicBool>::default();
         let next = Arc::new(AtomicU64::new(0));
         let mut tasks = Vec::new();
         for _ in 0..writers {
-            let (servers, seen, stop) = (Arc::clone(servers), Arc::clone(&seen), Arc::clone(&stop));
+            let servers = Arc::clone(servers);
+            let seen = Arc::clone(&seen);
+            let stop = Arc::clone(&stop);
             let next = Arc::clone(&next);
             tasks.push(tokio::spawn(async move {
                 while !stop.load(Ordering::Acquire) {
@@ -114,7 +117,9 @@ impl Clients {
             }));
         }
         for reader in 0..2 {
-            let (servers, seen, stop) = (Arc::clone(servers), Arc::clone(&seen), Arc::clone(&stop));
+            let servers = Arc::clone(servers);
+            let seen = Arc::clone(&seen);
+            let stop = Arc::clone(&stop);
             tasks.push(tokio::spawn(async move {
                 let mut at = reader;
                 while !stop.load(Ordering::Acquire) {

@@ -18,7 +18,8 @@ const MOMENT: Duration = Duration::from_millis(200);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn answers_to_older_entries_confirm_no_read() {
     let disks: BTreeMap<_, _> = (1..=3).map(|id| (id, SnapshotGate::for_log())).collect();
-    let (mut cluster, gates) = (Cluster::steady(), disks.clone());
+    let mut cluster = Cluster::steady();
+    let gates = disks.clone();
     cluster.wrap_fs = Box::new(move |id, fs| gates[&id].fs(fs));
     let cluster = cluster.formed(3).await;
     let (id, leader) = cluster.leader().await;

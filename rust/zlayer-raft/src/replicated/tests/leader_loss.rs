@@ -101,7 +101,8 @@ async fn a_leader_whose_disk_stalls_hands_over_unless_all_disks_stall() {
     let disks: BTreeMap<_, _> = (1..=3).map(|id| (id, SnapshotGate::for_log())).collect();
     let mut cluster = Cluster::empty();
     // Use long timeouts, so that no election starts on its own.
-    let (election_min, election_max) = (PATIENCE, PATIENCE + Duration::from_secs(1));
+    let election_min = PATIENCE;
+    let election_max = PATIENCE + Duration::from_secs(1);
     let propose = PATIENCE;
     cluster.timers = Timers { election_min, election_max, propose, ..Timers::default() };
     let of_server = disks.clone();
@@ -176,7 +177,8 @@ async fn an_idle_sole_leader_still_commits_and_sends_heartbeats_to_a_new_server(
     leader.propose(create_token(100)).await.unwrap();
     cluster.add(2).await.unwrap();
     sleep(idle).await;
-    let (before, began) = (cluster.network.calls(RequestKind::Append), Instant::now());
+    let before = cluster.network.calls(RequestKind::Append);
+    let began = Instant::now();
     while cluster.network.calls(RequestKind::Append) < before + 5 {
         assert!(began.elapsed() < PATIENCE, "no heartbeats");
         sleep(cluster.timers.heartbeat).await;

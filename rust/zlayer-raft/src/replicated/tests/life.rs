@@ -206,7 +206,8 @@ impl ScriptedLog {
             entries: log
                 .range(0..u64::MAX)
                 .map(|read| {
-                    let (index, term) = (read.log_id.index, read.log_id.leader_id.term);
+                    let index = read.log_id.index;
+                    let term = read.log_id.leader_id.term;
                     assert_eq!(*read, entry(term, index), "an entry is not what was appended");
                     (index, term)
                 })

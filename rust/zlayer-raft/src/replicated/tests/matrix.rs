@@ -77,7 +77,8 @@ fn recover_and_finish(
 fn power_cuts(bug: Option<RaftBug>) -> Checked {
     let contents = history();
     for operation in 0.. {
-        let (fs, mut progress) = (SimFs::default(), Progress::default());
+        let fs = SimFs::default();
+        let mut progress = Progress::default();
         fs.set_fault(operation, Fault::PowerCut);
         if run_script(&fs, bug, &mut progress) {
             return Ok(());
@@ -97,7 +98,8 @@ fn faults(bug: Option<RaftBug>) -> Checked {
     let contents = history();
     for fault in [Fault::Io, Fault::Full, Fault::Torn] {
         for operation in 0.. {
-            let (fs, mut progress) = (SimFs::default(), Progress::default());
+            let fs = SimFs::default();
+            let mut progress = Progress::default();
             fs.set_fault(operation, fault);
             let finished = run_script(&fs, bug, &mut progress);
             let at = |reason| format!("{fault:?} at {operation}: {reason}");

@@ -81,7 +81,8 @@ async fn proposals_beyond_the_limits_are_refused_and_change_nothing() {
     let state = leader.state();
     let proposals: Vec<_> =
         state.with_state(|_| (0..64).map(|key| leader.propose(redeem(token, key))).collect());
-    let (mut admitted, mut overloaded) = (0, 0);
+    let mut admitted = 0;
+    let mut overloaded = 0;
     for proposal in proposals {
         match proposal.await {
             Ok(Outcome::Redeemed { first: true, .. }) => admitted += 1,

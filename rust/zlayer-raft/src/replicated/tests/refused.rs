@@ -98,8 +98,8 @@ async fn a_follower_stops_with_a_reason_at_an_entry_that_it_cannot_read() {
     let leader = cluster.leader().await.0;
     let follower = 1 + leader % 3;
     let server = cluster.server(follower);
-    let (store, log_index) =
-        (server.engine_for_test().peer_client.store, server.health().log_index);
+    let store = server.engine_for_test().peer_client.store;
+    let log_index = server.health().log_index;
     let leading = cluster.server(leader);
     let peer_client = &leading.engine_for_test().peer_client;
     let entries = peer_client.envelope(RequestKind::Append, follower, store).seal(|put| {

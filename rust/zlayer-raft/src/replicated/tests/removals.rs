@@ -171,7 +171,8 @@ async fn a_forced_removal_finishes_when_the_lost_server_is_back() {
     cluster.token().await;
     let (id, leader) = cluster.leader().await;
     let others = without(&cluster.ids(), &[id]);
-    let (lost, gone) = (others[0], others[1]);
+    let lost = others[0];
+    let gone = others[1];
     cluster.kill(lost);
     let begun = tokio::spawn(leader.remove_even_without_quorum(gone));
     // Nothing is committed from here on, until the lost server is back.

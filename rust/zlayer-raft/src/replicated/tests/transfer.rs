@@ -8,7 +8,9 @@ use crate::{ControlLog, MembershipError, Timers};
 /// Returns three servers with timeouts so long that no election starts on its own.
 async fn patient() -> Cluster {
     let mut cluster = Cluster::empty();
-    let (election_min, election_max, propose) = (PATIENCE, 2 * PATIENCE, PATIENCE / 2);
+    let election_min = PATIENCE;
+    let election_max = 2 * PATIENCE;
+    let propose = PATIENCE / 2;
     cluster.timers = Timers { election_min, election_max, propose, ..Timers::default() };
     cluster.formed(3).await
 }
@@ -17,7 +19,8 @@ async fn patient() -> Cluster {
 async fn a_transfer_to_a_server_that_is_down_is_refused_and_the_leader_goes_on() {
     let mut cluster = patient().await;
     let (id, leader) = cluster.leader().await;
-    let (term, to) = (leader.health().term, id % 3 + 1);
+    let term = leader.health().term;
+    let to = id % 3 + 1;
     cluster.network.isolate(&[to], &cluster.ids());
     for (token, is_killed) in [(100, false), (101, true)] {
         if is_killed {

@@ -69,7 +69,8 @@ fn cut_power_after(fs: &SimFs, gate: &SnapshotGate, write: impl Future<Output = 
 }
 
 fn vote_is_durable(bug: Option<RaftBug>) {
-    let (fs, gate) = (SimFs::default(), SnapshotGate::for_log());
+    let fs = SimFs::default();
+    let gate = SnapshotGate::for_log();
     let mut life = ScriptedLog::open_on(gate.fs(fs.clone()), bug).unwrap();
     for term in 1..20 {
         let save = async { life.store.save_vote(&Vote::new(term, 1)).await.unwrap() };
@@ -86,7 +87,8 @@ fn t1_a_vote_is_durable_when_it_is_saved() {
 }
 
 fn entries_are_durable(bug: Option<RaftBug>) {
-    let (fs, gate) = (SimFs::default(), SnapshotGate::for_log());
+    let fs = SimFs::default();
+    let gate = SnapshotGate::for_log();
     let mut life = ScriptedLog::open_on(gate.fs(fs.clone()), bug).unwrap();
     let mut index = 0;
     // Until there are several segments.
@@ -126,7 +128,8 @@ fn callbacks_are_called_in_order(bug: Option<RaftBug>) {
         let (calls, called) = mpsc::channel();
         let mut last_ok = true;
         for first in [0, 4, 8] {
-            let (mut results, mut taken) = (Vec::new(), Vec::new());
+            let mut results = Vec::new();
+            let mut taken = Vec::new();
             for index in first..first + 4 {
                 let (sender, mut flushed) = Types::oneshot();
                 let waker = Waker::from(Arc::new(RecordingWaker { index, calls: calls.clone() }));
@@ -247,7 +250,8 @@ fn the_older_snapshot_is_a_fallback(bug: Option<RaftBug>) {
             purged.map_or(0, |id| id.index)
         };
         let deadline = tokio::time::Instant::now() + PATIENCE;
-        let (mut key, mut seen) = (0, 0);
+        let mut key = 0;
+        let mut seen = 0;
         // Stop the server once it has purged everything that its newest snapshot allows. The timing
         // of snapshots varies: if a newer one was being saved at that moment, try again.
         let (before, names) = loop {

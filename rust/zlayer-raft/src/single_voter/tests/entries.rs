@@ -55,7 +55,8 @@ async fn proposals_of_many_tasks_are_counted_exactly() {
             tokio::spawn(async move { propose(&log, redeem(1, key / 2)).await })
         })
         .collect();
-    let (mut first, mut ids) = (0, std::collections::BTreeSet::new());
+    let mut first = 0;
+    let mut ids = std::collections::BTreeSet::new();
     for task in tasks {
         match task.await.unwrap() {
             Outcome::Redeemed { first: is_first, node_id, .. } => {
