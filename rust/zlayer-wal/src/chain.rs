@@ -58,7 +58,8 @@ impl<'a, 'b> Chain<'a, 'b> {
         segment: Segment,
     ) -> Result<(ChainEnd, SegmentReader), WalError> {
         let mut reader = SegmentReader::open(self.files, segment)?;
-        let (path, file_len) = (reader.path.clone(), reader.len);
+        let path = reader.path.clone();
+        let file_len = reader.len;
         let mut link = segment.decode(&path, reader.bytes_at(0, HEAD_LEN)?, &self.files.owner)?;
         self.check_continuity(segment, link)?;
         let mut offset = HEAD_LEN;

@@ -54,7 +54,8 @@ type Group = (Vec<Vec<u8>>, Vec<Completion>);
 /// Takes as many of the next records as fit into one batch.
 fn gather(record: Vec<u8>, done: Completion, jobs: &mut VecDeque<Job>, bytes_max: usize) -> Group {
     let mut bytes = record.len();
-    let (mut records, mut completions) = (vec![record], vec![done]);
+    let mut records = vec![record];
+    let mut completions = vec![done];
     while let Some(Job::Append { record, .. }) = jobs.front() {
         bytes += record.len();
         if bytes > bytes_max {

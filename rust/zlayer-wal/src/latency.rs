@@ -124,7 +124,8 @@ mod tests {
         for us in 1..=1_000 {
             latency.add(Duration::from_micros(us));
         }
-        let (p50, p99) = (latency.quantile_us(50), latency.quantile_us(99));
+        let p50 = latency.quantile_us(50);
+        let p99 = latency.quantile_us(99);
         assert!((500..=563).contains(&p50), "{p50}");
         assert!((990..=1_115).contains(&p99), "{p99}");
     }

@@ -118,7 +118,8 @@ impl Queue {
         let mut waiting = self.lock();
         loop {
             if !waiting.jobs.is_empty() {
-                (waiting.records, waiting.bytes) = (0, 0);
+                waiting.records = 0;
+                waiting.bytes = 0;
                 return Some(std::mem::take(&mut waiting.jobs));
             }
             if waiting.is_closing {

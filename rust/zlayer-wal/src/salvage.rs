@@ -117,7 +117,8 @@ impl LogDir {
         note: Vec<u8>,
     ) -> Result<PathBuf, WalError> {
         let files = &self.files;
-        let (names, segments) = (files.list()?, Segment::list(files)?);
+        let names = files.list()?;
+        let segments = Segment::list(files)?;
         let mut candidates = (1..=names.len() + 1).map(|number| format!("damaged-{number}"));
         let aside = files.path(&candidates.find(|name| !names.contains(name)).unwrap_or_default());
         files.fs.create_dir(&aside).map_err(WalError::io_at("create", &aside))?;

@@ -90,7 +90,8 @@ impl Wal {
         record: Vec<u8>,
         done: impl FnOnce(Result<u64, WalError>) + Send + 'static,
     ) -> Result<(), AppendError> {
-        let (bytes, max) = (record.len(), self.record_bytes_max);
+        let bytes = record.len();
+        let max = self.record_bytes_max;
         if bytes > max {
             return Err(AppendError::TooLarge { bytes, max });
         }

@@ -137,7 +137,8 @@ impl Writer {
             if bytes_estimate < (writer.tail.prepared - writer.tail.end) as u64 {
                 writer.release_zeros();
             }
-            let (number, link) = (writer.tail.segment.number + 1, writer.tail.link);
+            let number = writer.tail.segment.number + 1;
+            let link = writer.tail.link;
             let compacted = create_filled_segment(&writer.files, number, link, records, 0)
                 .and_then(|tail| {
                     writer.replace_tail(tail);

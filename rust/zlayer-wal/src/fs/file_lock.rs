@@ -184,7 +184,8 @@ mod tests {
     #[test]
     fn excludes_its_own_process_under_every_name_until_it_is_dropped() {
         let dir = tempfile::tempdir().unwrap();
-        let (path, link) = (dir.path().join("LOCK"), dir.path().join("link"));
+        let path = dir.path().join("LOCK");
+        let link = dir.path().join("link");
         let first = lock(&path, "the first", MODE).ok().unwrap();
         fs::hard_link(&path, &link).unwrap();
         for _ in 0..3 {

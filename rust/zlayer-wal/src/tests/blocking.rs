@@ -94,7 +94,8 @@ fn no_fault_loses_an_acknowledged_record() {
     run(&clean, &mut 0).unwrap();
     for fault in [Fault::PowerCut, Fault::Io, Fault::Torn] {
         for operation in 0..clean.operations() {
-            let (fs, mut acknowledged) = (SimFs::default(), 0);
+            let fs = SimFs::default();
+            let mut acknowledged = 0;
             fs.set_fault(operation, fault);
             let _ = run(&fs, &mut acknowledged);
             for survive in (1..=6).map(Survive::Coin).chain([Survive::Nothing]) {

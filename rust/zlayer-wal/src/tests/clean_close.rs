@@ -84,7 +84,8 @@ fn a_torn_tail_after_the_mark_is_still_truncated() {
     let fs = closed_log(1);
     let wal = open(&fs).unwrap();
     append(&wal, 2..=2);
-    let (crashed, newest) = (fs.after_kill(), newest_segment(&fs));
+    let crashed = fs.after_kill();
+    let newest = newest_segment(&fs);
     let bytes = fs.read(&newest).unwrap();
     let last_byte = bytes.iter().rposition(|byte| *byte != 0).unwrap();
     assert_eq!(count_records(&with_file_cut(&crashed, &newest, last_byte as u64)).unwrap(), 1);

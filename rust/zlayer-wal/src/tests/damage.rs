@@ -17,7 +17,8 @@ use crate::stats::Meters;
 
 /// Makes a log of one segment with three synced batches. Returns the disk and the path of the segment.
 fn three_batches() -> (SimFs, PathBuf) {
-    let (fs, mut progress) = (SimFs::default(), Progress::default());
+    let fs = SimFs::default();
+    let mut progress = Progress::default();
     let mut log = OpenLog::open(&fs, None).unwrap();
     for count in [2, 1, 1] {
         log.commit(count, &mut progress).unwrap();
@@ -198,7 +199,8 @@ fn is_padding(bytes: &[u8], starts: &[usize], offset: usize) -> bool {
 
 #[test]
 fn a_later_segment_proves_that_an_invalid_batch_is_damage() {
-    let (fs, mut progress) = (SimFs::default(), Progress::default());
+    let fs = SimFs::default();
+    let mut progress = Progress::default();
     let mut log = OpenLog::open(&fs, None).unwrap();
     for _ in 0..12 {
         log.commit(1, &mut progress).unwrap();
@@ -230,7 +232,8 @@ fn a_later_valid_batch_proves_that_an_invalid_batch_is_damage() {
 
 #[test]
 fn missing_segments_are_detected() {
-    let (fs, mut progress) = (SimFs::default(), Progress::default());
+    let fs = SimFs::default();
+    let mut progress = Progress::default();
     let mut log = OpenLog::open(&fs, None).unwrap();
     for _ in 0..30 {
         log.commit(1, &mut progress).unwrap();
@@ -257,7 +260,8 @@ fn missing_segments_are_detected() {
 
 #[test]
 fn missing_snapshots_or_a_missing_log_are_detected() {
-    let (fs, mut progress) = (SimFs::default(), Progress::default());
+    let fs = SimFs::default();
+    let mut progress = Progress::default();
     let mut log = OpenLog::open(&fs, None).unwrap();
     log.run_workload(&mut progress).unwrap();
     log.snapshot().unwrap();
@@ -283,7 +287,8 @@ fn missing_snapshots_or_a_missing_log_are_detected() {
 
 #[test]
 fn recovery_falls_back_to_the_older_snapshot() {
-    let (fs, mut progress) = (SimFs::default(), Progress::default());
+    let fs = SimFs::default();
+    let mut progress = Progress::default();
     let mut log = OpenLog::open(&fs, None).unwrap();
     log.run_workload(&mut progress).unwrap();
     drop(log);
@@ -314,7 +319,8 @@ fn recovery_falls_back_to_the_older_snapshot() {
 
 #[test]
 fn a_damaged_snapshot_does_not_count_towards_retention() {
-    let (fs, mut progress) = (SimFs::default(), Progress::default());
+    let fs = SimFs::default();
+    let mut progress = Progress::default();
     let mut log = OpenLog::open(&fs, None).unwrap();
     log.run_workload(&mut progress).unwrap();
     drop(log);
@@ -341,7 +347,8 @@ fn a_damaged_snapshot_does_not_count_towards_retention() {
 
 #[test]
 fn a_failed_segment_removal_is_retried_by_the_next_purge() {
-    let (fs, mut progress) = (SimFs::default(), Progress::default());
+    let fs = SimFs::default();
+    let mut progress = Progress::default();
     let mut log = OpenLog::open(&fs, None).unwrap();
     for _ in 0..30 {
         log.commit(1, &mut progress).unwrap();
@@ -382,7 +389,8 @@ fn another_owner_is_rejected_and_named() {
 #[test]
 fn a_truncated_tail_does_not_reappear() {
     // Records that were truncated as a torn tail must not reappear after others have replaced them.
-    let (fs, mut progress) = (SimFs::default(), Progress::default());
+    let fs = SimFs::default();
+    let mut progress = Progress::default();
     let mut log = OpenLog::open(&fs, None).unwrap();
     log.commit(2, &mut progress).unwrap();
     let before = fs.operations();

@@ -59,7 +59,8 @@ fn reopen_and_continue(fs: &SimFs, bug: Option<WalBug>, mut progress: Progress) 
 /// Cuts the power at every operation, with every selection of surviving data, and again during recovery.
 fn power_cuts(bug: Option<WalBug>) -> Checked {
     for operation in 0.. {
-        let (fs, mut progress) = (SimFs::default(), Progress::default());
+        let fs = SimFs::default();
+        let mut progress = Progress::default();
         fs.set_fault(operation, Fault::PowerCut);
         if run_until_error(&fs, bug, &mut progress) {
             return Ok(());
@@ -95,7 +96,8 @@ fn power_cuts_during_recovery(fs: &SimFs, bug: Option<WalBug>, progress: Progres
 fn faults(bug: Option<WalBug>) -> Checked {
     for fault in [Fault::Io, Fault::Full, Fault::Short, Fault::Torn] {
         for operation in 0.. {
-            let (fs, mut progress) = (SimFs::default(), Progress::default());
+            let fs = SimFs::default();
+            let mut progress = Progress::default();
             fs.set_fault(operation, fault);
             let finished = run_until_error(&fs, bug, &mut progress);
             let with_context = |reason| format!("{fault:?} at {operation}: {reason}");
