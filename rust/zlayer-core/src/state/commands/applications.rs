@@ -330,8 +330,9 @@ impl State {
             return Ok(());
         };
         let detail = format!("release {} of {} failed", release.number, local_name(&app.name));
-        let spec =
-            existing.spec(existing.rollout.target()).map_err(|e| refusal(&existing.name, e))?;
+        let spec = existing
+            .spec(existing.rollout.target())
+            .map_err(|error| refusal(&existing.name, error))?;
         let is_held = existing.rollout.phase == Phase::Held(HoldReason::Policy);
         let service = match before {
             // A job without a schedule keeps its spec, its logs, and the tasks that have started.

@@ -89,8 +89,8 @@ impl State {
         // In mode `static`, an older node would reject the copied record, and so not learn of the
         // drain.
         if keep_serving && !self.all_hold(KEEP_SERVING_LEVEL) {
-            let why = "needs version 0.4.0 on all servers: upgrade them, or drain without it";
-            return Err(rules::invalid("keep_serving", why));
+            let message = "needs version 0.4.0 on all servers: upgrade them, or drain without it";
+            return Err(rules::invalid("keep_serving", message));
         }
         let Some(node) = self.nodes.get_mut(&node_id) else {
             return Err(Refusal::NodeNotFound { node_id });
@@ -100,9 +100,9 @@ impl State {
         let has_same_reason =
             reason.is_empty() || existing.is_some_and(|drain| drain.reason == reason);
         if keep_serving && (force || is_forced) {
-            let why =
+            let message =
                 "not possible in a forced drain: undrain the node, and drain it without force";
-            return Err(rules::invalid("keep_serving", why));
+            return Err(rules::invalid("keep_serving", message));
         }
         let is_same = keep_serving == existing.is_some_and(|drain| drain.keep_serving);
         if node.draining && has_same_reason && is_same && (is_forced || !force) {

@@ -44,8 +44,8 @@ const EARLIER_MAX: usize = 8;
 
 /// Maximum number of secrets that one command sets, and maximum size in bytes of their values. An
 /// entry of the log stays below a megabyte.
-const PUT_SECRETS_MAX: usize = 64;
-const PUT_SECRETS_BYTES_MAX: usize = 256 << 10;
+const AT_ONCE_MAX: usize = 64;
+const AT_ONCE_BYTES_MAX: usize = 256 << 10;
 
 /// Values by the qualified names of their secrets.
 type Values = BTreeMap<String, SealedSecret>;
@@ -294,11 +294,10 @@ impl State {
 
     pub(in crate::state) fn put_secrets(&mut self, values: &Values, actor: &str) -> Applied {
         let bytes: usize = values.values().map(|value| value.sealed.0.len()).sum();
-        let bytes_max = PUT_SECRETS_BYTES_MAX + values.len() * (SEALED_BYTES_MAX - VALUE_BYTES_MAX);
-        if !(1..=PUT_SECRETS_MAX).contains(&values.len()) || bytes > bytes_max {
-            let reason = format!(
-                "1 to {PUT_SECRETS_MAX} secrets, of at most {PUT_SECRETS_BYTES_MAX} bytes in all"
-            );
+        let bytes_max = AT_ONCE_BYTES_MAX + values.len() * (SEALED_BYTES_MAX - VALUE_BYTES_MAX);
+        if !(1..=AT_ONCE_MAX).contains(&values.len()) || bytes > bytes_max {
+            let reason =
+                format!("1 to {AT_ONCE_MAX} secrets, of at most {AT_ONCE_BYTES_MAX} bytes in all");
             return Err(rules::invalid("values", reason));
         }
         let project = values.keys().next().map_or(DEFAULT, |first| project_of(first));
