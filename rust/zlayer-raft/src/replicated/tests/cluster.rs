@@ -45,7 +45,7 @@ async fn three_and_five_servers_agree() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_is_killed_loses_nothing() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::with_servers(3).await;
     let token = cluster.token().await;
     let servers = servers(&cluster);
     let mut clients = Clients::start(&servers, token, 8);
@@ -73,7 +73,7 @@ async fn a_leader_that_is_killed_loses_nothing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_minority_commits_nothing_and_reads_nothing_stale() {
     for minority in [1, 2] {
-        let cluster = Cluster::of(2 * minority + 1).await;
+        let cluster = Cluster::with_servers(2 * minority + 1).await;
         let token = cluster.token().await;
         let servers = servers(&cluster);
         let mut clients = Clients::start(&servers, token, 4);
@@ -171,7 +171,7 @@ async fn two_servers_that_cannot_reach_each_other_follow_a_third() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_or_delayed_messages_do_not_break_linearizability() {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::with_servers(3).await;
     let token = cluster.token().await;
     let servers = servers(&cluster);
     let mut clients = Clients::start(&servers, token, 8);

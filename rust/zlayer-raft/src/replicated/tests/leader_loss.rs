@@ -170,7 +170,7 @@ async fn a_server_that_was_cut_off_comes_back_without_an_election() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_idle_sole_leader_still_commits_and_sends_heartbeats_to_a_new_server() {
-    let mut cluster = Cluster::of(1).await;
+    let mut cluster = Cluster::with_servers(1).await;
     let (_, leader) = cluster.leader().await;
     let idle = 3 * cluster.timers.election_max;
     sleep(idle).await;

@@ -76,7 +76,7 @@ async fn a_rolling_upgrade_can_be_reverted_while_the_level_is_held() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_command_above_the_level_does_not_enter_the_log() {
-    let cluster = Cluster::of(1).await;
+    let cluster = Cluster::with_servers(1).await;
     let (_, leader) = cluster.leader().await;
     cluster.token().await;
     let before = (hash(&leader), leader.health().log_index);
@@ -92,7 +92,7 @@ async fn a_command_above_the_level_does_not_enter_the_log() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_does_not_support_the_level_cannot_join() {
-    let mut cluster = Cluster::of(1).await;
+    let mut cluster = Cluster::with_servers(1).await;
     assert_eq!(cluster.write(&RAISE).await, Outcome::Done);
     cluster.levels.insert(2, OLD);
     let refused = MembershipError::FeatureLevel { id: 2, levels: OLD, level: 2 };

@@ -94,7 +94,7 @@ async fn a_later_leader_also_refuses_a_server_that_lost_entries() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_keeps_committed_entries_that_its_leader_lacks_and_stops() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::with_servers(3).await;
     let token = cluster.token().await;
     cluster.converge().await;
     let (keeper, _) = cluster.leader().await;

@@ -95,7 +95,7 @@ async fn an_id_that_was_removed_does_not_come_back() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_lost_its_disk_no_longer_counts_for_the_quorum() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::with_servers(3).await;
     let token = cluster.token().await;
     for key in 0..10 {
         cluster.enrol(token, key).await;

@@ -109,7 +109,7 @@ async fn proposals_beyond_the_limits_are_refused_and_change_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_proposal_without_a_quorum_times_out_as_unknown() {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::with_servers(3).await;
     cluster.token().await;
     let (_, leader) = cluster.leader().await;
     // Every server is cut off from all others.
@@ -142,7 +142,7 @@ async fn a_proposal_without_a_quorum_times_out_as_unknown() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_proposal_for_an_earlier_leadership_is_refused() {
-    let mut cluster = Cluster::of(1).await;
+    let mut cluster = Cluster::with_servers(1).await;
     let token = cluster.token().await;
     let (_, leader) = cluster.leader().await;
     let own = leader.leadership().borrow().own.unwrap();
@@ -166,7 +166,7 @@ async fn a_proposal_for_an_earlier_leadership_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_panic_while_applying_stops_only_that_server_with_a_reason() {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::with_servers(3).await;
     cluster.token().await;
     let (id, leader) = cluster.leader().await;
     // An entry out of order is a bug of the log, on which applying panics.
@@ -183,7 +183,7 @@ async fn a_panic_while_applying_stops_only_that_server_with_a_reason() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_panic_of_the_supervisor_stops_the_log() {
-    let cluster = Cluster::of(1).await;
+    let cluster = Cluster::with_servers(1).await;
     let (_, leader) = cluster.leader().await;
     stop_on_panic(leader.engine_for_test(), async { panic!("a bug") }).await;
     assert!(leader.health().stopped.is_some());

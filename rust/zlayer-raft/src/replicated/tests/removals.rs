@@ -71,7 +71,7 @@ fn without(ids: &[u64], gone: &[u64]) -> Vec<u64> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_three_no_live_server_is_removed_while_another_is_lost() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::with_servers(3).await;
     cluster.token().await;
     let all = cluster.ids();
     for fault in FAULTS {
@@ -101,7 +101,7 @@ async fn of_three_no_live_server_is_removed_while_another_is_lost() {
 async fn of_three_the_lost_server_is_removed() {
     for fault in FAULTS {
         for lost in 1..=3 {
-            let mut cluster = Cluster::of(3).await;
+            let mut cluster = Cluster::with_servers(3).await;
             cluster.token().await;
             let up = without(&cluster.ids(), &[lost]);
             fault.inject(&mut cluster, lost);
@@ -119,7 +119,7 @@ async fn of_five_each_server_is_removed_while_another_is_lost() {
         for lost in 1..=5 {
             // Four clusters at a time.
             join_all((1..=5).filter(|id| *id != lost).map(|id| async move {
-                let mut cluster = Cluster::of(5).await;
+                let mut cluster = Cluster::with_servers(5).await;
                 cluster.token().await;
                 let up = without(&cluster.ids(), &[lost]);
                 fault.inject(&mut cluster, lost);
@@ -143,7 +143,7 @@ async fn of_five_each_server_is_removed_while_another_is_lost() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_five_no_live_server_is_removed_while_two_are_lost() {
-    let mut cluster = Cluster::of(5).await;
+    let mut cluster = Cluster::with_servers(5).await;
     cluster.token().await;
     let lost = [2, 4];
     let up = without(&cluster.ids(), &lost);
@@ -167,7 +167,7 @@ async fn of_five_no_live_server_is_removed_while_two_are_lost() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_forced_removal_finishes_when_the_lost_server_is_back() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::with_servers(3).await;
     cluster.token().await;
     let (id, leader) = cluster.leader().await;
     let others = without(&cluster.ids(), &[id]);
@@ -194,7 +194,7 @@ async fn a_forced_removal_finishes_when_the_lost_server_is_back() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_survivor_of_two_servers_names_the_missing_one() {
-    let mut cluster = Cluster::of(2).await;
+    let mut cluster = Cluster::with_servers(2).await;
     cluster.token().await;
     cluster.kill(2);
     let reason = cluster.server(1).why_no_quorum().await;
@@ -208,7 +208,7 @@ async fn the_survivor_of_two_servers_names_the_missing_one() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removed_server_does_not_say_that_the_others_have_no_quorum() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::with_servers(3).await;
     // It misses its removal, so its own log still has it as a voter.
     cluster.kill(3);
     remove(&cluster, &[1, 2], 3).await.unwrap();

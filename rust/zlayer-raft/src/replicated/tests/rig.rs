@@ -91,7 +91,7 @@ impl Cluster {
     }
 
     /// Starts servers 1 to `count` and forms a cluster of them.
-    pub(super) async fn of(count: u64) -> Self {
+    pub(super) async fn with_servers(count: u64) -> Self {
         Self::empty().formed(count).await
     }
 

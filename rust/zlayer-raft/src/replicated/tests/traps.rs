@@ -1,7 +1,7 @@
 //! Known pitfalls of a log under openraft, with one test each, T1 to T19.
 //!
 //! Two of them can't be made here, and their tests are those of zlayer-wal: T15 (old frames in recycled
-//! blocks: no block is recycled, and batches are chained, `a_block_of_an_older_batch_in_place_of_a_newer_one_is_no_record`)
+//! blocks: no block is recycled, and batches are chained, `a_misplaced_copy_of_an_older_batch_is_detected`)
 //! and T17 (a sync that does nothing: the simulated disk keeps nothing else, `planted_bugs_are_found`).
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -414,7 +414,7 @@ fn t9_a_read_returns_at_least_one_entry_and_skips_none() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn t10_a_failed_sync_is_final_and_reported() {
-    let mut cluster = Cluster::of(1).await;
+    let mut cluster = Cluster::with_servers(1).await;
     cluster.token().await;
     let (_, server) = cluster.leader().await;
     let fs = cluster.servers[&1].fs.clone();
@@ -475,7 +475,7 @@ fn t12_a_short_write_is_continued() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn t13_a_full_disk_stops_only_that_server() {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::with_servers(3).await;
     let token = cluster.token().await;
     let (full, server) = cluster.leader().await;
     let fs = cluster.servers[&full].fs.clone();
@@ -548,7 +548,7 @@ fn t18_saving_the_committed_position_needs_no_disk_operation() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn t19_a_server_alone_forms_itself_and_comes_back() {
-    let mut cluster = Cluster::of(1).await;
+    let mut cluster = Cluster::with_servers(1).await;
     let token = cluster.token().await;
     for key in 0..10 {
         cluster.enrol(token, key).await;
@@ -563,7 +563,7 @@ async fn t19_a_server_alone_forms_itself_and_comes_back() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_only_voter_waits_for_no_election_timeout_when_it_comes_back() {
-    let mut cluster = Cluster::of(1).await;
+    let mut cluster = Cluster::with_servers(1).await;
     let token = cluster.token().await;
     cluster.enrol(token, 1).await;
     let before = hash(&cluster.server(1));
