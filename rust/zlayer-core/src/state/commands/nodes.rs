@@ -127,14 +127,14 @@ impl State {
             return;
         }
         let was_forced = node.drain.as_ref().is_some_and(|existing| existing.force);
-        let mode = if drain.force && !was_forced {
+        let drain_kind = if drain.force && !was_forced {
             "at once"
         } else if drain.keep_serving {
             "keep serving"
         } else {
             ""
         };
-        let detail = [mode, &drain.reason].into_iter().filter(|text| !text.is_empty());
+        let detail = [drain_kind, &drain.reason].into_iter().filter(|text| !text.is_empty());
         let detail = detail.collect::<Vec<_>>().join(": ");
         self.digest.fold(&(node_id, true));
         let node = Arc::make_mut(node);

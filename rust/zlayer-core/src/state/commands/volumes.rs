@@ -106,8 +106,8 @@ impl State {
         {
             let Some(service) = self.service_by_id(item.service) else { continue };
             let spec = service.spec(item.version).ok().filter(|spec| spec.kind == Kind::Service);
-            let named = spec.into_iter().flat_map(Spec::named_volumes);
-            names.extend(named.map(|name| format!("{}.{}.{name}", service.name, item.slot)));
+            let slot_volumes = spec.into_iter().flat_map(Spec::named_volumes);
+            names.extend(slot_volumes.map(|name| format!("{}.{}.{name}", service.name, item.slot)));
             let shared = spec.into_iter().flat_map(Spec::shared_volumes);
             names.extend(shared.map(|name| volume_name(&shared_key(&service.name, name), 0, name)));
         }
