@@ -1,8 +1,9 @@
 //! Known pitfalls of a log under openraft, with one test each, T1 to T19.
 //!
-//! Two of them can't be made here, and their tests are those of zlayer-wal: T15 (old frames in recycled
-//! blocks: no block is recycled, and batches are chained, `a_misplaced_copy_of_an_older_batch_is_detected`)
-//! and T17 (a sync that does nothing: the simulated disk keeps nothing else, `planted_bugs_are_found`).
+//! Two of them can't be made here, and their tests are those of zlayer-wal: T15 (old frames in
+//! recycled blocks: no block is recycled, and batches are chained,
+//! `a_misplaced_copy_of_an_older_batch_is_detected`) and T17 (a sync that does nothing: the
+//! simulated disk keeps nothing else, `planted_bugs_are_found`).
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
