@@ -64,7 +64,7 @@ impl Evidence {
         for replica in replicas().filter(|replica| replica.version == version && replica.node_ready)
         {
             match (replica.stage, replica.exits) {
-                (Stage::Healthy { since }, None) => {
+                (Stage::Healthy { since }, None) if !replica.is_in_doubt => {
                     let earliest = healthy.entry(replica.node).or_insert(since);
                     *earliest = since.min(*earliest);
                 }

@@ -124,10 +124,14 @@ impl<'a> Round<'a> {
     pub(super) fn run(mut self, room_for: &mut RoomFor<'_>) -> (Step, bool) {
         let mut parts = std::mem::take(&mut self.parts);
         // Slots that do not serve go first, because they have nothing to lose. Slots that hit a
-        // node's fault go last, so that they block no others.
+        // node's fault go last, so that they block no others. Of the rest, slots with a steady
+        // replica go last, because the other slots may only seem to serve.
         let unlucky = &self.rollout.memory.unlucky;
         parts.sort_by_key(|parts| {
-            (parts.serving() != Serving::No, unlucky.contains(&parts.slot), parts.slot)
+            let is_untried =
+                !parts.others.is_empty() && !parts.others.iter().any(|other| self.is_steady(other));
+            let may_serve = parts.serving() != Serving::No;
+            (may_serve, unlucky.contains(&parts.slot), !(may_serve && is_untried), parts.slot)
         });
         for parts in &parts {
             self.await_stopping(parts);
@@ -215,7 +219,10 @@ impl<'a> Round<'a> {
             return;
         }
         self.is_complete = false;
-        if let Stage::Healthy { since } = target.stage {
+        if matches!(target.stage, Stage::Healthy { .. }) && self.is_trial_unobserved(target) {
+            let since = self.rollout.unhealthy_since(target);
+            self.step.waits.push(Wait { what: WaitFor::Report { slot }, since, deadline: None });
+        } else if let Stage::Healthy { since } = target.stage {
             let deadline = since.plus(self.policy.healthy_for_ms);
             self.wait(WaitFor::Settled { slot, node }, since, deadline);
         } else {
@@ -300,18 +307,12 @@ impl<'a> Round<'a> {
         // If the successor can't run beside the old replica, keep the replica that has to leave its
         // node: stopping it later frees that node.
         let keeps_leaver = self.policy.order == Order::StopFirst;
-        // A replica that has only just started, or started again, may be about to exit.
-        let is_steady = |other: &ReplicaView| match other.stage {
-            Stage::Healthy { since } => {
-                (self.now.since(since) >= self.policy.healthy_for_ms, other.exits.is_none())
-            }
-            _ => (false, false),
-        };
         let best = parts.others.iter().copied().max_by_key(|other| {
             (
                 other.serving(),
                 other.leaves == keeps_leaver,
-                is_steady(other),
+                self.is_steady(other),
+                matches!(other.stage, Stage::Healthy { .. }) && other.exits.is_none(),
                 Some(other.version) == former,
                 Reverse(other.fence),
             )
@@ -395,10 +396,27 @@ impl<'a> Round<'a> {
     /// Whether a replica of the target has been healthy for long enough.
     fn is_settled(&self, target: &ReplicaView) -> bool {
         match target.stage {
+            _ if self.is_trial_unobserved(target) => false,
             Stage::Healthy { since } if !target.is_crash_looping => {
                 !self.rollout.checks_target() || self.now.since(since) >= self.policy.healthy_for_ms
             }
             _ => false,
         }
+    }
+
+    /// Whether a replica is on trial while its worker is out of contact. The passing of time proves nothing then, because the
+    /// replica may be crashing.
+    fn is_trial_unobserved(&self, target: &ReplicaView) -> bool {
+        target.is_in_doubt
+            && self.rollout.is_updating()
+            && self.rollout.checks_target()
+            && !self.rollout.memory.settled.contains(&target.fence)
+    }
+
+    /// Whether a replica has been healthy for `healthy_for`. A replica that has only just started, or started again, may be about
+    /// to exit.
+    fn is_steady(&self, replica: &ReplicaView) -> bool {
+        matches!(replica.stage, Stage::Healthy { since }
+            if self.now.since(since) >= self.policy.healthy_for_ms)
     }
 }

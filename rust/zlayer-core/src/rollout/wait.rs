@@ -78,7 +78,7 @@ pub enum WaitFor {
         /// Slot of the surplus replica.
         slot: u32,
     },
-    /// A worker has to report before a replica of this slot may stop.
+    /// A worker has to report before a replica of this slot may stop, or may count as settled.
     Report {
         /// The slot.
         slot: u32,
