@@ -132,6 +132,7 @@ fn advance(
 ) {
     let Plan { service, spec, view, now, .. } = *plan;
     let policy = update_policy(plan);
+    plan.keep_recovering(&mut slots, fleet);
     plan.retire(&mut slots, stops, |slot, replica| plan.reason_to_retire(slot, replica));
 
     let mut surplus = slots.split_off(slots.partition_point(|slot| !plan.is_surplus(slot.slot)));

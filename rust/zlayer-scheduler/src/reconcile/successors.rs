@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use zlayer_core::record::NodeId;
-use zlayer_core::rollout::{Phase, Room, Stage};
+use zlayer_core::rollout::{Phase, Room, SlotView, Stage};
 use zlayer_core::service::{FormerReplica, Kind, ReplicaRecord, StopCause};
 use zlayer_core::usage::Holder;
 
@@ -139,6 +139,33 @@ impl Plan<'_> {
             && !is_settled
             && self.blocks_drain(node)
             && self.returning().any(follows)
+    }
+
+    /// Let replicas stay on their draining nodes while they start again, for example after a power cut, if they have no other
+    /// place. The drain was waiting for them while they served, so it must not stop them now and leave their slots down.
+    pub(super) fn keep_recovering(&self, slots: &mut [SlotView], fleet: &mut Fleet) {
+        let Plan { service, spec, view, now, .. } = *self;
+        for SlotView { slot, replicas } in slots {
+            let [replica] = replicas.as_mut_slice() else { continue };
+            if !replica.leaves || replica.version != service.rollout.target() {
+                continue;
+            }
+            let is_recovering = match replica.stage {
+                Stage::Starting => true,
+                Stage::Unhealthy { since } => {
+                    now.since(since) <= replica.healthy_within_ms(&spec.update)
+                }
+                Stage::Healthy { .. } | Stage::Failed | Stage::Stopping { .. } => false,
+            };
+            if is_recovering
+                && !replica.is_crash_looping
+                && view.keep_serving.contains(&replica.node)
+                && self.blocks_drain(replica.node)
+                && self.room_for(*slot, replica.node, replica.version, fleet) == Room::Nowhere
+            {
+                replica.leaves = false;
+            }
+        }
     }
 
     /// Return the former replicas whose slots are not new to their nodes: the interrupted ones, and
