@@ -7,6 +7,7 @@ import os
 import subprocess
 import tarfile
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -68,6 +69,34 @@ def test_a_volume_is_exported_moved_and_imported(
     started(operator, "db", 2)
     assert ((path / "rows").read_bytes(), (path / "newer").exists()) == (rows, False)
     assert sorted(folders(operator, "db.0")) == [path, path.with_name("wal")]
+
+
+def test_a_move_is_abandoned_if_the_replica_loses_its_place_on_the_target(
+    operator: Operator, api: Any
+) -> None:
+    slow_stop = "touch stopping; until [ -e go ]; do sleep 0.05; done; exit"
+    script = f"cd $VOLUME_DATA; trap '{slow_stop}' TERM; echo >>starts; sleep 600 & wait"
+    operator.deploy("late", **KEYS | {"exec": ["sh", "-c", script]})
+    before = started(operator, "late", 1)
+    path, target = Path(before["path"]), OTHER[before["node"]]
+    with ThreadPoolExecutor(1) as pool, connect(operator) as mover:
+        move = pool.submit(mover.volumes.move, "late.0.data", target)
+        eventually((path / "stopping").exists, within=PATIENCE, what="the stop")
+        operator.zlayerd("node", "cordon", target)
+        try:
+            (path / "go").touch()
+            with pytest.raises(Refused, match=f"could not run there: node {target}"):
+                move.result(PATIENCE)
+        finally:
+            operator.zlayerd("node", "uncordon", target)
+    assert started(operator, "late", 2)["node"] == before["node"]
+    assert folders(operator, "late.0") == [path]
+    api.services.remove("late")
+    eventually(
+        lambda: operator.call("DELETE", "volumes/late.0.data").is_success,
+        within=PATIENCE,
+        what="rm",
+    )
 
 
 def test_bad_input_changes_nothing_and_stops_nothing(operator: Operator, api: Any) -> None:

@@ -141,11 +141,7 @@ async def move(
     if target == source:
         await tell({"note": f"{slot.name} is on {slot.label(source)} already"})
         return _result(slot, _names([slot]), source, _Progress(tell, 0))
-    await slot.read(move_slot=slot.number, move_to=target)
-    if slot.view["obstacle"]:
-        subject = "users" if is_shared(slot.service) else "replica"
-        reason = f"volume {slot.name} can't move, since its {subject} could not run there"
-        raise Refused(f"{reason}: {slot.view['obstacle']}", code="refused")
+    await _check_place(slot, target)
     if (target := target or slot.view["target"]) is None:
         reason = f"volume {slot.name} has no service that could choose a node: name one with --to"
         raise InvalidRequest(reason, code="invalid")
@@ -172,6 +168,15 @@ async def move(
     return _result(slot, _names(slots), target, progress)
 
 
+async def _check_place(slot: Slot, target: int | None) -> None:
+    """Raise unless the users of a slot's volumes could run on `target`, or with None anywhere."""
+    await slot.read(move_slot=slot.number, move_to=target)
+    if slot.view["obstacle"]:
+        subject = "users" if is_shared(slot.service) else "replica"
+        reason = f"volume {slot.name} can't move, since its {subject} could not run there"
+        raise Refused(f"{reason}: {slot.view['obstacle']}", code="refused")
+
+
 async def _copy_and_switch(
     slots: list[Slot], nodes: tuple[int, int], copy_id: int, progress: _Progress, tell: Tell
 ) -> None:
@@ -190,6 +195,8 @@ async def _copy_and_switch(
                     archive = _archive(slot, volume, progress, is_held=True)
                     async with contextlib.aclosing(archive) as chunks:
                         await _stage(slot, target, order, chunks)
+            # Only the source's capacity is reserved. Other work may have filled the target.
+            await _check_place(slots[0], target)
             for slot in slots:
                 await slot.change("hand_over")
                 for volume, record in slot.records.items():

@@ -3,8 +3,9 @@
 use zlayer_core::command::Command;
 use zlayer_core::record::NodeId;
 use zlayer_core::service::VolumeChange;
-use zlayer_core::state::{State, VolumeUse};
+use zlayer_core::state::VolumeUse;
 
+use super::leader::Leader;
 use super::machine::Machine;
 use super::process::WORK_MS;
 use super::shape::{SERVICE, VOLUME};
@@ -39,14 +40,15 @@ impl VolumeCopy {
     }
 
     /// Complete the copy, and return the changes to append to the log. The data moves only if this
-    /// is a move, both machines work, and the volume is not in use.
-    pub(super) fn finish(self, state: &State, machines: &mut [Machine]) -> Vec<VolumeChange> {
+    /// is a move, both machines work, the replica could run on the target, and the volume is not in use.
+    pub(super) fn finish(self, leader: &Leader, machines: &mut [Machine]) -> Vec<VolumeChange> {
         let is_missing = |machine: &Machine| {
             [self.source, self.target].contains(&machine.node) && !machine.is_working()
         };
         if self.source == self.target
             || machines.iter().any(is_missing)
-            || state.volume_use(SERVICE, SLOT, VOLUME) == VolumeUse::InUse
+            || !leader.has_place_for_volume(SLOT, self.target)
+            || leader.state.volume_use(SERVICE, SLOT, VOLUME) == VolumeUse::InUse
         {
             return vec![VolumeChange::Release];
         }

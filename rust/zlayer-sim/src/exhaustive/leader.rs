@@ -94,6 +94,12 @@ impl Leader {
         service.ok_or_else(|| Breach("the service is gone".to_owned()))
     }
 
+    /// Whether a slot's replica could run on a node if its volume moved there.
+    pub(super) fn has_place_for_volume(&self, slot: u32, node: NodeId) -> bool {
+        let fleet = self.planner.fleet();
+        self.service().is_ok_and(|service| fleet.target_of_move(service, slot, Some(node)).is_ok())
+    }
+
     /// Return the fields of `service ls` that come from the log.
     pub(super) fn declared(&self) -> Checked<Declared> {
         let service = self.service()?;

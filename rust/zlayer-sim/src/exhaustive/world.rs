@@ -123,7 +123,7 @@ impl World {
         }
         if let Some(copy) = self.copy.take_if(|copy| now >= copy.due) {
             self.requests.is_copying = false;
-            for change in copy.finish(&self.leader.state, &mut self.machines) {
+            for change in copy.finish(&self.leader, &mut self.machines) {
                 self.log(|_| format!("    volume: {change:?}"));
                 self.append(copy.command(change))?;
             }

@@ -180,6 +180,31 @@ fn after_an_election_freed_capacity_goes_to_the_slot_that_freed_it() {
 }
 
 #[test]
+fn a_new_version_does_not_pass_its_trial_on_a_node_that_is_out_of_contact() {
+    assert_holds("parallel/3on2", "flaky,wait,wait,wait,cut:b");
+    assert_holds("parallel/3on2", "flaky,wait,wait,wait,restart:a");
+}
+
+#[test]
+fn a_rollback_replaces_untried_replicas_before_steady_ones() {
+    assert_holds("parallel/3on2", "secret,wait,wait,wait,flaky");
+}
+
+#[test]
+fn a_volume_stays_on_its_node_if_a_rival_takes_the_room_on_the_target() {
+    let trace = assert_holds("crowded-volume/1on2", "move-to:b,job");
+    assert!(trace.contains("volume: Release"), "{trace}");
+}
+
+#[test]
+fn a_drain_that_waits_keeps_a_replica_that_starts_again_after_a_power_cut() {
+    for shape in ["singleton/1on1", "pinned/1on1"] {
+        let trace = assert_holds(shape, "keep-serving:a,off:a");
+        assert!(!trace.contains("(Drain)"), "{trace}");
+    }
+}
+
+#[test]
 fn a_replay_shows_the_entries_and_refuses_a_step_that_is_not_possible() {
     let trace = assert_holds("start-first/1on1", "good,wait,cut:a");
     assert!(trace.contains("entry: web v2; start slot 0 v2 on a"), "{trace}");

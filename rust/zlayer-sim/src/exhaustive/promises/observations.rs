@@ -31,8 +31,7 @@ pub(crate) struct ObservedSlot {
     /// Why the slot is down. The reason stays the same until the slot serves again or is no longer
     /// wanted.
     pub(crate) gap: Option<Gap>,
-    /// The slot's resources must stay reserved, until a drain, a fault or the move of its volume
-    /// sends the slot to another machine.
+    /// The slot's resources must stay reserved, until a drain or a fault sends the slot to another machine.
     pub(crate) is_reserved: bool,
     /// The slot's machine has been out of order during the gap.
     pub(crate) has_lost_machine: bool,
@@ -87,9 +86,7 @@ impl Observations {
                 (scene.machine(observed.home), scene.machine(observed.origin))
             {
                 observed.has_lost_machine |= home.is_out_of_order() || origin.is_out_of_order();
-                let cannot_return = observed.has_lost_machine
-                    || origin.admission.is_drain()
-                    || with_volume.is_some();
+                let cannot_return = observed.has_lost_machine || origin.admission.is_drain();
                 observed.is_reserved &= observed.is_admitted(scene, home);
                 observed.is_reserved &= observed.home == observed.origin || !cannot_return;
             }
