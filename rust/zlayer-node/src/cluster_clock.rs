@@ -106,7 +106,7 @@ impl ClusterClock {
     }
 
     /// Record the newest timestamp in the log, after opening it.
-    pub(crate) fn note_stamp(&self, stamp: UnixMs) {
+    pub(crate) fn record_log_timestamp(&self, stamp: UnixMs) {
         self.inner().stamp = stamp;
     }
 

@@ -77,7 +77,7 @@ impl HandshakeError {
 
 impl Handshakes {
     pub(crate) fn new(limits: HandshakeLimits) -> Self {
-        let total_max = descriptors::at_most_a_share(limits.total_max, DESCRIPTORS_SHARE);
+        let total_max = descriptors::cap_by_descriptor_share(limits.total_max, DESCRIPTORS_SHARE);
         // If a low descriptor limit shrinks the total, one source must still leave slots for
         // others.
         let source_max = if total_max < limits.total_max {

@@ -56,11 +56,11 @@ impl PortMetrics {
 
 /// A port's rejections because of a limit, counted between two log lines.
 #[derive(Debug, Default)]
-pub(crate) struct TurnedAway {
+pub(crate) struct RejectionLog {
     logged: BTreeMap<&'static str, u64>,
 }
 
-impl TurnedAway {
+impl RejectionLog {
     /// Return the counts by reason since the last call, as text; `None` if no connection was
     /// rejected.
     pub(crate) fn since_last(&mut self, metrics: &PortMetrics) -> Option<String> {
@@ -84,7 +84,7 @@ mod tests {
     #[test]
     fn each_rejection_is_logged_once() {
         let metrics = PortMetrics::default();
-        let mut turned_away = TurnedAway::default();
+        let mut turned_away = RejectionLog::default();
         assert_eq!(turned_away.since_last(&metrics), None);
         metrics.record_failure(HandshakeError::Limit("source_limit"));
         metrics.record_failure(HandshakeError::Limit("source_limit"));

@@ -73,7 +73,7 @@ pub(crate) fn assignment_to_wire(assignment: &Assignment) -> v1::Assignment {
 }
 
 /// Read an inventory. An invalid port number means no ports.
-pub(crate) fn inventory_of(wire: &v1::Inventory) -> Inventory {
+pub(crate) fn inventory_from_wire(wire: &v1::Inventory) -> Inventory {
     let devices = wire.devices.iter();
     Inventory {
         os: wire.os.clone(),
@@ -394,7 +394,7 @@ mod tests {
             address: "fd00::5".into(),
             address_in_doubt: false,
         };
-        assert_eq!(inventory_of(&inventory_to_wire(&inventory)), inventory);
+        assert_eq!(inventory_from_wire(&inventory_to_wire(&inventory)), inventory);
         let replica = |(state, cause)| ReplicaStatus {
             fence: 1,
             state,

@@ -217,7 +217,7 @@ impl ApplicationRecord {
     }
 
     /// Whether this member was rolled back because another member failed the newest release.
-    pub fn took_back(&self, member: &ServiceRecord) -> bool {
+    pub fn has_rolled_back(&self, member: &ServiceRecord) -> bool {
         let name = local_name(&member.name);
         self.newest().is_some_and(|release| {
             matches!(&release.state, ReleaseState::Failed(failure) if failure.service != name)

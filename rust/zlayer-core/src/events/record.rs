@@ -161,7 +161,7 @@ pub enum EventKind {
 
 impl EventKind {
     /// Whether events of this kind are visible to everyone who may list the nodes.
-    pub fn is_of_nodes(self) -> bool {
+    pub fn is_node_event(self) -> bool {
         matches!(
             self,
             Self::Enrolled

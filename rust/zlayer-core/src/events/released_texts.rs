@@ -18,7 +18,7 @@ pub enum Trouble {
 }
 
 /// Recognise the detail of a replica whose worker reports no cause.
-pub fn trouble_of(detail: &str) -> Trouble {
+pub fn parse_trouble(detail: &str) -> Trouble {
     const UNSUPPORTED_PREFIXES: [&str; 3] = [
         "there is no user ",
         "only a worker that runs as root",

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::index_set::IndexSet;
 use super::outcome::TaskEnd;
-use super::past::Pasts;
+use super::past::AttemptHistory;
 use super::pending::Tasks;
 use crate::record::NodeId;
 
@@ -48,7 +48,7 @@ pub(super) fn add(groups: &mut Vec<FailureGroup>, tasks: Tasks, failure: &Failed
 
 /// Drop empty groups. Where a group no longer contains its example attempt's task, pick a new
 /// example.
-pub(super) fn tidy(groups: &mut Vec<FailureGroup>, pasts: &Pasts) {
+pub(super) fn tidy(groups: &mut Vec<FailureGroup>, pasts: &AttemptHistory) {
     groups.retain_mut(|FailureGroup { first, tasks }| {
         let Some(&(lowest, _)) = tasks.ranges().first() else { return false };
         if !tasks.contains(first.task) {

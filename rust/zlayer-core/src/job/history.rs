@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::index_set::IndexSet;
 use super::outcome::{Output, TaskEnd, TaskOutcome, Usage};
-use super::past::Pasts;
+use super::past::AttemptHistory;
 use super::pending::Tasks;
 use crate::level_range::FeatureLevel;
 use crate::record::NodeId;
@@ -30,7 +30,7 @@ const SEARCHED_NODES_MAX: usize = 20;
 #[serde(default, deny_unknown_fields)]
 pub struct History {
     /// Earlier attempts of the tasks that have not succeeded.
-    pub pasts: Pasts,
+    pub pasts: AttemptHistory,
     /// Nodes on which a task has succeeded.
     pub succeeded_on: BTreeSet<NodeId>,
     /// Nodes on which tasks have failed and none has succeeded, or on which the latest task could

@@ -41,7 +41,7 @@ pub use index_set::{IndexSet, RANGES_MAX};
 pub use lane::{GangMember, LANE_TASKS_MAX, Lane, TaskRange};
 pub use only::Only;
 pub use outcome::{Output, TaskEnd, TaskOutcome, Usage};
-pub use past::{Past, Pasts};
+pub use past::{AttemptHistory, Past};
 pub use pending::{Pending, Tasks};
 pub use record::{JobRecord, RunTotals, UNFINISHED_RUNS_MAX};
 pub use restarts::REQUEUES_MAX;

@@ -6,7 +6,7 @@ use super::failures::{self, FailedAttempt};
 use super::history::History;
 use super::index_set::IndexSet;
 use super::outcome::TaskEnd;
-use super::past::Pasts;
+use super::past::AttemptHistory;
 use super::pending::{Pending, Tasks};
 use super::run::RunRecord;
 use crate::time::UnixMs;
@@ -71,7 +71,7 @@ impl RunRecord {
                 group.tasks.remove(first, last);
             }
         }
-        let no_attempts = Pasts::default();
+        let no_attempts = AttemptHistory::default();
         let history = earlier.history.as_ref();
         failures::tidy(&mut self.failures, history.map_or(&no_attempts, |history| &history.pasts));
         self.succeeded = self.count - chosen.count() - self.failed();

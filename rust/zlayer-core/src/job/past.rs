@@ -45,9 +45,9 @@ impl Past {
 /// they share.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Pasts(pub(super) Vec<(u32, u32, Past)>);
+pub struct AttemptHistory(pub(super) Vec<(u32, u32, Past)>);
 
-impl Pasts {
+impl AttemptHistory {
     /// Return the attempt history of each range.
     pub fn all(&self) -> impl Iterator<Item = &Past> {
         self.0.iter().map(|(_, _, past)| past)
@@ -115,14 +115,14 @@ impl Pasts {
 mod tests {
     use proptest::prelude::*;
 
-    use super::{Past, Pasts, Tasks};
+    use super::{AttemptHistory, Past, Tasks};
 
     proptest! {
         #[test]
         fn matches_a_model_list_and_uses_the_fewest_ranges(
             changes in prop::collection::vec((0..30u32, 1..9u32, prop::option::of(0..3u64)), 0..30),
         ) {
-            let mut pasts = Pasts::default();
+            let mut pasts = AttemptHistory::default();
             let mut model = vec![None; 40];
             for (first, count, fence) in changes {
                 let past = fence.map(|fence| Past { fence, ..Past::default() });

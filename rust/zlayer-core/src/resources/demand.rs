@@ -235,7 +235,7 @@ impl Demand {
     }
 
     /// Whether a replica uses resources or fixed ports that another service's replica could need.
-    pub fn takes_room(&self) -> bool {
+    pub fn reserves_capacity(&self) -> bool {
         self.has_resources() || self.ports.iter().any(|port| port.port != 0)
     }
 

@@ -327,7 +327,7 @@ impl Rollout {
     }
 
     /// Record whether the fleet lacks capacity for some slots. Returns when the shortage started.
-    pub fn note_shortage(&mut self, is_short: bool, now: MonoMs) -> MonoMs {
+    pub fn record_shortage(&mut self, is_short: bool, now: MonoMs) -> MonoMs {
         self.memory.short_since = is_short.then(|| self.memory.short_since.unwrap_or(now));
         self.memory.short_since.unwrap_or(now)
     }

@@ -186,7 +186,7 @@ impl VersionRecord {
 
 impl ServiceRecord {
     /// Record the file that a declaration came from, if its note names one.
-    pub(crate) fn note_source(&mut self, spec: &Spec) -> Result<(), ServiceError> {
+    pub(crate) fn record_source(&mut self, spec: &Spec) -> Result<(), ServiceError> {
         let Some(note) = spec.note.as_ref().filter(|note| !note.source.is_empty()) else {
             return Ok(());
         };

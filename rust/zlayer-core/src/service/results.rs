@@ -39,7 +39,7 @@ impl ServiceRecord {
 
     /// Whether this is a temporary job that is retained only for its results. Its name may then be
     /// reused.
-    pub fn is_only_kept(&self, at_ms: UnixMs) -> bool {
+    pub fn is_kept_only_for_results(&self, at_ms: UnixMs) -> bool {
         let (Some(job), Some(spec)) = (&self.job, self.job_spec()) else { return false };
         let is_over = |ended: UnixMs| ended.0.saturating_add(spec.keep_for_ms) <= at_ms.0;
         spec.temporary
@@ -48,7 +48,7 @@ impl ServiceRecord {
     }
 
     /// Return the number of the run whose record a worker's report would change.
-    pub fn run_with_news(&self, left: &LeftFiles) -> Option<u64> {
+    pub fn run_changed_by(&self, left: &LeftFiles) -> Option<u64> {
         let mut runs = self.job.as_ref()?.runs.iter().rev();
         runs.find(|(_, run)| run.is_changed_by(left)).map(|(number, _)| *number)
     }
@@ -56,7 +56,7 @@ impl ServiceRecord {
     /// Record the workers' reports of the files that lanes have left.
     pub(super) fn record_left(&mut self, reports: &[LeftFiles]) {
         for left in reports {
-            if let Some(number) = self.run_with_news(left)
+            if let Some(number) = self.run_changed_by(left)
                 && let Some(run) = self.job.as_mut().and_then(|job| job.run_mut(number))
             {
                 run.record_left(left);

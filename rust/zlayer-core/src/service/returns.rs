@@ -43,7 +43,7 @@ impl ServiceRecord {
             let last_run = self.job.as_ref().map_or(0, |job| job.last_run);
             let verb = ServiceVerb::Apply { replicas, spec: Box::new(spec.clone()) };
             self.carry_out(&verb, at_ms, by)?;
-            return self.cancel_unbegun(last_run + 1, at_ms);
+            return self.cancel_unstarted(last_run + 1, at_ms);
         }
         let target = self.spec(self.rollout.target())?;
         if target.kind != spec.kind {
@@ -72,7 +72,11 @@ impl ServiceRecord {
     }
 
     /// Cancel the runs from this number on that have not started any task.
-    pub(crate) fn cancel_unbegun(&mut self, first: u64, at_ms: UnixMs) -> Result<(), ServiceError> {
+    pub(crate) fn cancel_unstarted(
+        &mut self,
+        first: u64,
+        at_ms: UnixMs,
+    ) -> Result<(), ServiceError> {
         let runs = self.job.iter().flat_map(|job| job.runs.range(first..));
         let unstarted = runs.filter(|(_, run)| run.started_ms.is_none() && run.ended_ms.is_none());
         let numbers: Vec<u64> = unstarted.map(|(number, _)| *number).collect();

@@ -41,7 +41,7 @@ impl ServiceRecord {
             named.map(|(slot, replica)| (replica.fence, slot)).collect();
         let slot_of = |fence| slots.get(&fence).copied().ok_or(ServiceError::NoReplica { fence });
         for (fence, cause) in step.caused() {
-            self.note_cause(slot_of(fence)?, fence, cause);
+            self.record_stop_cause(slot_of(fence)?, fence, cause);
         }
         for &fence in &step.forget {
             self.remove(slot_of(fence)?, fence)?;
@@ -133,7 +133,7 @@ impl ServiceRecord {
 
     /// Record why a replica is about to be stopped or forgotten. A replica that is stopping already
     /// keeps its cause.
-    pub fn note_cause(&mut self, slot: u32, fence: u64, cause: StopCause) {
+    pub fn record_stop_cause(&mut self, slot: u32, fence: u64, cause: StopCause) {
         let Some(replica) = self.replica_mut(slot, fence).ok().filter(|replica| !replica.stopping)
         else {
             return;
@@ -211,7 +211,7 @@ impl ServiceRecord {
             is_singleton || is_gang_member || !is_member(replica.grant.node)
         });
         for (slot, fence) in gone.map(|(slot, replica)| (slot, replica.fence)).collect::<Vec<_>>() {
-            self.note_cause(slot, fence, StopCause::Restore);
+            self.record_stop_cause(slot, fence, StopCause::Restore);
             // The replica was just listed, so this cannot fail.
             let _ = self.ended(fence);
         }

@@ -84,7 +84,7 @@ impl ServiceStep {
     }
 
     /// Whether the step changes no replica.
-    pub fn moves_nothing(&self) -> bool {
+    pub fn changes_no_replica(&self) -> bool {
         [&self.forget, &self.stop, &self.leave].into_iter().all(Vec::is_empty)
             && self.start.is_empty()
     }

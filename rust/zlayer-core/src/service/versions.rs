@@ -101,10 +101,10 @@ impl ServiceRecord {
                     spec.only().map(|only| self.run_to_carry_over(spec, only)).transpose()?;
                 let version = VersionRecord::new(Spec::clone(spec), at_ms, by);
                 self.intent = Intent::Run;
-                self.note_source(spec)?;
+                self.record_source(spec)?;
                 let before = self.rollout.target();
                 let former = self.job_spec().cloned();
-                let reuses_name = self.is_only_kept(at_ms);
+                let reuses_name = self.is_kept_only_for_results(at_ms);
                 if reuses_name
                     && self.spec(before) == Ok(&version.clone().validated(&self.name)?.spec)
                 {

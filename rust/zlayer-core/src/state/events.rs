@@ -247,7 +247,7 @@ impl EventLog {
     }
 
     /// Clamp the timestamps of events to `to`, so that they stay in order.
-    pub(super) fn cut_times(&mut self, to: UnixMs) {
+    pub(super) fn clamp_times(&mut self, to: UnixMs) {
         for ring in &mut self.rings {
             for event in ring.events.iter_mut().rev().take_while(|event| event.at_ms > to) {
                 Arc::make_mut(event).at_ms = to;
@@ -258,7 +258,7 @@ impl EventLog {
     pub(super) fn read(&self, query: &EventsQuery) -> EventsPage {
         let EventsQuery { after, before, limit, ref classes, ref project } = *query;
         let is_wanted = |event: &&Arc<EventRecord>| {
-            project.is_none() || event.kind.is_of_nodes() || event.project() == project.as_deref()
+            project.is_none() || event.kind.is_node_event() || event.project() == project.as_deref()
         };
         let mut matches = Vec::new();
         let mut dropped = 0;

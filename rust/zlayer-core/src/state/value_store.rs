@@ -77,7 +77,7 @@ impl ValueStore {
     }
 
     /// Clamp the modification times of values to `to`.
-    pub(super) fn cut_times(&mut self, to: UnixMs) {
+    pub(super) fn clamp_times(&mut self, to: UnixMs) {
         for record in self.records.values_mut().filter(|record| record.changed_ms > to) {
             Arc::make_mut(record).changed_ms = to;
         }

@@ -211,7 +211,7 @@ impl Ledger {
     }
 
     /// Remove the usage after `to`, which was charged by a clock that was ahead.
-    pub(crate) fn cut_times(&mut self, to: UnixMs) {
+    pub(crate) fn clamp_times(&mut self, to: UnixMs) {
         for record in self.accounts.values_mut().filter(|record| record.at_ms > to) {
             let record = Arc::make_mut(record);
             record.periods.retain(|period| period.0 < to.0);
@@ -295,7 +295,7 @@ mod tests {
     #[test]
     fn a_clock_that_was_years_ahead_leaves_no_usage_behind() {
         let mut ledger = one_core([HOUR_MS, 999 * DAY_MS, 1_000 * DAY_MS].into_iter());
-        ledger.cut_times(UnixMs(2 * HOUR_MS));
+        ledger.clamp_times(UnixMs(2 * HOUR_MS));
         assert_eq!(used_ms(&ledger, 0, 3 * HOUR_MS), 3 * HOUR_MS);
     }
 }

@@ -162,7 +162,7 @@ pub(crate) fn reserve(path: &Path, size: u64, spare_bytes: u64) -> Result<File, 
     let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     let allocated =
         fs::metadata(path).map_or(0, |metadata| metadata.len().max(metadata.blocks() * 512));
-    check_room(path, size.saturating_sub(allocated), spare_bytes)?;
+    check_free_space(path, size.saturating_sub(allocated), spare_bytes)?;
     let opened = File::options().read(true).append(true).create(true).mode(0o600).open(path);
     let file = opened.map_err(|error| ArtifactError::disk(path, &error))?;
     // If the file system does not support this, only the check above applies.
@@ -172,7 +172,11 @@ pub(crate) fn reserve(path: &Path, size: u64, spare_bytes: u64) -> Result<File, 
 
 /// Create the folder of `path`, and check that its disk has room for `bytes` and `spare_bytes`
 /// more.
-pub(crate) fn check_room(path: &Path, bytes: u64, spare_bytes: u64) -> Result<(), ArtifactError> {
+pub(crate) fn check_free_space(
+    path: &Path,
+    bytes: u64,
+    spare_bytes: u64,
+) -> Result<(), ArtifactError> {
     let folder = path.parent().unwrap_or(path);
     let disk = |error| ArtifactError::disk(folder, &error);
     if !folder.is_dir() {
@@ -194,7 +198,7 @@ pub(crate) fn check_room(path: &Path, bytes: u64, spare_bytes: u64) -> Result<()
 }
 
 /// Return the SHA-256 of a file.
-pub(crate) fn sha256_of(path: &Path) -> io::Result<String> {
+pub(crate) fn file_sha256(path: &Path) -> io::Result<String> {
     Ok(hex(hash_file(&mut File::open(path)?)?.0))
 }
 

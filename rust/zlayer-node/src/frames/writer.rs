@@ -47,7 +47,7 @@ impl FrameWriter {
 
     /// Whether more assignments and calls may be queued. They are held back so that no heartbeat
     /// waits behind many of them.
-    pub(crate) fn takes_bulk(&self) -> bool {
+    pub(crate) fn accepts_bulk(&self) -> bool {
         self.0.len() < PART_BYTES
     }
 
@@ -63,13 +63,13 @@ impl FrameWriter {
         socket: &mut (impl AsyncWrite + Unpin),
     ) -> Poll<io::Result<()>> {
         while !self.0.is_empty() {
-            let held_back = !self.takes_bulk();
+            let held_back = !self.accepts_bulk();
             match ready!(Pin::new(&mut *socket).poll_write(cx, &self.0))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 written if written == self.0.len() => self.0 = Vec::new(),
                 written => drop(self.0.drain(..written)),
             }
-            if held_back && self.takes_bulk() {
+            if held_back && self.accepts_bulk() {
                 cx.waker().wake_by_ref();
             }
         }

@@ -19,7 +19,7 @@ use super::session::service::control_plane;
 use super::shared::Shared;
 use crate::accept::{BoundListener, Listener};
 use crate::peers::PeerNet;
-use crate::port_metrics::TurnedAway;
+use crate::port_metrics::RejectionLog;
 use crate::refusal::SessionRefusal;
 
 /// Time for the final statuses to reach the workers at shutdown: twice the time that a connection
@@ -90,7 +90,7 @@ async fn log_rejections(shared: &Shared) -> Infallible {
     let metrics = &shared.sessions.metrics;
     let mut ports =
         [("worker", &metrics.port), ("raft", &*metrics.raft_port), ("DNS", &metrics.dns_port)]
-            .map(|(port, metrics)| (port, metrics, TurnedAway::default()));
+            .map(|(port, metrics)| (port, metrics, RejectionLog::default()));
     loop {
         sleep(LOG_INTERVAL).await;
         for (port, metrics, turned_away) in &mut ports {

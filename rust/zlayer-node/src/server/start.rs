@@ -147,7 +147,7 @@ pub(super) fn start(
     let static_net = options.static_cluster.as_ref();
     let static_net = static_net.map(|others| PeerNet::start(&options, &others.listen));
     let static_net = static_net.transpose()?.map(Arc::new);
-    cluster_clock.note_stamp(log.state().with_state(State::stamp));
+    cluster_clock.record_log_timestamp(log.state().with_state(State::stamp));
     let (engine, effects) = SharedLiveness::new(clock, options.ttl, liveness_limits(&options));
     let confirming = Arc::clone(&log);
     let engine = engine.confirmed_by(move || confirming.is_confirmed());

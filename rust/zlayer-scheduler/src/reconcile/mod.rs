@@ -42,7 +42,7 @@ pub use change::{Change, JobChange, STARTS_MAX};
 pub use crashes::Crashes;
 pub use job::{Surroundings, reconcile_job};
 pub use observed::{Loss, Observed, SharedView, Unconfirmed, View};
-pub(crate) use places::node_of;
+pub(crate) use places::bound_node;
 pub use plan::{reconcile, reconcile_unheard};
 #[cfg(feature = "planted-bugs")]
 pub use planted_bug::PlanBug;

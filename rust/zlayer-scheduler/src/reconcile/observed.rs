@@ -73,7 +73,7 @@ pub struct View {
     /// Why a replica is not running, by fence, if its version is not at fault.
     pub causes: BTreeMap<u64, Cause>,
     /// Exits of replicas that were not followed by a good run, by fence. A good run may have
-    /// happened since: see [`View::exits_of`].
+    /// happened since: see [`View::exits_since_healthy`].
     pub exits: BTreeMap<u64, Exits>,
     /// Fences of replicas that are still being fetched or installed, without errors. Their deadline
     /// for becoming healthy has not started.
@@ -188,7 +188,7 @@ impl View {
 
     /// Return the exits of a replica since it was last healthy for `update.healthy_for`, and for
     /// ten seconds at least.
-    pub fn exits_of(&self, fence: u64, spec: &Spec, now: MonoMs) -> Option<Exits> {
+    pub fn exits_since_healthy(&self, fence: u64, spec: &Spec, now: MonoMs) -> Option<Exits> {
         let exits = *self.exits.get(&fence)?;
         let good_ms = spec.update.healthy_for_ms.max(GOOD_RUN_MS);
         match self.replicas.get(&fence).map(|observed| observed.stage) {

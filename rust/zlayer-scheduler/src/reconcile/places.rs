@@ -61,7 +61,7 @@ impl<'a> Places<'a> {
             let published_on = home.filter(|home| {
                 publishes && self.keeps_port(*home, &candidate, &demand, &avoid, held)
             });
-            match node_of(service, slot, spec, self.fleet, self.plan.view).or(published_on) {
+            match bound_node(service, slot, spec, self.fleet, self.plan.view).or(published_on) {
                 Some(node) => self.find_on(node, version, &demand, &avoid, &candidate, held),
                 None if self.awaits_home(&candidate, &demand, &avoid, &gone) => {
                     self.change.pending.push(slot);
@@ -392,7 +392,7 @@ impl<'a> Places<'a> {
 
 /// The node that a slot belongs to, if it is bound to one. An empty slot without volumes is free
 /// once its node is removed or no longer suits it.
-pub(crate) fn node_of(
+pub(crate) fn bound_node(
     service: &ServiceRecord,
     slot: u32,
     spec: &Spec,

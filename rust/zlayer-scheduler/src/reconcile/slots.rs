@@ -115,7 +115,7 @@ impl Plan<'_> {
     }
 
     fn recent_exits(&self, replica: &ReplicaRecord) -> Option<Exits> {
-        let exits = self.view.exits_of(replica.fence, self.spec, self.now)?;
+        let exits = self.view.exits_since_healthy(replica.fence, self.spec, self.now)?;
         if self.view.planted.is(PlanBug::FirstExitCounted) {
             return Some(Exits { count: u32::MAX, first: MonoMs(0), ..exits });
         }

@@ -13,7 +13,7 @@ use zlayer_core::usage::Holder;
 
 use crate::placement::{Availability, Departure, Fleet, Outgoing};
 
-use super::places::node_of;
+use super::places::bound_node;
 use super::slots::Plan;
 
 impl Plan<'_> {
@@ -52,7 +52,7 @@ impl Plan<'_> {
         let avoid = &avoid;
         let fits_on =
             |fleet: &mut Fleet, node| fleet.fits_after(service.id, &demand, node, avoid, &freed);
-        let bound_to = node_of(service, slot, spec, fleet, view);
+        let bound_to = bound_node(service, slot, spec, fleet, view);
         let may_stay = bound_to.is_none_or(|bound_to| bound_to == node);
         if may_stay && fits_on(fleet, node) {
             return Room::SameNode;
@@ -106,7 +106,7 @@ impl Plan<'_> {
         let former = self.returning().find(|former| former.slot == slot)?;
         // A rollback also finds the node that the slot left to try the new version elsewhere.
         let first_node = service.rollout.home(slot, service.rollout.target());
-        let node = node_of(service, slot, spec, fleet, view)
+        let node = bound_node(service, slot, spec, fleet, view)
             .or(first_node.filter(|node| self.accepts_return(*node, fleet)))
             .unwrap_or(former.node);
         self.accepts_return(node, fleet).then_some(node)

@@ -81,7 +81,7 @@ impl World {
         self.service.rollout = change.rollout.clone();
         for (fence, cause) in &change.causes {
             let (slot, _) = self.service.replica(*fence).unwrap();
-            self.service.note_cause(slot, *fence, *cause);
+            self.service.record_stop_cause(slot, *fence, *cause);
         }
         self.end(&change.give_up);
         for NewReplica { slot, version, grant } in change.start.clone() {

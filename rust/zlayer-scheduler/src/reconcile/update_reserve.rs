@@ -19,7 +19,7 @@ use crate::placement::{Availability, Fleet};
 
 use super::change::Change;
 use super::observed::View;
-use super::places::node_of;
+use super::places::bound_node;
 
 /// The resources that a slot holds after a change is applied.
 #[derive(Default)]
@@ -51,9 +51,11 @@ pub(crate) fn reserve(
     view: &mut View,
 ) {
     unreserve(service.id, fleet, view);
-    let takes_room = service.versions.values().any(|version| version.spec.place.takes_room());
+    let reserves_capacity =
+        service.versions.values().any(|version| version.spec.place.reserves_capacity());
     let has_never_run = rollout.from.is_none() && matches!(rollout.phase, Phase::Held(_));
-    if service.job.is_some() || service.intent != Intent::Run || !takes_room || has_never_run {
+    if service.job.is_some() || service.intent != Intent::Run || !reserves_capacity || has_never_run
+    {
         return;
     }
     let fallback = rollout.fallback();
@@ -76,7 +78,7 @@ pub(crate) fn reserve(
         let mut reserved: Vec<(NodeId, Demand)> = Vec::new();
         for version in fallback.into_iter().chain(successor) {
             let Ok(spec) = service.spec(version) else { continue };
-            let bound_to = node_of(service, slot, spec, fleet, view);
+            let bound_to = bound_node(service, slot, spec, fleet, view);
             let node = bound_to.unwrap_or(last_node);
             let is_open = matches!(
                 fleet.availability(node),
@@ -91,7 +93,7 @@ pub(crate) fn reserve(
             let excess =
                 excess(&spec.place, &of_replicas.chain(of_reservations).collect::<Vec<_>>());
             let is_usable = (is_open || has_data_there) && fleet.suits(node, &spec.place);
-            if is_usable && !excess.takes_room() {
+            if is_usable && !excess.reserves_capacity() {
                 continue;
             }
             if is_usable && fleet.reserve(service.id, excess.clone(), node) {

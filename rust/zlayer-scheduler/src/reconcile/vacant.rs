@@ -12,7 +12,7 @@ use crate::placement::{Departure, Fleet, Outgoing};
 
 use super::change::{Change, STARTS_MAX};
 use super::departures::Departures;
-use super::places::node_of;
+use super::places::bound_node;
 use super::slots::Plan;
 
 /// Remove the empty slots that have no room in either version, or that wait for their nodes. Return
@@ -40,7 +40,7 @@ pub(super) fn set_aside_vacant(
         });
         let is_closed = |node: NodeId| !fleet.is_available(node);
         let waits = |slot: &u32| {
-            node_of(service, *slot, plan.spec, fleet, plan.view).is_some_and(is_closed)
+            bound_node(service, *slot, plan.spec, fleet, plan.view).is_some_and(is_closed)
                 || plan.view.volumes_block(*slot, plan.spec)
         };
         vacant.extend(empty.iter().copied().filter(waits));
@@ -86,7 +86,7 @@ pub(super) fn set_aside_vacant(
         let emptied = service.former.iter().filter(|former| vacant.contains(&former.slot));
         stops.slots_down += emptied.filter(|former| is_stranded(plan, former)).count() as u32;
     }
-    let since = change.rollout.note_shortage(!vacant.is_empty(), plan.now);
+    let since = change.rollout.record_shortage(!vacant.is_empty(), plan.now);
     change.pending.extend(&vacant);
     let wait = |slot| Wait { what: WaitFor::Place { slot }, since, deadline: None };
     vacant.into_iter().map(wait).collect()

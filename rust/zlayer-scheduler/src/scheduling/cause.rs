@@ -56,7 +56,7 @@ fn has_fixed_port(demand: &Demand, port: u16) -> bool {
 }
 
 fn reported_cause(status: &ReplicaStatus) -> ReplicaCause {
-    status.cause.unwrap_or_else(|| match released_texts::trouble_of(&status.detail) {
+    status.cause.unwrap_or_else(|| match released_texts::parse_trouble(&status.detail) {
         Trouble::PortTaken(port) => ReplicaCause::PortTaken(port),
         Trouble::Unsupported => ReplicaCause::Unsupported,
         Trouble::Stopped => ReplicaCause::Node,

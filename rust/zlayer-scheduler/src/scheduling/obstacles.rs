@@ -12,7 +12,7 @@ use zlayer_core::service::{Kind, ServiceRecord, Spec};
 use zlayer_core::usage::Holder;
 
 use crate::placement::{Avoid, Miss, PlacementReason};
-use crate::reconcile::{PlanBug, QueuePosition, node_of};
+use crate::reconcile::{PlanBug, QueuePosition, bound_node};
 
 use super::fleet_state::FleetState;
 
@@ -72,7 +72,8 @@ impl FleetState {
         let Wanted { service, spec, slots, avoid, .. } = *wanted;
         let is_pinned = spec.kind == Kind::Service && spec.is_pinned();
         let mut bound = slots.iter().filter(|_| is_pinned);
-        let pinned = bound.find_map(|slot| node_of(service, *slot, spec, &self.fleet, &self.view));
+        let pinned =
+            bound.find_map(|slot| bound_node(service, *slot, spec, &self.fleet, &self.view));
         self.fleet.misses(service.id, &self.view.demand(service, spec), pinned, avoid)
     }
 
@@ -231,7 +232,7 @@ impl FleetState {
     /// Return the name of a service or job that is ahead in the queue, and has reserved a node or
     /// quota that this run could use.
     fn ahead_of(&self, wanted: &Wanted<'_>, misses: &[Miss]) -> Option<&str> {
-        let run = wanted.run.filter(|_| wanted.spec.place.takes_room())?;
+        let run = wanted.run.filter(|_| wanted.spec.place.reserves_capacity())?;
         let could_fit = |node: &NodeId| {
             let index = misses.binary_search_by_key(node, |miss| miss.node);
             index.is_ok_and(|index| misses[index].could_fit())

@@ -80,7 +80,7 @@ pub(super) fn resolve(state: &State, mut request: ServiceRequest) -> ServiceRequ
 impl ApplicationRequest {
     /// Remove the optional keys that a leader of this level does not know, because it would reject
     /// the whole request.
-    pub fn suit_leader(&mut self, level: FeatureLevel) {
+    pub fn downgrade_for_leader(&mut self, level: FeatureLevel) {
         self.submission.take_if(|_| level < SUBMISSIONS_LEVEL);
     }
 }
@@ -88,7 +88,7 @@ impl ApplicationRequest {
 impl ServiceRequest {
     /// Remove the optional keys that a leader of this level does not know, because it would reject
     /// the whole request.
-    pub fn suit_leader(&mut self, level: FeatureLevel) {
+    pub fn downgrade_for_leader(&mut self, level: FeatureLevel) {
         // `is_admin` matters only for work under a token's own account, which such a leader can't
         // have.
         self.is_admin &= level >= OWNERS_LEVEL;

@@ -75,7 +75,7 @@ pub struct Planner {
     /// A monotonic time, and the cluster time at that moment.
     time: (MonoMs, UnixMs),
     /// The servers have yet to agree on that time.
-    is_time_open: bool,
+    is_time_unknown: bool,
     /// The times of node losses from before this leadership have been determined.
     are_losses_dated: bool,
 }
@@ -101,7 +101,7 @@ impl Default for Planner {
             must_load: true,
             reserve_at: None,
             time: (MonoMs(0), UnixMs(0)),
-            is_time_open: false,
+            is_time_unknown: false,
             are_losses_dated: false,
         }
     }
@@ -116,7 +116,7 @@ impl Planner {
             self.must_load = true;
             is_loaded |= self.load(state, now);
         }
-        if !self.are_losses_dated && !self.is_time_open {
+        if !self.are_losses_dated && !self.is_time_unknown {
             self.are_losses_dated = true;
             self.fleet.backdate_losses(state, now, self.time(now));
             is_loaded |= !self.fleet.view.lost.is_empty();
@@ -173,7 +173,7 @@ impl Planner {
 
     /// Make [`Planner::take_changed`] return these services, because a client has started to watch
     /// them.
-    pub fn note_watched(&mut self, names: impl IntoIterator<Item = String>) {
+    pub fn mark_watched(&mut self, names: impl IntoIterator<Item = String>) {
         self.changed.extend(names);
     }
 

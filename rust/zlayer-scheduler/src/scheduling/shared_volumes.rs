@@ -201,7 +201,7 @@ impl FleetState {
         for Choice { names, keys, nodes, users } in choices {
             let keys_of = || names.iter().map(|name| shared_key(&service.name, name));
             // Their data may be on some node already.
-            let may_exist = |key: String| !self.found_of(&key).is_empty();
+            let may_exist = |key: String| !self.found_copies(&key).is_empty();
             if !self.identifies || self.is_early(now) || keys_of().any(may_exist) {
                 continue;
             }

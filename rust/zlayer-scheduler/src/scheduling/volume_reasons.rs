@@ -123,7 +123,7 @@ impl FleetState {
         let observed = self.holds.get(key).and_then(|holds| holds.get(&slot));
         let is_held = record.is_some_and(|record| record.hold.is_some())
             && observed.is_none_or(|observed| !observed.has_ended);
-        let copies = self.found_of(key);
+        let copies = self.found_copies(key);
         let shared = shared_name(key);
         spec.named_volumes().filter(|_| shared.is_none()).chain(shared).find_map(|name| {
             let volume = volume_name(key, slot, name);

@@ -24,7 +24,7 @@ const RESTORED_MS: u64 = 15_000;
 
 impl FleetState {
     /// Return the copies of a service's volumes that no record names.
-    pub fn found_of(&self, service: &str) -> Vec<(NodeId, &DiskVolume)> {
+    pub fn found_copies(&self, service: &str) -> Vec<(NodeId, &DiskVolume)> {
         let mut copies = self.disks.of_service(service);
         copies.retain(|(node, copy)| !self.view.volumes.names(*node, copy));
         copies
@@ -67,7 +67,8 @@ impl FleetState {
         service: &ServiceRecord,
     ) -> Option<(NodeId, &DiskVolume)> {
         let shared = service.shared_keys();
-        let mut copies = shared.iter().chain([&service.name]).flat_map(|key| self.found_of(key));
+        let mut copies =
+            shared.iter().chain([&service.name]).flat_map(|key| self.found_copies(key));
         copies.find(|(_, copy)| {
             let runs_on_it = |replica: &ReplicaRecord| {
                 self.is_seen_healthy(replica)
@@ -130,7 +131,7 @@ impl FleetState {
         if self.view.planted.is(PlanBug::FoundVolumeIgnored) {
             return BTreeSet::new();
         }
-        let copies = self.found_of(&service.name);
+        let copies = self.found_copies(&service.name);
         let is_per_node = spec.kind == Kind::PerNode;
         let unknown: BTreeSet<u32> = if is_per_node {
             // Only its own node can have the data of such a slot.

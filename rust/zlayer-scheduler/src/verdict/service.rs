@@ -140,7 +140,7 @@ impl ServiceFacts {
     /// The release already reports that failure.
     pub fn excuse_return(&mut self, state: &State, service: &ServiceRecord) {
         if self.phase == Phase::RolledBack
-            && state.application_of(service).is_some_and(|app| app.took_back(service))
+            && state.application_of(service).is_some_and(|app| app.has_rolled_back(service))
         {
             self.phase = Phase::Done;
             self.abandoned = None;

@@ -339,7 +339,7 @@ impl State {
             _ if spec.runs_once() && before.is_none_or(|before| before.spec.runs_once()) => {
                 let run = release.part(name).and_then(|part| part.run).unwrap_or(u64::MAX);
                 let mut job = ServiceRecord::clone(existing);
-                job.cancel_unbegun(run, self.now)
+                job.cancel_unstarted(run, self.now)
                     .map_err(|error| refusal(&existing.name, error))?;
                 job
             }

@@ -44,9 +44,9 @@ impl State {
                 release.ended_ms = release.ended_ms.map(|at| at.min(to));
             }
         }
-        self.values.cut_times(to);
-        self.events.cut_times(to);
-        self.ledger.cut_times(to);
+        self.values.clamp_times(to);
+        self.events.clamp_times(to);
+        self.ledger.clamp_times(to);
         Outcome::Done
     }
 }

@@ -120,7 +120,7 @@ impl State {
         let wanted = replicas.unwrap_or(u32::from(spec.kind == Kind::Service && !spec.is_job()));
         let version = VersionRecord::new(Spec::clone(spec), self.now, actor);
         ServiceRecord::new(self.next_service_id, name, wanted, version)
-            .and_then(|mut service| service.note_source(spec).map(|()| service))
+            .and_then(|mut service| service.record_source(spec).map(|()| service))
             .map_err(|error| refusal(name, error))
     }
 
@@ -253,7 +253,7 @@ impl State {
         if service.job.is_none() {
             self.record_needs_events(service, &step.needs);
         }
-        if !step.moves_nothing() {
+        if !step.changes_no_replica() {
             let stops = Stops::from_step(step);
             self.record_replica_changes(before.unwrap_or(service), step.to_string(), stops);
         }
@@ -297,7 +297,7 @@ impl State {
             let service = Arc::make_mut(service);
             self.ledger.replace(Some(service), None, self.now);
             if holds_causes {
-                service.note_cause(item.slot, item.fence, StopCause::NodeRemoved);
+                service.record_stop_cause(item.slot, item.fence, StopCause::NodeRemoved);
             }
             // The replica was assigned, so this cannot fail.
             let _ = service.ended(item.fence);

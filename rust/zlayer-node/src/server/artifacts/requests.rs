@@ -15,7 +15,7 @@ use super::state::{Artifacts, SPARE_BYTES, in_use};
 use crate::answers::artifacts::{ArtifactFile, ArtifactInUse, ArtifactsInUse};
 use crate::answers::names::Qualified;
 use crate::artifacts::error::{ArtifactError, Reason};
-use crate::artifacts::partial::{check_room, reserve};
+use crate::artifacts::partial::{check_free_space, reserve};
 use crate::requests::artifacts::{ArtifactRequest, ArtifactVerb};
 use crate::requests::{AdminRequest, ServiceRequest};
 
@@ -123,7 +123,7 @@ impl Artifacts {
                 self.fetch(sha256, size)?;
             }
             ArtifactVerb::Admit => {
-                self.admit_upload(size, || check_room(&path, size, SPARE_BYTES))?;
+                self.admit_upload(size, || check_free_space(&path, size, SPARE_BYTES))?;
             }
             ArtifactVerb::Reserve => {
                 path.set_extension(format!("{:016x}.upload", RandomState::new().hash_one(())));

@@ -17,7 +17,7 @@ use zlayer_raft::{Replicated, Target};
 use crate::artifacts::error::{ArtifactError, Reason};
 use crate::artifacts::fetch::{THREAD_NAME, Wanted, fetch};
 use crate::artifacts::link::Source;
-use crate::artifacts::partial::sha256_of;
+use crate::artifacts::partial::file_sha256;
 use crate::options::{ArtifactOptions, ServerOptions, StaticOptions};
 use crate::peers::PeerTransport;
 use crate::server::common::Common;
@@ -159,7 +159,8 @@ impl Artifacts {
     /// replaces it.
     pub(super) fn verify(&self, sha256: &str) {
         let Ok(path) = self.path(sha256) else { return };
-        if sha256_of(&path).is_ok_and(|actual| actual != sha256) && fs::remove_file(&path).is_ok() {
+        if file_sha256(&path).is_ok_and(|actual| actual != sha256) && fs::remove_file(&path).is_ok()
+        {
             tracing::warn!(sha256, "deleted a damaged copy of an artifact");
             self.missed.notify_one();
         }

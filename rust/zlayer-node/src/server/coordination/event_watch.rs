@@ -92,7 +92,7 @@ impl EventCursor {
         self.after = if is_full { last } else { page.last_revision.max(after) };
         let mut budget = MessageBudget::default();
         let mut events = Vec::new();
-        for event in page.events.iter().filter(|event| include_all || event.kind.is_of_nodes()) {
+        for event in page.events.iter().filter(|event| include_all || event.kind.is_node_event()) {
             let mut event = message(state, event, include_all);
             if caller_project != DEFAULT {
                 event.service = local_name(&event.service).into();

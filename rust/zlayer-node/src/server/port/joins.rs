@@ -31,7 +31,7 @@ struct Class {
 
 impl Joins {
     pub(crate) fn new(clock: Clock, limits: &ServerLimits) -> Self {
-        let total_max = descriptors::at_most_a_share(limits.splices_max, DESCRIPTORS_SHARE);
+        let total_max = descriptors::cap_by_descriptor_share(limits.splices_max, DESCRIPTORS_SHARE);
         let class = || Class {
             places: Admission::new(total_max, limits.splices_per_source_max),
             rates: RateLimits::new(

@@ -97,7 +97,7 @@ impl Forwarder {
     ) -> Result<AdminResponse, AdminError> {
         let received = Instant::now();
         if let ControlRequest::Admin(AdminRequest::ChangeApplication(change)) = &mut request {
-            change.suit_leader(self.admin.common.state.with_state(State::feature_level));
+            change.downgrade_for_leader(self.admin.common.state.with_state(State::feature_level));
         }
         if let ControlRequest::Admin(AdminRequest::ChangeService(change)) = &mut request
             && let Some(refusal) = self.adapt_to_leader(change).await?
@@ -146,7 +146,7 @@ impl Forwarder {
         // In mode static each node has its own level, so `static_requests` adapts the change to the
         // node that gets it.
         if self.static_cluster.is_none() {
-            change.suit_leader(level);
+            change.downgrade_for_leader(level);
         }
         let needed = if let ServiceVerb::Apply { spec, .. } = &change.verb
             && level < SERVICES_FROM

@@ -139,7 +139,7 @@ async fn submit_to(
     if let ControlRequest::Admin(AdminRequest::ChangeService(change)) = &mut request {
         // Wait until the leader's level is known: a wrong guess would remove optional keys from the
         // version permanently.
-        change.suit_leader(cluster.heard_level(leader).ok_or(ProposeError::NoLeader)?);
+        change.downgrade_for_leader(cluster.heard_level(leader).ok_or(ProposeError::NoLeader)?);
         let _permit = admin.services.forwarded.enter().await;
         return cluster.ask(leader, &request, request.limit()).await;
     }

@@ -159,7 +159,7 @@ impl SharedPlanner {
             tallies: Tallies::default(),
             order: SubmissionOrder::new(now),
         });
-        leading.planner.set_time_open(!self.clock.is_decided());
+        leading.planner.set_time_unknown(!self.clock.is_decided());
         leading.planner.set_time(now, self.clock.now());
         if leading.planner.is_about_to_load() {
             // Loading scans all replicas, so it reads a copy of the state and does not block the
@@ -511,7 +511,7 @@ impl SharedPlanner {
         unchecked: &[Arc<str>],
     ) -> (ChangedServices, bool) {
         let (names, is_all) = self.with(state, leader, now, |planner| {
-            planner.note_watched(unchecked.iter().map(ToString::to_string));
+            planner.mark_watched(unchecked.iter().map(ToString::to_string));
             state.with_state(|state| {
                 planner.take_changed(state, now, |name| selected.contains(name))
             })

@@ -30,7 +30,7 @@ use crate::refusal::{Refused, SessionRefusal};
 use crate::server::leases::engine::EngineLease;
 use crate::server::leases::open_error::SessionOpenError;
 use crate::server::software::Software;
-use crate::wire_records::{inventory_of, report_from_wire};
+use crate::wire_records::{inventory_from_wire, report_from_wire};
 
 /// Burst of reports, in seconds of the allowed rate. It allows an unanswered heartbeat to be
 /// repeated immediately.
@@ -312,7 +312,7 @@ impl<I> ReportStream<I> {
     fn record_inventory(&self, hello: &Hello) {
         // The watch of the first release carries no replicas, so its workers get no inventory.
         let inventory = hello.inventory.as_ref().filter(|_| self.first_release.is_none());
-        let mut announced = inventory.map(inventory_of);
+        let mut announced = inventory.map(inventory_from_wire);
         let connection = &self.caller.connection;
         let origin = Origin { own: hello.local_address.parse().ok(), source: connection.address };
         let level = self.sessions.common.state.with_state(|state| {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use zlayer_core::job::{JobSpec, LANE_TASKS_MAX, Lane, PARALLEL_MAX, Pasts, Tasks};
+use zlayer_core::job::{AttemptHistory, JobSpec, LANE_TASKS_MAX, Lane, PARALLEL_MAX, Tasks};
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::Allocation;
 use zlayer_core::rollout::Stage;
@@ -48,7 +48,7 @@ impl OpenLane<'_> {
 impl<'a> RunPlan<'a> {
     /// Plan the run's lanes and tasks. Return the number of lanes for which there is no capacity.
     pub(super) fn plan_array(&mut self, spec: &JobSpec) -> u32 {
-        let no_history = Pasts::default();
+        let no_history = AttemptHistory::default();
         let alternatives = self.alternatives();
         let uses_history = !self.around.view.planted.is(PlanBug::PastIgnored);
         let pasts =
@@ -105,7 +105,7 @@ impl<'a> RunPlan<'a> {
     fn close_unwanted_lanes(
         &mut self,
         alternatives: &Alternatives,
-        pasts: &Pasts,
+        pasts: &AttemptHistory,
     ) -> (Vec<OpenLane<'a>>, u32) {
         let mut open = Vec::new();
         let mut closing = 0;

@@ -26,7 +26,7 @@ pub struct Surroundings<'a> {
     /// The cluster's time.
     pub time: UnixMs,
     /// Whether the servers have yet to agree on the time.
-    pub is_time_open: bool,
+    pub is_time_unknown: bool,
     /// Whether the job's schedule must start no runs.
     pub is_suspended: bool,
     /// All services and jobs, as they were last committed.
@@ -75,7 +75,8 @@ impl<'a> RunPlan<'a> {
         let view = self.around.view;
         let demand = self.demand;
         let position = QueuePosition::of(self.service, self.number);
-        let obeys_queue = demand.takes_room() && !view.planted.is(PlanBug::ReservationsIgnored);
+        let obeys_queue =
+            demand.reserves_capacity() && !view.planted.is(PlanBug::ReservationsIgnored);
         let wanted = wanted.min(self.allowance(position, obeys_queue));
         let reserved = if obeys_queue { self.shares_left(position) } else { BTreeMap::new() };
         let mut run_avoid: BTreeMap<NodeId, Avoid> = view.avoid.clone();

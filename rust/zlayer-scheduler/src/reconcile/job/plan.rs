@@ -47,7 +47,7 @@ pub fn reconcile_job(
     collect_outcomes(service, &mut after, around, &mut change, &mut step);
     let avoided = blame_nodes(service, &mut after, fleet, around, &mut step);
     let concludes = after.conclude_runs(time);
-    let has_calendar = after.intent == Intent::Run && !around.is_time_open;
+    let has_calendar = after.intent == Intent::Run && !around.is_time_unknown;
     if let (Some(job), Some(schedule), true) = (&after.job, &job_spec.schedule, has_calendar) {
         let firing = firing(job, schedule, time);
         step.firing = if around.is_suspended { firing.map(without_run) } else { firing };

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use zlayer_core::job::{Lane, Past, Pasts, Pending, Tasks};
+use zlayer_core::job::{AttemptHistory, Lane, Past, Pending, Tasks};
 use zlayer_core::record::NodeId;
 use zlayer_core::time::UnixMs;
 
@@ -49,7 +49,7 @@ impl Alternatives {
     }
 
     /// Return how many of the tasks prefetched by a lane could go to any new lane.
-    pub(super) fn movable(&self, lane: &Lane, pasts: &Pasts) -> u32 {
+    pub(super) fn movable(&self, lane: &Lane, pasts: &AttemptHistory) -> u32 {
         let running = lane.tasks.first().map(|range| range.first);
         let ranges = lane.tasks.iter().flat_map(|range| pasts.split(range.tasks()));
         let movable = ranges.filter(|(_, past)| !past.is_some_and(|past| self.should_wait(past)));
@@ -71,7 +71,11 @@ pub(super) struct Ready {
 }
 
 impl Ready {
-    pub(super) fn new(pending: &Pending, pasts: &Pasts, alternatives: &Alternatives) -> Self {
+    pub(super) fn new(
+        pending: &Pending,
+        pasts: &AttemptHistory,
+        alternatives: &Alternatives,
+    ) -> Self {
         let mut ready = Self::default();
         let ranges = pending.ready_tasks(alternatives.time).flat_map(|tasks| pasts.split(tasks));
         for (tasks, past) in ranges {

@@ -229,8 +229,8 @@ impl FleetState {
         if new == 0 || item.lane.is_some() {
             return;
         }
-        let earlier =
-            spec_of(state, item).and_then(|spec| self.view.exits_of(item.fence, spec, now));
+        let earlier = spec_of(state, item)
+            .and_then(|spec| self.view.exits_since_healthy(item.fence, spec, now));
         let (count, first) = earlier.map_or((0, now), |exits| (exits.count, exits.first));
         let count = count.saturating_add(new);
         let lacks_program = lacks_program(status);

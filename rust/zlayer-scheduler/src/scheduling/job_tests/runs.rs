@@ -100,10 +100,10 @@ fn each_scheduled_time_gets_one_run_across_failovers() {
 fn a_schedule_waits_until_the_servers_agree_on_the_time() {
     let mut rig = Rig::new(&[1], 0);
     rig.apply("cron", job(1, each_second(Overlap::Skip)));
-    rig.planner.set_time_open(true);
+    rig.planner.set_time_unknown(true);
     rig.pass(3_300);
     assert_eq!(rig.job("cron").last_run, 0);
-    rig.planner.set_time_open(false);
+    rig.planner.set_time_unknown(false);
     rig.pass(400);
     assert_eq!(rig.run("cron").scheduled_ms, Some(UnixMs(4_000)));
     assert_eq!((rig.job("cron").last_run, rig.job("cron").totals.missed), (1, 2));

@@ -75,7 +75,7 @@ impl Planner {
         // Older CLIs assume that their run is the job's first, so they must not reuse a name. They
         // do not set this key.
         let reuses_name = matches!(verb, ServiceVerb::Apply { spec, .. } if spec.keeps_results())
-            && known.is_some_and(|known| known.is_only_kept(self.time(now)));
+            && known.is_some_and(|known| known.is_kept_only_for_results(self.time(now)));
         let is_met = |wanted| wanted == if_revision || wanted == 0 && reuses_name;
         if !request.if_revision.is_none_or(is_met) {
             let key = local_name(name).to_owned();

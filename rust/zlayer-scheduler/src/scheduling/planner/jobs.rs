@@ -47,8 +47,8 @@ impl Planner {
 
     /// Set whether the servers have yet to agree on the time. Meanwhile no schedule fires, and no
     /// run expires.
-    pub fn set_time_open(&mut self, is_open: bool) {
-        self.is_time_open = is_open;
+    pub fn set_time_unknown(&mut self, is_open: bool) {
+        self.is_time_unknown = is_open;
     }
 
     /// Return the cluster's time.
@@ -104,7 +104,7 @@ impl Planner {
             if runs.any(|run| run.node_of_lane(left.fence) == Some(node)) {
                 let memory = self.services.entry(left.job.clone()).or_default();
                 memory.left.insert(left.fence, left.clone());
-                self.touch(service.run_with_news(left).map(|_| left.job.clone()));
+                self.touch(service.run_changed_by(left).map(|_| left.job.clone()));
             }
         }
     }
@@ -118,7 +118,7 @@ impl Planner {
         now: MonoMs,
     ) -> Option<Decision> {
         let time = self.time(now);
-        let is_time_open = self.is_time_open;
+        let is_time_unknown = self.is_time_unknown;
         let memory = self.services.entry(service.name.clone()).or_default();
         memory.request_retry_until = MonoMs(0);
         if request.as_ref().is_some_and(|request| !request.dry_run) {
@@ -136,14 +136,14 @@ impl Planner {
             view,
             now,
             time,
-            is_time_open,
+            is_time_unknown,
             is_suspended,
             records,
             address_of,
             detail_of,
         };
         let mut change = reconcile_job(&service, fleet, around);
-        memory.left.retain(|_, left| service.run_with_news(left).is_some());
+        memory.left.retain(|_, left| service.run_changed_by(left).is_some());
         if let Some(job) = change.job.as_mut().filter(|_| !memory.left.is_empty()) {
             job.step.left = memory.left.values().take(LEFT_MAX).cloned().collect();
             job.has_effect = true;
@@ -173,14 +173,14 @@ impl Planner {
             memory.runs.clone_from(&job.missing);
             memory.avoided.clone_from(&job.avoided);
             memory.waits.clone_from(&change.waits);
-            let is_finished = memory.runs.is_empty() && !memory.has_lanes && !is_time_open;
+            let is_finished = memory.runs.is_empty() && !memory.has_lanes && !is_time_unknown;
             let rests = is_finished && service.job_spec().is_some_and(|job| job.schedule.is_none());
             let expiry = job.reconcile_in_ms.map(|ms| UnixMs(time.0.saturating_add(ms.max(1))));
             self.resting.set(&service.name, expiry.filter(|_| rests));
             let calendar = job.reconcile_in_ms.filter(|_| !rests);
             let calendar = calendar.map(|ms| now.plus(ms.clamp(1, SCHEDULE_POLL_MS)));
             let losses = change.waits.iter().filter_map(|wait| wait.deadline);
-            let clock_poll = is_time_open.then(|| now.plus(POLL_MS));
+            let clock_poll = is_time_unknown.then(|| now.plus(POLL_MS));
             // No event reports that a hold has expired, or that a new volume may be created now.
             let awaits_volume = !view.shared.held.is_empty() || !view.shared.new.is_empty();
             let volume_poll =

@@ -138,7 +138,7 @@ fn adopt_all(cluster: &mut Cluster) -> Checked {
     cluster.step()?;
     for slot in 0..slots(cluster) {
         let fleet = cluster.planner.fleet();
-        let mut candidates = fleet.found_of(cluster.key);
+        let mut candidates = fleet.found_copies(cluster.key);
         candidates.retain(|(_, volume)| {
             volume.slot == slot && volume.superseded_at.is_none() && !volume.is_staged
         });

@@ -99,9 +99,9 @@ impl FramedCalls {
         self.uncredited = (read % CREDIT_BYTES) as u32;
     }
 
-    /// Drive the calls, and queue about one part of their responses if `takes_bulk`.
-    pub(super) fn poll(&mut self, cx: &mut Context<'_>, out: &mut FrameWriter, takes_bulk: bool) {
-        let full = if takes_bulk { out.len() + PART_BYTES } else { 0 };
+    /// Drive the calls, and queue about one part of their responses if `accepts_bulk`.
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>, out: &mut FrameWriter, accepts_bulk: bool) {
+        let full = if accepts_bulk { out.len() + PART_BYTES } else { 0 };
         let mut served = 0;
         self.calls.retain_mut(|(number, stage)| {
             let has_turn = out.len() < full;

@@ -60,7 +60,7 @@ impl FramedWatch {
 
     /// Queue chunks of responses while flow control allows, or queue the end of the watch.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>, out: &mut FrameWriter) {
-        while out.takes_bulk() && self.unconfirmed < WINDOW_BYTES {
+        while out.accepts_bulk() && self.unconfirmed < WINDOW_BYTES {
             let Some(mut rest) = self.rest.take().or_else(|| self.next_response(cx, out)) else {
                 return;
             };

@@ -78,14 +78,14 @@ impl Compact {
         let is_all_read = self.read(cx)?;
         self.session.poll(cx, &mut self.outgoing);
         // Evaluate this once, so that neither the watch nor the calls use up all the space.
-        let takes_bulk = self.outgoing.takes_bulk();
+        let accepts_bulk = self.outgoing.accepts_bulk();
         self.watch.poll(cx, &mut self.outgoing);
         if let Some(calls) = &mut self.calls {
-            calls.poll(cx, &mut self.outgoing, takes_bulk);
+            calls.poll(cx, &mut self.outgoing, accepts_bulk);
         }
         if let Some((pipe, grpc)) = self.tunnel.as_deref_mut() {
             let has_ended = grpc.poll(cx, connection).is_ready();
-            if takes_bulk || has_ended {
+            if accepts_bulk || has_ended {
                 pipe.forward(cx, &mut self.outgoing);
             }
             if has_ended {

@@ -116,7 +116,8 @@ fn lacks_room(
     let fleet = planner.fleet();
     let avoid = memory.avoid(number, MonoMs(context.now));
     let ahead = fleet.view.reservations.ahead_of(QueuePosition::of(service, number));
-    let reserved: Vec<_> = ahead.filter(|_| spec.place.takes_room()).map(|(id, _)| id).collect();
+    let reserved: Vec<_> =
+        ahead.filter(|_| spec.place.reserves_capacity()).map(|(id, _)| id).collect();
     let reasons = fleet.fleet.explain(service.id, &spec.demand(), None, &avoid);
     let free = reasons
         .iter()
