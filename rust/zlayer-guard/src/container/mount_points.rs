@@ -68,7 +68,7 @@ impl<'a> MountPoints<'a> {
                 if let Some(target) = self.visit(&resolved, is_folder, links > 0)? {
                     resolved.pop();
                     rest = target.join(rest);
-                    links = links + 1;
+                    links += 1;
                 }
             }
             if links > LINKS_MAX {

@@ -75,7 +75,7 @@ pub(super) fn run(
                 // If this process got the signal too, it was sent by name, as `pkill zlayer` does,
                 // and not to the group.
                 Request::GroupSignal(signal) => {
-                    supervisor.forward_signal(signal, !signals.take(signal), now)
+                    supervisor.forward_signal(signal, !signals.take(signal), now);
                 }
                 Request::Flush => supervisor.handle_main_exit(now),
             }

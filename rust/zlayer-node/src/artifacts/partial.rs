@@ -124,7 +124,7 @@ impl Partial {
 
     fn publish(&self) -> Result<(), ArtifactError> {
         let actual = hex(self.hash.clone());
-        if found != self.sha256 {
+        if actual != self.sha256 {
             let message = format!("the received data has the SHA-256 {actual}");
             return Err(ArtifactError::new(Reason::Corrupt, message));
         }

@@ -246,7 +246,7 @@ impl ClusterClient {
         };
         let pending = self.completions.begin_uncounted(ticket);
         self.spawn(async move {
-            if let Ok(servers) = learned.wait_for(|servers| *told != known).await {
+            if let Ok(servers) = learned.wait_for(|servers| *servers != known).await {
                 pending.complete(Ok(AdminResponse::document(&*servers)));
             }
         });

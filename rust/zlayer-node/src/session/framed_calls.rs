@@ -175,7 +175,7 @@ impl FramedCalls {
                 Order::Begin(call) => self.unsent.push_back(*call),
                 Order::Credit(number) => out.numbered(FrameKind::ResponseCredit, number, &[]),
                 Order::Cancel(number) if self.open.remove(&number).is_some() => {
-                    self.sending.retain(|(sending_number, _)| *own != number);
+                    self.sending.retain(|(sending_number, _)| *sending_number != number);
                     out.numbered(FrameKind::Cancel, number, &[]);
                 }
                 Order::Cancel(number) => self.unsent.retain(|call| call.number != number),

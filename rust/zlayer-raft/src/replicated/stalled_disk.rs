@@ -39,7 +39,7 @@ impl DiskWatch {
     /// Check the write in progress, and hand over if it takes too long.
     pub(crate) fn check(&mut self, engine: &Engine) {
         let own_leadership = engine.leadership.borrow().own;
-        if own != self.leads.map(|(id, _)| id) {
+        if own_leadership != self.leads.map(|(id, _)| id) {
             self.leads = own_leadership.map(|id| (id, Instant::now()));
         }
         let writing_for = engine.wal.writing_for();

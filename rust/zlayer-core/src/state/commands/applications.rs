@@ -226,7 +226,7 @@ impl State {
             let proven = proven.map(|part| Arc::clone(&part.spec)).filter(|old| *old == spec);
             if let Some(existing) = existing {
                 self.check_not_foreign(existing, &app.name)?;
-                if proven.is_none() || **known != service {
+                if proven.is_none() || **existing != service {
                     save_previous_state(app, existing, &service)?;
                 }
                 // The rollout was held because an earlier release failed, so this release retries

@@ -141,7 +141,7 @@ impl State {
         let removed = old.iter().filter(|(fence, _)| !new.contains_key(fence));
         self.assignments.remove(index, removed.map(|(fence, (node, _))| (*node, *fence)));
         for (fence, (node, item)) in new {
-            if old.get(&fence).is_none_or(|(_, existing)| *known != item) {
+            if old.get(&fence).is_none_or(|(_, existing)| *existing != item) {
                 self.assignments.set(index, node, item);
             }
         }

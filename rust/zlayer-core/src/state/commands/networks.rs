@@ -195,7 +195,7 @@ fn check_ports(
     (service, ours): Declared<'_>,
     (other, theirs): Declared<'_>,
 ) -> Result<(), Refusal> {
-    if ours.place.node.zip(theirs.place.node).is_some_and(|(ours, theirs)| own != theirs) {
+    if ours.place.node.zip(theirs.place.node).is_some_and(|(ours, theirs)| ours != theirs) {
         return Ok(());
     }
     let clash = |publisher: &Spec, rival: &Spec| {

@@ -207,7 +207,7 @@ impl State {
         }
         if let Some(stored) = self.projects.get_mut(project) {
             let uploads = &mut Arc::make_mut(stored).uploads;
-            uploads.retain(|upload| known != sha256);
+            uploads.retain(|upload| upload != sha256);
             uploads.push(sha256.to_owned());
             uploads.drain(..uploads.len().saturating_sub(UPLOADS_MAX));
             self.digest.fold(&(project, sha256));

@@ -94,7 +94,7 @@ impl State {
                 volumes.end_hold();
                 volumes.set_owner(name, spec.volume_owner());
             }
-            if known != Some(&volumes) {
+            if existing != Some(&volumes) {
                 self.set_volumes(&key, [(0, volumes)].into());
             }
         }

@@ -83,7 +83,7 @@ impl State {
     /// Return a key's revision, or a refusal if it differs from `expected`.
     fn check_revision(&self, key: &str, expected: Option<u64>) -> Result<u64, Refusal> {
         let revision = self.value(key).map_or(0, |record| record.revision);
-        if expected.is_some_and(|expected| wanted != revision) {
+        if expected.is_some_and(|expected| expected != revision) {
             return Err(Refusal::RevisionMismatch { key: key.to_owned(), revision });
         }
         Ok(revision)
