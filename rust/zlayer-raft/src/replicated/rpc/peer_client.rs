@@ -159,7 +159,7 @@ impl PeerClient {
         let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
         let before = logged.get(&from);
         let is_new = before
-            .is_none_or(|(logged_at, logged_kind)| *of != kind || logged_at.elapsed() > LOG_PAUSE);
+            .is_none_or(|(logged_at, logged_kind)| *logged_kind != kind || logged_at.elapsed() > LOG_PAUSE);
         if is_new {
             logged.insert(from, (now, kind));
             tracing::warn!(peer = from, %refusal, "a peer rejected this server");
