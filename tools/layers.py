@@ -13,6 +13,7 @@ from typing import Any
 #: What each crate of ours may use of ours.
 ARROWS: dict[str, set[str]] = {
     "base2histogram": set(),
+    "zlayer-collections": set(),
     "zlayer-lease": set(),
     "zlayer-core": {"zlayer-lease"},
     "zlayer-scheduler": {"zlayer-core"},

@@ -1,8 +1,7 @@
 //! Placement on a large fleet: full passes by shape, and single changes on the full fleet. In the core alone, on one thread.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use serde::Serialize;
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::node::container_support::ContainerSupport;
 use zlayer_core::node::network_support::NetworkSupport;
 use zlayer_core::record::PortRange;
@@ -29,7 +28,7 @@ pub(crate) struct PlacementReport {
     nodes: u32,
     classes: u32,
     repeats: u32,
-    shapes: BTreeMap<&'static str, ShapeReport>,
+    shapes: SortedMap<&'static str, ShapeReport>,
     /// One more replica of one service, on the fleet of 1,000 services.
     one_change_p50_ms: f64,
     one_change_p99_ms: f64,
@@ -62,7 +61,7 @@ struct Service {
 /// Measure placement on a fleet that is made from the options.
 pub(crate) fn measure(options: &PlacementOptions) -> PlacementReport {
     let (nodes, repeats) = (options.nodes, options.repeats.max(1));
-    let mut shapes = BTreeMap::new();
+    let mut shapes = SortedMap::new();
     for (name, services, replicas) in SHAPES {
         let mut times = Vec::new();
         let mut placed = 0;
@@ -72,7 +71,7 @@ pub(crate) fn measure(options: &PlacementOptions) -> PlacementReport {
             let begin = thread_cpu_ms();
             let grants: Vec<Vec<Allocation>> = (1..)
                 .zip(&demands)
-                .map(|(id, demand)| fleet.place(id, demand, replicas, &BTreeMap::new()))
+                .map(|(id, demand)| fleet.place(id, demand, replicas, &SortedMap::new()))
                 .collect();
             times.push(since(begin));
             placed = grants.iter().map(Vec::len).sum();
@@ -89,7 +88,7 @@ pub(crate) fn measure(options: &PlacementOptions) -> PlacementReport {
         many_lost(&mut fleet, &mut services, nodes);
     PlacementReport {
         nodes,
-        classes: (0..nodes).map(labels).collect::<BTreeSet<_>>().len() as u32,
+        classes: (0..nodes).map(labels).collect::<SortedSet<_>>().len() as u32,
         repeats,
         shapes,
         one_change_p50_ms: at(&changes, 50),
@@ -156,7 +155,7 @@ fn full_fleet(nodes: u32) -> (Fleet, Vec<Service>) {
     let services = (0..services)
         .map(|number| {
             let (id, demand) = (ServiceId::from(number) + 1, demand(number, services));
-            let grants = fleet.place(id, &demand, replicas, &BTreeMap::new());
+            let grants = fleet.place(id, &demand, replicas, &SortedMap::new());
             Service { id, demand, grants }
         })
         .collect();
@@ -167,7 +166,7 @@ fn one_change(fleet: &mut Fleet, services: &mut [Service]) -> Vec<f64> {
     let mut times = Vec::new();
     for service in services {
         let begin = thread_cpu_ms();
-        let grants = fleet.place(service.id, &service.demand, 1, &BTreeMap::new());
+        let grants = fleet.place(service.id, &service.demand, 1, &SortedMap::new());
         times.push(since(begin));
         service.grants.extend(grants);
     }
@@ -182,7 +181,7 @@ fn one_node_lost(fleet: &mut Fleet, services: &mut [Service], nodes: u32) -> Vec
         let id = 1_000 + NodeId::from(number);
         let begin = thread_cpu_ms();
         fleet.set_availability(id, Availability::NotReady(Liveness::Unreachable));
-        let moved = move_from(fleet, services, &BTreeSet::from([id]));
+        let moved = move_from(fleet, services, &SortedSet::from([id]));
         times.push(since(begin) - moved.lookup_ms);
         fleet.set_availability(id, Availability::Available);
     }
@@ -197,7 +196,7 @@ struct Moved {
     lookup_ms: f64,
 }
 
-fn move_from(fleet: &mut Fleet, services: &mut [Service], from: &BTreeSet<NodeId>) -> Moved {
+fn move_from(fleet: &mut Fleet, services: &mut [Service], from: &SortedSet<NodeId>) -> Moved {
     let mut moved = Moved { lost: 0, placed: 0, lookup_ms: 0.0 };
     let begin = thread_cpu_ms();
     let mut affected: Vec<(&mut Service, Vec<Allocation>)> = Vec::new();
@@ -214,7 +213,7 @@ fn move_from(fleet: &mut Fleet, services: &mut [Service], from: &BTreeSet<NodeId
             fleet.release(service.id, &service.demand, grant);
         }
         let wanted = lost.len() as u32;
-        let grants = fleet.place(service.id, &service.demand, wanted, &BTreeMap::new());
+        let grants = fleet.place(service.id, &service.demand, wanted, &SortedMap::new());
         moved.lost += lost.len();
         moved.placed += grants.len();
         service.grants.extend(grants);
@@ -224,7 +223,7 @@ fn move_from(fleet: &mut Fleet, services: &mut [Service], from: &BTreeSet<NodeId
 
 fn many_lost(fleet: &mut Fleet, services: &mut [Service], nodes: u32) -> (f64, usize, usize) {
     let step = (nodes as usize / LOST_AT_ONCE).max(1);
-    let ids: BTreeSet<NodeId> =
+    let ids: SortedSet<NodeId> =
         (0..nodes).step_by(step).map(|number| 1_000 + NodeId::from(number)).collect();
     let begin = thread_cpu_ms();
     for id in &ids {
@@ -241,7 +240,7 @@ fn explain(fleet: &Fleet) -> f64 {
     let mut reasons = 0;
     for number in 0..EXPLAINED / 100 {
         let id = 1_000_000 + ServiceId::from(number);
-        reasons += fleet.explain(id, &wanted, None, &BTreeMap::new()).len();
+        reasons += fleet.explain(id, &wanted, None, &SortedMap::new()).len();
     }
     assert_eq!(reasons, fleet.len() * EXPLAINED as usize / 100);
     since(begin) / f64::from(EXPLAINED / 100)

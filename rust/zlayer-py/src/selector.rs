@@ -1,8 +1,7 @@
 //! Label selectors, for `_bridge/selector.py`.
 
-use std::collections::BTreeMap;
-
 use pyo3::prelude::*;
+use zlayer_collections::SortedMap;
 use zlayer_core::selector::Selector as Core;
 
 use crate::errors::config_error;
@@ -21,7 +20,7 @@ impl Selector {
 
     /// Whether these labels meet every requirement.
     #[allow(clippy::needless_pass_by_value)] // PyO3 makes the map.
-    fn matches(&self, labels: BTreeMap<String, String>) -> bool {
+    fn matches(&self, labels: SortedMap<String, String>) -> bool {
         self.0.matches(&labels)
     }
 

@@ -1,9 +1,9 @@
 //! An application with its members and releases.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use zlayer_collections::SortedMap;
 
 use crate::level_range::FeatureLevel;
 use crate::names::qualified::local_name;
@@ -46,12 +46,12 @@ pub struct ApplicationRecord {
     pub revision: u64,
     /// Its services and jobs, by name. The id distinguishes a removed service from a later one with
     /// the same name.
-    pub members: BTreeMap<String, ServiceId>,
+    pub members: SortedMap<String, ServiceId>,
     /// The kept releases, oldest first. There is at least one.
     pub releases: Vec<Arc<Release>>,
     /// Previous state of each member that the current release, or a release that it superseded, has
     /// changed; none for a member that they created.
-    pub before: BTreeMap<String, Option<Before>>,
+    pub before: SortedMap<String, Option<Before>>,
     /// Highest number that a release may have had before a restore; 0 without one. Requires feature
     /// level 7.
     #[serde(default, skip_serializing_if = "is_zero")]
@@ -146,7 +146,7 @@ pub struct Failure {
     /// The release that the services were rolled back to; none if none had succeeded.
     pub returned_to: Option<u64>,
     /// The members that were not rolled back, each with the reason.
-    pub stayed: BTreeMap<String, String>,
+    pub stayed: SortedMap<String, String>,
 }
 
 impl Failure {

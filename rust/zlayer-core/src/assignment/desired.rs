@@ -1,6 +1,6 @@
 //! Assignments of one node, as its worker keeps them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use zlayer_collections::{SortedMap, SortedSet};
 
 use crate::resources::DeviceGrant;
 
@@ -10,7 +10,7 @@ use super::update::{Update, UpdateError};
 /// The replicas that a worker has to run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Desired {
-    items: BTreeMap<u64, Assignment>,
+    items: SortedMap<u64, Assignment>,
     revision: u64,
 }
 
@@ -53,7 +53,7 @@ impl Desired {
     }
 
     /// Return what to stop and start, given the fences of the replicas that still have a process.
-    pub fn plan(&self, running: &BTreeSet<u64>) -> Plan {
+    pub fn plan(&self, running: &SortedSet<u64>) -> Plan {
         let runs = |fence: &u64| self.items.get(fence).is_some_and(|item| !item.stopping);
         let stop = running.iter().copied().filter(|fence| !runs(fence)).collect();
         let missing = |item: &&Assignment| !item.stopping && !running.contains(&item.fence);
@@ -73,7 +73,7 @@ impl Desired {
             (other_gang == gang && rank != own_rank && !item.stopping)
                 .then_some((rank, &item.grant.devices))
         });
-        others.collect::<BTreeMap<_, _>>().into_values().flatten().collect()
+        others.collect::<SortedMap<_, _>>().into_values().flatten().collect()
     }
 
     /// Return the current revision.

@@ -434,7 +434,7 @@ pub enum Command {
     /// one new version. Returns `SecretsWritten`. Requires feature level 6.
     PutSecrets {
         /// The encrypted values, by name of the secret.
-        values: std::collections::BTreeMap<String, SealedSecret>,
+        values: zlayer_collections::SortedMap<String, SealedSecret>,
     },
     /// Atomically switches the volumes of several held slots to their copies on one node. Returns
     /// `Done`, also for a retry. Requires feature level 6.

@@ -1,8 +1,7 @@
 //! The results of applying commands.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
+use zlayer_collections::SortedMap;
 
 use super::Refusal;
 use crate::record::{Labels, NodeId};
@@ -61,7 +60,7 @@ pub enum Outcome {
     /// Outcome of `PutSecrets`.
     SecretsWritten {
         /// Number of values that each secret has had, by name.
-        versions: BTreeMap<String, u64>,
+        versions: SortedMap<String, u64>,
         /// Names of the secrets that had another value, or none.
         changed: Vec<String>,
         /// Names of the services that got a new version.

@@ -102,7 +102,7 @@ impl FromIterator<(u32, u32)> for IndexSet {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
+    use zlayer_collections::SortedSet;
 
     use proptest::prelude::*;
 
@@ -115,7 +115,7 @@ mod tests {
             removed in prop::collection::vec((0..60u32, 0..5u32), 0..5),
         ) {
             let mut set = IndexSet::default();
-            let mut model = BTreeSet::new();
+            let mut model = SortedSet::new();
             for (first, extra) in added {
                 set.insert(first, first + extra);
                 model.extend(first..=first + extra);

@@ -1,9 +1,9 @@
 //! The runs of a job, and the state of its schedule.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use zlayer_collections::SortedMap;
 
 use super::history::History;
 use super::lane::Lane;
@@ -21,7 +21,7 @@ pub const UNFINISHED_RUNS_MAX: usize = 100;
 #[serde(deny_unknown_fields)]
 pub struct JobRecord {
     /// Runs by number. Copies of the record share the runs that neither has changed.
-    pub runs: BTreeMap<u64, Arc<RunRecord>>,
+    pub runs: SortedMap<u64, Arc<RunRecord>>,
     /// Number of the newest run; 0 before the first.
     pub last_run: u64,
     /// Highest run number that may have been used before a restore from a backup; 0 without a

@@ -1,9 +1,9 @@
 //! The files that tasks have left on their nodes, and whether the outputs of a run were fetched.
 
-use std::collections::BTreeMap;
 use std::ops::Not;
 
 use serde::{Deserialize, Serialize};
+use zlayer_collections::SortedMap;
 
 use crate::level_range::FeatureLevel;
 use crate::time::UnixMs;
@@ -66,7 +66,7 @@ pub struct FileSample {
 #[serde(default, deny_unknown_fields)]
 pub struct Results {
     /// The lanes that have left files, by fence. Only lanes in the run's `traces` are included.
-    pub lanes: BTreeMap<u64, LaneFiles>,
+    pub lanes: SortedMap<u64, LaneFiles>,
     /// Sample from the newest lane that reported file names.
     pub sample: Option<FileSample>,
     /// When all outputs were first fetched, after the run had ended.

@@ -1,10 +1,10 @@
 //! A run of a job, with the state of each of its tasks.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use zlayer_collections::{SortedMap, SortedSet};
 
 use super::failures::{self, FailedAttempt, FailureGroup};
 use super::history::History;
@@ -80,8 +80,8 @@ pub struct RunRecord {
     pub needs: Option<Box<Needs>>,
     /// The outputs of the needed runs that have succeeded, by job and task, while tasks may still
     /// read them.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub needed_outputs: BTreeMap<String, Arc<BTreeMap<u32, Arc<Output>>>>,
+    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+    pub needed_outputs: SortedMap<String, Arc<SortedMap<u32, Arc<Output>>>>,
     /// Left files and fetch status; none if nothing is known, or below [`super::RESULTS_LEVEL`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub results: Option<Box<Results>>,
@@ -101,8 +101,8 @@ pub struct RunRecord {
     #[serde(default, skip_serializing_if = "IndexSet::is_empty")]
     pub cancelled: IndexSet,
     /// Fences of the lanes that are stopped so that their tasks start again.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub requeued: BTreeSet<u64>,
+    #[serde(default, skip_serializing_if = "SortedSet::is_empty")]
+    pub requeued: SortedSet<u64>,
 }
 
 /// The lane that an outcome comes from.
@@ -231,13 +231,13 @@ impl RunRecord {
             traces: Vec::new(),
             history: None,
             needs: None,
-            needed_outputs: BTreeMap::new(),
+            needed_outputs: SortedMap::new(),
             results: None,
             revives: false,
             is_revived: false,
             timeline: None,
             cancelled: IndexSet::default(),
-            requeued: BTreeSet::new(),
+            requeued: SortedSet::new(),
         }
     }
 
@@ -510,7 +510,7 @@ impl RunRecord {
         self.unstarted = 0;
         self.is_revived = false;
         self.cancelled = IndexSet::default();
-        self.requeued = BTreeSet::new();
+        self.requeued = SortedSet::new();
         self.timeline.iter_mut().for_each(Timeline::reset_restarts);
         self.results.iter_mut().for_each(|results| results.fetched_ms = None);
         if let Some(needs) = &mut self.needs {

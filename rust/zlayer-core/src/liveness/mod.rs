@@ -51,7 +51,7 @@ mod tick;
 mod tracked_node;
 mod view;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 pub use beat::{Ack, BeatPath, SessionLease};
@@ -64,6 +64,7 @@ pub use limits::{BrakeLimits, LivenessLimits};
 pub use planted_bug::LivenessBug;
 pub use view::{Counts, LivenessStats, NodeView};
 
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_lease::lease::LeaseHandle;
 use zlayer_lease::ttl::AdaptiveTtlConfig;
 
@@ -90,9 +91,9 @@ pub struct LivenessEngine {
     config: AdaptiveTtlConfig,
     limits: LivenessLimits,
     beats: Arc<BeatPath>,
-    nodes: BTreeMap<NodeId, TrackedNode>,
+    nodes: SortedMap<NodeId, TrackedNode>,
     /// Sessions that were replaced by a newer session of the same process, but have not ended.
-    replaced: BTreeSet<(NodeId, SessionId)>,
+    replaced: SortedSet<(NodeId, SessionId)>,
     /// Leases that a beat can renew, and those of loaded nodes.
     live: NodeLeases,
     /// Leases of lost connections. Separate, so that the brake counts only the others.
@@ -148,8 +149,8 @@ impl LivenessEngine {
             config,
             limits,
             beats: Arc::clone(&beats),
-            nodes: BTreeMap::new(),
-            replaced: BTreeSet::new(),
+            nodes: SortedMap::new(),
+            replaced: SortedSet::new(),
             live,
             lost: NodeLeases::new(limits.leases_max),
             watch: TickWatch::default(),
@@ -189,7 +190,7 @@ impl LivenessEngine {
             Event::HandedOver { node, session } => self.hand_over(node, session),
             Event::Leaving { node, session } => self.leave(now, node, session, out),
             Event::ClosedLately { node, lease_ms } => {
-                self.record_earlier_grant(now, node, lease_ms)
+                self.record_earlier_grant(now, node, lease_ms);
             }
             Event::Unheard { node } => {
                 self.mark_missed(now, node, out);

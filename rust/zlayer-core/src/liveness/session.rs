@@ -259,7 +259,8 @@ impl LivenessEngine {
     fn take_replaced(&mut self, node: NodeId) -> Option<SessionId> {
         let node_sessions = (node, SessionId(0))..=(node, SessionId(u64::MAX));
         let newest = *self.replaced.range(node_sessions).next_back()?;
-        self.replaced.take(&newest).map(|(_, session)| session)
+        self.replaced.remove(&newest);
+        Some(newest.1)
     }
 
     pub(super) fn forget_replaced(&mut self, node: NodeId) {

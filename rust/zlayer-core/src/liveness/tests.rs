@@ -9,8 +9,7 @@ mod record;
 mod session;
 mod threads;
 
-use std::collections::BTreeMap;
-
+use zlayer_collections::SortedMap;
 use zlayer_lease::ttl::AdaptiveTtlConfig;
 
 use super::{
@@ -30,7 +29,7 @@ struct Server {
     now: MonoMs,
     commits: bool,
     next_session: u64,
-    epochs: BTreeMap<NodeId, u64>,
+    epochs: SortedMap<NodeId, u64>,
     /// Proposals: time, node, new liveness, reason.
     log: Vec<(u64, NodeId, State, Reason)>,
     /// For each proposal, the number of changes before it that had no proposal of their own.
@@ -54,7 +53,7 @@ impl Server {
             now: MonoMs(1_000_000),
             commits: true,
             next_session: 1,
-            epochs: BTreeMap::new(),
+            epochs: SortedMap::new(),
             log: Vec::new(),
             folded: Vec::new(),
             detail: String::new(),

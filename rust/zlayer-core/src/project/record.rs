@@ -1,8 +1,7 @@
 //! The settings of a project.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
+use zlayer_collections::SortedMap;
 
 use crate::level_range::FeatureLevel;
 use crate::names::labels::{NAME_RULE, is_name};
@@ -87,7 +86,7 @@ pub struct Quota {
     /// Bytes of memory.
     pub memory_bytes: Option<u64>,
     /// Thousandths of a device, by kind.
-    pub devices: BTreeMap<String, u64>,
+    pub devices: SortedMap<String, u64>,
 }
 
 /// A project in the control state.

@@ -6,11 +6,12 @@ pub mod node_names;
 pub mod secret;
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
+use zlayer_collections::SortedMap;
 
 use crate::access::grant::Grant;
 use crate::level_range::{FeatureLevel, LevelRange};
@@ -20,7 +21,7 @@ use crate::node::network_support::NodeNetwork;
 use crate::time::UnixMs;
 
 /// Labels of a node, or the bounds of a token. Sorted, so that equal sets are equal bytes.
-pub type Labels = BTreeMap<String, String>;
+pub type Labels = SortedMap<String, String>;
 
 /// A node's id. Allotted by the log, never reused. Servers have 1..=999, workers count from 1000.
 pub type NodeId = u64;
@@ -511,5 +512,5 @@ pub struct TokenRecord {
     /// Revoked by an operator.
     pub revoked: bool,
     /// Key hash of each use, with the id of the node or server that it admitted.
-    pub uses: BTreeMap<String, NodeId>,
+    pub uses: SortedMap<String, NodeId>,
 }

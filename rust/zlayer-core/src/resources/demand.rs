@@ -1,8 +1,7 @@
 //! What one replica of a service needs of a node.
 
-use std::collections::BTreeSet;
-
 use serde::{Deserialize, Serialize};
+use zlayer_collections::SortedSet;
 
 use crate::names::labels::{KEY_RULE, NAME_RULE, is_label_key, is_name};
 use crate::node::container_support::ContainerDemand;
@@ -70,11 +69,11 @@ pub struct Demand {
     pub node: Option<NodeId>,
     /// Ids of the only nodes that the replica may be placed on; empty for any. This field and the
     /// next are not sent to workers.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub nodes: BTreeSet<NodeId>,
+    #[serde(skip_serializing_if = "SortedSet::is_empty")]
+    pub nodes: SortedSet<NodeId>,
     /// Ids of the nodes that the replica is never placed on.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub exclude: BTreeSet<NodeId>,
+    #[serde(skip_serializing_if = "SortedSet::is_empty")]
+    pub exclude: SortedSet<NodeId>,
 }
 
 /// Preference among suitable nodes.
@@ -187,7 +186,7 @@ impl Demand {
         if self.devices.len() > DEVICES_MAX {
             return error("devices", format!("at most {DEVICES_MAX} kinds"));
         }
-        let mut kinds = BTreeSet::new();
+        let mut kinds = SortedSet::new();
         for (index, device) in self.devices.iter().enumerate() {
             if !is_name(&device.kind) || !kinds.insert(&device.kind) {
                 let reason = format!("a kind that is given once, {NAME_RULE}");
@@ -211,8 +210,8 @@ impl Demand {
         if self.ports.len() > PORTS_MAX {
             return error("ports", format!("at most {PORTS_MAX}"));
         }
-        let mut names = BTreeSet::new();
-        let mut numbers = BTreeSet::new();
+        let mut names = SortedSet::new();
+        let mut numbers = SortedSet::new();
         for (index, port) in self.ports.iter().enumerate() {
             if !is_name(&port.name) || !names.insert(&port.name) {
                 let reason = format!("a name that is given once, {NAME_RULE}");

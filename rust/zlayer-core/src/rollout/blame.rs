@@ -8,7 +8,7 @@
 //!   node. A service with a single replica gets that trial only if its program is missing: it could
 //!   otherwise succeed there just because its directory is empty.
 
-use std::collections::{BTreeMap, BTreeSet};
+use zlayer_collections::{SortedMap, SortedSet};
 
 use crate::record::NodeId;
 use crate::time::MonoMs;
@@ -47,9 +47,9 @@ pub(super) enum Blame {
 /// The nodes on which the target version works, and those on which it fails.
 pub(super) struct Evidence {
     /// Nodes with a replica that is healthy without an exit, and since when.
-    healthy: BTreeMap<NodeId, MonoMs>,
+    healthy: SortedMap<NodeId, MonoMs>,
     /// Nodes with a replica that is down after an exit.
-    failing: BTreeSet<NodeId>,
+    failing: SortedSet<NodeId>,
     slots: usize,
     /// Whether a slot has no replica of the version yet.
     has_old_slot: bool,
@@ -58,8 +58,8 @@ pub(super) struct Evidence {
 
 impl Evidence {
     pub(super) fn gather(slots: &[SlotView], version: u64) -> Self {
-        let mut healthy = BTreeMap::new();
-        let mut failing = BTreeSet::new();
+        let mut healthy = SortedMap::new();
+        let mut failing = SortedSet::new();
         let replicas = || slots.iter().flat_map(|view| &view.replicas);
         for replica in replicas().filter(|replica| replica.version == version && replica.node_ready)
         {

@@ -1,6 +1,6 @@
 //! A slot's replicas, grouped by their role in a rollout.
 
-use std::collections::BTreeSet;
+use zlayer_collections::SortedSet;
 
 use super::policy::Order;
 use super::serving::Serving;
@@ -17,7 +17,7 @@ pub(super) struct Parts<'a> {
 }
 
 impl<'a> Parts<'a> {
-    pub(super) fn new(view: &'a SlotView, version: u64, failed: &BTreeSet<u64>) -> Self {
+    pub(super) fn new(view: &'a SlotView, version: u64, failed: &SortedSet<u64>) -> Self {
         let (ending, live): (Vec<_>, Vec<_>) = view.replicas.iter().partition(|replica| {
             replica.stopping_since().is_some() || failed.contains(&replica.fence)
         });

@@ -1,9 +1,9 @@
 //! State of a rollout.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use zlayer_collections::{SortedMap, SortedSet};
 
 use crate::record::NodeId;
 use crate::time::MonoMs;
@@ -42,19 +42,19 @@ pub struct Rollout {
 pub(super) struct Memory {
     /// Slots whose update has begun but that have no replica of the target yet, with the time at
     /// which each began.
-    pub(super) begun: BTreeMap<u32, MonoMs>,
+    pub(super) begun: SortedMap<u32, MonoMs>,
     /// Fences of the target version's replicas that have been healthy for `healthy_for`.
-    pub(super) settled: BTreeSet<u64>,
+    pub(super) settled: SortedSet<u64>,
     /// Fences of replicas that are being killed.
-    pub(super) killed: BTreeSet<u64>,
+    pub(super) killed: SortedSet<u64>,
     /// Slots whose healthy replica was stopped before its successor started, until the successor
     /// has settled.
-    pub(super) interrupted: BTreeSet<u32>,
+    pub(super) interrupted: SortedSet<u32>,
     /// Slots whose last replica failed through no fault of the version, until a new replica has
     /// settled.
-    pub(super) unlucky: BTreeSet<u32>,
+    pub(super) unlucky: SortedSet<u32>,
     /// Fences whose workers have failed to prepare the target, until they try again.
-    pub(super) unprepared: BTreeSet<u64>,
+    pub(super) unprepared: SortedSet<u64>,
     /// The first node that was lost in this phase soon after it got a replica of the target.
     pub(super) first_lost: Option<NodeId>,
     /// When the fleet ran out of capacity for some slots.
@@ -70,14 +70,14 @@ pub(super) struct Memory {
     /// The rollback reverses a completed update, whose version is therefore safe to return to.
     pub(super) reverses_completed_update: bool,
     /// Fences of replicas whose failure is counted, and whose stop is held.
-    pub(super) counted: BTreeSet<u64>,
+    pub(super) counted: SortedSet<u64>,
     /// The only node on which the target has failed in this phase, while another one is tried.
     pub(super) suspect: Option<Suspect>,
     /// For each slot whose program has failed on a node in this phase: the last such node, and the
     /// number of moves.
-    pub(super) moves: BTreeMap<u32, (NodeId, u32)>,
+    pub(super) moves: SortedMap<u32, (NodeId, u32)>,
     /// The original node of each slot in `moves`. A rollback returns the slot there.
-    pub(super) homes: BTreeMap<u32, NodeId>,
+    pub(super) homes: SortedMap<u32, NodeId>,
 }
 
 /// A node that may be to blame for the failure of a version.

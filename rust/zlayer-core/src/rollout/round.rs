@@ -1,7 +1,8 @@
 //! The pass over all slots that each rollout step makes, to choose the replicas to start and stop.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+
+use zlayer_collections::SortedSet;
 
 use crate::record::NodeId;
 use crate::time::MonoMs;
@@ -46,7 +47,7 @@ impl<'a> Round<'a> {
         now: MonoMs,
         policy: &'a UpdatePolicy,
         slots: &'a [SlotView],
-        failed: &BTreeSet<u64>,
+        failed: &SortedSet<u64>,
         stops: &'a mut Stops,
         step: Step,
     ) -> Self {
@@ -77,7 +78,7 @@ impl<'a> Round<'a> {
         // Use a set, because a new service starts all of its slots together, up to 100,000.
         let lacks_target =
             |parts: &&Parts<'_>| parts.target.is_none() && !parts.is_away(self.policy.order);
-        let lacking: BTreeSet<u32> =
+        let lacking: SortedSet<u32> =
             parts.iter().filter(lacks_target).map(|parts| parts.slot).collect();
         self.rollout.memory.begun.retain(|slot, _| lacking.contains(slot));
         for parts in &parts {

@@ -2,7 +2,8 @@
 //! the slots.
 
 use std::cell::LazyCell;
-use std::collections::{BTreeMap, BTreeSet};
+
+use zlayer_collections::{SortedMap, SortedSet};
 
 use crate::time::MonoMs;
 
@@ -24,7 +25,7 @@ const TRANSIENT_FAULT_WAIT_MS: u64 = 30_000;
 #[derive(Default)]
 struct Failed {
     /// Fences of the failed replicas that are stopped.
-    fences: BTreeSet<u64>,
+    fences: SortedSet<u64>,
     /// A replica of the service's first version is failing, and its worker keeps restarting it.
     is_first_failing: bool,
     /// A replica fails on a node that its slot can't leave, though the version works elsewhere.
@@ -206,7 +207,7 @@ impl Rollout {
             |view: &&SlotView| policy.order == Order::StopFirst || self.is_begun(view.slot);
         let replicas = slots.iter().filter(is_waiting).flat_map(|view| &view.replicas);
         let failed = replicas.filter(|replica| replica.successor == Preparation::Failed);
-        let failed: BTreeSet<u64> = failed.map(|replica| replica.fence).collect();
+        let failed: SortedSet<u64> = failed.map(|replica| replica.fence).collect();
         self.failures += failed.difference(&self.memory.unprepared).count() as u32;
         self.memory.unprepared = failed;
     }
@@ -245,7 +246,7 @@ impl Rollout {
         room_for: &mut RoomFor<'_>,
     ) {
         let overdue = |since: &MonoMs| now.since(*since) > policy.healthy_within_ms;
-        let leavers: BTreeMap<u32, &ReplicaView> = slots
+        let leavers: SortedMap<u32, &ReplicaView> = slots
             .iter()
             .filter_map(|view| {
                 Some((view.slot, view.replicas.iter().find(|replica| replica.leaves)?))

@@ -13,7 +13,7 @@
 //!
 //! A rejected stop is a [`HeldStop`]. It is shown as a wait, and requested again in the next step.
 
-use std::collections::BTreeMap;
+use zlayer_collections::SortedMap;
 
 use super::serving::Serving;
 use super::slot::{Eviction, Preparation, ReplicaView, SlotView};
@@ -98,7 +98,7 @@ pub struct Stops {
     /// Replicas that serve, and are not stopped by this step.
     serving: u32,
     /// The `serving` count by slot, for the few slots that have two replicas.
-    serving_in_pair: BTreeMap<u32, u32>,
+    serving_in_pair: SortedMap<u32, u32>,
     /// Slots that count against `update.parallel`.
     pub slots_down: u32,
     /// A remaining slot serves, and will keep serving without the surplus slots.
@@ -107,7 +107,7 @@ pub struct Stops {
     /// version.
     pub(super) has_new_target: bool,
     /// The stops that are granted, by fence.
-    granted: BTreeMap<u64, StopReason>,
+    granted: SortedMap<u64, StopReason>,
     /// What the held stops wait for.
     pub waits: Vec<WaitFor>,
     /// Slots whose replicas are held because a successor would have no place.
@@ -128,7 +128,7 @@ impl Stops {
             slots_down: 0,
             remaining_stay_up: false,
             has_new_target: false,
-            granted: BTreeMap::new(),
+            granted: SortedMap::new(),
             waits: Vec::new(),
             unplaced: Vec::new(),
         }
@@ -221,7 +221,7 @@ impl Stops {
     }
 
     /// Return the stops that are granted, by fence.
-    pub fn granted(&self) -> &BTreeMap<u64, StopReason> {
+    pub fn granted(&self) -> &SortedMap<u64, StopReason> {
         &self.granted
     }
 

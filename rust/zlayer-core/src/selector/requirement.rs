@@ -1,7 +1,8 @@
 //! One requirement of a selector.
 
-use std::collections::BTreeSet;
 use std::fmt;
+
+use zlayer_collections::SortedSet;
 
 use crate::record::Labels;
 
@@ -22,9 +23,9 @@ pub enum ValueRule {
     /// The label does not exist.
     NotExists,
     /// The label has one of these values. The set is never empty.
-    In(BTreeSet<String>),
+    In(SortedSet<String>),
     /// The label has none of these values, or does not exist. The set is never empty.
-    NotIn(BTreeSet<String>),
+    NotIn(SortedSet<String>),
 }
 
 impl Requirement {
@@ -55,7 +56,7 @@ impl fmt::Display for Requirement {
 fn write_values(
     f: &mut fmt::Formatter<'_>,
     key: &str,
-    values: &BTreeSet<String>,
+    values: &SortedSet<String>,
     sign: &str,
     word: &str,
 ) -> fmt::Result {

@@ -1,8 +1,7 @@
 #![allow(clippy::unwrap_used)] // A failed unwrap is a failed test.
 
-use std::collections::BTreeSet;
-
 use proptest::prelude::*;
+use zlayer_collections::SortedSet;
 
 use super::{Requirement, SELECTOR_BYTES_MAX, Selector, ValueRule};
 use crate::record::Labels;
@@ -94,7 +93,7 @@ fn word() -> impl Strategy<Value = String> {
 }
 
 fn condition() -> impl Strategy<Value = ValueRule> {
-    let values = || proptest::collection::btree_set(r"|a|b|in|A\.1", 1..4);
+    let values = || proptest::collection::vec(r"|a|b|in|A\.1", 1..4).prop_map(FromIterator::from_iter);
     prop_oneof![
         Just(ValueRule::Exists),
         Just(ValueRule::NotExists),
@@ -120,7 +119,7 @@ proptest! {
     fn any_text_parses_or_fails_at_a_position_within_it(text in "[ab=!,() é\u{7}]{0,12}|\\PC{0,20}") {
         match text.parse::<Selector>() {
             Ok(selector) => {
-                let keys: BTreeSet<_> = selector.keys().collect();
+                let keys: SortedSet<_> = selector.keys().collect();
                 prop_assert!(keys.iter().all(|key| text.contains(key)));
             }
             Err(error) => prop_assert!((1..=text.chars().count() + 1).contains(&error.character)),

@@ -3,7 +3,7 @@
 //!
 //! Times are those since the start of the node's process.
 
-use std::collections::BTreeMap;
+use zlayer_collections::SortedMap;
 
 use crate::record::NodeId;
 use crate::time::MonoMs;
@@ -61,13 +61,13 @@ struct Observation {
 #[derive(Debug)]
 pub struct PeerView {
     rules: StaticRules,
-    last: BTreeMap<NodeId, Observation>,
+    last: SortedMap<NodeId, Observation>,
 }
 
 impl PeerView {
     /// Create the view of a process that has just started.
     pub fn new(rules: StaticRules) -> Self {
-        Self { rules, last: BTreeMap::new() }
+        Self { rules, last: SortedMap::new() }
     }
 
     /// Return the rules.
@@ -199,7 +199,7 @@ impl PeerView {
     /// has more followers. This node counts as following itself.
     fn is_disputed(&self) -> bool {
         let own = self.rules.own;
-        let mut followers = BTreeMap::from([(own, 1)]);
+        let mut followers = SortedMap::from([(own, 1)]);
         for leader in self.last.values().filter_map(|observation| observation.leader) {
             *followers.entry(leader).or_insert(0) += 1;
         }

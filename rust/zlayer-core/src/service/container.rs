@@ -1,8 +1,9 @@
 //! The keys that only an image or a sandbox can honour: `init`, the `at` of a file, and the `seed`
 //! of a volume.
 
-use std::collections::BTreeSet;
 use std::path::Path;
+
+use zlayer_collections::SortedSet;
 
 use super::error::{ServiceError, invalid};
 use super::spec::Spec;
@@ -21,7 +22,7 @@ impl Spec {
             }
         }
         let volumes = self.volumes.values().filter_map(|volume| volume.at.as_deref());
-        let mut mount_points: BTreeSet<&Path> = volumes.map(Path::new).collect();
+        let mut mount_points: SortedSet<&Path> = volumes.map(Path::new).collect();
         for (name, path) in &self.files_at {
             if !self.files.contains_key(name) {
                 return invalid("files_at", format!("{name:.80?} is not among its files"));

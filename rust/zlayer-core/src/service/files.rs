@@ -1,8 +1,7 @@
 //! The files and secrets that a service's replicas are given.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
+use zlayer_collections::SortedMap;
 
 use super::error::{ServiceError, invalid};
 use crate::names::labels::{NAME_RULE, is_name};
@@ -53,8 +52,8 @@ impl SecretUse<'_> {
 
 /// Return each place where these variables and files name a secret.
 pub(super) fn secret_uses<'a>(
-    variables: &'a BTreeMap<String, String>,
-    files: &'a BTreeMap<String, ReplicaFile>,
+    variables: &'a SortedMap<String, String>,
+    files: &'a SortedMap<String, ReplicaFile>,
 ) -> impl Iterator<Item = SecretUse<'a>> {
     let variables =
         variables.iter().map(|(name, secret)| SecretUse { secret, name, is_variable: true });
@@ -65,9 +64,9 @@ pub(super) fn secret_uses<'a>(
 }
 
 pub(super) fn check(
-    env: &BTreeMap<String, String>,
-    variables: &BTreeMap<String, String>,
-    files: &BTreeMap<String, ReplicaFile>,
+    env: &SortedMap<String, String>,
+    variables: &SortedMap<String, String>,
+    files: &SortedMap<String, ReplicaFile>,
 ) -> Result<(), ServiceError> {
     for (field, count) in [("env_from_secret", variables.len()), ("files", files.len())] {
         if count > ITEMS_MAX {
@@ -104,8 +103,8 @@ pub(super) fn check(
 }
 
 pub(super) fn check_certificates(
-    certificates: &BTreeMap<String, String>,
-    files: &BTreeMap<String, ReplicaFile>,
+    certificates: &SortedMap<String, String>,
+    files: &SortedMap<String, ReplicaFile>,
 ) -> Result<(), ServiceError> {
     let mut names = certificates.iter().flat_map(|(certificate, key)| [certificate, key]);
     match names.find(|name| !files.contains_key(*name)) {

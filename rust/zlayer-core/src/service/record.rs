@@ -1,9 +1,9 @@
 //! A service with its versions, slots and replicas.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use zlayer_collections::{SortedMap, SortedSet};
 
 use crate::job::{JobRecord, Lane};
 use crate::node::network_support::HostNumber;
@@ -55,7 +55,7 @@ pub struct ServiceRecord {
     ///
     /// Behind a pointer: a map's smallest node has room for eleven values, and most jobs have one
     /// version.
-    pub versions: BTreeMap<u64, Arc<VersionRecord>>,
+    pub versions: SortedMap<u64, Arc<VersionRecord>>,
     /// The rollout to the newest version.
     pub rollout: Rollout,
     /// [`ServiceRecord::proven_versions`] as of the last entry. Requires feature level 6; empty for
@@ -68,10 +68,10 @@ pub struct ServiceRecord {
     pub waiting: Option<Box<WaitingVersion>>,
     /// Addresses of the services in `needs`. They are not part of a version, so a rollback does not
     /// restore an old address.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub addresses: BTreeMap<String, Address>,
+    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+    pub addresses: SortedMap<String, Address>,
     /// Slots that have replicas.
-    pub slots: BTreeMap<u32, SlotRecord>,
+    pub slots: SortedMap<u32, SlotRecord>,
     /// Highest fence of any replica so far; for a singleton, since the last restore.
     pub highest_fence: u64,
     /// The last replica that ended in each slot, oldest first. Their nodes keep their output for a
@@ -116,8 +116,8 @@ pub struct VersionRecord {
     pub by: String,
     /// For each secret that the version uses, the id of the value that its replicas get. Empty
     /// while the version can't have replicas.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub secrets: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+    pub secrets: SortedMap<String, String>,
     /// The version's message and git commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<Box<VersionNote>>,
@@ -180,7 +180,7 @@ impl VersionRecord {
     pub fn new(mut spec: Spec, at_ms: UnixMs, by: &str) -> Self {
         spec.take_only();
         let note = spec.note.take().and_then(VersionNote::kept);
-        Self { note, spec, at_ms, by: by.to_owned(), secrets: BTreeMap::new() }
+        Self { note, spec, at_ms, by: by.to_owned(), secrets: SortedMap::new() }
     }
 }
 
@@ -227,13 +227,13 @@ impl ServiceRecord {
         let is_ongoing =
             self.job.is_none() || self.job_spec().is_some_and(|job| job.schedule.is_some());
         let runs = self.job.iter().flat_map(JobRecord::unfinished).map(|(_, run)| run.version);
-        let run_versions = runs.collect::<BTreeSet<u64>>().into_iter();
+        let run_versions = runs.collect::<SortedSet<u64>>().into_iter();
         let current = self.current_specs().filter(move |_| is_ongoing);
         current.chain(run_versions.filter_map(|version| self.spec(version).ok()))
     }
 
     /// Return the keys of the shared volumes that any kept version names.
-    pub fn shared_keys(&self) -> BTreeSet<String> {
+    pub fn shared_keys(&self) -> SortedSet<String> {
         let names = self.versions.values().flat_map(|version| version.spec.shared_volumes());
         names.map(|name| shared_key(&self.name, name)).collect()
     }
@@ -281,7 +281,7 @@ impl ServiceRecord {
         &self,
         fences: impl IntoIterator<Item = &'a u64>,
     ) -> impl Iterator<Item = (u32, &ReplicaRecord)> {
-        let fences: BTreeSet<u64> = fences.into_iter().copied().collect();
+        let fences: SortedSet<u64> = fences.into_iter().copied().collect();
         let count = fences.len();
         self.replicas().filter(move |(_, replica)| fences.contains(&replica.fence)).take(count)
     }

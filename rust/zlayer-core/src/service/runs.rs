@@ -1,8 +1,9 @@
 //! Changes to a service that is a job: users' verbs, task outcomes, and the assignment of tasks to
 //! lanes.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
+
+use zlayer_collections::SortedSet;
 
 use crate::advice::{Advice, AdviceVerb};
 use crate::job::{
@@ -332,7 +333,7 @@ impl ServiceRecord {
     /// any.
     pub fn conclude_runs(&mut self, at_ms: UnixMs) -> bool {
         let lanes = self.lanes().filter(|(_, _, lane)| !lane.tasks.is_empty());
-        let busy: BTreeSet<u64> = lanes.map(|(_, _, lane)| lane.run).collect();
+        let busy: SortedSet<u64> = lanes.map(|(_, _, lane)| lane.run).collect();
         let Some(job) = &mut self.job else { return false };
         let has_cancelled = job.end_cancelled_tasks();
         let is_due = |(number, run): &(u64, &RunRecord)| {

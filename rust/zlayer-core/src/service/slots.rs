@@ -1,7 +1,8 @@
 //! The changes of a service's slots: replicas start, stop, move and end.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+use zlayer_collections::{SortedMap, SortedSet};
 
 use crate::record::NodeId;
 use crate::resources::Allocation;
@@ -37,7 +38,7 @@ impl ServiceRecord {
         }
         let named =
             self.replicas_among([&step.forget, &step.stop, &step.leave].into_iter().flatten());
-        let slots: BTreeMap<u64, u32> =
+        let slots: SortedMap<u64, u32> =
             named.map(|(slot, replica)| (replica.fence, slot)).collect();
         let slot_of = |fence| slots.get(&fence).copied().ok_or(ServiceError::NoReplica { fence });
         for (fence, cause) in step.caused() {
@@ -93,7 +94,7 @@ impl ServiceRecord {
         if fence <= self.highest_fence {
             return Err(ServiceError::OldFence { fence, highest: self.highest_fence });
         }
-        if !self.has_room(slot, spec, &BTreeSet::new()) {
+        if !self.has_room(slot, spec, &SortedSet::new()) {
             return Err(ServiceError::SlotFull { slot });
         }
         self.highest_fence = fence;
@@ -115,7 +116,7 @@ impl ServiceRecord {
     }
 
     /// Whether a slot may get one more replica once those with the fences `gone` are forgotten.
-    pub fn has_room(&self, slot: u32, spec: &Spec, gone: &BTreeSet<u64>) -> bool {
+    pub fn has_room(&self, slot: u32, spec: &Spec, gone: &SortedSet<u64>) -> bool {
         let replicas_max =
             if spec.singleton || spec.has_named_volumes() { 1 } else { REPLICAS_PER_SLOT };
         let replicas = self.slots.get(&slot).map_or(&[][..], |slot| &slot.replicas);
@@ -192,7 +193,7 @@ impl ServiceRecord {
 
     /// Return the service as it would be without these replicas.
     #[must_use]
-    pub fn without(&self, fences: &BTreeSet<u64>) -> Self {
+    pub fn without(&self, fences: &SortedSet<u64>) -> Self {
         let mut rest = self.clone();
         for (slot, replica) in self.replicas_among(fences) {
             // The replica was just listed, so this cannot fail.

@@ -3,9 +3,8 @@
 mod checks;
 mod networking;
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
+use zlayer_collections::SortedMap;
 
 use crate::access::grant::Grant;
 use crate::job::{JobSpec, MASTER_PORT, Only, RetryPolicy};
@@ -41,7 +40,7 @@ pub struct Spec {
     pub run: Run,
     /// Environment of a replica.
     #[serde(default)]
-    pub env: BTreeMap<String, String>,
+    pub env: SortedMap<String, String>,
     /// Working directory, absolute; none for one of the worker's own.
     #[serde(default)]
     pub workdir: Option<String>,
@@ -117,27 +116,27 @@ pub struct Spec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<Box<VersionNote>>,
     /// Variables whose values are secrets: the name of the secret for each.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub env_from_secret: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+    pub env_from_secret: SortedMap<String, String>,
     /// Files that each replica gets, by name.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub files: BTreeMap<String, ReplicaFile>,
+    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+    pub files: SortedMap<String, ReplicaFile>,
     /// Additional paths at which a container sees some of `files`, by file name.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub files_at: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+    pub files_at: SortedMap<String, String>,
     /// A command that each worker runs once in a copy of the artifact; replicas get the result.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub build: Vec<String>,
     /// Folders that outlive replicas, by name.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub volumes: BTreeMap<String, Volume>,
+    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+    pub volumes: SortedMap<String, Volume>,
     /// The requests that a proxy sends to the replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub route: Option<Box<Route>>,
     /// The `files` that are certificates, each with the file of its private key. A worker checks
     /// that the two match.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub certificates: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+    pub certificates: SortedMap<String, String>,
     /// A replica is unhealthy while the route's port listens on loopback alone and its node has
     /// another address. The leader sets it in new versions, once all nodes are new enough; without
     /// it, that is only a warning.
@@ -215,7 +214,7 @@ impl Spec {
             kind: Kind::default(),
             singleton: false,
             run,
-            env: BTreeMap::new(),
+            env: SortedMap::new(),
             workdir: None,
             umask: None,
             user: None,
@@ -239,13 +238,13 @@ impl Spec {
             exact_requirements: false,
             needs: Vec::new(),
             note: None,
-            env_from_secret: BTreeMap::new(),
-            files: BTreeMap::new(),
-            files_at: BTreeMap::new(),
+            env_from_secret: SortedMap::new(),
+            files: SortedMap::new(),
+            files_at: SortedMap::new(),
             build: Vec::new(),
-            volumes: BTreeMap::new(),
+            volumes: SortedMap::new(),
             route: None,
-            certificates: BTreeMap::new(),
+            certificates: SortedMap::new(),
             reachable_route: false,
             allow: Vec::new(),
             job: None,
@@ -344,9 +343,9 @@ impl Spec {
     }
 
     /// Return the headers of an HTTP probe: the declared ones, and by default the route's host.
-    pub fn probe_headers(&self) -> BTreeMap<&str, &str> {
+    pub fn probe_headers(&self) -> SortedMap<&str, &str> {
         let Some(health) = self.health.as_ref().filter(|health| health.is_http()) else {
-            return BTreeMap::new();
+            return SortedMap::new();
         };
         let has_host = health.headers.keys().any(|name| name.eq_ignore_ascii_case("host"));
         let host = self.route.as_ref().and_then(|route| route.hosts.first()).filter(|_| !has_host);

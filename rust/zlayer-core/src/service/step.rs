@@ -1,9 +1,9 @@
 //! One step of a service's replicas: what an entry of the log starts, stops and forgets.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use zlayer_collections::SortedMap;
 
 use super::volume_identity::VolumeNote;
 use crate::job::JobStep;
@@ -24,8 +24,8 @@ pub struct ServiceStep {
     /// Lost nodes whose replicas are forgotten, each with its [`crate::record::NodeRecord::epoch`].
     /// The step is rejected if a node's epoch has changed, because a worker that is back runs its
     /// assignments.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub lost: BTreeMap<NodeId, u64>,
+    #[serde(skip_serializing_if = "SortedMap::is_empty")]
+    pub lost: SortedMap<NodeId, u64>,
     /// Fences of replicas to forget: no process is left of them, or they were lost for too long.
     /// They are removed before any stop or start.
     pub forget: Vec<u64>,
@@ -65,7 +65,7 @@ pub struct NewReplica {
 
 impl ServiceStep {
     /// Set the causes, given by fence, of the replicas that this step stops or forgets.
-    pub fn set_causes(&mut self, causes: &BTreeMap<u64, StopCause>) {
+    pub fn set_causes(&mut self, causes: &SortedMap<u64, StopCause>) {
         self.causes.clear();
         for cause in self.stop.iter().chain(&self.forget).map(|fence| causes.get(fence).copied()) {
             match self.causes.last_mut() {

@@ -1,7 +1,7 @@
 //! The changes that an operator makes to a service: its declaration, versions and number of
 //! replicas.
 
-use std::collections::BTreeMap;
+use zlayer_collections::SortedMap;
 
 use crate::job::JobVerb;
 use crate::names::labels::NAME_RULE;
@@ -56,12 +56,12 @@ impl ServiceRecord {
             revision: 0,
             intent: Intent::Run,
             wanted: 0,
-            versions: BTreeMap::from([(1, version.into())]),
+            versions: SortedMap::from([(1, version.into())]),
             rollout: Rollout::new(None, 1),
             history: Vec::new(),
             waiting: None,
-            addresses: BTreeMap::new(),
-            slots: BTreeMap::new(),
+            addresses: SortedMap::new(),
+            slots: SortedMap::new(),
             highest_fence: 0,
             former: Vec::new(),
             job: None,

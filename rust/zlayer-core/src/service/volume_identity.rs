@@ -5,9 +5,8 @@
 //! the copy that the log names. A move or an import makes a new copy, and switches to it while a
 //! [`Hold`] keeps the slot empty.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
+use zlayer_collections::SortedMap;
 
 use crate::level_range::FeatureLevel;
 use crate::record::NodeId;
@@ -73,7 +72,7 @@ pub enum VolumeChange {
         /// The node that has the copies.
         node_id: NodeId,
         /// Ids of the copies, by volume name.
-        ids: BTreeMap<String, u64>,
+        ids: SortedMap<String, u64>,
     },
 }
 
@@ -106,7 +105,7 @@ pub struct SlotCopies {
     /// Random number of the operation that holds the slot.
     pub token: u64,
     /// Ids of the copies, by volume name.
-    pub ids: BTreeMap<String, u64>,
+    pub ids: SortedMap<String, u64>,
 }
 
 /// A copy of a volume on a worker's disk.

@@ -1,10 +1,10 @@
 //! Volumes, the directories that outlive replicas: their declarations, and the node that has those
 //! of each slot.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use zlayer_collections::{SortedMap, SortedSet};
 
 use super::error::{ServiceError, invalid};
 use super::shared_volumes::{may_hold, shared_key};
@@ -49,11 +49,11 @@ pub struct SlotVolumes {
     /// The node, which may have been removed since.
     pub node: NodeId,
     /// When each volume was first given to a replica, by name.
-    pub names: BTreeMap<String, UnixMs>,
+    pub names: SortedMap<String, UnixMs>,
     /// The identities of the volumes that have one, by name. Requires feature level 6, as do the
     /// fields below.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub identities: BTreeMap<String, VolumeIdentity>,
+    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+    pub identities: SortedMap<String, VolumeIdentity>,
     /// The hold that keeps the slot without a replica, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold: Option<Hold>,
@@ -64,8 +64,8 @@ pub struct SlotVolumes {
     pub failed_moves: u32,
     /// The member whose account last owned each volume, by volume name. This outlives the spec and
     /// the service.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub owners: BTreeMap<String, VolumeOwner>,
+    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+    pub owners: SortedMap<String, VolumeOwner>,
 }
 
 /// The member of a project whose own account a volume belongs to.
@@ -139,12 +139,12 @@ impl DiskVolume {
 }
 
 /// The named volumes of a service, by slot.
-pub type ServiceVolumes = BTreeMap<u32, SlotVolumes>;
+pub type ServiceVolumes = SortedMap<u32, SlotVolumes>;
 
 /// All named volumes, by the name of their service, which may have been removed. A clone shares
 /// them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Volumes(Arc<BTreeMap<String, Arc<ServiceVolumes>>>);
+pub struct Volumes(Arc<SortedMap<String, Arc<ServiceVolumes>>>);
 
 impl Volumes {
     /// Whether there are no volumes.
@@ -230,12 +230,12 @@ pub(crate) fn is_volume_name(text: &str) -> bool {
     is_name(text) && !text.contains('.')
 }
 
-pub(super) fn check(volumes: &BTreeMap<String, Volume>, is_job: bool) -> Result<(), ServiceError> {
+pub(super) fn check(volumes: &SortedMap<String, Volume>, is_job: bool) -> Result<(), ServiceError> {
     if volumes.len() > DECLARED_MAX {
         return invalid("volumes", format!("at most {DECLARED_MAX}"));
     }
-    let mut variables = BTreeSet::new();
-    let mut targets = BTreeSet::new();
+    let mut variables = SortedSet::new();
+    let mut targets = SortedSet::new();
     for (name, Volume { host, shared, at, .. }) in volumes {
         if !is_volume_name(name) {
             return invalid("volumes", "names of 1 to 63 letters, digits, '-' and '_'");

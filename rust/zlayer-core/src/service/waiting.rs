@@ -1,7 +1,8 @@
 //! Changes to a service or job that are caused by its dependencies (`needs`).
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use zlayer_collections::SortedMap;
 
 use crate::job::{JobRecord, JobVerb, NeededEnd, RunState};
 use crate::rollout::Phase;
@@ -85,8 +86,8 @@ impl ServiceRecord {
     }
 
     /// Return the addresses that a version gets as variables, without those that it sets itself.
-    pub fn address_variables(&self, version: u64) -> BTreeMap<String, String> {
-        let Ok(spec) = self.spec(version) else { return BTreeMap::new() };
+    pub fn address_variables(&self, version: u64) -> SortedMap<String, String> {
+        let Ok(spec) = self.spec(version) else { return SortedMap::new() };
         let addresses = spec.needs.iter().filter_map(|name| self.addresses.get_key_value(name));
         let is_set_by_spec =
             |name: &str| spec.env.contains_key(name) || spec.env_from_secret.contains_key(name);
@@ -96,7 +97,7 @@ impl ServiceRecord {
 
     /// Return the IP address of each needed service by its name, for the file `hosts` of a version
     /// in a container.
-    pub fn address_hosts(&self, version: u64) -> BTreeMap<String, String> {
+    pub fn address_hosts(&self, version: u64) -> SortedMap<String, String> {
         let spec = self.spec(version).ok().filter(|spec| spec.is_contained());
         let names = spec.into_iter().flat_map(|spec| &spec.needs);
         names

@@ -1,9 +1,9 @@
 //! The private addresses of nodes, and the allocator of all private addresses.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use zlayer_collections::{SortedMap, SortedSet};
 
 use crate::node::network_support::HostNumber;
 use crate::record::NodeId;
@@ -19,7 +19,7 @@ pub(super) struct AddressBook {
     pub(super) last: u16,
     /// The addresses of both ends of the link between a host and its hub, for each node that has
     /// been in a network.
-    pub(super) nodes: BTreeMap<NodeId, [HostNumber; 2]>,
+    pub(super) nodes: SortedMap<NodeId, [HostNumber; 2]>,
 }
 
 impl AddressBook {
@@ -38,7 +38,7 @@ impl AddressBook {
 
     /// Allocate the next number that is not `used`. Skip addresses that end in 0 or 255, which some
     /// programs treat as broadcasts.
-    pub(super) fn take(&mut self, used: &mut BTreeSet<HostNumber>) -> Option<HostNumber> {
+    pub(super) fn take(&mut self, used: &mut SortedSet<HostNumber>) -> Option<HostNumber> {
         let cycle = (1..=u16::MAX).map(|step| self.last.wrapping_add(step));
         let ordinary = cycle.filter(|number| !matches!(number & 0xff, 0 | 0xff));
         let number = ordinary.filter_map(HostNumber::new).find(|number| used.insert(*number))?;
@@ -50,7 +50,7 @@ impl AddressBook {
 /// Return the ids of the services that use private networks.
 pub(super) fn network_users<'a>(
     services: impl Iterator<Item = &'a Arc<ServiceRecord>>,
-) -> BTreeSet<ServiceId> {
+) -> SortedSet<ServiceId> {
     services.filter(|service| service.uses_networks()).map(|service| service.id).collect()
 }
 
@@ -61,8 +61,8 @@ mod tests {
     #[test]
     fn reuses_a_number_only_after_all_others_and_returns_none_when_full() {
         let mut book = AddressBook::default();
-        let mut used = BTreeSet::new();
-        let first = book.take(&mut BTreeSet::new());
+        let mut used = SortedSet::new();
+        let first = book.take(&mut SortedSet::new());
         let all: Vec<_> = std::iter::from_fn(|| book.take(&mut used)).collect();
         assert_eq!((all.len(), all.last().copied()), (256 * 254, first));
     }

@@ -1,6 +1,6 @@
 //! Applying log entries to the control state.
 
-use std::collections::BTreeMap;
+use zlayer_collections::SortedMap;
 
 use super::commands::ca::NewRotation;
 use super::commands::identity::RedeemRequest;
@@ -84,7 +84,7 @@ impl State {
                 labels_allowed: labels_allowed.clone(),
                 grants: grants.clone(),
                 revoked: false,
-                uses: BTreeMap::new(),
+                uses: SortedMap::new(),
             }),
             Command::RevokeToken { jti } => self.revoke_token(jti),
             Command::Redeem { jti, name, labels, profile, certificate } => {

@@ -1,8 +1,9 @@
 //! The `State` type: its records, and the methods that read them.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
 use std::sync::Arc;
+
+use zlayer_collections::{SortedMap, SortedSet};
 
 use super::address_book::AddressBook;
 use super::assignment_index::AssignmentIndex;
@@ -51,14 +52,14 @@ pub struct State {
     /// Clients: identities without a lease, with the fields that they share with nodes. Clients and
     /// nodes share one sequence of ids.
     pub(super) clients: SharedMap<NodeId, Arc<NodeRecord>>,
-    pub(super) tokens: BTreeMap<String, Arc<TokenRecord>>,
+    pub(super) tokens: SortedMap<String, Arc<TokenRecord>>,
     /// Projects by name, without `default`.
-    pub(super) projects: BTreeMap<String, Arc<StoredProject>>,
+    pub(super) projects: SortedMap<String, Arc<StoredProject>>,
     pub(super) projects_revision: u64,
     /// API tokens by name.
-    pub(super) api_tokens: BTreeMap<String, Arc<ApiTokenRecord>>,
+    pub(super) api_tokens: SortedMap<String, Arc<ApiTokenRecord>>,
     /// Secrets by name.
-    pub(super) secrets: BTreeMap<String, Arc<SecretRecord>>,
+    pub(super) secrets: SortedMap<String, Arc<SecretRecord>>,
     pub(super) secret_references: SecretReferences,
     pub(super) secret_totals: SecretTotals,
     /// The CA rotation in progress.
@@ -69,19 +70,19 @@ pub struct State {
     pub(super) feature_level: FeatureLevel,
     /// Whether an operator holds the feature level.
     pub(super) feature_level_held: bool,
-    pub(super) servers: BTreeMap<NodeId, Arc<ServerRecord>>,
+    pub(super) servers: SortedMap<NodeId, Arc<ServerRecord>>,
     /// Ids of removed nodes that were servers. These ids are below the range allotted to workers.
-    pub(super) peers_removed: BTreeSet<NodeId>,
+    pub(super) peers_removed: SortedSet<NodeId>,
     pub(super) keys: KeyIndex,
     pub(super) values: ValueStore,
-    pub(super) locks: BTreeMap<String, Arc<LockRecord>>,
+    pub(super) locks: SortedMap<String, Arc<LockRecord>>,
     pub(super) locks_revision: u64,
-    pub(super) services: BTreeMap<ServiceId, Arc<ServiceRecord>>,
+    pub(super) services: SortedMap<ServiceId, Arc<ServiceRecord>>,
     /// Ids of the services by name.
-    pub(super) service_ids: BTreeMap<String, ServiceId>,
+    pub(super) service_ids: SortedMap<String, ServiceId>,
     pub(super) next_service_id: ServiceId,
     /// Applications by qualified name.
-    pub(super) applications: BTreeMap<String, Arc<ApplicationRecord>>,
+    pub(super) applications: SortedMap<String, Arc<ApplicationRecord>>,
     /// Highest fence of any replica so far.
     pub(super) last_fence: u64,
     pub(super) assignments: AssignmentIndex,
@@ -89,16 +90,16 @@ pub struct State {
     pub(super) disks: Arc<DiskRecords>,
     /// For each shared volume's key, the services and jobs that have a version which uses it.
     /// Derived from the services.
-    pub(super) sharers: BTreeMap<String, BTreeSet<String>>,
+    pub(super) sharers: SortedMap<String, SortedSet<String>>,
     pub(super) address_book: Arc<AddressBook>,
     /// The services and jobs that keep a version which uses private networks. Derived from the services.
-    pub(super) network_users: BTreeSet<ServiceId>,
+    pub(super) network_users: SortedSet<ServiceId>,
     pub(super) ledger: Ledger,
     /// The change history of each item of desired state, in mode `static`.
-    pub(super) lineages: BTreeMap<ItemKey, Lineage>,
+    pub(super) lineages: SortedMap<ItemKey, Lineage>,
     /// The declaration that lost a conflict, by service name, kept until the service is changed
     /// again.
-    pub(super) superseded: BTreeMap<String, Superseded>,
+    pub(super) superseded: SortedMap<String, Superseded>,
     pub(super) events: EventLog,
 }
 
@@ -116,37 +117,37 @@ impl State {
             next_node_id: FIRST_WORKER_ID,
             nodes: SharedMap::default(),
             clients: SharedMap::default(),
-            tokens: BTreeMap::new(),
-            projects: BTreeMap::new(),
+            tokens: SortedMap::new(),
+            projects: SortedMap::new(),
             projects_revision: 0,
-            api_tokens: BTreeMap::new(),
-            secrets: BTreeMap::new(),
+            api_tokens: SortedMap::new(),
+            secrets: SortedMap::new(),
             secret_references: SecretReferences::default(),
             secret_totals: SecretTotals::default(),
             ca_rotation: None,
             ca_certificate: String::new(),
             feature_level: feature_level::MIN,
             feature_level_held: false,
-            servers: BTreeMap::new(),
-            peers_removed: BTreeSet::new(),
+            servers: SortedMap::new(),
+            peers_removed: SortedSet::new(),
             keys: KeyIndex::default(),
             values: ValueStore::default(),
-            locks: BTreeMap::new(),
+            locks: SortedMap::new(),
             locks_revision: 0,
-            services: BTreeMap::new(),
-            service_ids: BTreeMap::new(),
+            services: SortedMap::new(),
+            service_ids: SortedMap::new(),
             next_service_id: 1,
-            applications: BTreeMap::new(),
+            applications: SortedMap::new(),
             last_fence: 0,
             assignments: AssignmentIndex::default(),
             volumes: Volumes::default(),
             disks: Arc::default(),
-            sharers: BTreeMap::new(),
+            sharers: SortedMap::new(),
             address_book: Arc::default(),
-            network_users: BTreeSet::new(),
+            network_users: SortedSet::new(),
             ledger: Ledger::default(),
-            lineages: BTreeMap::new(),
-            superseded: BTreeMap::new(),
+            lineages: SortedMap::new(),
+            superseded: SortedMap::new(),
             events: EventLog::default(),
         }
     }

@@ -315,7 +315,7 @@ impl SerializeMap for &mut Digest {
 #[cfg(test)]
 mod tests {
     use super::Digest;
-    use std::collections::BTreeMap;
+    use zlayer_collections::SortedMap;
 
     fn hash(value: &impl serde::Serialize) -> u64 {
         let mut digest = Digest::default();
@@ -335,7 +335,7 @@ mod tests {
             hash(&("ab", "c")),
             hash(&["a", "b"]),
             hash(&[["a"], ["b"]]),
-            hash(&BTreeMap::from([("a", "b")])),
+            hash(&SortedMap::from([("a", "b")])),
             hash(&Option::<u8>::None),
             hash(&()),
         ];

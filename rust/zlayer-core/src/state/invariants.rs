@@ -1,6 +1,6 @@
 //! Invariants that hold after every entry, for tests and simulations.
 
-use std::collections::{BTreeMap, BTreeSet};
+use zlayer_collections::{SortedMap, SortedSet};
 
 use super::address_book::network_users;
 use super::commands::api_tokens::API_TOKENS_MAX;
@@ -51,7 +51,7 @@ impl State {
     fn check_addresses(&self) {
         assert_eq!(self.network_users, network_users(self.services.values()), "users of networks");
         let node_addresses = self.address_book.nodes.values().flatten().copied();
-        let mut seen = BTreeSet::new();
+        let mut seen = SortedSet::new();
         for number in
             self.network_users().flat_map(|user| user.host_numbers()).chain(node_addresses)
         {
@@ -87,7 +87,7 @@ impl State {
 
     fn check_tokens(&self) {
         assert!(self.tokens.len() <= TOKENS_MAX, "tokens: {}", self.tokens.len());
-        let mut ids = BTreeSet::new();
+        let mut ids = SortedSet::new();
         for (jti, token) in &self.tokens {
             assert_eq!(jti, &token.jti, "a token is filed under another id");
             let uses = token.uses.len() as u64;
@@ -152,7 +152,7 @@ impl State {
             );
         }
         assert!(self.locks.len() <= with_reserve(LOCKS_MAX), "locks: {}", self.locks.len());
-        let mut fences = BTreeSet::new();
+        let mut fences = SortedSet::new();
         for (name, lock) in &self.locks {
             assert_eq!(name, &lock.name, "a lock is filed under another name");
             assert!(lock.fence <= self.applied_index, "a fence of the future");
@@ -165,7 +165,7 @@ impl State {
 
     fn check_services(&self) {
         assert_eq!(self.services.len(), self.service_ids.len(), "names of services");
-        let mut fences = BTreeSet::new();
+        let mut fences = SortedSet::new();
         for (&id, service) in &self.services {
             assert_eq!(self.service_ids.get(&service.name), Some(&id), "{}", service.name);
             assert!(id < self.next_service_id, "service {id} was never given");
@@ -190,14 +190,14 @@ impl State {
                 "its lanes"
             );
         }
-        let assigned: BTreeSet<u64> =
+        let assigned: SortedSet<u64> =
             assigned().flat_map(|assigned| assigned.items().map(|item| item.fence)).collect();
         assert_eq!(assigned, fences, "assignments of nodes, and replicas of services");
     }
 
     fn check_keys(&self) {
         assert!(self.keys.len() <= KEYS_MAX, "keys: {}", self.keys.len());
-        let mut held = BTreeMap::new();
+        let mut held = SortedMap::new();
         for node in self.identities() {
             let id = node.id;
             for certificate in &node.certificates {

@@ -1,9 +1,10 @@
 //! An ordered copy-on-write map. Clones share their chunks, so cloning even a large state is cheap.
 
 use std::borrow::Borrow;
-use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
+
+use zlayer_collections::SortedMap;
 
 /// Maximum number of entries per chunk; a larger chunk is split. The size balances two costs: the
 /// first change after a clone copies a chunk, and a clone copies one pointer per chunk.
@@ -17,13 +18,13 @@ const CHUNK_MIN: usize = CHUNK_MAX / 8;
 pub(super) struct SharedMap<K, V> {
     /// Each chunk is keyed by a lower bound: at most its first key, and above all keys of the
     /// previous chunk.
-    chunks: BTreeMap<K, Arc<BTreeMap<K, V>>>,
+    chunks: SortedMap<K, Arc<SortedMap<K, V>>>,
     len: usize,
 }
 
 impl<K, V> Default for SharedMap<K, V> {
     fn default() -> Self {
-        Self { chunks: BTreeMap::new(), len: 0 }
+        Self { chunks: SortedMap::new(), len: 0 }
     }
 }
 
@@ -34,7 +35,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     }
 
     /// Return the chunk that has the key, if any does.
-    fn chunk<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&Arc<BTreeMap<K, V>>>
+    fn chunk<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&Arc<SortedMap<K, V>>>
     where
         K: Borrow<Q>,
     {
@@ -63,8 +64,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let upto = (Bound::Unbounded, Bound::Included(key));
-        let (_, chunk) = self.chunks.range_mut::<Q, _>(upto).next_back()?;
+        let (_, chunk) = self.chunks.floor_mut(key)?;
         // Check first, so that a miss does not copy a shared chunk.
         if !chunk.contains_key(key) {
             return None;
@@ -78,8 +78,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
             let first = self.chunks.pop_first().map(|(_, chunk)| chunk);
             self.chunks.insert(key.clone(), first.unwrap_or_default());
         }
-        let upto = (Bound::Unbounded, Bound::Included(&key));
-        let (_, chunk) = self.chunks.range_mut(upto).next_back()?;
+        let (_, chunk) = self.chunks.floor_mut(&key)?;
         let chunk = Arc::make_mut(chunk);
         let before = chunk.insert(key, value);
         self.len += usize::from(before.is_none());
@@ -97,8 +96,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let upto = (Bound::Unbounded, Bound::Included(key));
-        let (bound, chunk) = self.chunks.range_mut::<Q, _>(upto).next_back()?;
+        let (bound, chunk) = self.chunks.floor_mut(key)?;
         if !chunk.contains_key(key) {
             return None;
         }
@@ -121,7 +119,9 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
             return;
         }
         let before = (Bound::Unbounded, Bound::Excluded(bound));
-        if let Some((_, neighbour)) = self.chunks.range_mut(before).next_back()
+        let Some((previous, _)) = self.chunks.range(before).next_back() else { return };
+        let previous = previous.clone();
+        if let Some(neighbour) = self.chunks.get_mut(&previous)
             && neighbour.len() + chunk.len() <= CHUNK_MAX / 2
         {
             let entries = chunk.iter().map(|(key, value)| (key.clone(), value.clone()));
@@ -211,7 +211,7 @@ mod tests {
         #[test]
         fn behaves_like_a_btree_map(steps in prop::collection::vec((0..2_000_u32, 0..5_u8), 1..4_000)) {
             let mut map = SharedMap::default();
-            let mut model = BTreeMap::new();
+            let mut model = std::collections::BTreeMap::new();
             let mut copies = Vec::new();
             for (index, (key, step)) in steps.into_iter().enumerate() {
                 match step {

@@ -1,9 +1,9 @@
 //! The snapshot format: all fields of the state that can't be derived from others.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use zlayer_collections::{SortedMap, SortedSet};
 
 use super::address_book::{AddressBook, network_users};
 use super::assignment_index::AssignmentIndex;
@@ -56,7 +56,7 @@ struct StateSnapshot {
     #[serde(default)]
     servers: Vec<ServerRecord>,
     #[serde(default)]
-    peers_removed: BTreeSet<NodeId>,
+    peers_removed: SortedSet<NodeId>,
     #[serde(default)]
     values: Vec<ValueRecord>,
     #[serde(default)]
@@ -79,7 +79,7 @@ struct StateSnapshot {
     #[serde(default)]
     lineages: Vec<(ItemKey, Lineage)>,
     #[serde(default)]
-    superseded: BTreeMap<String, Superseded>,
+    superseded: SortedMap<String, Superseded>,
     #[serde(default)]
     clients: Vec<NodeRecord>,
     #[serde(default)]
@@ -136,7 +136,7 @@ struct StateSnapshotRef<'a> {
     events: Vec<&'a EventRecord>,
     events_dropped: Vec<Dropped>,
     servers: Vec<&'a ServerRecord>,
-    peers_removed: &'a BTreeSet<NodeId>,
+    peers_removed: &'a SortedSet<NodeId>,
     values: Vec<&'a ValueRecord>,
     locks: Vec<&'a LockRecord>,
     feature_level: FeatureLevel,
@@ -155,8 +155,8 @@ struct StateSnapshotRef<'a> {
     usage: Vec<(&'a Account, &'a AccountRecord)>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     lineages: Vec<(&'a ItemKey, &'a Lineage)>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    superseded: &'a BTreeMap<String, Superseded>,
+    #[serde(skip_serializing_if = "SortedMap::is_empty")]
+    superseded: &'a SortedMap<String, Superseded>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     clients: Vec<&'a NodeRecord>,
     #[serde(skip_serializing_if = "Volumes::is_empty")]
@@ -238,7 +238,7 @@ impl State {
     pub fn copy_to_save(&self) -> Self {
         let index = self.applied_index;
         let revisions = self.assignments.revisions();
-        let assignments = AssignmentIndex::restored(index, revisions, &BTreeMap::new());
+        let assignments = AssignmentIndex::restored(index, revisions, &SortedMap::new());
         Self { assignments, ..self.clone() }
     }
 }
@@ -325,7 +325,7 @@ impl TryFrom<StateSnapshot> for State {
                 return Err(StateSnapshotError::Node(id));
             }
         }
-        let mut tokens = BTreeMap::new();
+        let mut tokens = SortedMap::new();
         for token in snapshot.tokens {
             let jti = token.jti.clone();
             if tokens.insert(jti.clone(), Arc::new(token)).is_some() {
@@ -334,7 +334,7 @@ impl TryFrom<StateSnapshot> for State {
         }
         let api_tokens = index_api_tokens(snapshot.api_tokens)?;
         let servers = index_servers(snapshot.servers)?;
-        let locks: BTreeMap<_, _> =
+        let locks: SortedMap<_, _> =
             snapshot.locks.into_iter().map(|lock| (lock.name.clone(), Arc::new(lock))).collect();
         let (services, service_ids) = index_services(snapshot.services, snapshot.next_service_id)?;
         let assignments = AssignmentIndex::restored(
@@ -410,8 +410,8 @@ fn project_entry(project: StoredProject) -> (String, Arc<StoredProject>) {
 
 fn index_api_tokens(
     tokens: Vec<ApiTokenRecord>,
-) -> Result<BTreeMap<String, Arc<ApiTokenRecord>>, StateSnapshotError> {
-    let mut api_tokens = BTreeMap::new();
+) -> Result<SortedMap<String, Arc<ApiTokenRecord>>, StateSnapshotError> {
+    let mut api_tokens = SortedMap::new();
     for token in tokens {
         let name = token.name.clone();
         if api_tokens.insert(name.clone(), Arc::new(token)).is_some() {
@@ -423,19 +423,19 @@ fn index_api_tokens(
 
 fn applications_by_name(
     apps: Vec<Arc<ApplicationRecord>>,
-) -> BTreeMap<String, Arc<ApplicationRecord>> {
+) -> SortedMap<String, Arc<ApplicationRecord>> {
     apps.into_iter().map(|app| (app.name.clone(), app)).collect()
 }
 
 /// Services by id, and their ids by name.
-type Services = (BTreeMap<ServiceId, Arc<ServiceRecord>>, BTreeMap<String, ServiceId>);
+type Services = (SortedMap<ServiceId, Arc<ServiceRecord>>, SortedMap<String, ServiceId>);
 
 fn index_services(
     records: Vec<ServiceRecord>,
     next_id: ServiceId,
 ) -> Result<Services, StateSnapshotError> {
-    let mut services = BTreeMap::new();
-    let mut ids = BTreeMap::new();
+    let mut services = SortedMap::new();
+    let mut ids = SortedMap::new();
     for service in records {
         let id = service.id;
         let name = service.name.clone();
@@ -449,8 +449,8 @@ fn index_services(
 
 fn index_servers(
     records: Vec<ServerRecord>,
-) -> Result<BTreeMap<NodeId, Arc<ServerRecord>>, StateSnapshotError> {
-    let mut servers = BTreeMap::new();
+) -> Result<SortedMap<NodeId, Arc<ServerRecord>>, StateSnapshotError> {
+    let mut servers = SortedMap::new();
     for server in records {
         let id = server.id;
         if servers.insert(id, Arc::new(server)).is_some() {

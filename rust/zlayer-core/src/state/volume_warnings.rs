@@ -1,7 +1,8 @@
 //! Warnings about the volumes that a change leaves unused, with the commands that carry their data over to new volumes.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+
+use zlayer_collections::{SortedMap, SortedSet};
 
 use super::control_state::State;
 use crate::advice::{Advice, AdviceVerb};
@@ -29,7 +30,7 @@ pub struct VolumeWarning {
 }
 
 /// The record of each changed service after the change, by its qualified name; none if the change removes it.
-type Changes<'a> = BTreeMap<&'a str, Option<&'a ServiceRecord>>;
+type Changes<'a> = SortedMap<&'a str, Option<&'a ServiceRecord>>;
 
 /// A named or shared volume, as one service declares it.
 #[derive(Debug)]
@@ -163,7 +164,7 @@ impl State {
         };
         let new_mounts: Vec<_> =
             changes.values().flatten().copied().flat_map(Mount::all_of).collect();
-        let old_volumes: BTreeSet<_> = old_mounts().map(|old| (old.key, old.name)).collect();
+        let old_volumes: SortedSet<_> = old_mounts().map(|old| (old.key, old.name)).collect();
         let mut added: Vec<&Mount<'_>> = Vec::new();
         for new in
             new_mounts.iter().filter(|new| !old_volumes.contains(&(new.key.clone(), new.name)))
@@ -249,7 +250,7 @@ impl State {
     }
 
     /// Return the index in `added` of the volume that most likely replaces each source, by the source's index.
-    fn successors(&self, sources: &[Source<'_>], added: &[&Mount<'_>]) -> BTreeMap<usize, usize> {
+    fn successors(&self, sources: &[Source<'_>], added: &[&Mount<'_>]) -> SortedMap<usize, usize> {
         let mut candidates = Vec::new();
         for (target_index, target) in added.iter().enumerate().take(COMPARED_MAX) {
             let is_empty = self.slots_with_data(target).is_empty();
@@ -269,8 +270,8 @@ impl State {
             }
         }
         candidates.sort_unstable();
-        let mut successors = BTreeMap::new();
-        let mut taken = BTreeSet::new();
+        let mut successors = SortedMap::new();
+        let mut taken = SortedSet::new();
         for (_, _, source, target) in candidates {
             if !successors.contains_key(&source) && taken.insert(target) {
                 successors.insert(source, target);

@@ -3,10 +3,10 @@
 //! All servers must get the same figures, so floats are only added, multiplied, divided and
 //! rounded.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use zlayer_collections::SortedMap;
 
 use super::account::{Account, ResourceTime};
 use crate::level_range::FeatureLevel;
@@ -38,7 +38,7 @@ const ACCOUNTS_MAX: usize = 2_000;
 /// The resources that each account has reserved, and for how long.
 #[derive(Debug, Clone, Default)]
 pub struct Ledger {
-    accounts: BTreeMap<Account, Arc<AccountRecord>>,
+    accounts: SortedMap<Account, Arc<AccountRecord>>,
 }
 
 /// The usage of one account up to `at_ms`.
@@ -126,7 +126,7 @@ impl AccountRecord {
 
 /// Return what the replicas of a service hold, for each version and run.
 pub fn holdings(service: &ServiceRecord) -> impl Iterator<Item = (Account, Amounts)> {
-    let mut counts: BTreeMap<(u64, u64), u32> = BTreeMap::new();
+    let mut counts: SortedMap<(u64, u64), u32> = SortedMap::new();
     for (_, replica) in service.replicas() {
         let run = replica.lane.as_ref().map_or(0, |lane| lane.run);
         *counts.entry((replica.version, run)).or_default() += 1;

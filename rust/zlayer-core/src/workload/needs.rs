@@ -5,9 +5,8 @@
 //! (`scheduling/needs`). So the order holds without the caller and across elections, and applying
 //! an entry decides nothing.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
+use zlayer_collections::SortedMap;
 
 use crate::level_range::FeatureLevel;
 use crate::resources::ServiceId;
@@ -29,7 +28,7 @@ pub const JOB_NEEDS_MAX: usize = 1_000;
 #[serde(deny_unknown_fields)]
 pub struct Needs {
     /// The run or version that each name is bound to. A job that has no run yet is absent.
-    pub bound: BTreeMap<String, Bound>,
+    pub bound: SortedMap<String, Bound>,
     /// The combined state of all needs.
     pub state: NeedsState,
 }
@@ -75,7 +74,7 @@ impl Needs {
 
     /// Return the run or version number of each need that may still be unmet; empty once all are
     /// met.
-    pub fn awaited(&self) -> BTreeMap<String, u64> {
+    pub fn awaited(&self) -> SortedMap<String, u64> {
         let open = self.bound.iter().filter(|(_, bound)| !bound.is_met && self.reason().is_some());
         open.map(|(name, bound)| (name.clone(), bound.number)).collect()
     }
@@ -111,7 +110,7 @@ pub struct Address {
     /// network.
     pub host: String,
     /// The replica's ports, by name.
-    pub ports: BTreeMap<String, u16>,
+    pub ports: SortedMap<String, u16>,
 }
 
 impl Address {

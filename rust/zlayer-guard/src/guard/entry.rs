@@ -1,8 +1,9 @@
 //! A replica together with its kernel resources: pipes, processes and log files.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
+
+use zlayer_collections::{SortedMap, SortedSet};
 
 use super::journal::Journal;
 use super::spare_folder::SpareFolder;
@@ -59,7 +60,7 @@ pub(super) struct Entry {
     pub(super) probed_at: Option<IpAddr>,
     /// Processes that outlived the main one and got the stop signal, each with the time of its
     /// start.
-    pub(super) signalled: BTreeSet<(i32, u64)>,
+    pub(super) signalled: SortedSet<(i32, u64)>,
     /// Limits that could not be set on the replica's cgroup.
     pub(super) limits_missing: Vec<String>,
     /// The replica's current entry in the guard's set of deadlines.
@@ -82,7 +83,7 @@ pub(super) struct Attached {
     pub(super) caller: (Token, u64),
     /// Until the task starts: its standard input, output and error.
     pub(super) stdio: Option<[OwnedFd; 3]>,
-    pub(super) env: BTreeMap<String, String>,
+    pub(super) env: SortedMap<String, String>,
 }
 
 impl Entry {
@@ -109,7 +110,7 @@ impl Entry {
             tree_token: None,
             probe: None,
             probed_at: None,
-            signalled: BTreeSet::new(),
+            signalled: SortedSet::new(),
             limits_missing: Vec::new(),
             due: None,
         }

@@ -1,11 +1,12 @@
 //! The guard's handling of lanes. A short task costs a process, three pipes, a folder and two lines
 //! of the journal, and nothing else.
 
-use std::collections::BTreeMap;
 use std::fs::DirBuilder;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{DirBuilderExt, lchown};
 use std::path::Path;
+
+use zlayer_collections::SortedMap;
 
 use super::Guard;
 use super::entry::Entry;
@@ -83,7 +84,7 @@ impl Entry {
     /// caller, if it is interactive.
     pub(super) fn prepare_task(
         &mut self,
-        env: &mut BTreeMap<String, String>,
+        env: &mut SortedMap<String, String>,
     ) -> Result<Option<[OwnedFd; 3]>, NotStarted> {
         let spec = &self.replica.spec;
         if let Some(path) = self.tmp.take() {

@@ -25,13 +25,13 @@ mod stopping;
 mod survivors;
 pub(crate) mod upgrade;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixListener;
 use std::path::PathBuf;
 
 use rustix::process::{Pid, WaitOptions, waitpid};
 use serde::{Deserialize, Serialize};
+use zlayer_collections::{SortedMap, SortedSet};
 
 use self::abandoned::Abandoned;
 use self::check::Check;
@@ -120,17 +120,17 @@ pub(crate) struct Guard {
     watcher: OwnedFd,
     listeners: Listeners,
     poller: Poller,
-    sources: BTreeMap<Token, Source>,
-    connections: BTreeMap<Token, Connection>,
+    sources: SortedMap<Token, Source>,
+    connections: SortedMap<Token, Connection>,
     /// Boxed: the nodes of the map are about half empty, and an entry is large.
-    replicas: BTreeMap<String, Box<Entry>>,
-    children: BTreeMap<i32, Child>,
+    replicas: SortedMap<String, Box<Entry>>,
+    children: SortedMap<i32, Child>,
     /// The commands of callers, by the pid of their main process.
-    commands: BTreeMap<i32, Command>,
+    commands: SortedMap<i32, Command>,
     /// Lanes whose output is not read, because their tasks wait for a reader.
-    held: BTreeSet<String>,
+    held: SortedSet<String>,
     /// The next deadline of each replica, in order of time.
-    due: BTreeSet<(u64, String)>,
+    due: SortedSet<(u64, String)>,
     abandoned: Abandoned,
     kept: RetainedLogs,
     lane_changes: LaneChanges,
@@ -165,7 +165,7 @@ impl Guard {
     pub(crate) fn new(parts: Parts) -> std::io::Result<Self> {
         let timer = Timer::new()?;
         let mut poller = Poller::new()?;
-        let mut sources = BTreeMap::new();
+        let mut sources = SortedMap::new();
         sources.insert(poller.add(&parts.listener, READ)?, Source::Listener);
         sources.insert(poller.add(&parts.signals, READ)?, Source::Signals);
         sources.insert(poller.add(&timer, READ)?, Source::Timer);
@@ -186,12 +186,12 @@ impl Guard {
             listeners: Listeners::default(),
             poller,
             sources,
-            connections: BTreeMap::new(),
-            replicas: BTreeMap::new(),
-            children: BTreeMap::new(),
-            commands: BTreeMap::new(),
-            held: BTreeSet::new(),
-            due: BTreeSet::new(),
+            connections: SortedMap::new(),
+            replicas: SortedMap::new(),
+            children: SortedMap::new(),
+            commands: SortedMap::new(),
+            held: SortedSet::new(),
+            due: SortedSet::new(),
             abandoned: Abandoned::default(),
             kept,
             lane_changes: LaneChanges::default(),

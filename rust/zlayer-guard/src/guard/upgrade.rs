@@ -1,7 +1,6 @@
 //! Upgrading the guard by re-executing it: the pid, the children and all open descriptors are
 //! preserved.
 
-use std::collections::BTreeSet;
 use std::io::{Read, Seek, Write};
 use std::net::IpAddr;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
@@ -10,6 +9,7 @@ use std::path::PathBuf;
 
 use rustix::fs::{MemfdFlags, memfd_create};
 use serde::{Deserialize, Serialize};
+use zlayer_collections::SortedSet;
 
 use super::check::Check;
 use super::connection::Connection;
@@ -97,7 +97,7 @@ struct ReplicaState {
     limits_missing: Vec<String>,
     probed_at: Option<IpAddr>,
     #[serde(default)]
-    signalled: BTreeSet<(i32, u64)>,
+    signalled: SortedSet<(i32, u64)>,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -1,9 +1,10 @@
 //! The tasks of a lane: those that wait, the one that runs, and the outcomes that the cluster has
 //! not recorded yet.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
+use zlayer_collections::SortedMap;
 
 use super::task::{Outcome, Task, TaskEnd, TaskRange, Usage};
 
@@ -50,7 +51,7 @@ pub(crate) struct Lane {
     /// No task below this position is started.
     cursor: u64,
     /// One outcome per task, by position.
-    outcomes: BTreeMap<u64, Outcome>,
+    outcomes: SortedMap<u64, Outcome>,
     /// The outcome that the journal does not have yet.
     #[serde(skip)]
     unsaved: Option<Outcome>,
@@ -72,7 +73,7 @@ impl Lane {
     /// loses no outcome.
     pub(crate) fn assign(&mut self, handed: &Handed) {
         let tasks = handed.ranges.iter().flat_map(|range| range.tasks());
-        let listed: BTreeMap<u64, Task> = tasks.map(|task| (task.seq, task)).collect();
+        let listed: SortedMap<u64, Task> = tasks.map(|task| (task.seq, task)).collect();
         self.outcomes.retain(|seq, outcome| match listed.get(seq) {
             Some(task) => task.index == outcome.first,
             None => *seq >= handed.next_seq,

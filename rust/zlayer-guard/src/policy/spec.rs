@@ -1,8 +1,7 @@
 //! The spec of a replica: its program, its user and its policies.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
+use zlayer_collections::SortedMap;
 
 use super::address::NodeAddress;
 use super::backoff::RestartPolicy;
@@ -77,8 +76,8 @@ pub(crate) struct Spec {
     pub(crate) argv: Vec<String>,
     /// Names to show in errors for the program of `argv` or of the probe, whose real name may
     /// contain a secret.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) written: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+    pub(crate) written: SortedMap<String, String>,
     /// The whole environment; only a `PATH` is added where there is none.
     #[serde(default)]
     pub(crate) env: Environment,
@@ -91,13 +90,13 @@ pub(crate) struct Spec {
     pub(crate) address: Option<Box<NodeAddress>>,
     /// Ports by name: each is checked to be free before the start and handed in as `PORT_<NAME>`.
     #[serde(default)]
-    pub(crate) ports: BTreeMap<String, u16>,
+    pub(crate) ports: SortedMap<String, u16>,
     #[serde(default)]
     pub(crate) workdir: Option<String>,
     /// For each path that a project has named, the ancestor folder below which it is opened with
     /// only the user's permissions.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) anchors: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+    pub(crate) anchors: SortedMap<String, String>,
     #[serde(default)]
     pub(crate) umask: Option<u32>,
     #[serde(default)]

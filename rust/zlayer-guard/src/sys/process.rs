@@ -6,7 +6,6 @@
 // What happens between fork and exec has no safe wrapper.
 #![allow(unsafe_code)]
 
-use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, IsTerminal};
@@ -18,6 +17,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use zlayer_collections::SortedMap;
 
 use crate::policy::container::{Container, Launch, Role};
 use crate::policy::exit::WaitStatus;
@@ -35,7 +35,7 @@ pub(crate) struct Start<'a> {
     pub(crate) argv: &'a [String],
     /// The name to show for the program in errors, if not its real name.
     pub(crate) written: Option<&'a str>,
-    pub(crate) env: BTreeMap<String, String>,
+    pub(crate) env: SortedMap<String, String>,
     /// Variables that are not UTF-8, unless `env` has them.
     env_bytes: &'a [(String, Vec<u8>)],
     /// The child is a helper of the guard, and inherits the guard's environment and OOM score.
@@ -105,7 +105,7 @@ impl<'a> Start<'a> {
         Self {
             argv,
             written: None,
-            env: BTreeMap::new(),
+            env: SortedMap::new(),
             env_bytes: &[],
             is_helper: true,
             workdir: None,

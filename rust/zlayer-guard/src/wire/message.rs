@@ -1,8 +1,7 @@
 //! Requests, responses and events.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
+use zlayer_collections::SortedMap;
 
 use crate::logs::Stream;
 use crate::policy::exit::{Exit, Reason};
@@ -50,13 +49,13 @@ pub(crate) enum Request {
         replica: String,
         fence: u64,
         argv: Vec<String>,
-        env: BTreeMap<String, String>,
+        env: SortedMap<String, String>,
         user: Option<User>,
     },
     /// Give the three descriptors that come with the request to a lane's next task. Responds
     /// immediately, and again when the task has ended; the lane is stopped if the connection ends
     /// first.
-    Attach { replica: String, fence: u64, env: BTreeMap<String, String> },
+    Attach { replica: String, fence: u64, env: SortedMap<String, String> },
     /// Re-execute as the executable at `path`, keeping all replicas.
     Upgrade { path: String },
     /// Stop all replicas, within `timeout_ms` or else each policy's timeout, and exit.
@@ -182,8 +181,8 @@ pub(crate) struct Status {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) start_fault: Option<String>,
     /// Ports of the current run that listen only on loopback addresses, by name.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) on_loopback: BTreeMap<String, u16>,
+    #[serde(skip_serializing_if = "SortedMap::is_empty")]
+    pub(crate) on_loopback: SortedMap<String, u16>,
     pub(crate) restarts: u64,
     pub(crate) started_unix_ms: u64,
     /// Why the guard is ending the present run.

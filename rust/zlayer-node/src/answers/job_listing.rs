@@ -1,8 +1,7 @@
 //! The fields that a listing of jobs has with `tasks`.
 
-use std::collections::BTreeMap;
-
 use serde::Serialize;
+use zlayer_collections::SortedMap;
 use zlayer_core::job::TaskEnd;
 use zlayer_core::time::UnixMs;
 
@@ -16,7 +15,7 @@ pub(crate) struct DeclaredKeys {
     pub(crate) user: Option<String>,
     pub(crate) select: String,
     /// The variables whose names begin with `env_prefix`; none without that.
-    pub(crate) env: BTreeMap<String, String>,
+    pub(crate) env: SortedMap<String, String>,
 }
 
 /// The state of the tasks in a row. Tasks that a run will never start are `cancelled`.

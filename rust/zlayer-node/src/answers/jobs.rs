@@ -1,9 +1,9 @@
 //! Jobs, their runs and tasks, as users see them.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::Serialize;
+use zlayer_collections::SortedMap;
 use zlayer_core::job::{Output, RunState, RunTotals, TaskEnd, Usage};
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::Amounts;
@@ -116,8 +116,8 @@ pub(crate) struct RunSummary {
     pub(crate) outputs: usize,
     /// While it waits for its needs, or after one has failed: by name, the run of each needed job
     /// that has not ended as needed, and the version of each needed service (0 for any).
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) awaited: BTreeMap<String, u64>,
+    #[serde(skip_serializing_if = "SortedMap::is_empty")]
+    pub(crate) awaited: SortedMap<String, u64>,
     /// Number of tasks that have a stored checkpoint; absent if none has.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) checkpoints: Option<usize>,
@@ -273,13 +273,13 @@ pub(crate) struct JobDetails {
     /// The reason for each node; empty unless requested with `why`.
     pub(crate) nodes: Vec<NodeReason>,
     /// The stored outputs of the run, by the index of their task; only if they were asked for.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, Output>"))]
-    pub(crate) stored: BTreeMap<u32, Arc<Output>>,
+    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(with = "SortedMap<String, Output>"))]
+    pub(crate) stored: SortedMap<u32, Arc<Output>>,
     /// Its stored checkpoints, in the same form; only if the outputs were asked for.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, Output>"))]
-    pub(crate) stored_checkpoints: BTreeMap<u32, Arc<Output>>,
+    #[serde(default, skip_serializing_if = "SortedMap::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(with = "SortedMap<String, Output>"))]
+    pub(crate) stored_checkpoints: SortedMap<u32, Arc<Output>>,
 }
 
 localize_fields!(JobDetails { ..summary });

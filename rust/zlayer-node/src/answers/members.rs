@@ -1,8 +1,7 @@
 //! Responses about the servers of a cluster.
 
-use std::collections::BTreeMap;
-
 use serde::Serialize;
+use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 use zlayer_core::servers::reach::ReachReport;
 use zlayer_core::time::UnixMs;
@@ -145,7 +144,7 @@ pub(crate) struct WallClock {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct BackupTrust {
     /// By server id in decimal, the server's `host:port` for other servers and for workers.
-    pub servers: BTreeMap<String, Vec<String>>,
+    pub servers: SortedMap<String, Vec<String>>,
     /// Certificates of its CAs, PEM: two during a rotation; an empty text before the first one.
     pub cas: Vec<String>,
 }

@@ -1,8 +1,7 @@
 //! The queue, and what projects and owners have used.
 
-use std::collections::BTreeMap;
-
 use serde::Serialize;
+use zlayer_collections::SortedMap;
 use zlayer_core::resources::Amounts;
 use zlayer_core::time::UnixMs;
 use zlayer_scheduler::scheduling::ProjectTotals;
@@ -80,7 +79,7 @@ pub(crate) struct OwnerUsage {
     pub(crate) cpu_seconds: f64,
     pub(crate) memory_gib_seconds: f64,
     /// By kind of device, such as `gpu`.
-    pub(crate) device_seconds: BTreeMap<String, f64>,
+    pub(crate) device_seconds: SortedMap<String, f64>,
 }
 
 /// Usage by project and owner.

@@ -1,8 +1,7 @@
 //! Bootstrap tokens, API tokens and the CA. No response contains an unencrypted secret.
 
-use std::collections::BTreeMap;
-
 use serde::Serialize;
+use zlayer_collections::SortedMap;
 use zlayer_core::access::api_token::ApiScope;
 use zlayer_core::access::grant::Grant;
 use zlayer_core::record::ca_rotation::CaStage;
@@ -30,7 +29,7 @@ pub(crate) struct TokenView {
     /// Deprecated: use `use_count`, or list the token's nodes. Maps the key hash of each enrolled
     /// machine to its id; omitted if a page would have more than 150,000 entries.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) uses: Option<BTreeMap<String, NodeId>>,
+    pub(crate) uses: Option<SortedMap<String, NodeId>>,
 }
 
 /// A page of bootstrap tokens, sorted by id.

@@ -1,8 +1,7 @@
 //! Services and their replicas, as users see them.
 
-use std::collections::BTreeMap;
-
 use serde::Serialize;
+use zlayer_collections::SortedMap;
 use zlayer_core::desired::Superseded;
 use zlayer_core::record::NodeId;
 use zlayer_core::service::{Intent, Kind, Spec, StopCause, VersionNote};
@@ -194,8 +193,8 @@ pub(crate) struct WaitingView {
     pub(crate) text: String,
     /// By name, the run of each needed job that has not succeeded, and the version of each needed
     /// service (0 for any).
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) awaited: BTreeMap<String, u64>,
+    #[serde(skip_serializing_if = "SortedMap::is_empty")]
+    pub(crate) awaited: SortedMap<String, u64>,
 }
 
 /// A page of services, sorted by name.

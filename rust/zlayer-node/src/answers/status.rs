@@ -192,5 +192,5 @@ pub(crate) struct GpuCounts {
     /// Number of GPUs.
     pub(crate) total: usize,
     /// Thousandths of a GPU that each service or job holds, by its name.
-    pub(crate) held: std::collections::BTreeMap<String, u64>,
+    pub(crate) held: zlayer_collections::SortedMap<String, u64>,
 }

@@ -2,9 +2,11 @@
 //! server announced, and the configured one. A wrong address does no harm, because the server's
 //! certificate is verified.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use zlayer_collections::SortedMap;
 
 use crate::admission::source_address;
 
@@ -24,10 +26,10 @@ struct ServerAddresses {
 
 /// Further addresses of the other servers, by id.
 #[derive(Debug, Default)]
-pub(crate) struct AddressBook(Mutex<BTreeMap<u64, ServerAddresses>>);
+pub(crate) struct AddressBook(Mutex<SortedMap<u64, ServerAddresses>>);
 
 impl AddressBook {
-    fn known(&self) -> MutexGuard<'_, BTreeMap<u64, ServerAddresses>> {
+    fn known(&self) -> MutexGuard<'_, SortedMap<u64, ServerAddresses>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -2,10 +2,10 @@
 //! time limit, feature level and scope; `declare.rs` explains the keys. The variants' names and
 //! fields are the JSON format between servers, and never change.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
+use zlayer_collections::SortedMap;
 use zlayer_core::command::{HeldLock, Refusal};
 use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::record::NodeId;
@@ -125,7 +125,7 @@ admin_requests! {
     Observed {
         /// Ids of the nodes.
         ids: Vec<u64>,
-    } => fn observed -> BTreeMap<String, ObservedView>,
+    } => fn observed -> SortedMap<String, ObservedView>,
         route: Observer, effect: Read, limit: Long, since: 3, scope: Shared;
 
     /// List the replicas for which a drain would find no other node.

@@ -1,10 +1,9 @@
 //! The trait that hides the difference between servers with a common log and nodes in mode
 //! `static`.
 
-use std::collections::BTreeSet;
-
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
+use zlayer_collections::SortedSet;
 use zlayer_core::command::Command;
 use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::record::NodeId;
@@ -48,7 +47,7 @@ pub(crate) trait Mode: Send + Sync {
     }
 
     /// The servers whose wall clocks determine the cluster time.
-    fn clock_voters(&self, common: &Common) -> BTreeSet<NodeId> {
+    fn clock_voters(&self, common: &Common) -> SortedSet<NodeId> {
         let health = common.log.health();
         let others = health.peers.iter().filter(|peer| peer.is_voter).map(|peer| peer.id);
         others.chain((health.role != Role::Learner).then_some(common.node_id)).collect()

@@ -1,9 +1,8 @@
 //! What the cluster assigned to this worker, as the owner of the session reads it.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::assignment::{Assignment, Desired, Update, UpdateError};
 use zlayer_core::job::Lane;
 use zlayer_core::resources::DeviceGrant;
@@ -19,15 +18,15 @@ pub struct Assignments {
     /// `None` until the first assignments have arrived, so that no replica is stopped on a guess.
     desired: Option<Desired>,
     /// Declarations by service id and version.
-    versions: BTreeMap<(u64, u64), ServiceVersion>,
+    versions: SortedMap<(u64, u64), ServiceVersion>,
     /// Parts of a response that is not complete.
     partial: Option<Parts>,
     /// `stop.unready_first` of those versions that have it, milliseconds.
-    unready_first_ms: BTreeMap<(u64, u64), u64>,
+    unready_first_ms: SortedMap<(u64, u64), u64>,
     /// The versions that use private networks.
-    networked: BTreeSet<(u64, u64)>,
+    networked: SortedSet<(u64, u64)>,
     /// Identities of the named volumes of those replicas that have any, by fence and name.
-    volumes: BTreeMap<u64, BTreeMap<String, AssignedVolume>>,
+    volumes: SortedMap<u64, SortedMap<String, AssignedVolume>>,
     /// IP address that this worker advertises; empty for none.
     advertised: String,
     /// The IP address that the server last chose for this worker; empty if the server is too old to
@@ -138,14 +137,14 @@ struct StartView<'a> {
     gang_devices: Vec<&'a DeviceGrant>,
     /// The identities of its named volumes, by name; absent while they have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    volumes: Option<&'a BTreeMap<String, AssignedVolume>>,
+    volumes: Option<&'a SortedMap<String, AssignedVolume>>,
 }
 
 /// Which replicas the owner of a session has.
 #[derive(Debug, Default)]
 pub struct Running {
     /// Fences of the replicas that exist on this worker.
-    pub fences: BTreeSet<u64>,
+    pub fences: SortedSet<u64>,
 }
 
 impl Assignments {
@@ -232,12 +231,12 @@ impl Assignments {
             [item.version, item.successor.unwrap_or(item.version)]
                 .map(|version| (item.service, version))
         };
-        let used: BTreeSet<_> = desired.items().flat_map(named).collect();
+        let used: SortedSet<_> = desired.items().flat_map(named).collect();
         self.versions.retain(|version, _| used.contains(version));
         self.unready_first_ms.retain(|version, _| used.contains(version));
         self.networked.retain(|version| used.contains(version));
         if !self.volumes.is_empty() {
-            let fences: BTreeSet<u64> = desired.items().map(|item| item.fence).collect();
+            let fences: SortedSet<u64> = desired.items().map(|item| item.fence).collect();
             self.volumes.retain(|fence, _| fences.contains(fence));
         }
         self.source_address = response.source_address;

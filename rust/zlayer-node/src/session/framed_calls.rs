@@ -1,7 +1,7 @@
 //! The client side of calls over the compact transport. It lets locks, values, secrets and logs
 //! share a session's socket, server and certificate.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -14,6 +14,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::StdError;
+use zlayer_collections::SortedMap;
 
 use crate::frames::{
     CREDIT_BYTES, Frame, FrameKind, FrameWriter, PART_BYTES, WINDOW_BYTES, decode_trailers,
@@ -126,7 +127,7 @@ pub(super) struct FramedCalls {
     /// The unsent parts of started requests. They are sent round-robin, so that a large request
     /// does not delay a renewal.
     sending: VecDeque<(u32, Bytes)>,
-    open: BTreeMap<u32, UnboundedSender<Received>>,
+    open: SortedMap<u32, UnboundedSender<Received>>,
     open_max: usize,
     /// Bytes of requests that the server has not confirmed.
     unconfirmed: usize,

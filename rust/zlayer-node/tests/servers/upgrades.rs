@@ -1,7 +1,6 @@
 //! A rolling upgrade of servers and workers under a running deployment.
 
-use std::collections::BTreeSet;
-
+use zlayer_collections::SortedSet;
 use zlayer_core::feature_level::MAX;
 use zlayer_core::service::{Disconnect, ServiceVerb, Spec};
 
@@ -17,7 +16,7 @@ const SERVICES: u32 = 2;
 const OLD: u32 = if MAX > SERVICES { MAX - 1 } else { MAX };
 
 /// Let the workers work until the condition holds; every replica must run all the time.
-fn work(runners: &mut [Runner], wanted: &BTreeSet<u64>, what: &str, is_so: impl Fn() -> bool) {
+fn work(runners: &mut [Runner], wanted: &SortedSet<u64>, what: &str, is_so: impl Fn() -> bool) {
     until(what, || {
         runners.iter_mut().for_each(Runner::step);
         assert_eq!(&running(runners), wanted, "{what}");
@@ -64,5 +63,5 @@ fn an_upgrade_of_all_servers_and_workers_restarts_no_replica() {
     });
     fleet.admin_document(0, ask(ServiceVerb::ScaleBy { by: 1 })).unwrap();
     settle(&mut fleet, &mut runners, 7, "done");
-    assert!(running(&runners).is_superset(&before));
+    assert!(before.is_subset(&running(&runners)));
 }

@@ -1,7 +1,7 @@
 //! The network map that a node's worker receives.
 
 use core::net::{Ipv4Addr, SocketAddr};
-use std::collections::{BTreeMap, BTreeSet};
+use zlayer_collections::{SortedMap, SortedSet};
 
 use serde::Serialize;
 use zlayer_core::service::PublishedPort;
@@ -15,7 +15,7 @@ pub struct NetworkMap {
     /// Its replicas that are in a network.
     pub replicas: Vec<LocalReplica>,
     /// Their networks, by qualified name.
-    pub networks: BTreeMap<String, NetworkMembers>,
+    pub networks: SortedMap<String, NetworkMembers>,
     /// The services in those networks.
     pub services: Vec<ServiceAddress>,
     /// Replicas on lost nodes whose services have other targets. Connections to them are ended.
@@ -57,9 +57,9 @@ pub struct LocalReplica {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct NetworkMembers {
     /// The replicas, on all nodes. Each may reach all others.
-    pub members: BTreeSet<Ipv4Addr>,
+    pub members: SortedSet<Ipv4Addr>,
     /// The address of each service, by its names.
-    pub names: BTreeMap<String, Ipv4Addr>,
+    pub names: SortedMap<String, Ipv4Addr>,
 }
 
 /// The stable address of a service.
@@ -110,7 +110,7 @@ pub struct TunnelPeer {
     /// Its own private addresses.
     pub node: NodeAddresses,
     /// Its replicas that this node may exchange packets with.
-    pub replicas: BTreeSet<Ipv4Addr>,
+    pub replicas: SortedSet<Ipv4Addr>,
     /// Fences of this node's replicas that rely on the tunnel; none while the peer is not `Ready`.
-    pub fences: BTreeSet<u64>,
+    pub fences: SortedSet<u64>,
 }

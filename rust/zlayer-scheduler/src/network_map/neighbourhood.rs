@@ -1,7 +1,7 @@
 //! Finds the replicas that are relevant to one node, and builds the node's network map from them.
 
 use core::net::SocketAddr;
-use std::collections::{BTreeMap, BTreeSet};
+use zlayer_collections::{SortedMap, SortedSet};
 
 use zlayer_core::node::network_support::{NetworkSupport, NodeNetwork};
 use zlayer_core::project::{DEFAULT, project_of, sibling};
@@ -48,7 +48,7 @@ pub struct Neighbourhood<'a> {
     state: &'a State,
     node: NodeId,
     /// Fences of the node's replicas, by the qualified names of their networks.
-    networks: BTreeMap<String, Vec<u64>>,
+    networks: SortedMap<String, Vec<u64>>,
     /// Fences of the node's replicas that have a route, and of its ingresses.
     routed: Vec<u64>,
     ingresses: Vec<u64>,
@@ -57,7 +57,7 @@ pub struct Neighbourhood<'a> {
 impl<'a> Neighbourhood<'a> {
     /// Build the neighbourhood from a node's assignments.
     pub fn new(state: &'a State, node: NodeId) -> Self {
-        let mut networks = BTreeMap::new();
+        let mut networks = SortedMap::new();
         let mut routed = Vec::new();
         let mut ingresses = Vec::new();
         for item in state.assignments(node).iter().flat_map(|assigned| assigned.items()) {
@@ -81,7 +81,7 @@ impl<'a> Neighbourhood<'a> {
     }
 
     /// Build the map, given the fences of the endpoints of [`Self::services`].
-    pub fn map(&self, endpoints: &BTreeSet<u64>) -> NetworkMap {
+    pub fn map(&self, endpoints: &SortedSet<u64>) -> NetworkMap {
         let mut map = NetworkMap::default();
         let replicas = self.state.network_users().flat_map(|service| placed(service));
         let near = replicas.map(|other| (other, self.local_peers_of(other)));
@@ -92,7 +92,7 @@ impl<'a> Neighbourhood<'a> {
         let (local, addresses) = match self.network_settings(self.node) {
             Ok(settings) => settings,
             Err(reason) => {
-                let fences: BTreeSet<u64> =
+                let fences: SortedSet<u64> =
                     near.into_iter().flat_map(|(_, fences)| fences).collect();
                 map.faults = fences.into_iter().map(|fence| (fence, reason.to_owned())).collect();
                 return map;
@@ -100,8 +100,8 @@ impl<'a> Neighbourhood<'a> {
         };
         map.node = Some(addresses);
         map.ingresses.clone_from(&self.ingresses);
-        let mut peers = BTreeMap::new();
-        let mut faults = BTreeMap::new();
+        let mut peers = SortedMap::new();
+        let mut faults = SortedMap::new();
         for (other, mut fences) in near {
             let node = other.replica.grant.node;
             let fence = other.replica.fence;
@@ -209,8 +209,8 @@ impl<'a> Neighbourhood<'a> {
             key: remote.key.clone(),
             endpoint: SocketAddr::new(address, remote.port),
             node,
-            replicas: BTreeSet::new(),
-            fences: BTreeSet::new(),
+            replicas: SortedSet::new(),
+            fences: SortedSet::new(),
         })
     }
 
@@ -219,7 +219,7 @@ impl<'a> Neighbourhood<'a> {
         map: &mut NetworkMap,
         local: &NodeNetwork,
         service: &ServiceRecord,
-        endpoints: &BTreeSet<u64>,
+        endpoints: &SortedSet<u64>,
     ) {
         let Some(address) = service.host_number.map(|number| local.address(number)) else { return };
         for spec in service.live_specs() {
@@ -254,12 +254,12 @@ impl<'a> Neighbourhood<'a> {
         map: &mut NetworkMap,
         settings: &NodeNetwork,
         service: &ServiceRecord,
-        endpoints: &BTreeSet<u64>,
+        endpoints: &SortedSet<u64>,
     ) {
         let mut local: Vec<_> =
             placed(service).filter(|other| other.replica.grant.node == self.node).collect();
         local.sort_by_key(|other| other.replica.fence);
-        let taken: BTreeSet<_> = map.published.iter().map(|open| open.declared.claim()).collect();
+        let taken: SortedSet<_> = map.published.iter().map(|open| open.declared.claim()).collect();
         for &declared in local.iter().flat_map(|other| other.spec.published()) {
             let has_claim = |port: &PublishedPort| port.claim() == declared.claim();
             let is_same =
@@ -300,7 +300,7 @@ impl<'a> Neighbourhood<'a> {
     fn targets<'s>(
         &self,
         mut candidates: Vec<Placed<'s>>,
-        endpoints: &BTreeSet<u64>,
+        endpoints: &SortedSet<u64>,
     ) -> Vec<Placed<'s>> {
         let serves =
             |replica: &ReplicaRecord| endpoints.contains(&replica.fence) && !replica.stopping;

@@ -1,7 +1,8 @@
 //! Tracks the nodes on which replicas failed recently, so that placement can avoid them.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
+use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 use zlayer_core::time::MonoMs;
 
@@ -25,7 +26,7 @@ const EXCLUSION_MS_MAX: u64 = 960_000;
 /// a new leader starts with none.
 #[derive(Debug, Clone, Default)]
 pub struct Failures {
-    nodes: BTreeMap<NodeId, History>,
+    nodes: SortedMap<NodeId, History>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -98,7 +99,7 @@ impl Failures {
     }
 
     /// Which nodes are avoided at this time, and how.
-    pub fn avoided(&self, now: MonoMs) -> BTreeMap<NodeId, Avoid> {
+    pub fn avoided(&self, now: MonoMs) -> SortedMap<NodeId, Avoid> {
         let avoided = self.nodes.iter().filter_map(|(node, history)| {
             let counts = |at: &&MonoMs| now.since(**at) <= FAILURE_WINDOW_MS;
             let failures = history.recent.iter().filter(counts).count() as u32;

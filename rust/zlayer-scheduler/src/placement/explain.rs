@@ -1,7 +1,6 @@
 //! Explains why each node cannot take one more replica.
 
-use std::collections::BTreeMap;
-
+use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Allocation, Demand, ServiceId};
 
@@ -14,12 +13,12 @@ use super::reason::PlacementReason;
 struct ExplainContext<'a> {
     demand: &'a Demand,
     pinned: Option<NodeId>,
-    avoid: &'a BTreeMap<NodeId, Avoid>,
+    avoid: &'a SortedMap<NodeId, Avoid>,
     avoids_stalled: bool,
     /// Replicas by node.
-    counts: BTreeMap<u32, u32>,
+    counts: SortedMap<u32, u32>,
     /// Replicas by zone.
-    in_zone: BTreeMap<&'a str, u32>,
+    in_zone: SortedMap<&'a str, u32>,
 }
 
 impl Fleet {
@@ -33,11 +32,11 @@ impl Fleet {
         service: ServiceId,
         demand: &Demand,
         pinned: Option<NodeId>,
-        avoid: &BTreeMap<NodeId, Avoid>,
+        avoid: &SortedMap<NodeId, Avoid>,
     ) -> Vec<(NodeId, PlacementReason)> {
         let context = self.context(service, demand, pinned, avoid);
         // A mismatch of a class applies to all of its members.
-        let mut class_reason: BTreeMap<u32, Option<PlacementReason>> = BTreeMap::new();
+        let mut class_reason: SortedMap<u32, Option<PlacementReason>> = SortedMap::new();
         self.indexes()
             .map(|index| {
                 let entry = &self.entries[index as usize];
@@ -65,7 +64,7 @@ impl Fleet {
         service: ServiceId,
         demand: &Demand,
         node: NodeId,
-        avoid: &BTreeMap<NodeId, Avoid>,
+        avoid: &SortedMap<NodeId, Avoid>,
     ) -> Result<Allocation, PlacementReason> {
         let index = self.check_on(service, demand, node, avoid)?;
         let grant = self.entries[index as usize].room.take(node, demand);
@@ -80,7 +79,7 @@ impl Fleet {
         service: ServiceId,
         demand: &Demand,
         node: NodeId,
-        avoid: &BTreeMap<NodeId, Avoid>,
+        avoid: &SortedMap<NodeId, Avoid>,
     ) -> Result<u32, PlacementReason> {
         let index = self.index(node).ok_or(PlacementReason::Pinned { to: node })?;
         let class_reason =
@@ -99,8 +98,8 @@ impl Fleet {
 
     /// For each node with replicas of a service, return their number in the node's zone and on the
     /// node.
-    pub fn crowding(&self, service: ServiceId, demand: &Demand) -> BTreeMap<NodeId, (u32, u32)> {
-        let avoid = BTreeMap::new();
+    pub fn crowding(&self, service: ServiceId, demand: &Demand) -> SortedMap<NodeId, (u32, u32)> {
+        let avoid = SortedMap::new();
         let ExplainContext { counts, in_zone, .. } = self.context(service, demand, None, &avoid);
         let of_node = |(index, count): (u32, u32)| {
             let in_zone = in_zone.get(self.zone(index, demand)).copied().unwrap_or(count);
@@ -114,10 +113,10 @@ impl Fleet {
         service: ServiceId,
         demand: &'a Demand,
         pinned: Option<NodeId>,
-        avoid: &'a BTreeMap<NodeId, Avoid>,
+        avoid: &'a SortedMap<NodeId, Avoid>,
     ) -> ExplainContext<'a> {
-        let counts: BTreeMap<u32, u32> = self.held(service).collect();
-        let mut in_zone = BTreeMap::new();
+        let counts: SortedMap<u32, u32> = self.held(service).collect();
+        let mut in_zone = SortedMap::new();
         for (index, count) in &counts {
             *in_zone.entry(self.zone(*index, demand)).or_default() += count;
         }

@@ -1,7 +1,6 @@
 //! A cache of the classes that a demand may be placed in.
 
-use std::collections::BTreeMap;
-
+use zlayer_collections::SortedMap;
 use zlayer_core::node::container_support::ContainerDemand;
 use zlayer_core::resources::Demand;
 
@@ -27,7 +26,7 @@ struct FilterKey {
 pub(super) struct Filter {
     /// Indexes of class and zone.
     pub(super) classes: Vec<(u32, u32)>,
-    zones: BTreeMap<String, u32>,
+    zones: SortedMap<String, u32>,
     classes_checked: usize,
 }
 
@@ -61,7 +60,7 @@ impl Filter {
 
 /// The cached filters.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Filters(BTreeMap<FilterKey, Filter>);
+pub(super) struct Filters(SortedMap<FilterKey, Filter>);
 
 impl Filters {
     /// Return the filter for a demand. Classes are only ever added, so cached results stay valid.

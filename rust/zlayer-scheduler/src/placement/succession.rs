@@ -4,8 +4,7 @@
 //! only if that place is as good for the spread; otherwise the caller learns which replicas have to
 //! exit first.
 
-use std::collections::BTreeMap;
-
+use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Allocation, Demand, ServiceId};
 
@@ -54,7 +53,7 @@ pub struct Succession {
 struct Trial<'a> {
     service: ServiceId,
     demand: &'a Demand,
-    avoid: &'a BTreeMap<NodeId, Avoid>,
+    avoid: &'a SortedMap<NodeId, Avoid>,
     outgoing: &'a [Outgoing<'a>],
     homes: &'a [NodeId],
 }
@@ -70,7 +69,7 @@ impl Fleet {
         service: ServiceId,
         demand: &Demand,
         wanted: u32,
-        avoid: &BTreeMap<NodeId, Avoid>,
+        avoid: &SortedMap<NodeId, Avoid>,
         outgoing: &[Outgoing<'_>],
         homes: &[NodeId],
     ) -> Succession {
@@ -100,7 +99,7 @@ impl Fleet {
         service: ServiceId,
         demand: &Demand,
         node: NodeId,
-        avoid: &BTreeMap<NodeId, Avoid>,
+        avoid: &SortedMap<NodeId, Avoid>,
         gone: &[Outgoing<'_>],
     ) -> bool {
         self.without(service, gone, |fleet| fleet.check_on(service, demand, node, avoid).is_ok())
@@ -113,7 +112,7 @@ impl Fleet {
         service: ServiceId,
         demand: &Demand,
         limit: u32,
-        avoid: &BTreeMap<NodeId, Avoid>,
+        avoid: &SortedMap<NodeId, Avoid>,
         gone: &[Outgoing<'_>],
     ) -> usize {
         let trial = Trial { service, demand, avoid, outgoing: gone, homes: &[] };
@@ -189,7 +188,7 @@ impl Fleet {
 fn count_as_good(placements: &[Placement], best: &[Placement]) -> usize {
     let pairs = placements.iter().zip(best);
     let equal = pairs.take_while(|(placement, best)| placement.spread <= best.spread).count();
-    let mut on_node: BTreeMap<u32, u32> = BTreeMap::new();
+    let mut on_node: SortedMap<u32, u32> = SortedMap::new();
     for best in best {
         *on_node.entry(best.index).or_default() += 1;
     }

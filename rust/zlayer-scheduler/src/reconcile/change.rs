@@ -1,8 +1,7 @@
 //! The changes that reconciliation produces for the log and the workers.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
-
+use zlayer_collections::Entry;
+use zlayer_collections::SortedMap;
 use zlayer_core::job::JobStep;
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{Rollout, Wait};
@@ -25,7 +24,7 @@ pub struct Change {
     pub stop: Vec<u64>,
     /// Stop causes by fence: for the replicas in `stop`, and for replicas that are given up without
     /// having been asked to stop.
-    pub causes: BTreeMap<u64, StopCause>,
+    pub causes: SortedMap<u64, StopCause>,
     /// Fences of replicas to replace by others on other nodes, at a user's request.
     pub leave: Vec<u64>,
     /// Fences of replicas to kill, which have not stopped in time.
@@ -34,7 +33,7 @@ pub struct Change {
     pub give_up: Vec<u64>,
     /// Lost nodes that have replicas in `give_up`, with their epochs. The nodes must still be lost
     /// when the entry is applied.
-    pub lost: BTreeMap<NodeId, u64>,
+    pub lost: SortedMap<NodeId, u64>,
     /// Slots that need a replica, but have to wait for a node with capacity or for their old
     /// replica to exit.
     pub pending: Vec<u32>,
@@ -63,7 +62,7 @@ pub struct JobChange {
     /// The active runs, each with the number of lanes for which it found no capacity.
     pub missing: Vec<(u64, u32)>,
     /// The nodes that get no more tasks, by run.
-    pub avoided: BTreeMap<u64, Vec<NodeId>>,
+    pub avoided: SortedMap<u64, Vec<NodeId>>,
     /// Time until the next back-off ends, the schedule is due or a run expires, milliseconds.
     pub reconcile_in_ms: Option<u64>,
 }
@@ -75,11 +74,11 @@ impl Change {
             start: Vec::new(),
             later: Vec::new(),
             stop: Vec::new(),
-            causes: BTreeMap::new(),
+            causes: SortedMap::new(),
             leave: Vec::new(),
             kill: Vec::new(),
             give_up: Vec::new(),
-            lost: BTreeMap::new(),
+            lost: SortedMap::new(),
             pending: Vec::new(),
             awaited_homes: Vec::new(),
             timed_out: Vec::new(),
@@ -97,7 +96,7 @@ impl Change {
         let mut change = Self::none(service);
         let mut later = later.into_iter();
         let versions = service.versions.iter();
-        let demands: BTreeMap<_, _> =
+        let demands: SortedMap<_, _> =
             versions.map(|(number, version)| (*number, version.spec.demand())).collect();
         while change.start.len() < STARTS_MAX
             && let Some(new) = later.next()

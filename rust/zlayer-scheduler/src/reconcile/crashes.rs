@@ -1,8 +1,7 @@
 //! Detects crash loops. Without a probe, a crashing replica is reported as healthy between two
 //! crashes.
 
-use std::collections::BTreeMap;
-
+use zlayer_collections::SortedMap;
 use zlayer_core::time::MonoMs;
 
 /// Longest time between two restarts of a crash loop, milliseconds. This is twice the longest
@@ -17,7 +16,7 @@ const RECOVERED_MS: u64 = 10_000;
 pub struct Crashes {
     /// By fence: when the replica was last restarted, and whether that was soon after another
     /// restart.
-    last: BTreeMap<u64, (MonoMs, bool)>,
+    last: SortedMap<u64, (MonoMs, bool)>,
 }
 
 impl Crashes {

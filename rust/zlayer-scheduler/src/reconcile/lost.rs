@@ -7,8 +7,8 @@
 //! together, once the replacement starts.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{Serving, SlotView, StopReason, Stops, Wait, WaitFor};
 use zlayer_core::service::{Kind, ReplicaRecord, Spec, StopCause};
@@ -114,12 +114,12 @@ impl<'a> Plan<'a> {
         stops: &mut Stops,
         change: &mut Change,
     ) {
-        let started: BTreeMap<u32, NodeId> =
+        let started: SortedMap<u32, NodeId> =
             change.start.iter().map(|new| (new.slot, new.grant.node)).collect();
         let quota = self.view.quotas.beside(self.service, &change.start, &[]);
         let holder = Holder::charged_for(self.service, self.service.rollout.target(), 0);
         let is_at_quota = quota.places(holder, &self.spec.place) == 0;
-        let mut forgotten: BTreeSet<u64> = change.give_up.iter().copied().collect();
+        let mut forgotten: SortedSet<u64> = change.give_up.iter().copied().collect();
         // Of two lost replicas in one slot, the older is likelier to serve, unless it is stopping.
         due.sort_by_key(|(_, replica)| (!replica.stopping, Reverse(replica.fence)));
         for (slot, replica) in due {
@@ -163,10 +163,12 @@ pub(super) fn keep_room_for(
     starts: &mut Vec<(u32, u64)>,
     stops: &mut Stops,
 ) {
-    let due: BTreeSet<u32> = due.iter().map(|(slot, _)| *slot).collect();
+    let due: SortedSet<u32> = due.iter().map(|(slot, _)| *slot).collect();
     starts.retain(|(slot, _)| {
-        let index =
-            due.get(slot).and_then(|_| slots.binary_search_by_key(slot, |view| view.slot).ok());
+        if !due.contains(slot) {
+            return true;
+        }
+        let index = slots.binary_search_by_key(slot, |view| view.slot).ok();
         let other = index.and_then(|index| slots[index].replicas.first());
         !other.is_some_and(|other| {
             other.node_ready

@@ -1,8 +1,8 @@
 //! The leader's view of nodes and replicas.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
 
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::job::TaskOutcome;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Demand, ServiceId};
@@ -57,69 +57,69 @@ const NOWHERE: NodeId = 0;
 #[derive(Debug, Clone, Default)]
 pub struct SharedView {
     /// Volumes whose users stop, and stay stopped, while they are copied.
-    pub held: BTreeSet<String>,
+    pub held: SortedSet<String>,
     /// Volumes that have no record, each with the node that is chosen for it; none if it must not
     /// be made now.
-    pub new: BTreeMap<String, Option<NodeId>>,
+    pub new: SortedMap<String, Option<NodeId>>,
 }
 
 /// The leader's view of the fleet.
 #[derive(Debug, Clone, Default)]
 pub struct View {
     /// Replicas by fence. A replica without a report counts as starting.
-    pub replicas: BTreeMap<u64, Observed>,
+    pub replicas: SortedMap<u64, Observed>,
     /// Fences of replicas whose processes have all exited, and will not be restarted.
-    pub ended: BTreeSet<u64>,
+    pub ended: SortedSet<u64>,
     /// Why a replica is not running, by fence, if its version is not at fault.
-    pub causes: BTreeMap<u64, Cause>,
+    pub causes: SortedMap<u64, Cause>,
     /// Exits of replicas that were not followed by a good run, by fence. A good run may have
     /// happened since: see [`View::exits_since_healthy`].
-    pub exits: BTreeMap<u64, Exits>,
+    pub exits: SortedMap<u64, Exits>,
     /// Fences of replicas that are still being fetched or installed, without errors. Their deadline
     /// for becoming healthy has not started.
-    pub preparing: BTreeSet<u64>,
+    pub preparing: SortedSet<u64>,
     /// The version that a worker is preparing to replace a replica, and its progress, by the
     /// replica's fence.
-    pub successors: BTreeMap<u64, (u64, Preparation)>,
+    pub successors: SortedMap<u64, (u64, Preparation)>,
     /// Fences of the service's replicas whose workers are out of contact or stalled, or have not
     /// reported since.
-    pub in_doubt: BTreeSet<u64>,
+    pub in_doubt: SortedSet<u64>,
     /// Which replicas keep crashing.
     pub crashes: Crashes,
     /// Nodes whose replicas can't be counted on.
-    pub not_ready: BTreeSet<NodeId>,
+    pub not_ready: SortedSet<NodeId>,
     /// Nodes whose lease has ended. The mass-expiry brake delays these entries too.
-    pub lost: BTreeMap<NodeId, Loss>,
+    pub lost: SortedMap<NodeId, Loss>,
     /// Nodes that an operator drains.
-    pub draining: BTreeSet<NodeId>,
+    pub draining: SortedSet<NodeId>,
     /// Draining nodes whose replicas stop immediately.
-    pub forced: BTreeSet<NodeId>,
+    pub forced: SortedSet<NodeId>,
     /// Draining nodes that wait for replicas that have no other place: `--keep-serving`.
-    pub keep_serving: BTreeSet<NodeId>,
+    pub keep_serving: SortedSet<NodeId>,
     /// Nodes whose workers are shutting down.
-    pub shutting_down: BTreeSet<NodeId>,
+    pub shutting_down: SortedSet<NodeId>,
     /// The nodes in `shutting_down` that no operator drains. They are expected back.
-    pub rebooting: BTreeSet<NodeId>,
+    pub rebooting: SortedSet<NodeId>,
     /// [`zlayer_core::state::State::volumes`].
     pub volumes: Volumes,
     /// Number of replicas that the service had before the request that is being decided.
     pub replicas_before: u32,
     /// Slots of the service that stop, and stay empty, while their volumes are copied.
-    pub held: BTreeSet<u32>,
+    pub held: SortedSet<u32>,
     /// Slots of the service that must not make new volumes: their data may be on some node already.
-    pub withheld: BTreeSet<u32>,
+    pub withheld: SortedSet<u32>,
     /// State of the service's shared volumes.
     pub shared: SharedView,
     /// Nodes on which this version of the service failed recently.
-    pub avoid: BTreeMap<NodeId, Avoid>,
+    pub avoid: SortedMap<NodeId, Avoid>,
     /// [`zlayer_core::state::State::first_service_since_restore`].
     pub first_service_since_restore: ServiceId,
     /// Nodes of a restored cluster that have yet to report to this leader that they run only what
     /// is assigned.
-    pub unconfirmed: BTreeMap<NodeId, Unconfirmed>,
+    pub unconfirmed: SortedMap<NodeId, Unconfirmed>,
     /// Outcomes that were reported and may not be recorded yet, by the fence of their lane, in
     /// order of sequence numbers.
-    pub outcomes: BTreeMap<u64, Vec<TaskOutcome>>,
+    pub outcomes: SortedMap<u64, Vec<TaskOutcome>>,
     /// Whether every server can read the histories of runs.
     pub keeps_history: bool,
     /// Whether every server can read the fields of [`zlayer_core::job::OWNERS_LEVEL`].

@@ -1,7 +1,6 @@
 //! Places the replicas that a rollout starts, and stops the predecessors whose resources they need.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Affinity, Allocation, Demand};
 use zlayer_core::rollout::{HeldStop, Room, Serving, StopReason, Stops};
@@ -37,7 +36,7 @@ impl<'a> Places<'a> {
     pub(super) fn find(&mut self, version: u64, slots: &[u32]) {
         let service = self.plan.service;
         let Ok(spec) = service.spec(version) else { return };
-        let gone: BTreeSet<u64> = self.change.give_up.iter().copied().collect();
+        let gone: SortedSet<u64> = self.change.give_up.iter().copied().collect();
         self.pause_deadlines();
         // A stopping replica occupies its slot until it has exited.
         let (slots, full): (Vec<u32>, Vec<u32>) = slots.iter().partition(|slot| {
@@ -110,7 +109,7 @@ impl<'a> Places<'a> {
     /// Whether a slot that is empty after this change should stay on its cordoned or draining node.
     /// It should if no open node with a working worker has room for `version`, or for the version
     /// that a failure would bring back: a slot that leaves can't return.
-    fn needs_closed_node(&mut self, slot: u32, version: u64, gone: &BTreeSet<u64>) -> bool {
+    fn needs_closed_node(&mut self, slot: u32, version: u64, gone: &SortedSet<u64>) -> bool {
         let Plan { service, view, .. } = *self.plan;
         let may_return = match service.slots.get(&slot) {
             Some(record) => record.replicas.iter().all(|replica| {
@@ -122,7 +121,7 @@ impl<'a> Places<'a> {
         if !may_return {
             return false;
         }
-        let mut avoid = BTreeMap::new();
+        let mut avoid = SortedMap::new();
         self.fleet.exclude_stalled(&mut avoid);
         let versions = [version].into_iter().chain(self.change.rollout.fallback());
         versions.filter_map(|version| service.spec(version).ok()).any(|spec| {
@@ -137,7 +136,7 @@ impl<'a> Places<'a> {
         home: NodeId,
         candidate: &Unplaced<'_>,
         demand: &Demand,
-        avoid: &BTreeMap<NodeId, Avoid>,
+        avoid: &SortedMap<NodeId, Avoid>,
         held: &[Outgoing<'_>],
     ) -> bool {
         let is_served = candidate.predecessor.is_some_and(|replica| {
@@ -145,7 +144,7 @@ impl<'a> Places<'a> {
         });
         (is_served || !avoid.contains_key(&home))
             && held.iter().all(|leaving| leaving.departure != Departure::Unknown)
-            && self.fleet.fits_after(self.plan.service.id, demand, home, &BTreeMap::new(), held)
+            && self.fleet.fits_after(self.plan.service.id, demand, home, &SortedMap::new(), held)
     }
 
     /// Return the slots that the project's quota has room for. In the others, the predecessor stops
@@ -154,8 +153,8 @@ impl<'a> Places<'a> {
         &mut self,
         mut slots: Vec<u32>,
         (version, demand): (u64, &Demand),
-        predecessors: &BTreeMap<u32, &'a ReplicaRecord>,
-        outgoing: &BTreeMap<u32, Vec<Outgoing<'_>>>,
+        predecessors: &SortedMap<u32, &'a ReplicaRecord>,
+        outgoing: &SortedMap<u32, Vec<Outgoing<'_>>>,
     ) -> Vec<u32> {
         let Plan { service, view, now, .. } = *self.plan;
         let mut quota = view.quotas.beside(service, &self.change.start, &[]);
@@ -196,9 +195,9 @@ impl<'a> Places<'a> {
 
     /// Return the nodes that a version avoids, including those that time out in this change.
     /// Failures of the target version do not count against other versions.
-    fn avoided(&self, version: u64) -> BTreeMap<NodeId, Avoid> {
+    fn avoided(&self, version: u64) -> SortedMap<NodeId, Avoid> {
         if version != self.plan.service.rollout.target() {
-            return BTreeMap::new();
+            return SortedMap::new();
         }
         let mut avoid = self.plan.view.avoid.clone();
         for node in &self.change.timed_out {
@@ -214,8 +213,8 @@ impl<'a> Places<'a> {
         &self,
         candidate: &Unplaced<'_>,
         demand: &Demand,
-        avoid: &BTreeMap<NodeId, Avoid>,
-        gone: &BTreeSet<u64>,
+        avoid: &SortedMap<NodeId, Avoid>,
+        gone: &SortedSet<u64>,
     ) -> bool {
         let Plan { service, view, .. } = *self.plan;
         let (Some(home), Some(record)) = (candidate.home, service.slots.get(&candidate.slot))
@@ -238,7 +237,7 @@ impl<'a> Places<'a> {
         node: NodeId,
         version: u64,
         demand: &Demand,
-        avoid: &BTreeMap<NodeId, Avoid>,
+        avoid: &SortedMap<NodeId, Avoid>,
         candidate: &Unplaced<'_>,
         held: &[Outgoing<'_>],
     ) {
@@ -267,7 +266,7 @@ impl<'a> Places<'a> {
         candidates: Vec<Unplaced<'a>>,
         grants: Vec<Allocation>,
     ) -> Vec<Unplaced<'a>> {
-        let mut on_node: BTreeMap<NodeId, Vec<usize>> = BTreeMap::new();
+        let mut on_node: SortedMap<NodeId, Vec<usize>> = SortedMap::new();
         if candidates.iter().any(|candidate| candidate.home.is_some()) {
             for (index, grant) in grants.iter().enumerate().rev() {
                 on_node.entry(grant.node).or_default().push(index);
@@ -302,8 +301,8 @@ impl<'a> Places<'a> {
     fn make_room(&mut self, demand: &Demand, remaining: &[Unplaced<'_>], succession: &Succession) {
         let Succession { soon, mut on_demand, ref best, .. } = *succession;
         let zone_of = |node: &NodeId| self.fleet.zone_of(*node, demand);
-        let nodes: BTreeSet<NodeId> = best.iter().copied().collect();
-        let zones: BTreeSet<_> = best.iter().map(zone_of).collect();
+        let nodes: SortedSet<NodeId> = best.iter().copied().collect();
+        let zones: SortedSet<_> = best.iter().map(zone_of).collect();
         let is_in_the_way = |candidate: &Unplaced<'_>| {
             candidate.predecessor.is_some_and(|replica| {
                 let node = &replica.grant.node;
@@ -356,7 +355,7 @@ impl<'a> Places<'a> {
         candidate: &Unplaced<'_>,
         version: u64,
         demand: &Demand,
-        avoid: &BTreeMap<NodeId, Avoid>,
+        avoid: &SortedMap<NodeId, Avoid>,
     ) -> bool {
         let plan = self.plan;
         let slot = candidate.slot;

@@ -1,7 +1,6 @@
 //! The next change of a service.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{Order, Phase, SlotView, Step, StopReason, Stops, UpdatePolicy};
 use zlayer_core::service::{Intent, Kind, ReplicaRecord, ServiceRecord};
@@ -72,7 +71,7 @@ fn decide(
     if due.is_empty() {
         advance(&plan, slots, &due, fleet, &mut stops, &mut change, has_reports);
     } else {
-        let fences: BTreeSet<u64> = due.iter().map(|(_, replica)| replica.fence).collect();
+        let fences: SortedSet<u64> = due.iter().map(|(_, replica)| replica.fence).collect();
         for slot in &mut slots {
             slot.replicas.retain(|replica| !fences.contains(&replica.fence));
         }
@@ -109,7 +108,7 @@ fn replicas_wanted(plan: &Plan<'_>, slots: &[SlotView], fleet: &Fleet) -> u32 {
         Kind::PerNode => {
             let nodes = slots.iter().map(|slot| NodeId::from(slot.slot));
             let nodes = nodes.chain(service.former.iter().map(|former| former.node));
-            let suited: BTreeSet<NodeId> =
+            let suited: SortedSet<NodeId> =
                 nodes.filter(|node| fleet.suits(*node, &spec.place)).collect();
             let stays =
                 |node: &&NodeId| !view.draining.contains(node) || view.rebooting.contains(node);
@@ -167,7 +166,7 @@ fn advance(
     plan.leave_unsuited(&mut unsuited, stops);
     plan.record_stops(stops, change);
 
-    let mut wanted: BTreeMap<u64, Vec<u32>> = BTreeMap::new();
+    let mut wanted: SortedMap<u64, Vec<u32>> = SortedMap::new();
     for (slot, version) in starts {
         wanted.entry(version).or_default().push(slot);
     }

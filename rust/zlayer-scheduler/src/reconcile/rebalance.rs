@@ -1,7 +1,6 @@
 //! Chooses the replicas to move so that a service is spread more evenly.
 
-use std::collections::BTreeMap;
-
+use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Affinity, Allocation};
 use zlayer_core::service::{Kind, ReplicaRecord, ServiceRecord};
@@ -15,7 +14,7 @@ use crate::placement::{Avoid, Fleet};
 pub fn rebalance(
     service: &ServiceRecord,
     fleet: &mut Fleet,
-    avoid: &BTreeMap<NodeId, Avoid>,
+    avoid: &SortedMap<NodeId, Avoid>,
     max_moves: usize,
 ) -> Vec<u64> {
     let Ok(spec) = service.spec(service.rollout.target()) else { return Vec::new() };

@@ -1,8 +1,8 @@
 //! Capacity and quota that are reserved for waiting runs and services.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::project::project_of;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::ServiceId;
@@ -59,15 +59,15 @@ pub(crate) struct Claim {
 #[derive(Debug, Clone, Default)]
 pub struct Reservations {
     /// For each node with reserved capacity: the queue position and name of the first waiter.
-    pub holders: BTreeMap<NodeId, (QueuePosition, String)>,
+    pub holders: SortedMap<NodeId, (QueuePosition, String)>,
     /// For each project with reserved quota: the queue position and name of the first waiter.
-    pub(crate) quota_holders: BTreeMap<String, (QueuePosition, String)>,
+    pub(crate) quota_holders: SortedMap<String, (QueuePosition, String)>,
     /// The claim of each waiter, by job id and run number.
-    pub(crate) claims: BTreeMap<(ServiceId, u64), Claim>,
+    pub(crate) claims: SortedMap<(ServiceId, u64), Claim>,
     /// Fences of lanes whose room is needed: they get no further task.
-    pub yielding: BTreeSet<u64>,
+    pub yielding: SortedSet<u64>,
     /// Fences of lanes that are stopped for a higher priority.
-    pub preempted: BTreeSet<u64>,
+    pub preempted: SortedSet<u64>,
 }
 
 impl Reservations {
@@ -88,8 +88,8 @@ impl Reservations {
 
     /// Return how many lanes a run may start on each node that is reserved for a waiter ahead of
     /// it.
-    pub(crate) fn shares(&self, position: QueuePosition) -> BTreeMap<NodeId, u32> {
-        let mut shares: BTreeMap<_, _> =
+    pub(crate) fn shares(&self, position: QueuePosition) -> SortedMap<NodeId, u32> {
+        let mut shares: SortedMap<_, _> =
             self.ahead_of(position).map(|(node, _)| (node, 0)).collect();
         for node in self.claim(position).into_iter().flat_map(|claim| &claim.nodes) {
             shares.entry(*node).and_modify(|share| *share += 1);
@@ -99,7 +99,7 @@ impl Reservations {
 
     /// Return the part of [`Self::shares`] that is free now, without waiting for another lane to
     /// exit.
-    pub(crate) fn free_shares(&self, position: QueuePosition) -> BTreeMap<NodeId, u32> {
+    pub(crate) fn free_shares(&self, position: QueuePosition) -> SortedMap<NodeId, u32> {
         let mut shares = self.shares(position);
         for node in self.claim(position).into_iter().flat_map(|claim| &claim.occupied) {
             shares.entry(*node).and_modify(|share| *share = share.saturating_sub(1));
@@ -144,8 +144,8 @@ impl Reservations {
 
     /// Remove the nodes that these waiters have reserved from the claims of all later waiters.
     pub(crate) fn make_exclusive(&mut self, positions: &[QueuePosition]) {
-        let mut first = BTreeMap::<NodeId, usize>::new();
-        let mut exempt = BTreeSet::new();
+        let mut first = SortedMap::<NodeId, usize>::new();
+        let mut exempt = SortedSet::new();
         for claim in positions.iter().filter_map(|position| self.claim(*position)) {
             exempt.insert(claim.turn);
             for node in &claim.nodes {

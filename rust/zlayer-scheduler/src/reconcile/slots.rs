@@ -1,7 +1,6 @@
 //! Builds the view of a service's slots that its rollout works on.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{
     Cause, Eviction, Exits, Mobility, Phase, Preparation, ReplicaView, SlotView, Stage, Wait,
@@ -24,7 +23,7 @@ pub(super) struct Plan<'a> {
     pub(super) view: &'a View,
     pub(super) now: MonoMs,
     /// [`ServiceRecord::start_allowance_ms`] of each version.
-    pub(super) start_allowances: &'a BTreeMap<u64, u64>,
+    pub(super) start_allowances: &'a SortedMap<u64, u64>,
 }
 
 impl Plan<'_> {
@@ -40,7 +39,7 @@ impl Plan<'_> {
             }
             Kind::PerNode => self.slots_per_node(fleet, change).into_iter().collect(),
         };
-        let gone: BTreeSet<u64> = change.give_up.iter().copied().collect();
+        let gone: SortedSet<u64> = change.give_up.iter().copied().collect();
         let view = |slot| {
             let replicas = service.slots.get(&slot).map_or(&[][..], |slot| &slot.replicas);
             let replicas = replicas.iter().filter(|replica| !gone.contains(&replica.fence));
@@ -54,11 +53,11 @@ impl Plan<'_> {
 
     /// Return the slots of a `per_node` service. Slots on nodes without capacity are only marked as
     /// pending.
-    fn slots_per_node(&self, fleet: &Fleet, change: &mut Change) -> BTreeSet<u32> {
+    fn slots_per_node(&self, fleet: &Fleet, change: &mut Change) -> SortedSet<u32> {
         let Plan { service, spec, view, .. } = *self;
         let former = service.former.iter().map(|former| former.slot);
         let returning = former.filter(|slot| self.return_node(*slot, fleet).is_some());
-        let mut slots: BTreeSet<u32> = service.slots.keys().copied().chain(returning).collect();
+        let mut slots: SortedSet<u32> = service.slots.keys().copied().chain(returning).collect();
         let has_room = |reason: &PlacementReason| {
             matches!(reason, PlacementReason::NotChosen | PlacementReason::Stalled)
         };
@@ -76,9 +75,9 @@ impl Plan<'_> {
         if let Some(Ok(former)) = former.map(|version| service.spec(version))
             && !change.pending.is_empty()
         {
-            let nodes = fleet.explain(service.id, &former.demand(), None, &BTreeMap::new());
+            let nodes = fleet.explain(service.id, &former.demand(), None, &SortedMap::new());
             let fitting = nodes.into_iter().filter(|(_, reason)| has_room(reason));
-            let fitting: BTreeSet<NodeId> = fitting.map(|(node, _)| node).collect();
+            let fitting: SortedSet<NodeId> = fitting.map(|(node, _)| node).collect();
             change
                 .pending
                 .retain(|slot| !(fitting.contains(&(*slot).into()) && slots.insert(*slot)));

@@ -4,8 +4,7 @@
 //! secret or a copy is not new, nor is a slot that went down with its node: such a slot may start
 //! on its node again if it has no other place.
 
-use std::collections::BTreeMap;
-
+use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{Phase, Room, SlotView, Stage};
 use zlayer_core::service::{FormerReplica, Kind, ReplicaRecord, StopCause};
@@ -46,7 +45,7 @@ impl Plan<'_> {
             return Room::Nowhere;
         }
         let is_target = version == service.rollout.target();
-        let mut avoid = if is_target { view.avoid.clone() } else { BTreeMap::new() };
+        let mut avoid = if is_target { view.avoid.clone() } else { SortedMap::new() };
         // A stalled worker would not start the successor.
         fleet.exclude_stalled(&mut avoid);
         let avoid = &avoid;

@@ -8,8 +8,7 @@
 //! Reservations follow from the service's record, so they need no log entries, and a new leader
 //! computes the same ones. They are lifted while the service itself is decided on.
 
-use std::collections::BTreeMap;
-
+use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Allocation, Demand, DeviceDemand, ServiceId, WHOLE_DEVICE};
 use zlayer_core::rollout::{Phase, Rollout};
@@ -62,7 +61,7 @@ pub(crate) fn reserve(
     // A slot with a volume has no other place, whatever has stopped its replica.
     let has_volumes = service.spec(rollout.target()).is_ok_and(Spec::has_named_volumes);
     // How many slots need a place on another node than their own, by version.
-    let mut homeless: BTreeMap<u64, u32> = BTreeMap::new();
+    let mut homeless: SortedMap<u64, u32> = SortedMap::new();
     for (slot, slot_use) in changing_slots(service, rollout, change) {
         let awaits_successor = slot_use.running.is_empty()
             && (fallback.is_some()
@@ -113,7 +112,7 @@ pub(crate) fn reserve(
     for (version, count) in homeless {
         let Ok(spec) = service.spec(version) else { continue };
         let demand = spec.demand();
-        let grants = fleet.place(service.id, &demand, count, &BTreeMap::new());
+        let grants = fleet.place(service.id, &demand, count, &SortedMap::new());
         for grant in &grants {
             fleet.release(service.id, &demand, grant);
         }
@@ -131,8 +130,8 @@ fn changing_slots<'a>(
     service: &'a ServiceRecord,
     rollout: &Rollout,
     change: Option<&'a Change>,
-) -> BTreeMap<u32, SlotUse<'a>> {
-    let mut slots: BTreeMap<u32, SlotUse<'a>> = BTreeMap::new();
+) -> SortedMap<u32, SlotUse<'a>> {
+    let mut slots: SortedMap<u32, SlotUse<'a>> = SortedMap::new();
     for former in service.former.iter().filter(|former| !service.slots.contains_key(&former.slot)) {
         slots.entry(former.slot).or_default().stopped = Some((former.node, former.stop_cause));
     }

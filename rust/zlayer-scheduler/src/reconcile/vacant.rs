@@ -1,8 +1,7 @@
 //! Sets aside empty slots that can't be filled now. They block no update and no move, unless a
 //! drain has just emptied them.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{SlotView, Stops, Wait, WaitFor};
 use zlayer_core::service::{FormerReplica, Kind, ReplicaRecord, Spec, StopCause};
@@ -33,7 +32,7 @@ pub(super) fn set_aside_vacant(
     let is_change = rollout.is_updating() && rollout.from.is_some()
         || service.replicas().any(|(_, replica)| is_replaced(replica));
     let is_first = rollout.is_updating() && !service.slots.is_empty();
-    let mut vacant = BTreeSet::new();
+    let mut vacant = SortedSet::new();
     if plan.spec.kind == Kind::Service && (is_change || is_first) && !empty.is_empty() {
         empty.retain(|slot| {
             plan.return_node(*slot, fleet).is_none() || plan.view.volumes_block(*slot, plan.spec)
@@ -67,7 +66,7 @@ pub(super) fn set_aside_vacant(
                     service.id,
                     &plan.view.demand(service, spec),
                     wanted as u32,
-                    &BTreeMap::new(),
+                    &SortedMap::new(),
                     &outgoing,
                 )
                 .min(allowed)
@@ -77,7 +76,7 @@ pub(super) fn set_aside_vacant(
             let is_emptied = |slot: &u32| is_change && rollout.has_emptied(*slot);
             // A new leader knows only from the record which slot has freed the room.
             let freed = plan.interrupted().filter(|former| fleet.is_available(former.node));
-            let freed: BTreeSet<u32> = freed.map(|former| former.slot).collect();
+            let freed: SortedSet<u32> = freed.map(|former| former.slot).collect();
             empty.sort_by_key(|slot| (!is_emptied(slot), !freed.contains(slot)));
             let without_room = empty.into_iter().skip(room.saturating_sub(ending));
             vacant.extend(without_room.filter(|slot| !is_emptied(slot)));

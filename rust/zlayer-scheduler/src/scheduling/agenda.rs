@@ -1,13 +1,13 @@
 //! A timer queue of names, ordered by due time. There may be tens of thousands, so no pass scans
 //! them all.
 
-use std::collections::{BTreeMap, BTreeSet};
+use zlayer_collections::{SortedMap, SortedSet};
 
 /// When services or jobs have to be reconciled again.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Agenda<Time> {
-    by_name: BTreeMap<String, Time>,
-    by_time: BTreeSet<(Time, String)>,
+    by_name: SortedMap<String, Time>,
+    by_time: SortedSet<(Time, String)>,
 }
 
 impl<Time: Copy + Ord> Agenda<Time> {

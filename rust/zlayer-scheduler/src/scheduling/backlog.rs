@@ -1,12 +1,14 @@
 //! Services that are due, in the order in which they became due.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
+
+use zlayer_collections::SortedSet;
 
 /// A FIFO queue of names without duplicates.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Backlog {
     order: VecDeque<String>,
-    names: BTreeSet<String>,
+    names: SortedSet<String>,
 }
 
 impl Backlog {

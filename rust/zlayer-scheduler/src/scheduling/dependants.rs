@@ -1,7 +1,6 @@
 //! Tracks which dependants to reconcile when a needed service or job changes.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::job::RunTotals;
 use zlayer_core::names::qualified::local_name;
 use zlayer_core::resources::ServiceId;
@@ -21,7 +20,7 @@ type Progress = (ServiceId, Intent, u64, RunTotals, usize, Option<UnixMs>);
 /// when it is reconciled.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Dependants {
-    by_need: BTreeMap<String, (Option<Progress>, BTreeSet<String>)>,
+    by_need: SortedMap<String, (Option<Progress>, SortedSet<String>)>,
     sweep_at: MonoMs,
 }
 
@@ -29,8 +28,8 @@ impl Dependants {
     /// Register `dependant` to be woken when `needed` changes from its current state.
     pub(super) fn add(&mut self, state: &State, needed: String, dependant: &ServiceRecord) {
         let awaits_tasks = dependant.awaits_tasks_of(local_name(&needed));
-        let new = |name: &String| (progress(state, name), BTreeSet::new());
-        let (last_progress, names) = self.by_need.entry(needed).or_insert_with_key(new);
+        let new = || (progress(state, &needed), SortedSet::new());
+        let (last_progress, names) = self.by_need.entry(needed.clone()).or_insert_with(new);
         names.insert(dependant.name.clone());
         if awaits_tasks {
             *last_progress = None; // Then every change matters.
@@ -38,7 +37,7 @@ impl Dependants {
     }
 
     /// Add to `due` the dependants of the services that are due.
-    pub(super) fn wake(&mut self, state: &State, due: &mut BTreeSet<String>, now: MonoMs) {
+    pub(super) fn wake(&mut self, state: &State, due: &mut SortedSet<String>, now: MonoMs) {
         let names: Vec<String> = if now >= self.sweep_at {
             self.sweep_at = now.plus(SWEEP_MS);
             self.by_need.retain(|_, (_, names)| {

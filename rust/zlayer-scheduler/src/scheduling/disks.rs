@@ -1,8 +1,8 @@
 //! The volumes that workers have reported on their disks.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::{NodeId, NodeRecord};
 use zlayer_core::service::{DiskRecords, DiskVolume, VOLUME_IDENTITY_LEVEL, Volumes};
 use zlayer_core::time::MonoMs;
@@ -11,15 +11,15 @@ use zlayer_core::time::MonoMs;
 /// entry is kept until the node is removed.
 #[derive(Debug, Clone, Default)]
 pub struct Disks {
-    by_node: BTreeMap<NodeId, Vec<DiskVolume>>,
+    by_node: SortedMap<NodeId, Vec<DiskVolume>>,
     /// The nodes that have a copy of any volume of a service.
-    by_service: BTreeMap<String, BTreeSet<NodeId>>,
+    by_service: SortedMap<String, SortedSet<NodeId>>,
     /// Nodes whose workers predate volume identities, and so report no volumes.
-    older: BTreeSet<NodeId>,
+    older: SortedSet<NodeId>,
     /// The log's disk records, as last read.
     records: Arc<DiskRecords>,
     /// Keys of the volumes whose copies have changed since their users were last reconciled.
-    pub(super) changed: BTreeSet<String>,
+    pub(super) changed: SortedSet<String>,
     /// Whether the log had all found data at the last comparison, and nothing has changed since.
     pub(super) is_recorded: bool,
     /// Earliest time of the next comparison with the log.

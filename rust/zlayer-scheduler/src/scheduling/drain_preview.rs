@@ -1,8 +1,7 @@
 //! Previews a drain: which replicas have no other place, and whether the drain stops them or waits.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use serde::{Deserialize, Serialize};
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::command::Refusal;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::ServiceId;
@@ -133,8 +132,8 @@ impl Planner {
             let reason = "not possible in a forced drain".into();
             return Err(Refusal::Invalid { field: "keep_serving".into(), why: reason });
         }
-        let requested: BTreeSet<NodeId> = query.nodes.iter().copied().collect();
-        let closed = &requested | &self.fleet().view.draining;
+        let requested: SortedSet<NodeId> = query.nodes.iter().copied().collect();
+        let closed: SortedSet<_> = requested.union(&self.fleet().view.draining).copied().collect();
         let mut trial = self.fleet().fleet.clone();
         for node in &requested {
             trial.set_availability(*node, Availability::Draining);
@@ -176,8 +175,8 @@ impl Planner {
 
     /// Find the slots that run only on closed nodes, and those that ran there last and wait for a
     /// place.
-    fn displaced<'a>(&self, state: &'a State, closed: &BTreeSet<NodeId>) -> Vec<Displaced<'a>> {
-        let mut assigned: BTreeMap<ServiceId, BTreeSet<u32>> = BTreeMap::new();
+    fn displaced<'a>(&self, state: &'a State, closed: &SortedSet<NodeId>) -> Vec<Displaced<'a>> {
+        let mut assigned: SortedMap<ServiceId, SortedSet<u32>> = SortedMap::new();
         for item in closed
             .iter()
             .filter_map(|node| state.assignments(*node))

@@ -1,9 +1,9 @@
 //! Decides a service's endpoints: the replicas that requests may be sent to. DNS, the HTTP API and
 //! Python only display this decision.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::events::released_texts;
 use zlayer_core::node::network_support::private_address;
 use zlayer_core::record::{Liveness, NodeId, NodeRecord};
@@ -21,11 +21,11 @@ const SILENCE_GRACE_MS: u64 = 5_000;
 /// The address of each node, and whether requests may be sent there.
 #[derive(Debug, Clone, Default)]
 pub struct Reachability {
-    nodes: BTreeMap<NodeId, NodeReach>,
+    nodes: SortedMap<NodeId, NodeReach>,
     /// Number of nodes whose address is not a loopback address.
     off_loopback: usize,
     /// Suspect nodes whose replicas stay endpoints, and until when.
-    graces: BTreeMap<NodeId, MonoMs>,
+    graces: SortedMap<NodeId, MonoMs>,
 }
 
 #[derive(Debug, Clone)]
@@ -158,7 +158,7 @@ impl Reachability {
     }
 
     /// Return the fences of a service's endpoints.
-    pub fn endpoints(&self, service: &ServiceRecord, view: &View) -> BTreeSet<u64> {
+    pub fn endpoints(&self, service: &ServiceRecord, view: &View) -> SortedSet<u64> {
         let is_healthy = |replica: &&ReplicaRecord| {
             let stage = view.replicas.get(&replica.fence).map(|observed| observed.stage);
             matches!(stage, Some(Stage::Healthy { .. }))
@@ -174,9 +174,9 @@ impl Reachability {
     /// Replicas on a node that lost its connection without notice are left out after its grace
     /// period, if any, unless fewer than half would remain: then the fault is more likely between
     /// the workers and the servers than in the workers.
-    fn choose(&self, healthy: impl Iterator<Item = (u64, NodeId)>) -> BTreeSet<u64> {
-        let mut sure = BTreeSet::new();
-        let mut doubtful = BTreeSet::new();
+    fn choose(&self, healthy: impl Iterator<Item = (u64, NodeId)>) -> SortedSet<u64> {
+        let mut sure = SortedSet::new();
+        let mut doubtful = SortedSet::new();
         for (fence, id) in healthy {
             match self.nodes.get(&id).map(|node| (node.liveness, node.is_restarting)) {
                 Some((Liveness::Suspect, false)) if !self.graces.contains_key(&id) => {

@@ -5,9 +5,9 @@ mod reports;
 mod serving;
 mod stalled;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::events::record::{EventKind, EventRecord};
 use zlayer_core::job::HISTORY_LEVEL;
 use zlayer_core::record::node_names::NodeNames;
@@ -47,7 +47,7 @@ pub struct FleetState {
     pub view: View,
     /// The latest reported status of each replica, by fence. A service's replica that was only
     /// reported as healthy has no entry.
-    pub statuses: BTreeMap<u64, ReplicaStatus>,
+    pub statuses: SortedMap<u64, ReplicaStatus>,
     /// The healthy replicas that have no entry in `statuses`.
     steady: Steady,
     /// Workers that hold a lease but make no progress.
@@ -63,40 +63,40 @@ pub struct FleetState {
     /// Whether every server supports volume identities.
     pub identifies: bool,
     /// The holds on volumes, by service and slot, as of the last decision about the service.
-    pub(super) holds: BTreeMap<String, BTreeMap<u32, ObservedHold>>,
+    pub(super) holds: SortedMap<String, SortedMap<u32, ObservedHold>>,
     /// The nodes that a new shared volume should go to, and until when, by its key.
-    pub(super) preferred: BTreeMap<String, (BTreeSet<NodeId>, MonoMs)>,
+    pub(super) preferred: SortedMap<String, (SortedSet<NodeId>, MonoMs)>,
     /// For each new shared volume that has no node which suits all its users: the names of those
     /// users, by the volume's key, as of the last decision about one of them.
-    pub(super) unplaced: BTreeMap<String, String>,
+    pub(super) unplaced: SortedMap<String, String>,
     /// The services and jobs as they were last committed, for naming the holders of resources.
-    pub(super) records: BTreeMap<ServiceId, Arc<ServiceRecord>>,
+    pub(super) records: SortedMap<ServiceId, Arc<ServiceRecord>>,
     /// Revision of the assignments that each worker last reported as carried out.
-    reported_revisions: BTreeMap<NodeId, u64>,
+    reported_revisions: SortedMap<NodeId, u64>,
     /// Nodes whose workers have yet to report to a new leader or after a loss, each with the start
     /// of the wait and the highest fence at that time.
-    awaited: BTreeMap<NodeId, (MonoMs, u64)>,
+    awaited: SortedMap<NodeId, (MonoMs, u64)>,
     /// Time over which the previous leader's workers spread their reconnects, in milliseconds.
     spread_ms: u64,
     /// Highest fence when this leader took over. The history of replicas up to that fence is
     /// unknown.
     inherited_fence: u64,
     /// [`NodeRecord::fence_at_start`] of the nodes that have one.
-    fences_at_start: BTreeMap<NodeId, u64>,
+    fences_at_start: SortedMap<NodeId, u64>,
     /// Suspect nodes: they hold a lease, but their workers may be unable to get assignments or to
     /// report.
-    suspect: BTreeSet<NodeId>,
+    suspect: SortedSet<NodeId>,
     /// Nodes that have not reported since they became Suspect, each with the time of its return.
-    stale: BTreeMap<NodeId, MonoMs>,
+    stale: SortedMap<NodeId, MonoMs>,
     /// Nodes of a restored cluster that have reported that they run only what is assigned.
-    confirmed: BTreeSet<NodeId>,
+    confirmed: SortedSet<NodeId>,
     /// A worker that was shutting down has reported that it runs again, so its capacity is
     /// available. No event records this.
     pub(super) has_new_capacity: bool,
     /// Revision of the newest event that was processed.
     last_event: u64,
     /// For each lost node, the `per_node` services that no longer count on it.
-    written_off: BTreeMap<NodeId, BTreeSet<ServiceId>>,
+    written_off: SortedMap<NodeId, SortedSet<ServiceId>>,
 }
 
 /// A hold on a volume, as the leader last observed it.
@@ -113,7 +113,7 @@ pub(super) struct Touched {
     /// Events were missed, so everything must be reloaded from the control state.
     pub(super) is_behind: bool,
     pub(super) all: bool,
-    pub(super) names: BTreeSet<String>,
+    pub(super) names: SortedSet<String>,
     /// A node has joined or has capacity again, so work that waits for capacity must be reconciled.
     pub(super) has_new_capacity: bool,
 }
@@ -154,7 +154,7 @@ impl FleetState {
         // Skip the scan on a new leader: it has nothing to forget, and requests are waiting for
         // this load.
         let is_new = self.reported_revisions.is_empty() && self.view.replicas.is_empty();
-        let mut fences = BTreeSet::new();
+        let mut fences = SortedSet::new();
         if !is_new {
             for (_, replica) in state.services_after("").flat_map(|service| service.replicas()) {
                 fences.insert(replica.fence);
@@ -546,12 +546,12 @@ fn is_below_history_level(node: &NodeRecord) -> bool {
 }
 
 /// Names of the services that have replicas on a node.
-fn services_on(state: &State, node: NodeId) -> BTreeSet<String> {
-    let Some(assigned) = state.assignments(node) else { return BTreeSet::new() };
+fn services_on(state: &State, node: NodeId) -> SortedSet<String> {
+    let Some(assigned) = state.assignments(node) else { return SortedSet::new() };
     names_of(state, assigned.items().map(|item| item.service).collect())
 }
 
-fn names_of(state: &State, ids: BTreeSet<ServiceId>) -> BTreeSet<String> {
+fn names_of(state: &State, ids: SortedSet<ServiceId>) -> SortedSet<String> {
     let services = ids.into_iter().filter_map(|id| state.service_by_id(id));
     services.map(|service| service.name.clone()).collect()
 }

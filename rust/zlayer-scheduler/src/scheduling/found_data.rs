@@ -1,8 +1,7 @@
 //! Records found data in the log: volume copies that workers report, but that no volume record
 //! names. A worker's report takes precedence; until it arrives, the log's record is used.
 
-use std::collections::BTreeSet;
-
+use zlayer_collections::SortedSet;
 use zlayer_core::command::Command;
 use zlayer_core::record::NodeId;
 use zlayer_core::service::{DISK_RECORDS_LEVEL, DiskNote, DiskVolume};
@@ -31,7 +30,7 @@ impl FleetState {
         self.disks.next_round = now.plus(ROUND_MS);
         self.follow_disk_records(state);
         let records = state.disk_records();
-        let mut nodes: BTreeSet<NodeId> = self.disks.all().map(|(node, _)| node).collect();
+        let mut nodes: SortedSet<NodeId> = self.disks.all().map(|(node, _)| node).collect();
         nodes.extend(records.found.keys().chain(&records.unreported));
         let mut disks = Vec::new();
         let mut item_count = 0;

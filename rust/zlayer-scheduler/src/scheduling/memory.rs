@@ -1,7 +1,6 @@
 //! The leader's in-memory state of a service between two decisions.
 
-use std::collections::BTreeMap;
-
+use zlayer_collections::SortedMap;
 use zlayer_core::job::LeftFiles;
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{Rollout, Wait};
@@ -43,9 +42,9 @@ pub struct ServiceMemory {
     pub remarks: Vec<(u64, NodeId, String)>,
     /// Workers' reports of the files that the job's lanes have left, by fence, until they are
     /// recorded.
-    pub(super) left: BTreeMap<u64, LeftFiles>,
+    pub(super) left: SortedMap<u64, LeftFiles>,
     /// The nodes that get no more tasks, by run.
-    pub avoided: BTreeMap<u64, Vec<NodeId>>,
+    pub avoided: SortedMap<u64, Vec<NodeId>>,
     /// The job's schedule starts no runs, because its version is outdated.
     pub is_suspended: bool,
     /// The job has lanes, or had at the last decision.
@@ -76,7 +75,7 @@ pub(super) struct Unsettled {
 impl ServiceMemory {
     /// Return the nodes that a run's lanes should avoid; with `run` 0, those that a service's
     /// replicas should avoid.
-    pub fn avoid(&self, run: u64, now: MonoMs) -> BTreeMap<NodeId, Avoid> {
+    pub fn avoid(&self, run: u64, now: MonoMs) -> SortedMap<NodeId, Avoid> {
         let of_run = self.avoided.get(&run).into_iter().flatten();
         let mut avoid = self.failures.avoided(now);
         avoid.extend(of_run.map(|node| (*node, Avoid::FOR_THE_RUN)));

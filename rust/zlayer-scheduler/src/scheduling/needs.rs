@@ -1,8 +1,8 @@
 //! Evaluates the needs of a service or job, and decides which addresses it gets.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use zlayer_collections::SortedSet;
 use zlayer_core::command::Refusal;
 use zlayer_core::job::{JobRecord, JobVerb, NeededEnd, RunRecord, RunState};
 use zlayer_core::names::qualified::{DEFAULT, project_of, sibling};
@@ -341,7 +341,7 @@ pub(super) fn watched(state: &State, service: &ServiceRecord) -> impl Iterator<I
 }
 
 /// Return the needs of the versions that may get replicas.
-fn names_in_use(service: &ServiceRecord) -> BTreeSet<String> {
+fn names_in_use(service: &ServiceRecord) -> SortedSet<String> {
     let of_runs = service.job.iter().flat_map(JobRecord::unfinished).map(|(_, run)| run.version);
     let service_versions = [service.rollout.target(), service.declared()];
     let versions = service_versions.into_iter().filter(|_| service.job.is_none()).chain(of_runs);

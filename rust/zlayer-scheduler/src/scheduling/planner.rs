@@ -6,9 +6,9 @@ mod jobs;
 mod queue;
 mod releases;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::command::Command;
 use zlayer_core::names::qualified::local_name;
 use zlayer_core::record::NodeId;
@@ -41,9 +41,9 @@ const REMOVED_MAX: usize = 10_000;
 #[allow(clippy::struct_excessive_bools)] // They are independent of each other.
 pub struct Planner {
     fleet: FleetState,
-    services: BTreeMap<String, ServiceMemory>,
+    services: SortedMap<String, ServiceMemory>,
     /// Services that may be able to use newly freed capacity.
-    growing: BTreeSet<String>,
+    growing: SortedSet<String>,
     /// Services with a scheduled time for their next reconciliation.
     timed: Agenda<MonoMs>,
     /// Large services with new or outstanding reports, until their pause is over. Also jobs that
@@ -59,13 +59,13 @@ pub struct Planner {
     has_reconciled_once: bool,
     dependants: Dependants,
     /// Services to reconcile.
-    due: BTreeSet<String>,
+    due: SortedSet<String>,
     /// Due services that earlier passes had no time for.
     backlog: Backlog,
     /// The newest [`ServiceMemory::stamp`].
     stamp: u64,
     /// Services whose visible state may have changed since [`Planner::take_changed`].
-    changed: BTreeSet<String>,
+    changed: SortedSet<String>,
     /// Everything must be reloaded from the control state: at the start, and whenever the fleet may
     /// differ from the records. The reload waits for decisions in flight, because they hold places
     /// that no record has. Nothing is decided until then.
@@ -84,8 +84,8 @@ impl Default for Planner {
     fn default() -> Self {
         Self {
             fleet: FleetState::default(),
-            services: BTreeMap::new(),
-            growing: BTreeSet::new(),
+            services: SortedMap::new(),
+            growing: SortedSet::new(),
             timed: Agenda::default(),
             paused: Agenda::default(),
             resting: Agenda::default(),
@@ -94,10 +94,10 @@ impl Default for Planner {
             projects_revision: 0,
             has_reconciled_once: false,
             dependants: Dependants::default(),
-            due: BTreeSet::new(),
+            due: SortedSet::new(),
             backlog: Backlog::default(),
             stamp: 0,
-            changed: BTreeSet::new(),
+            changed: SortedSet::new(),
             must_load: true,
             reserve_at: None,
             time: (MonoMs(0), UnixMs(0)),
@@ -157,9 +157,9 @@ impl Planner {
         state: &State,
         now: MonoMs,
         is_watched: impl Fn(&str) -> bool,
-    ) -> (BTreeSet<String>, bool) {
+    ) -> (SortedSet<String>, bool) {
         if self.must_load {
-            return (BTreeSet::new(), false);
+            return (SortedSet::new(), false);
         }
         let fleet = &self.fleet;
         let is_known = |name: &String| {

@@ -5,8 +5,7 @@
 //! needs it, and marks that run too. So a whole pipeline restarts step by step, without the caller
 //! and across elections.
 
-use std::collections::BTreeSet;
-
+use zlayer_collections::SortedSet;
 use zlayer_core::job::{RunRecord, RunState};
 use zlayer_core::names::qualified::project_of;
 use zlayer_core::resources::ServiceId;
@@ -62,7 +61,7 @@ fn may_start(state: &State, service: &ServiceRecord, run: &RunRecord) -> bool {
 /// Whether the run's owner has created a later run that needs the same run. Only the later run is
 /// revived.
 fn is_superseded(state: &State, service: &ServiceRecord, number: u64, run: &RunRecord) -> bool {
-    let awaited_ids: BTreeSet<RunId> =
+    let awaited_ids: SortedSet<RunId> =
         awaited(state, run).map(|(_, need, _)| (need.id, need.number)).collect();
     let later = service.job.iter().flat_map(|job| job.runs.range(number + 1..));
     let later = later.filter(|(_, other)| service.owner_of(other) == service.owner_of(run));
@@ -86,7 +85,7 @@ pub fn cancelled_for<'a>(
     let others = state.services_in(project_of(&job.name), "").map(AsRef::as_ref);
     let of_job = |other| candidates(state, other).map(move |(number, run)| (other, number, run));
     let mut cancelled: Vec<_> = others.flat_map(of_job).collect();
-    let mut reopened = BTreeSet::from([(job.id, number)]);
+    let mut reopened = SortedSet::from([(job.id, number)]);
     let mut revived = Vec::new();
     loop {
         let is_reopened = |bound: Bound| reopened.contains(&(bound.id, bound.number));

@@ -1,9 +1,8 @@
 //! Decisions about shared volumes: which declarations to reject, where a new volume goes, and which
 //! services wait for one.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use serde::{Deserialize, Serialize};
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::advice::Explanation;
 use zlayer_core::command::Refusal;
 use zlayer_core::job::JobVerb;
@@ -48,7 +47,7 @@ pub(super) struct Choice {
     /// Names of those volumes.
     names: Vec<String>,
     /// Keys of all new volumes that have to be on the same node.
-    keys: BTreeSet<String>,
+    keys: SortedSet<String>,
     /// Candidate nodes, the best first.
     nodes: Vec<NodeId>,
     /// Names of all users, if only the other users prevent the placement.
@@ -150,7 +149,7 @@ impl FleetState {
         Ok(())
     }
 
-    fn prefer(&mut self, key: String, nodes: BTreeSet<NodeId>, now: MonoMs) {
+    fn prefer(&mut self, key: String, nodes: SortedSet<NodeId>, now: MonoMs) {
         if self.preferred.len() >= REMEMBERED_MAX {
             self.preferred.clear();
         }
@@ -266,7 +265,7 @@ impl FleetState {
         service: &ServiceRecord,
         spec: &Spec,
     ) -> Option<Explanation> {
-        let mut nodes = BTreeMap::new();
+        let mut nodes = SortedMap::new();
         for name in spec.shared_volumes() {
             let key = shared_key(&service.name, name);
             if let Some(record) = self.view.volumes.of_slot(&key, 0) {

@@ -4,10 +4,11 @@
 //! its age, so the leader can place its submission on its own monotonic clock, and compare that
 //! with the submissions of the changes that it has accepted.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
+use zlayer_collections::SortedMap;
 
 use zlayer_core::command::Refusal;
 use zlayer_core::events::record::{EventClass, EventKind};
@@ -69,7 +70,7 @@ enum Subject {
 #[derive(Debug, Default)]
 pub struct Effects {
     /// Each subject that it sets, and whether that differs from the state before.
-    subjects: BTreeMap<Subject, bool>,
+    subjects: SortedMap<Subject, bool>,
     /// Name of the action, for a refusal's message.
     action: &'static str,
 }

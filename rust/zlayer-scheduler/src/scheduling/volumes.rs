@@ -1,8 +1,7 @@
 //! The leader's decisions about named volumes: which identities to record, and which slots must not
 //! start.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::Stage;
 use zlayer_core::service::{
@@ -91,9 +90,9 @@ impl FleetState {
     }
 
     /// Return the slots of a service or of a shared volume whose holds have been renewed recently.
-    pub(super) fn held_slots(&mut self, key: &str, now: MonoMs) -> BTreeSet<u32> {
+    pub(super) fn held_slots(&mut self, key: &str, now: MonoMs) -> SortedSet<u32> {
         let before = self.holds.remove(key).unwrap_or_default();
-        let holds: BTreeMap<u32, ObservedHold> = (self.view.volumes.slots_of(key))
+        let holds: SortedMap<u32, ObservedHold> = (self.view.volumes.slots_of(key))
             .filter_map(|(slot, record)| {
                 let hold = record.hold?;
                 let known = before.get(&slot).filter(|observed| observed.hold == hold);
@@ -123,17 +122,17 @@ impl FleetState {
     }
 
     /// Return the slots that would create a new volume although its data may already exist.
-    fn withheld(&self, service: &ServiceRecord, now: MonoMs) -> BTreeSet<u32> {
+    fn withheld(&self, service: &ServiceRecord, now: MonoMs) -> SortedSet<u32> {
         let spec = service.spec(service.rollout.target()).ok();
         let Some(spec) = spec.filter(|spec| spec.has_named_volumes() && self.identifies) else {
-            return BTreeSet::new();
+            return SortedSet::new();
         };
         if self.view.planted.is(PlanBug::FoundVolumeIgnored) {
-            return BTreeSet::new();
+            return SortedSet::new();
         }
         let copies = self.found_copies(&service.name);
         let is_per_node = spec.kind == Kind::PerNode;
-        let unknown: BTreeSet<u32> = if is_per_node {
+        let unknown: SortedSet<u32> = if is_per_node {
             // Only its own node can have the data of such a slot.
             self.unreported().filter_map(|node| u32::try_from(node).ok()).collect()
         } else {
@@ -162,7 +161,7 @@ impl FleetState {
         starts: &[NewReplica],
         new_id: u64,
     ) -> Vec<VolumeNote> {
-        let mut notes = BTreeMap::new();
+        let mut notes = SortedMap::new();
         if !self.identifies || service.job.is_some() {
             return Vec::new();
         }
@@ -240,7 +239,7 @@ impl FleetState {
             return Err("a slot of a per_node service belongs to its node".to_owned());
         }
         let source = self.view.volumes.of_slot(&service.name, slot).map(|record| record.node);
-        let avoid = BTreeMap::new();
+        let avoid = SortedMap::new();
         let mut misses = self.fleet.misses(service.id, &spec.demand(), None, &avoid);
         misses.retain(|miss| {
             to.map_or(Some(miss.node) != source && !self.disks.is_older(miss.node), |to| {

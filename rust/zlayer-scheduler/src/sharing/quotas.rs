@@ -1,7 +1,6 @@
 //! Tracks the resources that each project and owner holds against its quota.
 
-use std::collections::BTreeMap;
-
+use zlayer_collections::SortedMap;
 use zlayer_core::advice::Advice;
 use zlayer_core::job::{JobVerb, NewLane};
 use zlayer_core::project::{DEFAULT, ProjectRecord, project_of};
@@ -12,16 +11,16 @@ use zlayer_core::usage::{Account, Holder, holdings};
 use super::allowances::Allowances;
 
 /// The resources of one service or job, by owner.
-type Held = BTreeMap<Account, Amounts>;
+type Held = SortedMap<Account, Amounts>;
 
 /// The resources that each project and owner holds against its quota.
 #[derive(Debug, Clone, Default)]
 pub struct Quotas {
     pub(crate) left: Allowances,
     /// What each service and job outside `default` holds, by qualified name.
-    held: BTreeMap<String, Held>,
+    held: SortedMap<String, Held>,
     /// What services outside `default` have reserved for their updates.
-    reserved: BTreeMap<ServiceId, Held>,
+    reserved: SortedMap<ServiceId, Held>,
 }
 
 impl Quotas {

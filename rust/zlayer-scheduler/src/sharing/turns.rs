@@ -5,8 +5,7 @@
 //! fraction over all resources. Each lane that an owner gets is charged some time in advance. So
 //! owners with similar usage divide the fleet, rather than take all of it in turns.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::resources::{Amounts, Demand, ServiceId};
 use zlayer_core::time::UnixMs;
 use zlayer_core::usage::{Account, MEMORY_UNIT, ResourceTime};
@@ -49,7 +48,7 @@ impl Score {
 struct Project {
     score: Score,
     weight: u32,
-    waiting: BTreeSet<Rank>,
+    waiting: SortedSet<Rank>,
     rank: Option<Rank>,
 }
 
@@ -65,11 +64,11 @@ struct Owner {
 pub(crate) struct Turns<'a> {
     capacity: Amounts,
     advance_ms: f64,
-    project_ids: BTreeMap<&'a str, usize>,
-    owner_ids: BTreeMap<&'a Account, usize>,
+    project_ids: SortedMap<&'a str, usize>,
+    owner_ids: SortedMap<&'a Account, usize>,
     projects: Vec<Project>,
     owners: Vec<Owner>,
-    waiting: BTreeSet<Rank>,
+    waiting: SortedSet<Rank>,
 }
 
 impl<'a> Turns<'a> {

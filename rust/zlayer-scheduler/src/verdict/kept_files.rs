@@ -1,7 +1,6 @@
 //! Names the job whose kept files take the most of a full disk.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::access::scope::Scope;
 use zlayer_core::advice::{Advice, AdviceVerb, Explanation};
 use zlayer_core::record::NodeId;
@@ -13,11 +12,11 @@ use super::cluster::ClusterHealth;
 impl ClusterHealth {
     /// Extend the finding of each `full` node with the job that keeps the most files there, and how
     /// to delete them.
-    pub fn name_kept_files(&mut self, state: &State, scope: &Scope, full: &BTreeSet<NodeId>) {
+    pub fn name_kept_files(&mut self, state: &State, scope: &Scope, full: &SortedSet<NodeId>) {
         if full.is_empty() {
             return;
         }
-        let mut largest: BTreeMap<NodeId, (u64, &str)> = BTreeMap::new();
+        let mut largest: SortedMap<NodeId, (u64, &str)> = SortedMap::new();
         for job in state.services_after("") {
             for (node, bytes) in kept_bytes(job) {
                 if full.contains(&node) {
@@ -35,8 +34,8 @@ impl ClusterHealth {
 }
 
 /// Return the size of the files that a job's tasks have left on each node.
-fn kept_bytes(job: &ServiceRecord) -> BTreeMap<NodeId, u64> {
-    let mut kept: BTreeMap<NodeId, u64> = BTreeMap::new();
+fn kept_bytes(job: &ServiceRecord) -> SortedMap<NodeId, u64> {
+    let mut kept: SortedMap<NodeId, u64> = SortedMap::new();
     for run in job.job.iter().flat_map(|job| job.runs.values()) {
         for (fence, files) in run.left() {
             if let Some(node) = run.node_of_lane(fence) {

@@ -1,8 +1,7 @@
 //! A cache of each service's replica counts, so that the cost of a listing depends on the number
 //! of services, not of replicas.
 
-use std::collections::BTreeMap;
-
+use zlayer_collections::SortedMap;
 use zlayer_core::rollout::Stage;
 use zlayer_core::service::{ReplicaRecord, ServiceRecord};
 use zlayer_core::time::MonoMs;
@@ -72,7 +71,7 @@ fn stage(fleet: &FleetState, replica: &ReplicaRecord) -> Stage {
 /// The tallies of one planner, each with the revision of its service and the stamp of the planner's
 /// memory.
 #[derive(Debug, Default)]
-pub struct Tallies(BTreeMap<String, ((u64, u64), Tally)>);
+pub struct Tallies(SortedMap<String, ((u64, u64), Tally)>);
 
 impl Tallies {
     /// Return the [`Tally`] of a service, and whether it had to be recomputed.

@@ -1,7 +1,8 @@
 //! The breaches that searches have found.
 
-use std::collections::BTreeMap;
 use std::fmt;
+
+use zlayer_collections::SortedMap;
 
 use super::breach::Breach;
 use super::replay::replay;
@@ -13,7 +14,7 @@ use super::step::History;
 pub struct Findings {
     /// For each kind of breach, the shortest history of each shape that has it. The shortest of all
     /// comes first.
-    breaches: BTreeMap<Breach, Vec<(Shape, History)>>,
+    breaches: SortedMap<Breach, Vec<(Shape, History)>>,
 }
 
 impl Findings {

@@ -4,8 +4,7 @@
 //! its next change, so the clock can skip ahead. Programs start and exit only while the worker is
 //! running, so a report is accurate when it is sent.
 
-use std::collections::BTreeMap;
-
+use zlayer_collections::SortedMap;
 use zlayer_core::record::{Liveness, NodeId};
 use zlayer_core::service::DiskVolume;
 use zlayer_core::state::State;
@@ -80,9 +79,9 @@ pub(crate) struct Machine {
     pub(super) processes: Vec<Process>,
     /// The rivals' replicas and tasks that are assigned to this machine, by fence. They start and
     /// stop instantly, and never fail.
-    pub(super) rivals: BTreeMap<u64, Rival>,
+    pub(super) rivals: SortedMap<u64, Rival>,
     /// Ids of the volumes, by slot.
-    pub(super) disk: BTreeMap<u32, u64>,
+    pub(super) disk: SortedMap<u32, u64>,
     /// A replica has had a fault here, so the planner prefers other machines for a while.
     pub(super) has_failed: bool,
     last_report: NodeReport,
@@ -98,8 +97,8 @@ impl Machine {
             worker: Worker::Up,
             worker_due: 0,
             processes: Vec::new(),
-            rivals: BTreeMap::new(),
-            disk: BTreeMap::new(),
+            rivals: SortedMap::new(),
+            disk: SortedMap::new(),
             has_failed: false,
             last_report: NodeReport::default(),
             has_reported: false,

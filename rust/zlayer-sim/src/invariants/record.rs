@@ -3,8 +3,7 @@
 //! Pauses, slow commits and rejected proposals extend that second by their length. For a flapping
 //! node, the second starts when damping allows the next change.
 
-use std::collections::BTreeSet;
-
+use zlayer_collections::SortedSet;
 use zlayer_core::record::{Liveness, NodeId};
 
 use super::change_rate::ChangeRate;
@@ -19,7 +18,7 @@ const LAG_MS: i64 = 1_000;
 pub(super) struct Record {
     nodes: PerNode<Node>,
     /// Nodes to compare, with the time from which the lag counts.
-    open: BTreeSet<(i64, NodeId)>,
+    open: SortedSet<(i64, NodeId)>,
 }
 
 #[derive(Default)]

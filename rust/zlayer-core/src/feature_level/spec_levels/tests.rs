@@ -4,12 +4,12 @@
 
 #![allow(clippy::unwrap_used)] // A failed unwrap is a failed test.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use zlayer_collections::SortedSet;
 
 use super::FIRST;
 use crate::command::Command;
@@ -38,7 +38,7 @@ const FREE_MAPS: [&str; 10] = [
 
 /// Keys and values by path, such as `/restart/on` and `/restart/on/never`; `*` stands for an item
 /// of a list.
-type Names = BTreeSet<String>;
+type Names = SortedSet<String>;
 
 fn golden(level: FeatureLevel) -> Vec<String> {
     let file = format!("src/feature_level/golden/specs-level-{level}.jsonl");

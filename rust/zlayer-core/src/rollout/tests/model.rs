@@ -1,6 +1,6 @@
 //! Seeded random histories with failing replicas, lost nodes, pauses and leader changes.
 
-use std::collections::BTreeSet;
+use zlayer_collections::SortedSet;
 
 use super::super::{
     Cause, Eviction, OnFailure, Order, Phase, ReplicaView, Rollout, SlotView, Stage, UpdatePolicy,
@@ -61,8 +61,8 @@ struct World {
     /// Percent of the new version's replicas that fail.
     fault_percent: u64,
     /// Slots that had a replica on a node that was away.
-    disturbed: BTreeSet<u32>,
-    settled: BTreeSet<u64>,
+    disturbed: SortedSet<u32>,
+    settled: SortedSet<u64>,
     rollbacks: u32,
 }
 
@@ -92,8 +92,8 @@ impl World {
             ready,
             next_fence: 1,
             fault_percent,
-            disturbed: BTreeSet::new(),
-            settled: BTreeSet::new(),
+            disturbed: SortedSet::new(),
+            settled: SortedSet::new(),
             rollbacks: 0,
         };
         if from.is_some() {

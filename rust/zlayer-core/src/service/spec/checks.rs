@@ -1,6 +1,6 @@
 //! Validation of a declaration, as far as that does not depend on the fleet.
 
-use std::collections::BTreeMap;
+use zlayer_collections::SortedMap;
 
 use super::{Kind, Run, Spec, sigterm};
 use crate::access::grant::GRANTS_MAX;
@@ -103,7 +103,7 @@ impl Spec {
         if self.needs.len() > needs_max || !self.needs.iter().all(|name| is_name(name)) {
             return invalid("needs", format!("at most {needs_max} names: {NAME_RULE}"));
         }
-        let mut seen = BTreeMap::new();
+        let mut seen = SortedMap::new();
         for name in &self.needs {
             if let Some(other) = seen.insert(variable_name(name), name) {
                 let reason =

@@ -1,8 +1,9 @@
 //! Rules of a CA rotation: how it starts, which members must catch up before it advances, and how
 //! it ends.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
+
+use zlayer_collections::SortedSet;
 
 use crate::advice::{Advice, AdviceVerb};
 use crate::command::{Outcome, Refusal};
@@ -142,10 +143,10 @@ impl State {
             next: new.next.to_owned(),
             sealed_key: new.sealed_key.to_owned(),
             spread_ms: new.spread_ms,
-            servers: BTreeSet::new(),
+            servers: SortedSet::new(),
             taken_ms: None,
-            renewed: BTreeSet::new(),
-            confirmed: BTreeSet::new(),
+            renewed: SortedSet::new(),
+            confirmed: SortedSet::new(),
         };
         check_rotation(&rotation)?;
         self.record_rotation("started: all members are told to trust the next CA", Some(rotation));

@@ -1,7 +1,8 @@
 //! Commands that replicate desired state between nodes in mode `static`.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use zlayer_collections::SortedMap;
 
 use super::stops::Stops;
 use crate::assignment::Assignment;
@@ -254,14 +255,14 @@ impl State {
     }
 
     /// Return the lineages of all desired state.
-    pub fn lineages(&self) -> &BTreeMap<ItemKey, Lineage> {
+    pub fn lineages(&self) -> &SortedMap<ItemKey, Lineage> {
         &self.lineages
     }
 
     /// Return the desired state that is missing from a node with these lineages.
     pub fn desired_beyond<'a>(
         &'a self,
-        existing: &'a BTreeMap<ItemKey, Lineage>,
+        existing: &'a SortedMap<ItemKey, Lineage>,
     ) -> impl Iterator<Item = DesiredState> + 'a {
         let is_new = |(key, lineage): &(&ItemKey, &Lineage)| {
             existing.get(*key).is_none_or(|existing| !existing.covers(lineage))
@@ -415,8 +416,8 @@ pub fn further_keys_of(command: &Command) -> Vec<ItemKey> {
 }
 
 /// Return the node and the assignment of each replica of a service, by fence.
-fn assigned(service: Option<&ServiceRecord>) -> BTreeMap<u64, (NodeId, Assignment)> {
-    let Some(service) = service else { return BTreeMap::new() };
+fn assigned(service: Option<&ServiceRecord>) -> SortedMap<u64, (NodeId, Assignment)> {
+    let Some(service) = service else { return SortedMap::new() };
     let replicas = service.replicas();
     let item = |(slot, replica)| Assignment::for_replica(service, slot, replica);
     replicas.map(|each| (each.1.fence, (each.1.grant.node, item(each)))).collect()

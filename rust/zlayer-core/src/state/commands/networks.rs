@@ -1,7 +1,8 @@
 //! Rules of private networks: conflicts over names and published ports, and address allocation.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
+
+use zlayer_collections::SortedSet;
 
 use crate::command::Refusal;
 use crate::names::qualified::local_name;
@@ -20,7 +21,7 @@ const ADDRESSES_MAX: usize = 40_000;
 impl ServiceRecord {
     /// Return the declarations that have replicas, or may get some without an operator.
     pub fn live_specs(&self) -> impl Iterator<Item = &Spec> {
-        let running: BTreeSet<u64> = self.replicas().map(|(_, replica)| replica.version).collect();
+        let running: SortedSet<u64> = self.replicas().map(|(_, replica)| replica.version).collect();
         self.pending_specs().chain(running.into_iter().filter_map(|number| self.spec(number).ok()))
     }
 
@@ -115,7 +116,7 @@ impl State {
         }
         let versions = service.versions.iter();
         let private = versions.filter(|(_, version)| version.spec.network.is_some());
-        let private: BTreeSet<u64> = private.map(|(number, _)| *number).collect();
+        let private: SortedSet<u64> = private.map(|(number, _)| *number).collect();
         // An ingress alone allocates nothing, so that a state at an earlier feature level stays
         // unchanged.
         if private.is_empty() && self.address_book.is_empty() {
@@ -126,14 +127,14 @@ impl State {
         };
         let needs_service_address =
             service.host_number.is_none() && service.job.is_none() && !private.is_empty();
-        let mut nodes: BTreeSet<NodeId> = self.nodes_without_address(service).collect();
+        let mut nodes: SortedSet<NodeId> = self.nodes_without_address(service).collect();
         if !needs_service_address
             && nodes.is_empty()
             && !service.replicas().any(|(_, replica)| needs_address(replica))
         {
             return;
         }
-        let mut used: BTreeSet<HostNumber> = service.host_numbers().collect();
+        let mut used: SortedSet<HostNumber> = service.host_numbers().collect();
         for user in self.network_users() {
             used.extend(user.host_numbers());
             nodes.extend(self.nodes_without_address(user));

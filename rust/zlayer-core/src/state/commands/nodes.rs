@@ -1,7 +1,8 @@
 //! Rules of nodes: liveness changes, draining, removal, and their events.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use zlayer_collections::SortedMap;
 
 use crate::access::scope::Scope;
 use crate::command::{DeclaredNode, Outcome, Refusal, Transition};
@@ -273,7 +274,7 @@ impl State {
 
     /// Add and remove nodes to match a configuration's list.
     pub(in crate::state) fn declare_nodes(&mut self, nodes: &[DeclaredNode]) -> Applied {
-        let mut declared = BTreeMap::new();
+        let mut declared = SortedMap::new();
         for DeclaredNode { id, labels } in nodes {
             rules::check_server_id(*id)?;
             rules::check_labels(labels)?;

@@ -1,6 +1,6 @@
 //! Rules of routes: a host belongs to one project, and each of its paths to one service.
 
-use std::collections::BTreeMap;
+use zlayer_collections::SortedMap;
 
 use crate::command::Refusal;
 use crate::names::qualified::{local_name, project_of};
@@ -102,7 +102,7 @@ impl State {
 
     /// Warn about each path whose requests will go to another route that omits some of its
     /// middlewares. `changes` maps the qualified name of each changed service to its new route.
-    pub fn exposed_paths(&self, changes: &BTreeMap<&str, Option<&Route>>) -> Vec<String> {
+    pub fn exposed_paths(&self, changes: &SortedMap<&str, Option<&Route>>) -> Vec<String> {
         let mut warnings = Vec::new();
         for (&name, &new) in changes {
             let old = self.service(name).and_then(|existing| existing.declared_route());

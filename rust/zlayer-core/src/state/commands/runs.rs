@@ -1,7 +1,8 @@
 //! Events of a job's runs and of its schedule.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+use zlayer_collections::{SortedMap, SortedSet};
 
 use crate::events::record::EventKind;
 use crate::job::{FailureGroup, JobRecord, OWNERS_LEVEL, RunRecord, RunState};
@@ -57,7 +58,7 @@ impl State {
                 .is_some_and(|record| record.deleted)
         };
         let new = run.left().filter(|(fence, lane)| lane.deleted && !was_deleted(*fence));
-        let nodes: BTreeSet<_> = new.filter_map(|(fence, _)| run.node_of_lane(fence)).collect();
+        let nodes: SortedSet<_> = new.filter_map(|(fence, _)| run.node_of_lane(fence)).collect();
         for id in nodes {
             let named = self.node(id).map(|node| node.name.clone()).filter(|name| !name.is_empty());
             let node = named.unwrap_or_else(|| id.to_string());
@@ -71,7 +72,7 @@ impl State {
 
     /// Record an event for each run that has lanes in these slots, which are stopped for another run.
     pub(super) fn record_preemptions(&mut self, job: &ServiceRecord, slots: &[u32]) {
-        let mut runs: BTreeMap<u64, u32> = BTreeMap::new();
+        let mut runs: SortedMap<u64, u32> = SortedMap::new();
         let lanes = slots.iter().filter_map(|slot| job.slots.get(slot)?.replicas.last());
         for lane in lanes.filter_map(|replica| replica.lane.as_ref()) {
             *runs.entry(lane.run).or_default() += 1;

@@ -3,8 +3,9 @@
 //! Each version of a service that can have replicas is pinned to one value of each secret that it names. A new value makes
 //! a new version, and the old value is kept for as long as a version is pinned to it: a failed rollout returns to it.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+use zlayer_collections::{SortedMap, SortedSet};
 
 use crate::advice::{Advice, AdviceVerb};
 use crate::command::{Outcome, Refusal};
@@ -48,7 +49,7 @@ const AT_ONCE_MAX: usize = 64;
 const AT_ONCE_BYTES_MAX: usize = 256 << 10;
 
 /// Values by the qualified names of their secrets.
-type Values = BTreeMap<String, SealedSecret>;
+type Values = SortedMap<String, SealedSecret>;
 
 /// Maximum number of services that a refusal lists.
 const NAMED_MAX: usize = 5;
@@ -78,7 +79,9 @@ pub(in crate::state) fn check_secret(secret: &SecretRecord) -> Result<(), Refusa
     Ok(())
 }
 
-pub(in crate::state) fn by_name(secrets: Vec<SecretRecord>) -> BTreeMap<String, Arc<SecretRecord>> {
+pub(in crate::state) fn by_name(
+    secrets: Vec<SecretRecord>,
+) -> SortedMap<String, Arc<SecretRecord>> {
     secrets.into_iter().map(|secret| (secret.name.clone(), Arc::new(secret))).collect()
 }
 
@@ -98,8 +101,8 @@ impl State {
     }
 
     /// Return the names of the services that use each secret.
-    pub fn secret_users(&self) -> BTreeMap<&str, BTreeSet<&str>> {
-        let mut users: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    pub fn secret_users(&self) -> SortedMap<&str, SortedSet<&str>> {
+        let mut users: SortedMap<&str, SortedSet<&str>> = SortedMap::new();
         for service in self.services.values() {
             for name in service.versions.values().flat_map(|version| version.secrets.keys()) {
                 users.entry(name).or_default().insert(&service.name);
@@ -185,7 +188,7 @@ impl State {
                     let is_missing = |other: &&str| {
                         *other != name && self.secret(&sibling(&service.name, other)).is_none()
                     };
-                    let others: BTreeSet<_> =
+                    let others: SortedSet<_> =
                         uses.map(|item| item.secret).filter(is_missing).collect();
                     let also = if is_mixed || others.is_empty() {
                         String::new()
@@ -212,12 +215,12 @@ impl State {
 
     /// Pin the versions that can have replicas to values of their secrets, and unpin the others. Return the names of the
     /// secrets that lost a pin.
-    pub(super) fn pin_secrets(&self, service: &mut ServiceRecord) -> BTreeSet<String> {
-        let mut released = BTreeSet::new();
+    pub(super) fn pin_secrets(&self, service: &mut ServiceRecord) -> SortedSet<String> {
+        let mut released = SortedSet::new();
         if service.versions.values().all(|version| version.spec.secret_uses().next().is_none()) {
             return released;
         }
-        let mut live: BTreeSet<u64> =
+        let mut live: SortedSet<u64> =
             service.replicas().map(|(_, replica)| replica.version).collect();
         live.extend(service.job.iter().flat_map(JobRecord::unfinished).map(|(_, run)| run.version));
         if service.intent != Intent::Remove {
@@ -242,7 +245,7 @@ impl State {
     }
 
     /// Drop the earlier values of these secrets that no version is pinned to.
-    pub(super) fn drop_unused_values(&mut self, names: &BTreeSet<String>) {
+    pub(super) fn drop_unused_values(&mut self, names: &SortedSet<String>) {
         for name in names {
             let Some(existing) = self.secret(name).filter(|existing| !existing.earlier.is_empty())
             else {
@@ -264,7 +267,7 @@ impl State {
             return Vec::new();
         }
         let versions = self.services.values().flat_map(|service| service.versions.values());
-        let pinned: BTreeSet<_> =
+        let pinned: SortedSet<_> =
             versions.filter_map(|version| version.secrets.get(name)).collect();
         values.filter(|value| pinned.contains(&value.id)).cloned().collect()
     }
@@ -452,7 +455,7 @@ impl State {
             .cloned()
             .partition(is_admitted);
         let mut restarted = Vec::new();
-        let mut released = BTreeSet::new();
+        let mut released = SortedSet::new();
         for before in behind {
             let mut service = ServiceRecord::clone(&before);
             // Scheduled runs keep the owner of their version, and so does a service that runs under

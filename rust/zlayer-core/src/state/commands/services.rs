@@ -1,8 +1,9 @@
 //! Commands for services. One entry changes one service, provided that the service is still at the
 //! revision that the leader saw.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
+
+use zlayer_collections::SortedSet;
 
 use super::stops::Stops;
 use crate::assignment::{Assignment, NodeAssignments};
@@ -78,7 +79,7 @@ impl State {
 
     /// Return the nodes whose assignments changed after the entry at `index`; `None` if the history
     /// is too short, so the caller must check all of [`State::assigned_nodes`].
-    pub fn assigned_after(&self, index: u64) -> Option<BTreeSet<NodeId>> {
+    pub fn assigned_after(&self, index: u64) -> Option<SortedSet<NodeId>> {
         self.assignments.changed_after(index)
     }
 
@@ -224,7 +225,7 @@ impl State {
         let removed = before.iter().flat_map(|service| service.replicas_among(&step.forget));
         self.assignments
             .remove(index, removed.map(|(_, replica)| (replica.grant.node, replica.fence)));
-        let changed: BTreeSet<u64> = step.stop.iter().chain(started).copied().collect();
+        let changed: SortedSet<u64> = step.stop.iter().chain(started).copied().collect();
         let is_changed = |slot: u32, replica: &ReplicaRecord| {
             let lane_before = || before?.slots.get(&slot)?.replicas.last()?.lane.as_ref();
             changed.contains(&replica.fence)

@@ -1,8 +1,9 @@
 //! Rules of shared volumes. The first replica that uses a volume records its node, and all other
 //! replicas start only on that node.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+use zlayer_collections::{SortedMap, SortedSet};
 
 use crate::assignment::Assignment;
 use crate::service::{
@@ -117,8 +118,8 @@ impl State {
 /// Map the key of each shared volume to the services and jobs that have a version which uses it.
 pub(in crate::state) fn index_sharers<'a>(
     services: impl Iterator<Item = &'a Arc<ServiceRecord>>,
-) -> BTreeMap<String, BTreeSet<String>> {
-    let mut sharers: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+) -> SortedMap<String, SortedSet<String>> {
+    let mut sharers: SortedMap<String, SortedSet<String>> = SortedMap::new();
     for service in services {
         for key in service.shared_keys() {
             sharers.entry(key).or_default().insert(service.name.clone());

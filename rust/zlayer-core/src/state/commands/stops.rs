@@ -1,7 +1,7 @@
 //! The causes of stops in events. Their wording is part of the control state, so a change of
 //! wording needs a feature level.
 
-use std::collections::BTreeMap;
+use zlayer_collections::SortedMap;
 
 use crate::events::record::EventKind;
 use crate::names::qualified::local_name;
@@ -15,7 +15,7 @@ const NAMED_MAX: usize = 3;
 
 /// The stops of one service in one entry, by cause: their number, and the fences of the first ones.
 #[derive(Default)]
-pub(super) struct Stops(BTreeMap<StopCause, (usize, Vec<u64>)>);
+pub(super) struct Stops(SortedMap<StopCause, (usize, Vec<u64>)>);
 
 impl Stops {
     /// Return the stops of a step.

@@ -1,7 +1,8 @@
 //! Rules of keys and values: a small store with transactions.
 
-use std::collections::BTreeSet;
 use std::ops::Bound;
+
+use zlayer_collections::SortedSet;
 
 use crate::command::{Condition, Outcome, Refusal, Write};
 use crate::project::DEFAULT;
@@ -59,7 +60,7 @@ impl State {
                 ));
             }
         }
-        let mut keys = BTreeSet::new();
+        let mut keys = SortedSet::new();
         for Write { key, value, .. } in writes {
             value
                 .as_ref()

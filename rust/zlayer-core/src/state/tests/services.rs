@@ -1,8 +1,7 @@
 //! Tests of services in the log: conditions, fences, assignments and what a snapshot keeps of them.
 
-use std::collections::BTreeMap;
-
 use proptest::prelude::*;
+use zlayer_collections::SortedMap;
 
 use super::super::{RESUME_MARGIN, State};
 use super::{Log, labels, redeem};
@@ -350,7 +349,7 @@ fn wild_change() -> impl Strategy<Value = (bool, Option<ServiceVerb>, ServiceSte
         job: None,
         needs: Vec::new(),
         volumes: Vec::new(),
-        lost: BTreeMap::new(),
+        lost: SortedMap::new(),
         leave: Vec::new(),
         forget,
         stop,

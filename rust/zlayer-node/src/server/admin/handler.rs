@@ -1,10 +1,10 @@
 //! The handlers of admin requests. `relay::forward` brings each request to the server that its
 //! route names.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use zlayer_collections::SortedMap;
 use zlayer_core::command::{Command, HeldLock};
 use zlayer_core::record::{NodeId, ServerRecord};
 use zlayer_core::state::State;
@@ -175,7 +175,7 @@ impl Handlers for Handler {
         health::compute(&self.admin, self.replicated.as_deref(), project).await
     }
 
-    async fn observed(&self, ids: Vec<u64>) -> Handled<BTreeMap<String, ObservedView>> {
+    async fn observed(&self, ids: Vec<u64>) -> Handled<SortedMap<String, ObservedView>> {
         Ok(Reply::new(&views::observed(&self.admin, &ids)))
     }
 

@@ -1,10 +1,10 @@
 //! Raft membership: forming the cluster, transferring the leadership, and listing the servers.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::timeout;
+use zlayer_collections::SortedMap;
 use zlayer_raft::{ControlLog, LogHealth, MembershipError, PeerHealth, Replicated, Role};
 use zlayer_scheduler::verdict::{Contact, ServerFacts, Verdict};
 
@@ -22,7 +22,7 @@ const FORM_RETRY: Duration = Duration::from_millis(300);
 const SILENT_MS_MAX: u64 = 5_000;
 
 /// The `(raft_addr, api_addr)` of each server, by id.
-pub(crate) fn addresses(members: Vec<MemberOptions>) -> BTreeMap<u64, (String, String)> {
+pub(crate) fn addresses(members: Vec<MemberOptions>) -> SortedMap<u64, (String, String)> {
     members.into_iter().map(|member| (member.id, (member.raft_addr, member.api_addr))).collect()
 }
 
@@ -224,7 +224,7 @@ fn role(votes: bool, leads: bool) -> MemberRole {
 pub(crate) fn document(admin: &Admin, replicated: &Replicated) -> MembersView {
     let members = replicated.members();
     let health = replicated.health();
-    let recorded: BTreeMap<u64, (String, String)> = admin.common.state.with_state(|state| {
+    let recorded: SortedMap<u64, (String, String)> = admin.common.state.with_state(|state| {
         let servers = state.servers();
         servers
             .map(|server| (server.id, (server.name.clone(), server.worker_addr.clone())))

@@ -1,10 +1,10 @@
 //! Read-only views for the API, as JSON: the control state, and this server's own observations.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use serde::Serialize;
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::access::scope::Scope;
 use zlayer_core::record::{FIRST_WORKER_ID, Liveness, NodeId, NodeRecord, TokenRole};
 use zlayer_core::resources::{Affinity, Amounts};
@@ -155,7 +155,7 @@ pub(crate) fn routes(admin: &Admin, scope: &Scope) -> Vec<u8> {
 }
 
 /// This server's observations of some nodes, by node id. Unknown ids are skipped.
-pub(super) fn observed(admin: &Admin, ids: &[NodeId]) -> BTreeMap<String, ObservedView> {
+pub(super) fn observed(admin: &Admin, ids: &[NodeId]) -> SortedMap<String, ObservedView> {
     let members: Vec<(NodeRecord, usize)> = admin.common.state.with_state(|state| {
         let members = ids.iter().filter_map(|id| state.node(*id));
         members.map(|node| (node.clone(), replicas_on(state, node.id))).collect()
@@ -196,7 +196,7 @@ fn node_facts(state: &State, scope: &Scope, record: &NodeRecord) -> NodeFacts {
             && !spec.has_shared_volumes())
         .then_some(&service.name)
     });
-    let pinned: BTreeSet<&String> = pinned.collect();
+    let pinned: SortedSet<&String> = pinned.collect();
     let [reserved, reserved_by_services] = reserved_on(state, record.id);
     let usage = NodeUsage {
         pinned_services: holders(scope, pinned),
@@ -227,7 +227,7 @@ fn reserved_on(state: &State, node: NodeId) -> [Amounts; 2] {
 /// Return the display names of the services that use a node's resources. Services of another
 /// project appear once, as that project's name.
 fn holders<'a>(scope: &Scope, names: impl IntoIterator<Item = &'a String>) -> Vec<String> {
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     let all = names.into_iter().map(|name| scope.holder(name));
     all.filter(|name| seen.insert(name.clone())).collect()
 }

@@ -1,10 +1,10 @@
 //! Handles requests about artifacts, and replicates the artifacts that other requests depend on.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, PoisonError};
 
 use tokio::time::Instant;
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::record::NodeId;
 use zlayer_core::service::{ServiceVerb, Spec};
@@ -24,7 +24,7 @@ const ARTIFACTS_FROM: FeatureLevel = 4;
 
 /// Return the artifacts that a release or a rollback needs, by hash, each with its size and a
 /// service or job that uses it.
-fn needed_files(state: &State, request: &ApplicationRequest) -> BTreeMap<String, (u64, String)> {
+fn needed_files(state: &State, request: &ApplicationRequest) -> SortedMap<String, (u64, String)> {
     let specs: Vec<(&String, &Spec)> = match &request.verb {
         ApplicationVerb::Release { declarations, .. } => {
             declarations.iter().map(|declaration| (&declaration.name, &*declaration.spec)).collect()
@@ -147,7 +147,7 @@ impl Artifacts {
     }
 
     fn list(&self) -> ArtifactsInUse {
-        let item = |(sha256, (size, services)): (String, (u64, BTreeSet<String>))| ArtifactInUse {
+        let item = |(sha256, (size, services)): (String, (u64, SortedSet<String>))| ArtifactInUse {
             is_here: self.size(&sha256) == Some(size),
             sha256,
             size,

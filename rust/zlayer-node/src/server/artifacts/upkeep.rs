@@ -1,13 +1,13 @@
 //! Keeps the folder of artifacts in sync with the control state: fetches missing artifacts, and
 //! deletes unreferenced ones.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::service::is_sha256;
 use zlayer_core::state::State;
 
@@ -35,9 +35,9 @@ const OUTPUTS_GRACE: Duration = Duration::from_secs(5);
 struct RoundState {
     /// Since when each file has been unused. A restart resets these times, since the state may lag
     /// then.
-    unused: BTreeMap<String, Instant>,
+    unused: SortedMap<String, Instant>,
     /// Artifacts that could not be fetched, and have been logged.
-    missing: BTreeSet<String>,
+    missing: SortedSet<String>,
     /// Some outputs are unreferenced, and may be deleted soon.
     is_deleting: bool,
 }

@@ -1,10 +1,9 @@
 //! Authorizes and serves workers' requests for private material. A worker gets only what the
 //! versions of its own replicas refer to.
 
-use std::collections::BTreeMap;
-
 use serde_json::json;
 use tonic::Status;
+use zlayer_collections::SortedMap;
 use zlayer_core::command::Refusal;
 use zlayer_core::project::sibling;
 use zlayer_core::record::NodeId;
@@ -122,7 +121,7 @@ fn allowed_paths(state: &State, node_id: NodeId, fence: u64, after: &str) -> Opt
     let (_, version) = state.assigned_version(node_id, fence)?;
     let own_paths =
         state.project(&version.spec.project).map_or(&[][..], |project| &project.allow_paths);
-    let mut all = BTreeMap::<&str, bool>::new();
+    let mut all = SortedMap::<&str, bool>::new();
     for project in state.projects() {
         let has_all_rights = project.user.as_deref().is_none_or(|user| user == "root");
         for path in project.allow_paths.iter().filter(|path| path.as_str() > after) {
@@ -130,7 +129,7 @@ fn allowed_paths(state: &State, node_id: NodeId, fence: u64, after: &str) -> Opt
         }
     }
     let more = all.len() > PATHS_PER_PAGE;
-    let paths: BTreeMap<_, _> = all.into_iter().take(PATHS_PER_PAGE).collect();
+    let paths: SortedMap<_, _> = all.into_iter().take(PATHS_PER_PAGE).collect();
     serde_json::to_vec(&json!({"paths": paths, "own": own_paths, "more": more})).ok()
 }
 

@@ -1,10 +1,10 @@
 //! Removes, on the leader, the workers that [`zlayer_core::state::retention`] finds gone for too
 //! long.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use zlayer_collections::SortedSet;
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::NodeId;
@@ -32,7 +32,7 @@ impl NodeRetention {
     async fn check_regularly(&self) {
         let common = &self.sessions.common;
         let mut leading = None;
-        let mut logged = BTreeSet::new();
+        let mut logged = SortedSet::new();
         loop {
             tokio::time::sleep(CHECK_INTERVAL.min(Duration::from_millis(self.keep_ms))).await;
             let Some(leader) = common.log.leadership().borrow().own else { continue };
@@ -51,7 +51,7 @@ impl NodeRetention {
         &self,
         leader: LeaderId,
         retention: Retention,
-        logged: &mut BTreeSet<NodeId>,
+        logged: &mut SortedSet<NodeId>,
     ) -> Result<(), ProposeError> {
         let common = &self.sessions.common;
         let engine = &self.sessions.leases.engine;

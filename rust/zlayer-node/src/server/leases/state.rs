@@ -1,9 +1,9 @@
 //! A server's leases, and the operations that open and end sessions.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use zlayer_collections::SortedMap;
 use zlayer_core::liveness::{
     Ack, ConnectionEnd, Event, Granted, Handover, LivenessError, SessionId,
 };
@@ -36,7 +36,7 @@ pub(crate) struct Leases {
     pub(crate) beats_per_second: AtomicU64,
     /// Disconnect events of sessions whose workers are expected to reconnect, by the deadline for
     /// doing so.
-    handovers: Mutex<BTreeMap<MonoMs, Vec<Event>>>,
+    handovers: Mutex<SortedMap<MonoMs, Vec<Event>>>,
 }
 
 impl Leases {
@@ -153,7 +153,7 @@ impl Leases {
         std::mem::replace(&mut *handovers, later).into_values().flatten().collect()
     }
 
-    fn handovers(&self) -> MutexGuard<'_, BTreeMap<MonoMs, Vec<Event>>> {
+    fn handovers(&self) -> MutexGuard<'_, SortedMap<MonoMs, Vec<Event>>> {
         self.handovers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,7 +1,6 @@
 //! Decides which machine may use a node's identity, by the rules of [`zlayer_core::node::machine`],
 //! and records the result in the log.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +8,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
+use zlayer_collections::SortedMap;
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::command::Command;
 use zlayer_core::node::machine::{ClaimStep, HolderSession, MACHINES_LEVEL, judge_claim};
@@ -52,7 +52,7 @@ impl ClaimRelay {
         let mut judging = FuturesUnordered::new();
         let mut recording = FuturesUnordered::new();
         // Claims that were admitted while the feature level was too low to record machines.
-        let mut deferred = BTreeMap::<NodeId, Claim>::new();
+        let mut deferred = SortedMap::<NodeId, Claim>::new();
         loop {
             let unrecorded: Option<Claim> = tokio::select! {
                 claims = sessions.claims.take() => {

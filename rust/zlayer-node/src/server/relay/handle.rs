@@ -1,8 +1,8 @@
 //! Handles requests on this server, from its embedding program or from another server.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use zlayer_collections::SortedSet;
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::command::{Command, Outcome, Refusal};
 use zlayer_raft::{Replicated, SERVERS_MAX};
@@ -91,7 +91,7 @@ fn refuse_too_many_servers(
         let uses = state.token(jti).map(|token| &token.uses);
         let is_known = uses.is_some_and(|uses| uses.contains_key(&certificate.key_hash));
         let recorded = state.servers().filter(|server| !server.removed).map(|server| server.id);
-        let servers = recorded.chain(members.into_keys()).collect::<BTreeSet<_>>().len();
+        let servers = recorded.chain(members.into_keys()).collect::<SortedSet<_>>().len();
         (!is_known && servers >= SERVERS_MAX)
             .then(|| Refusal::LimitReached { what: "servers".into(), limit: SERVERS_MAX as u64 })
     })

@@ -1,7 +1,6 @@
 //! Builds the responses that describe services.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::advice::Explanation;
 use zlayer_core::names::qualified::local_name;
 use zlayer_core::record::NodeId;
@@ -65,7 +64,7 @@ fn wanted(service: &ServiceRecord, change: &Change) -> usize {
         return service.wanted as usize;
     }
     let new = change.starts().map(|replica| replica.slot).chain(change.pending.iter().copied());
-    service.slots.keys().copied().chain(new).collect::<BTreeSet<u32>>().len()
+    service.slots.keys().copied().chain(new).collect::<SortedSet<u32>>().len()
 }
 
 /// Whether the service has a declared replica count, unlike a `per_node` service.
@@ -93,7 +92,7 @@ fn notes(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Vec<String> {
 /// old replica.
 fn stop_first_note(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Option<String> {
     let Decision { service, change, .. } = decision;
-    let started: BTreeSet<u32> = change.starts().map(|replica| replica.slot).collect();
+    let started: SortedSet<u32> = change.starts().map(|replica| replica.slot).collect();
     let is_next = |(slot, replica): &(u32, &ReplicaRecord)| {
         let is_kept = !is_counted(service) || *slot < service.wanted;
         let is_old = replica.version != service.rollout.target() && !replica.stopping;
@@ -105,8 +104,8 @@ fn stop_first_note(fleet: &FleetState, decision: &Decision, spec: &Spec) -> Opti
     }
     let placement = Wanted { service, spec, slots: &[], run: None, avoid: &fleet.view.avoid };
     let full = fleet.misses(&placement).into_iter().filter(|miss| miss.reason.is_lack_of_room());
-    let mut full: BTreeMap<NodeId, Miss> = full.map(|miss| (miss.node, miss)).collect();
-    let stopped: BTreeSet<u64> = change.stop.iter().copied().collect();
+    let mut full: SortedMap<NodeId, Miss> = full.map(|miss| (miss.node, miss)).collect();
+    let stopped: SortedSet<u64> = change.stop.iter().copied().collect();
     let tight = old.iter().filter(|(_, replica)| full.contains_key(&replica.grant.node));
     let (slot, replica) = tight.min_by_key(|(_, replica)| !stopped.contains(&replica.fence))?;
     let is_certain = stopped.contains(&replica.fence);
@@ -173,7 +172,7 @@ pub(super) fn summary(
 pub(super) fn items(
     fleet: &FleetState,
     service: &ServiceRecord,
-    nodes: &BTreeMap<NodeId, String>,
+    nodes: &SortedMap<NodeId, String>,
 ) -> ServiceItems {
     let summary = Item::Service(ServiceSummary {
         version: service.rollout.target(),
@@ -277,7 +276,7 @@ pub(super) fn service(
     memory: &ServiceMemory,
     judged: Judged,
     with_reasons: bool,
-    names: &BTreeMap<NodeId, String>,
+    names: &SortedMap<NodeId, String>,
     now: MonoMs,
 ) -> Option<ServiceView> {
     let spec = service.spec(service.rollout.target()).ok()?;
@@ -381,7 +380,7 @@ fn detail(fleet: &FleetState, replica: &ReplicaRecord) -> String {
 }
 
 /// Number of each port of a replica, by name.
-fn ports(service: &ServiceRecord, replica: &ReplicaRecord) -> BTreeMap<String, u16> {
+fn ports(service: &ServiceRecord, replica: &ReplicaRecord) -> SortedMap<String, u16> {
     let spec = service.spec(replica.version);
     spec.map(|spec| spec.ports_by_name(&replica.grant.ports)).unwrap_or_default()
 }
@@ -426,7 +425,7 @@ pub(super) fn reported_state(fleet: &FleetState, replica: &ReplicaRecord) -> Sho
 pub(super) fn placement_request<'a>(
     service: &'a ServiceRecord,
     slots: &'a [u32],
-    avoid: &'a BTreeMap<NodeId, Avoid>,
+    avoid: &'a SortedMap<NodeId, Avoid>,
 ) -> Option<Wanted<'a>> {
     let spec = service.spec(service.rollout.target()).ok()?;
     Some(Wanted { service, spec, slots, run: None, avoid })

@@ -1,7 +1,6 @@
 //! Builds the responses that describe jobs.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::job::{FailedAttempt, Halt, JobRecord, JobVerb, RunRecord};
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::Amounts;
@@ -124,7 +123,7 @@ impl<'a> JobDocument<'a> {
     pub(super) fn view(
         &self,
         query: &JobQuery,
-        names: &BTreeMap<NodeId, String>,
+        names: &SortedMap<NodeId, String>,
     ) -> Option<JobView> {
         let name_of = |id: NodeId| names.get(&id).cloned().unwrap_or_default();
         let number = query.run.unwrap_or(self.job.last_run);
@@ -300,7 +299,7 @@ impl<'a> JobDocument<'a> {
     /// Warn if the members of a gang on these nodes may be unable to reach each other.
     fn gang_warning(&self, nodes: impl Iterator<Item = NodeId>) -> Option<String> {
         self.service.job_spec().filter(|spec| spec.gang)?;
-        let nodes: BTreeSet<NodeId> = nodes.collect();
+        let nodes: SortedSet<NodeId> = nodes.collect();
         let FleetState { reachability, names, .. } = self.planner.fleet();
         let warning = |node: &NodeId| {
             Some(format!("node {}: {}", names.display_name(*node), reachability.warning(*node)?))
@@ -450,7 +449,7 @@ impl<'a> JobDocument<'a> {
         let traces = traces.filter(|trace| {
             task.is_none_or(|index| (trace.span.0..=trace.span.1).contains(&index))
         });
-        let mut lanes: BTreeMap<u64, LaneView> = traces
+        let mut lanes: SortedMap<u64, LaneView> = traces
             .map(|trace| {
                 (trace.fence, ended(trace.slot, trace.fence, trace.node, trace.stop_cause))
             })

@@ -1,7 +1,6 @@
 //! Filters the jobs of a listing, and describes the state of their tasks.
 
-use std::collections::BTreeMap;
-
+use zlayer_collections::SortedMap;
 use zlayer_core::job::{RunRecord, TaskEnd};
 use zlayer_core::names::qualified::local_name;
 use zlayer_core::record::NodeId;
@@ -121,7 +120,7 @@ fn ranges(
     name_of: &dyn Fn(NodeId) -> String,
 ) -> Vec<TaskRow> {
     use TaskRowState::{Cancelled, Failed, Pending, Running, Succeeded};
-    let mut by_first = BTreeMap::new();
+    let mut by_first = SortedMap::new();
     let mut add = |row: TaskRow| {
         if row.first <= row.last {
             by_first.insert(row.first, row);

@@ -1,9 +1,9 @@
 //! Shares the leader's [`Planner`] between threads, and builds responses from it. It proposes
 //! nothing: `scheduler` commits the decisions.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::access::scope::Scope;
 use zlayer_core::command::Command;
 use zlayer_core::events::incident::Stall;
@@ -54,7 +54,7 @@ pub(crate) struct SharedPlanner {
     /// waiting thread has woken.
     next: Mutex<()>,
     /// The planner's stalled workers, for readers that must not wait for it.
-    stalled: Mutex<Arc<BTreeMap<NodeId, Stall>>>,
+    stalled: Mutex<Arc<SortedMap<NodeId, Stall>>>,
     clock: Arc<ClusterClock>,
 }
 
@@ -541,8 +541,8 @@ impl SharedPlanner {
 }
 
 /// Return the names of these nodes, skipping those that were removed.
-fn node_names(state: &StateView, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<NodeId, String> {
-    let nodes: BTreeSet<NodeId> = nodes.collect();
+fn node_names(state: &StateView, nodes: impl Iterator<Item = NodeId>) -> SortedMap<NodeId, String> {
+    let nodes: SortedSet<NodeId> = nodes.collect();
     state.with_state(|state| {
         let members = nodes.into_iter().filter_map(|id| state.node(id));
         members.map(|node| (node.id, node.name.clone())).collect()

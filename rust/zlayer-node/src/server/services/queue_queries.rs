@@ -1,8 +1,8 @@
 //! Handles reads of the queue and of usage, on the leader.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use zlayer_collections::SortedSet;
 use zlayer_core::command::Refusal;
 use zlayer_core::project::local_name;
 use zlayer_core::resources::Amounts;
@@ -138,7 +138,7 @@ fn entry(state: &State, service: &ServiceRecord, listed: Listed<'_>) -> Option<Q
     let replicas = service
         .replicas()
         .filter(|(_, replica)| replica.lane.as_ref().is_none_or(|lane| lane.run == queued.run));
-    let nodes: BTreeSet<_> = replicas.map(|(_, replica)| replica.grant.node).collect();
+    let nodes: SortedSet<_> = replicas.map(|(_, replica)| replica.grant.node).collect();
     let nodes = nodes.into_iter().take(NODES_MAX).map(|id| {
         let named = state.node(id).filter(|node| !node.name.is_empty());
         named.map_or_else(|| id.to_string(), |node| node.name.clone())

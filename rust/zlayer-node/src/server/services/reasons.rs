@@ -1,7 +1,6 @@
 //! Converts the core's placement reasons for responses.
 
-use std::collections::BTreeMap;
-
+use zlayer_collections::SortedMap;
 use zlayer_scheduler::placement::{Miss, ReasonKind};
 use zlayer_scheduler::scheduling::{FleetState, Obstacle, Wanted};
 
@@ -12,7 +11,7 @@ use crate::answers::services::{NodeReason, ReasonCount};
 pub(super) fn counts(fleet: &FleetState, wanted: &Wanted<'_>) -> Vec<ReasonCount> {
     let mut misses = fleet.misses(wanted);
     misses.sort_by_key(Miss::distance);
-    let mut nodes: BTreeMap<ReasonKind, u64> = BTreeMap::new();
+    let mut nodes: SortedMap<ReasonKind, u64> = SortedMap::new();
     misses.retain(|miss| {
         let count = nodes.entry(miss.reason.kind()).or_default();
         *count += 1;

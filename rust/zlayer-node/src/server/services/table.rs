@@ -4,9 +4,10 @@
 //! are retained for a while, for readers that reconnect. A reader that was away for longer starts
 //! over.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
+
+use zlayer_collections::{SortedMap, SortedSet};
 
 use crate::answers::names::Qualified;
 pub(crate) use crate::answers::service_watch::{
@@ -25,7 +26,7 @@ pub(crate) const NOTICE: u64 = u64::MAX;
 pub(crate) type ItemKey = (Arc<str>, u64);
 
 /// All items of one service, by fence.
-pub(crate) type ServiceItems = BTreeMap<u64, Item>;
+pub(crate) type ServiceItems = SortedMap<u64, Item>;
 
 /// The watched services, indexed by key and by change number.
 #[derive(Debug)]
@@ -33,15 +34,15 @@ pub(crate) struct ServiceTable {
     id: u64,
     /// Number of the newest change.
     newest: u64,
-    items: BTreeMap<ItemKey, (u64, Option<Arc<Item>>)>,
+    items: SortedMap<ItemKey, (u64, Option<Arc<Item>>)>,
     /// Each item once, by the number of its latest change.
-    by_change: BTreeMap<u64, ItemKey>,
+    by_change: SortedMap<u64, ItemKey>,
     /// Changes that removed something.
-    removals: BTreeSet<u64>,
+    removals: SortedSet<u64>,
     /// All removals after this change are still retained.
     complete_after: u64,
     /// Services that a follower has copied only in part.
-    pub(super) partial: BTreeSet<Arc<str>>,
+    pub(super) partial: SortedSet<Arc<str>>,
 }
 
 impl Default for ServiceTable {
@@ -51,11 +52,11 @@ impl Default for ServiceTable {
             // table".
             id: RandomState::new().hash_one(0) | 1,
             newest: 0,
-            items: BTreeMap::new(),
-            by_change: BTreeMap::new(),
-            removals: BTreeSet::new(),
+            items: SortedMap::new(),
+            by_change: SortedMap::new(),
+            removals: SortedSet::new(),
             complete_after: 0,
-            partial: BTreeSet::new(),
+            partial: SortedSet::new(),
         }
     }
 }
@@ -117,13 +118,13 @@ impl ServiceTable {
     }
 
     /// Return the names of all services.
-    pub(crate) fn services(&self) -> BTreeSet<Arc<str>> {
+    pub(crate) fn services(&self) -> SortedSet<Arc<str>> {
         let present = self.items.iter().filter(|(_, (_, item))| item.is_some());
         present.map(|((service, _), _)| Arc::clone(service)).collect()
     }
 
     /// Remove all items but these.
-    pub(crate) fn keep_only(&mut self, keys: &BTreeSet<ItemKey>) {
+    pub(crate) fn keep_only(&mut self, keys: &SortedSet<ItemKey>) {
         let gone: Vec<ItemKey> = self
             .items
             .keys()
@@ -150,7 +151,7 @@ impl ServiceTable {
     pub(crate) fn read_names(&self, after: TablePosition) -> TablePage {
         let reset = self.is_reset(after);
         let keys = self.by_change.range(after.change + 1..).take_while(|_| !reset);
-        let names: BTreeSet<&Arc<str>> = keys.map(|(_, (name, _))| name).collect();
+        let names: SortedSet<&Arc<str>> = keys.map(|(_, (name, _))| name).collect();
         let changes = names.into_iter().map(|name| ItemChange {
             service: Qualified(Arc::clone(name)),
             fence: 0,

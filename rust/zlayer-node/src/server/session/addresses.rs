@@ -1,10 +1,10 @@
 //! Chooses an address for workers that advertise none, by the rules of
 //! [`zlayer_core::node::address`].
 
-use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 
+use zlayer_collections::SortedMap;
 use zlayer_core::feature_level::ANNOUNCED_FROM;
 use zlayer_core::feature_level::worker_levels::ADDRESS_DOUBT_FROM;
 use zlayer_core::node::address::Origin;
@@ -19,10 +19,10 @@ pub(crate) struct Addresses {
     /// Address of another machine of the cluster.
     other_machine: OnceLock<IpAddr>,
     /// Workers on this machine whose sessions began without an address for other machines.
-    local: Mutex<BTreeMap<NodeId, LocalWorker>>,
+    local: Mutex<SortedMap<NodeId, LocalWorker>>,
     /// Chosen addresses that differ from the worker's source address. These are rare, so
     /// `Connection` has no field for them.
-    chosen: Mutex<BTreeMap<NodeId, IpAddr>>,
+    chosen: Mutex<SortedMap<NodeId, IpAddr>>,
 }
 
 #[derive(Debug)]

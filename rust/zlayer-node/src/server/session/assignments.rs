@@ -1,7 +1,6 @@
 //! Builds the responses that send a worker its assignments.
 
-use std::collections::BTreeSet;
-
+use zlayer_collections::SortedSet;
 use zlayer_core::assignment::{Assignment, Update};
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
@@ -60,7 +59,7 @@ fn parts(
     let mut parts = Vec::new();
     let mut part = AssignmentDelta { removed, ..AssignmentDelta::default() };
     let mut bytes = 0;
-    let mut named: BTreeSet<(u64, u64)> = BTreeSet::new();
+    let mut named: SortedSet<(u64, u64)> = SortedSet::new();
     for item in set {
         for number in std::iter::once(item.version).chain(item.successor) {
             if bytes >= PART_BYTES {

@@ -1,12 +1,13 @@
 //! The shared state of a worker connection, for the tasks that serve it, the engine and the API.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::task::Wake;
 
 use tokio::sync::Semaphore;
+use zlayer_collections::SortedSet;
 use zlayer_core::liveness::{Ack, ConnectionEnd, Granted, SessionId};
 use zlayer_core::record::NodeId;
 use zlayer_core::state::State;
@@ -95,7 +96,7 @@ pub(crate) struct Extras {
     /// Permits for the connection's batched transactions that are running.
     pub(crate) batched: Semaphore,
     /// Fences of the locks that were acquired on this connection, and not released.
-    pub(crate) acquired: Mutex<BTreeSet<u64>>,
+    pub(crate) acquired: Mutex<SortedSet<u64>>,
 }
 
 /// A connection is the waker of its own socket, timers and streams.

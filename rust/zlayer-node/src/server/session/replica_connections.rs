@@ -1,16 +1,16 @@
 //! The open connections of replicas. They are kept apart from those of their nodes, and don't count
 //! against a node's limit.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 
 use super::connection::Connection;
 use crate::refusal::SessionRefusal;
 
 /// Connections by node and fence, oldest first.
-type ByReplica = BTreeMap<(NodeId, u64), Vec<Arc<Connection>>>;
+type ByReplica = SortedMap<(NodeId, u64), Vec<Arc<Connection>>>;
 
 /// The connections of replicas to this server.
 #[derive(Debug, Default)]

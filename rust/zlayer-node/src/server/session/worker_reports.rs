@@ -1,10 +1,10 @@
 //! Queues the reports of this server's workers, about their replicas and machines, until the leader
 //! has them.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::liveness::SessionId;
 use zlayer_core::record::{Inventory, NodeId};
 
@@ -36,18 +36,18 @@ pub(crate) struct WorkerReports {
 
 #[derive(Debug, Default)]
 struct Inner {
-    newest: BTreeMap<NodeId, (SessionId, NodeReport)>,
+    newest: SortedMap<NodeId, (SessionId, NodeReport)>,
     /// Nodes whose report the leader does not have.
-    unsent: BTreeSet<NodeId>,
+    unsent: SortedSet<NodeId>,
     /// The node that the next request starts with, so that workers that report often do not starve
     /// the others.
     next: NodeId,
     /// Inventories that differ from the recorded ones.
-    inventories: BTreeMap<NodeId, Option<Inventory>>,
+    inventories: SortedMap<NodeId, Option<Inventory>>,
     /// Inventories that the log rejected, until they are retried.
-    refused: BTreeMap<NodeId, Option<Inventory>>,
+    refused: SortedMap<NodeId, Option<Inventory>>,
     /// Inventories that the log can record in full only at a higher feature level.
-    deferred: BTreeMap<NodeId, (SessionId, Inventory)>,
+    deferred: SortedMap<NodeId, (SessionId, Inventory)>,
 }
 
 impl WorkerReports {
@@ -198,7 +198,7 @@ mod tests {
         };
         let large = NodeReport { replicas: vec![failing; 300], ..report(1) };
         let reports = WorkerReports::default();
-        let mut sent = BTreeSet::new();
+        let mut sent = SortedSet::new();
         for _ in 0..5 {
             (0..100).for_each(|node| reports.queue_report(node, SessionId(node), large.clone()));
             let taken = reports.take();

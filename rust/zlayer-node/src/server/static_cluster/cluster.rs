@@ -1,12 +1,12 @@
 //! A node's view of the other nodes and of the leader, in mode `static`.
 
-use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::sleep;
+use zlayer_collections::SortedSet;
 use zlayer_core::feature_level::{FeatureLevel, MAX};
 use zlayer_core::record::NodeId;
 use zlayer_core::servers::peer_view::StaticRules;
@@ -113,7 +113,7 @@ impl StaticCluster {
     }
 
     /// Ids of the other nodes that the last probe did not find healthy.
-    pub(super) fn misses(&self) -> BTreeSet<NodeId> {
+    pub(super) fn misses(&self) -> SortedSet<NodeId> {
         let view = self.observations.view();
         let ids = self.options.peers.iter().map(|peer| peer.id);
         ids.filter(|id| *id != self.node_id && view.named_by(*id).is_none()).collect()

@@ -1,9 +1,8 @@
 //! The implementation of `Mode` for mode `static`.
 
-use std::collections::BTreeSet;
-
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
+use zlayer_collections::SortedSet;
 use zlayer_core::command::Command;
 use zlayer_core::feature_level::FeatureLevel;
 use zlayer_core::record::NodeId;
@@ -37,7 +36,7 @@ impl Mode for StaticCluster {
 
     /// This node, and the nodes that it has heard from recently. A wrong clock would give a node a
     /// certificate that no other node accepts.
-    fn clock_voters(&self, common: &Common) -> BTreeSet<NodeId> {
+    fn clock_voters(&self, common: &Common) -> SortedSet<NodeId> {
         let now = common.clock.now();
         let within = self.options.threshold_ms.min(FRESH_MS);
         let view = self.observations.view();

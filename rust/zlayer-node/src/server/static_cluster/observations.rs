@@ -1,9 +1,9 @@
 //! Holds this node's observations of the others behind a lock, and notifies a waiter of changes.
 
-use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
+use zlayer_collections::SortedMap;
 use zlayer_core::feature_level::{FeatureLevel, UNANNOUNCED_WORKER};
 use zlayer_core::record::NodeId;
 use zlayer_core::servers::peer_view::{PeerView, StaticRules};
@@ -16,9 +16,9 @@ use super::peer_lists::IdRanges;
 pub(super) struct Observations {
     view: Mutex<PeerView>,
     /// The highest feature level that each node supports.
-    levels: Mutex<BTreeMap<NodeId, FeatureLevel>>,
+    levels: Mutex<SortedMap<NodeId, FeatureLevel>>,
     /// For each node, the nodes that it reports as unreachable.
-    misses: Mutex<BTreeMap<NodeId, Option<IdRanges>>>,
+    misses: Mutex<SortedMap<NodeId, Option<IdRanges>>>,
     notify: Notify,
 }
 

@@ -9,9 +9,9 @@
 //! * A node that meets a list which differs by more, or which it can't compare, does not act as the
 //!   leader. It stops nothing: that list may be a mistake.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::advice::{Advice, AdviceVerb};
 use zlayer_core::record::{LAST_SERVER_ID, NodeId};
 
@@ -21,7 +21,7 @@ use crate::answers::members::PeerListsView;
 pub(super) type IdRanges = Vec<(NodeId, NodeId)>;
 
 /// Compress a set of ids into ranges.
-pub(super) fn to_ranges(ids: &BTreeSet<NodeId>) -> IdRanges {
+pub(super) fn to_ranges(ids: &SortedSet<NodeId>) -> IdRanges {
     let mut runs = IdRanges::new();
     for id in ids {
         match runs.last_mut() {
@@ -49,18 +49,18 @@ pub(super) struct Difference {
 #[derive(Debug)]
 pub(crate) struct PeerLists {
     own_id: NodeId,
-    ids: BTreeSet<NodeId>,
+    ids: SortedSet<NodeId>,
     hash: String,
     /// An entry for each node that has been probed.
-    seen: Mutex<BTreeMap<NodeId, Difference>>,
+    seen: Mutex<SortedMap<NodeId, Difference>>,
 }
 
 impl PeerLists {
-    pub(super) fn new(own_id: NodeId, ids: BTreeSet<NodeId>, hash: String) -> Self {
+    pub(super) fn new(own_id: NodeId, ids: SortedSet<NodeId>, hash: String) -> Self {
         Self { own_id, ids, hash, seen: Mutex::default() }
     }
 
-    fn seen(&self) -> MutexGuard<'_, BTreeMap<NodeId, Difference>> {
+    fn seen(&self) -> MutexGuard<'_, SortedMap<NodeId, Difference>> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -84,9 +84,9 @@ impl PeerLists {
             let required_hash = differs.then(|| hash.to_owned());
             return Difference { differs, is_far: differs, lacks_own: false, required_hash };
         };
-        let ids: BTreeSet<NodeId> =
+        let ids: SortedSet<NodeId> =
             runs.iter().flat_map(|(first, last)| *first..=LAST_SERVER_ID.min(*last)).collect();
-        let apart = ids.symmetric_difference(&self.ids).count();
+        let apart = ids.difference(&self.ids).count() + self.ids.difference(&ids).count();
         Difference {
             differs: differs || apart > 0,
             is_far: apart > 1,

@@ -1,7 +1,6 @@
 //! A naive reference implementation of placement, which examines every node for every replica.
 
-use std::collections::BTreeMap;
-
+use zlayer_collections::SortedMap;
 use zlayer_core::record::{NodeId, PortRange};
 use zlayer_core::resources::{Affinity, Allocation, Demand, DeviceGrant, ServiceId};
 
@@ -9,8 +8,8 @@ use super::super::{Availability, Avoid, Node, PlacementReason};
 
 #[derive(Debug, Default)]
 pub(super) struct Reference {
-    pub(super) nodes: BTreeMap<NodeId, Node>,
-    next_port: BTreeMap<NodeId, u16>,
+    pub(super) nodes: SortedMap<NodeId, Node>,
+    next_port: SortedMap<NodeId, u16>,
     pub(super) replicas: Vec<(ServiceId, Demand, Allocation)>,
 }
 
@@ -32,7 +31,7 @@ impl Reference {
         service: ServiceId,
         demand: &Demand,
         wanted: u32,
-        avoid: &BTreeMap<NodeId, Avoid>,
+        avoid: &SortedMap<NodeId, Avoid>,
     ) -> Vec<Allocation> {
         let mut grants = Vec::new();
         for _ in 0..wanted {
@@ -55,7 +54,7 @@ impl Reference {
         service: ServiceId,
         demand: &Demand,
         id: NodeId,
-        avoid: &BTreeMap<NodeId, Avoid>,
+        avoid: &SortedMap<NodeId, Avoid>,
     ) -> ((bool, bool), usize, usize, i128, NodeId) {
         let node = &self.nodes[&id];
         let penalty = avoid.contains_key(&id);
@@ -94,7 +93,7 @@ impl Reference {
         service: ServiceId,
         demand: &Demand,
         id: NodeId,
-        avoid: &BTreeMap<NodeId, Avoid>,
+        avoid: &SortedMap<NodeId, Avoid>,
     ) -> PlacementReason {
         let node = &self.nodes[&id];
         match node.availability {
@@ -189,7 +188,7 @@ impl Reference {
     }
 
     /// Id and free thousandths of each device of a kind, by id.
-    fn free_devices(&self, node: &Node, kind: &str) -> BTreeMap<String, u32> {
+    fn free_devices(&self, node: &Node, kind: &str) -> SortedMap<String, u32> {
         let free = |id: &str| {
             let grants = self.replicas.iter().filter(|(_, _, grant)| grant.node == node.id);
             let held = grants.flat_map(|(_, _, grant)| &grant.devices);

@@ -1,7 +1,6 @@
 //! Lanes and tasks of a run whose tasks are independent of each other.
 
-use std::collections::BTreeSet;
-
+use zlayer_collections::SortedSet;
 use zlayer_core::job::{AttemptHistory, JobSpec, LANE_TASKS_MAX, Lane, PARALLEL_MAX, Tasks};
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::Allocation;
@@ -185,7 +184,7 @@ impl<'a> RunPlan<'a> {
     /// not failed.
     fn start_for_retries(&mut self, open: &mut Vec<OpenLane<'a>>, ready: &mut Ready, limit: u32) {
         let mut position = 0;
-        let mut without_room = BTreeSet::new();
+        let mut without_room = SortedSet::new();
         while let Some(retry) = ready.retries.get(position)
             && open.len() < limit as usize
             && without_room.len() < SEARCHES_MAX

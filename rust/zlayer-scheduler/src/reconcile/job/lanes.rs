@@ -1,8 +1,8 @@
 //! Starts and stops the lanes of one run.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use zlayer_collections::SortedMap;
 use zlayer_core::job::{GangMember, Halt, History, JobStep, NewLane, RunRecord};
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::{Allocation, Demand, ServiceId};
@@ -30,7 +30,7 @@ pub struct Surroundings<'a> {
     /// Whether the job's schedule must start no runs.
     pub is_suspended: bool,
     /// All services and jobs, as they were last committed.
-    pub records: &'a BTreeMap<ServiceId, Arc<ServiceRecord>>,
+    pub records: &'a SortedMap<ServiceId, Arc<ServiceRecord>>,
     /// Returns the IP address of a node.
     pub address_of: &'a dyn Fn(NodeId) -> String,
     /// Returns the worker's latest detail for the lane with a fence.
@@ -78,8 +78,8 @@ impl<'a> RunPlan<'a> {
         let obeys_queue =
             demand.reserves_capacity() && !view.planted.is(PlanBug::ReservationsIgnored);
         let wanted = wanted.min(self.allowance(position, obeys_queue));
-        let reserved = if obeys_queue { self.shares_left(position) } else { BTreeMap::new() };
-        let mut run_avoid: BTreeMap<NodeId, Avoid> = view.avoid.clone();
+        let reserved = if obeys_queue { self.shares_left(position) } else { SortedMap::new() };
+        let mut run_avoid: SortedMap<NodeId, Avoid> = view.avoid.clone();
         for node in failed_on {
             let avoid = run_avoid.entry(*node).or_insert(Avoid { failures: 1, retry_in_ms: 0 });
             avoid.retry_in_ms = avoid.retry_in_ms.max(excludes_failed.into());
@@ -101,7 +101,7 @@ impl<'a> RunPlan<'a> {
 
     /// Return how many more lanes this change may start on each node that is reserved for a waiter
     /// ahead in the queue.
-    fn shares_left(&self, position: QueuePosition) -> BTreeMap<NodeId, u32> {
+    fn shares_left(&self, position: QueuePosition) -> SortedMap<NodeId, u32> {
         let mut shares = self.around.view.reservations.free_shares(position);
         let started = self.step.lanes.iter().zip(&self.change.start);
         for (_, new) in started.filter(|(lane, _)| lane.run == self.number) {

@@ -1,7 +1,6 @@
 //! The next change of a job.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::job::{JobRecord, JobStep, Lane, TaskEnd, TaskOutcome, TaskRange};
 use zlayer_core::record::NodeId;
 use zlayer_core::service::calendar::{firing, without_run};
@@ -34,7 +33,7 @@ pub fn reconcile_job(
         return change;
     };
     let Surroundings { view, now, time, .. } = around;
-    let plan = Plan { service, spec, view, now, start_allowances: &BTreeMap::new() };
+    let plan = Plan { service, spec, view, now, start_allowances: &SortedMap::new() };
     change.give_up = plan.stopped();
     for (_, lane) in plan.due_for_replacement() {
         plan.give_up(lane, &mut change);
@@ -110,8 +109,8 @@ fn blame_nodes(
     fleet: &mut Fleet,
     around: Surroundings<'_>,
     step: &mut JobStep,
-) -> BTreeMap<u64, Vec<NodeId>> {
-    let mut avoided = BTreeMap::new();
+) -> SortedMap<u64, Vec<NodeId>> {
+    let mut avoided = SortedMap::new();
     for (number, run) in after.job.iter().flat_map(JobRecord::unfinished) {
         let Some(history) = run.history.as_ref().filter(|_| step.keeps_history) else { continue };
         let nodes = avoided_nodes(service, (number, run), fleet, around);
@@ -135,7 +134,7 @@ fn collect_outcomes(
     step: &mut JobStep,
 ) {
     let view = around.view;
-    let given_up: BTreeSet<u64> = std::mem::take(&mut change.give_up).into_iter().collect();
+    let given_up: SortedSet<u64> = std::mem::take(&mut change.give_up).into_iter().collect();
     let mut lanes: Vec<_> = service.lanes().collect();
     // The members of a gang start together. Of those that are reported together, the member that
     // ran the shortest has failed first.

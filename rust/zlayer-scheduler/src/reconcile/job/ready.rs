@@ -1,7 +1,8 @@
 //! The tasks of a run that may be handed out now, and which lanes each may go to.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
+use zlayer_collections::SortedSet;
 use zlayer_core::job::{AttemptHistory, Lane, Past, Pending, Tasks};
 use zlayer_core::record::NodeId;
 use zlayer_core::time::UnixMs;
@@ -37,7 +38,7 @@ impl Retry {
 pub(super) struct Alternatives {
     pub(super) time: UnixMs,
     /// Usable nodes on which the run has lanes.
-    pub(super) nodes: BTreeSet<NodeId>,
+    pub(super) nodes: SortedSet<NodeId>,
     /// Whether this decision forgets lanes. Their capacity is free only in the next decision.
     pub(super) frees_room: bool,
 }

@@ -1,7 +1,7 @@
 //! Tests of private networks: addresses, the maps of nodes, and rejected declarations.
 
 use core::net::Ipv4Addr;
-use std::collections::BTreeSet;
+use zlayer_collections::SortedSet;
 
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::node::container_support::ContainerSupport;
@@ -107,7 +107,7 @@ fn node_maps_only_its_own_networks_which_are_scoped_to_a_project() {
         rig.roll_out(name, 1, member(network, Some(node)));
     }
     let map_of_a = map(&rig, A);
-    let members: BTreeSet<_> =
+    let members: SortedSet<_> =
         ["web", "db"].iter().flat_map(|name| addresses(&rig, name)).collect();
     assert_eq!((map_of_a.networks.len(), &map_of_a.networks["shop"].members), (1, &members));
     assert_eq!(Vec::from_iter(map_of_a.peers[0].replicas.clone()), addresses(&rig, "db"));

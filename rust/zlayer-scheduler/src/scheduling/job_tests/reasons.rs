@@ -1,7 +1,6 @@
 //! Tests of the reasons that services and runs show while they wait for capacity.
 
-use std::collections::BTreeMap;
-
+use zlayer_collections::SortedMap;
 use zlayer_core::command::Command;
 use zlayer_core::job::JobSpec;
 use zlayer_core::resources::{Affinity, PortDemand};
@@ -17,7 +16,7 @@ pub(super) fn shortage(rig: &Rig, name: &str) -> String {
         spec: service.spec(service.newest()).unwrap(),
         slots: &rig.planner.memory(name).unwrap().pending_slots,
         run: service.job.as_ref().map(|job| job.last_run),
-        avoid: &BTreeMap::new(),
+        avoid: &SortedMap::new(),
     };
     rig.planner.fleet().shortage(&wanted).map(|shortage| shortage.to_string()).unwrap_or_default()
 }

@@ -1,7 +1,6 @@
 //! Tests of applications: releases, their failures, rollbacks and removal.
 
-use std::collections::BTreeSet;
-
+use zlayer_collections::SortedSet;
 use zlayer_core::access::api_token::{ApiScope, ApiSecret};
 use zlayer_core::application::{
     ApplicationRecord, Failure, PARTS_MAX, RELEASES_KEPT, ReleaseState,
@@ -124,7 +123,7 @@ pub(super) fn running(rig: &Rig) -> String {
     let replicas = services.flat_map(|service| {
         let tag =
             |version| format!("{}={}", service.name, service.spec(version).unwrap().env["TAG"]);
-        service.replicas().map(|(_, replica)| tag(replica.version)).collect::<BTreeSet<_>>()
+        service.replicas().map(|(_, replica)| tag(replica.version)).collect::<SortedSet<_>>()
     });
     replicas.collect::<Vec<_>>().join(" ")
 }

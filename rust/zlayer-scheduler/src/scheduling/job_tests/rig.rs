@@ -1,7 +1,6 @@
 //! The test rig: a leader, its log and model workers, advanced in ticks of a few milliseconds.
 
-use std::collections::BTreeMap;
-
+use zlayer_collections::SortedMap;
 use zlayer_core::command::{Command, Entry, Outcome, Refusal, Transition};
 use zlayer_core::events::record::EventKind;
 use zlayer_core::job::{JobRecord, JobSpec, JobVerb, RunRecord, TaskEnd};
@@ -27,7 +26,7 @@ pub(super) struct Rig {
     /// Number of entries so far.
     pub(super) entries: u64,
     /// The workers that are alive.
-    pub(super) workers: BTreeMap<NodeId, Worker>,
+    pub(super) workers: SortedMap<NodeId, Worker>,
     pub(super) program: Program,
     pub(super) starts: Vec<Start>,
     pub(super) proposed: Vec<Decision>,
@@ -85,7 +84,7 @@ impl Rig {
             planner: Planner::default(),
             now: 1_000,
             entries: 0,
-            workers: BTreeMap::new(),
+            workers: SortedMap::new(),
             program: Box::new(move |_| (task_ms, TaskEnd::Succeeded)),
             starts: Vec::new(),
             proposed: Vec::new(),
@@ -365,7 +364,7 @@ impl Rig {
     /// Check that each start of a task had a higher fence than the one before.
     #[track_caller]
     pub(super) fn assert_fences_rise(&self) {
-        let mut last = BTreeMap::new();
+        let mut last = SortedMap::new();
         for start in &self.starts {
             let before = last.insert((&start.job, start.run, start.task), start.fence);
             assert!(before < Some(start.fence), "{start:?} follows fence {before:?}");

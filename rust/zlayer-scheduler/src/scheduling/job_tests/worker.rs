@@ -1,7 +1,6 @@
 //! A model worker that runs lanes according to the protocol.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::assignment::Assignment;
 use zlayer_core::job::{GangMember, Lane, Output, TaskEnd, TaskOutcome, TaskRange};
 use zlayer_core::record::NodeId;
@@ -42,7 +41,7 @@ struct RunningLane {
 
 #[derive(Default)]
 pub(super) struct Worker {
-    lanes: BTreeMap<u64, RunningLane>,
+    lanes: SortedMap<u64, RunningLane>,
     /// If set, no lane starts, and each is reported with this status.
     pub(super) refusal: Option<ReplicaStatus>,
     /// Whether it reports a stopped task as succeeded.
@@ -67,7 +66,7 @@ impl Worker {
         let mut report = NodeReport { volumes: self.volumes.clone(), ..NodeReport::default() };
         let Some(assigned) = state.assignments(node) else { return report };
         report.revision = assigned.revision();
-        let fences: BTreeSet<u64> = assigned.items().map(|item| item.fence).collect();
+        let fences: SortedSet<u64> = assigned.items().map(|item| item.fence).collect();
         self.lanes.retain(|fence, _| fences.contains(fence));
         for item in assigned.items() {
             let fence = item.fence;

@@ -4,9 +4,9 @@
 //! something of its own has changed, a large service batches its reports, and a pass defers work
 //! that would keep requests waiting.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use zlayer_collections::SortedSet;
 use zlayer_core::rollout::Rollout;
 use zlayer_core::state::State;
 use zlayer_core::time::MonoMs;
@@ -31,7 +31,7 @@ impl Planner {
 
     /// Record that reports have changed something for these services. A large service is reconciled
     /// once its pause is over.
-    pub(super) fn touch_by_report(&mut self, names: BTreeSet<String>) {
+    pub(super) fn touch_by_report(&mut self, names: SortedSet<String>) {
         for name in names {
             self.mark_changed(&name);
             match self.services.get(&name).filter(|memory| memory.pause_ms > 0) {

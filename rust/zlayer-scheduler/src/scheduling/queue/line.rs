@@ -1,10 +1,10 @@
 //! The entries of one account at one priority. Entries with the same demand are grouped, so that a
 //! pass can skip them together.
 
-use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
+use zlayer_collections::{Range, SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::Demand;
 use zlayer_core::usage::Account;
@@ -19,7 +19,7 @@ const GROUPS_MAX: usize = 64;
 pub(super) type Key = (Age, Arc<str>);
 
 /// The entries of a line that have not been visited yet.
-pub(super) type Rest<'a> = btree_map::Range<'a, Key, Queued>;
+pub(super) type Rest<'a> = Range<'a, Key, Queued>;
 
 /// A run that has not ended, or a service that holds resources or waits for room.
 #[derive(Debug, Clone)]
@@ -57,16 +57,16 @@ impl Queued {
 struct Group {
     demand: Demand,
     needed: u32,
-    keys: BTreeSet<Key>,
+    keys: SortedSet<Key>,
 }
 
 /// One account's entries at one priority, oldest first.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Line {
-    entries: BTreeMap<Key, Queued>,
+    entries: SortedMap<Key, Queued>,
     /// Each entry that has a turn is in one of these, or in `ungrouped`.
     groups: Vec<Group>,
-    ungrouped: BTreeSet<Key>,
+    ungrouped: SortedSet<Key>,
 }
 
 impl Line {
@@ -78,7 +78,7 @@ impl Line {
         self.entries.insert(key, queued);
     }
 
-    fn group_keys_for(&mut self, queued: &Queued) -> &mut BTreeSet<Key> {
+    fn group_keys_for(&mut self, queued: &Queued) -> &mut SortedSet<Key> {
         let is_alike =
             |group: &Group| group.needed == queued.needed && group.demand == queued.demand;
         let index = self.groups.iter().position(is_alike).unwrap_or(self.groups.len());
@@ -89,7 +89,7 @@ impl Line {
             self.groups.push(Group {
                 demand: queued.demand.clone(),
                 needed: queued.needed,
-                keys: BTreeSet::new(),
+                keys: SortedSet::new(),
             });
         }
         &mut self.groups[index].keys
@@ -126,7 +126,7 @@ impl Line {
         after: &Key,
         is_hopeless: impl Fn(&Queued) -> bool,
     ) -> (Rest<'_>, Vec<&Queued>) {
-        let first_of = |keys: &BTreeSet<Key>| {
+        let first_of = |keys: &SortedSet<Key>| {
             self.entries.get_key_value(keys.range::<Key, _>((Excluded(after), Unbounded)).next()?)
         };
         let firsts = self.groups.iter().filter_map(|group| first_of(&group.keys));
@@ -209,7 +209,7 @@ mod tests {
             skipped.truncate(skipped.len() - rest.count());
             skipped.retain(|queued| queued.has_turn);
             prop_assert!(skipped.iter().all(|queued| queued.held == 0 && cpu(queued) > 3));
-            let demands = |all: Vec<&Queued>| all.into_iter().map(cpu).collect::<BTreeSet<_>>();
+            let demands = |all: Vec<&Queued>| all.into_iter().map(cpu).collect::<SortedSet<_>>();
             prop_assert_eq!(demands(named), demands(skipped));
         }
     }

@@ -1,8 +1,9 @@
 //! Lists the queue for users.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use serde::Serialize;
+use zlayer_collections::SortedMap;
 use zlayer_core::project::Quota;
 use zlayer_core::resources::Amounts;
 use zlayer_core::usage::Account;
@@ -85,8 +86,8 @@ impl<'a> Round<'a> {
     fn visit_waiting(self, visit: &mut dyn FnMut(&'a Account, &'a Queued) -> bool) -> Option<()> {
         let mut turns = self.turns();
         for level in self.queue.levels.values() {
-            let mut reserved = BTreeMap::new();
-            let mut lines = BTreeMap::new();
+            let mut reserved = SortedMap::new();
+            let mut lines = SortedMap::new();
             for (account, line) in level {
                 let owner = turns.owner(account);
                 let mut rest = VecDeque::new();
@@ -127,7 +128,7 @@ impl<'a> Round<'a> {
 
     /// Return the totals of all projects, by name.
     pub(in crate::scheduling) fn totals(self) -> Vec<ProjectTotals> {
-        let mut totals = BTreeMap::new();
+        let mut totals = SortedMap::new();
         for record in self.state.projects() {
             let project = record.name.clone();
             let weight = record.weight;

@@ -9,8 +9,8 @@
 //! preempting run. So preemption terminates.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
+use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::Allocation;
 
@@ -40,10 +40,10 @@ struct Trial {
 struct Attempt<'a> {
     waiter: &'a Waiter<'a>,
     wanted: usize,
-    avoid: BTreeMap<NodeId, Avoid>,
+    avoid: SortedMap<NodeId, Avoid>,
     /// The number of lanes that the run may still start on each node that is reserved for a waiter
     /// ahead of it.
-    shares: BTreeMap<NodeId, u32>,
+    shares: SortedMap<NodeId, u32>,
     grants: Vec<Allocation>,
 }
 
@@ -117,7 +117,7 @@ impl Round<'_> {
             for home in
                 queued.awaited_homes.iter().filter(|home| !self.fleet.has_reserved(service, **home))
             {
-                if trial.fleet.place_on(service, &queued.demand, *home, &BTreeMap::new()).is_ok() {
+                if trial.fleet.place_on(service, &queued.demand, *home, &SortedMap::new()).is_ok() {
                     trial.quotas.hold(account.holder(), &queued.demand, 1);
                 }
             }
@@ -128,7 +128,7 @@ impl Round<'_> {
 
     /// Return the possible victims, in the order in which they are preempted.
     fn victims<'a>(self, lanes: &'a [HeldLane<'a>]) -> Vec<Victim<'a>> {
-        let mut groups: BTreeMap<_, Victim<'a>> = BTreeMap::new();
+        let mut groups: SortedMap<_, Victim<'a>> = SortedMap::new();
         for lane in lanes.iter().filter(|lane| !lane.stopping) {
             if let Some(job) = lane.spec.job.as_ref().filter(|job| job.preemptible) {
                 let key = (lane.service.id, lane.run, lane.fence.filter(|_| !job.gang));

@@ -11,8 +11,8 @@
 //! back.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 use zlayer_core::usage::Account;
 
@@ -75,13 +75,13 @@ struct Filling<'a> {
     /// Lanes whose room has gone to a waiter.
     displaced: Vec<HeldLane<'a>>,
     reservations: Reservations,
-    concerned: BTreeSet<String>,
+    concerned: SortedSet<String>,
 }
 
 impl Round<'_> {
     /// Compute the reservations. Return them with the names of the services and jobs that have to
     /// act on them.
-    pub(in crate::scheduling) fn reserve(self) -> (Reservations, BTreeSet<String>) {
+    pub(in crate::scheduling) fn reserve(self) -> (Reservations, SortedSet<String>) {
         let mut filling = Filling {
             round: self,
             turns: self.turns(),
@@ -94,7 +94,7 @@ impl Round<'_> {
             places: Vec::new(),
             displaced: Vec::new(),
             reservations: Reservations::default(),
-            concerned: BTreeSet::new(),
+            concerned: SortedSet::new(),
         };
         let lanes = self.lanes();
         for HeldLane { service, spec, holder, grant, stopping, .. } in &lanes {
@@ -141,8 +141,8 @@ impl<'a> Filling<'a> {
     }
 
     /// Give turns to the accounts of one priority, until no account wants another.
-    fn fill(&mut self, level: &'a BTreeMap<Account, Line>) {
-        let mut lines = BTreeMap::new();
+    fn fill(&mut self, level: &'a SortedMap<Account, Line>) {
+        let mut lines = SortedMap::new();
         for (account, line) in level {
             let owner = self.turns.owner(account);
             let mut rest = line.whole();

@@ -1,7 +1,6 @@
 //! What a client remembers of a service: where its slots have served, and why they are down.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::NodeId;
 
 use super::scene::Scene;
@@ -55,9 +54,9 @@ impl ObservedSlot {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Observations {
     /// The wanted slots that have served.
-    pub(crate) slots: BTreeMap<u32, ObservedSlot>,
+    pub(crate) slots: SortedMap<u32, ObservedSlot>,
     /// The versions that have served.
-    pub(crate) served_versions: BTreeSet<u64>,
+    pub(crate) served_versions: SortedSet<u64>,
     /// Number of replicas when the declared version changed. Once no other version serves, the
     /// current number.
     pub(crate) replicas_before_change: u32,

@@ -1,6 +1,6 @@
 //! Promises about memory, and about the workloads that compete for it.
 
-use std::collections::BTreeMap;
+use zlayer_collections::SortedMap;
 
 use super::scene::{Requests, Scene};
 use crate::exhaustive::breach::{Checked, require};
@@ -13,7 +13,7 @@ use crate::exhaustive::step::Rival;
 /// until now.
 pub(crate) fn check_capacity(
     machine: &Machine,
-    rivals_before: &BTreeMap<u64, Rival>,
+    rivals_before: &SortedMap<u64, Rival>,
     requests: &Requests,
 ) -> Checked {
     require(machine.used_gib() <= MACHINE_GIB, "a machine is assigned more memory than it has")?;

@@ -1,7 +1,6 @@
 //! A snapshot of the cluster, as its operator and its clients see it.
 
-use std::collections::BTreeMap;
-
+use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 
 use crate::exhaustive::machine::{Admission, Machine, Worker};
@@ -22,7 +21,7 @@ pub(crate) struct Requests {
     /// A volume is being exported or moved.
     pub(crate) is_copying: bool,
     /// The rivals that were submitted, and whether each is still wanted.
-    pub(crate) rivals: BTreeMap<Rival, bool>,
+    pub(crate) rivals: SortedMap<Rival, bool>,
 }
 
 impl Requests {

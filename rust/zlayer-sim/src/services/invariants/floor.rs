@@ -5,8 +5,7 @@
 //! a remaining slot after scaling down, and otherwise in any slot. This holds for every kind of
 //! service, including under the delays that the exhaustive search leaves out.
 
-use std::collections::BTreeMap;
-
+use zlayer_collections::SortedMap;
 use zlayer_core::record::{Liveness, NodeId, NodeRecord};
 use zlayer_core::resources::ServiceId;
 use zlayer_core::rollout::{Order, Phase};
@@ -25,14 +24,14 @@ const LAG_MS: Ms = 15_000;
 #[derive(Default)]
 pub(super) struct Floor {
     /// Last time at which each node had each amount of CPU allocated, by node and millicores.
-    allocated_at: BTreeMap<(NodeId, u32), Ms>,
+    allocated_at: SortedMap<(NodeId, u32), Ms>,
     /// Last time at which each node was being drained by force, which stops its replicas
     /// immediately.
-    forced_at: BTreeMap<NodeId, Ms>,
+    forced_at: SortedMap<NodeId, Ms>,
     /// When each node was last being drained in any way.
-    drained_at: BTreeMap<NodeId, Ms>,
+    drained_at: SortedMap<NodeId, Ms>,
     /// The lowest replica count that each service has had declared since its current update began.
-    replicas_before: BTreeMap<ServiceId, u32>,
+    replicas_before: SortedMap<ServiceId, u32>,
 }
 
 impl Invariant for Floor {

@@ -1,7 +1,8 @@
 //! The `Invariant` trait for services and jobs, and the context that an invariant receives.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
+use zlayer_collections::SortedMap;
 use zlayer_core::job::RunRecord;
 use zlayer_core::record::NodeId;
 use zlayer_core::service::{ServiceRecord, ServiceStep};
@@ -24,7 +25,7 @@ pub(in crate::services) type CheckResult = Result<(), String>;
 pub(in crate::services) struct Context<'a> {
     pub(in crate::services) now: Ms,
     pub(in crate::services) state: &'a State,
-    pub(in crate::services) hosts: &'a BTreeMap<NodeId, Host>,
+    pub(in crate::services) hosts: &'a SortedMap<NodeId, Host>,
     pub(in crate::services) planner: Option<&'a Planner>,
     /// The leader's decisions that are not committed yet.
     pub(in crate::services) proposals: Option<&'a VecDeque<Proposal>>,

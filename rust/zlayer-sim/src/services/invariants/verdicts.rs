@@ -9,8 +9,7 @@
 //!   node in contact is no alarm.
 //! * Once the cluster has reached its declared state, everything is `ok`.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::record::{Liveness, NodeId};
 use zlayer_core::resources::ServiceId;
 use zlayer_core::rollout::Phase;
@@ -76,9 +75,9 @@ enum Truth {
 pub(in crate::services) struct Verdicts {
     bug: Option<VerdictBug>,
     /// The conditions that hold, and the time since which each has held continuously.
-    since: BTreeMap<Truth, Ms>,
+    since: SortedMap<Truth, Ms>,
     /// Slots that have had a healthy process since the last restore.
-    served: BTreeSet<(ServiceId, u32)>,
+    served: SortedSet<(ServiceId, u32)>,
     first_fence: u64,
 }
 
@@ -96,7 +95,7 @@ impl Verdicts {
             self.served.clear();
         }
         let mut truths = Vec::new();
-        let mut healthy = BTreeSet::new();
+        let mut healthy = SortedSet::new();
         for (id, host) in context.hosts {
             truths.push(Truth::Connected(*id, host.is_connected(context.now)));
             let processes =

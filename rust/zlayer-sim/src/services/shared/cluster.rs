@@ -1,8 +1,7 @@
 //! Model of a shared cluster: a leader whose decisions take a step or two to commit, its log, and
 //! its workers.
 
-use std::collections::BTreeMap;
-
+use zlayer_collections::SortedMap;
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::feature_level::MAX;
 use zlayer_core::job::JobSpec;
@@ -29,7 +28,7 @@ pub(super) struct Cluster {
     pub(super) journal: Journal,
     planner: Planner,
     proposed: Vec<Decision>,
-    workers: BTreeMap<NodeId, Worker>,
+    workers: SortedMap<NodeId, Worker>,
     pub(super) truth: Truth,
     /// The leader changes once in this many steps; 0 for never.
     pub(super) elections: u64,
@@ -56,7 +55,7 @@ impl Cluster {
             journal,
             planner: Planner::default(),
             proposed: Vec::new(),
-            workers: BTreeMap::new(),
+            workers: SortedMap::new(),
             truth: Truth::default(),
             elections: 600,
             rng,

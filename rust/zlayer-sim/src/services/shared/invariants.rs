@@ -6,8 +6,7 @@
 //!   with a higher priority then starts.
 //! * `needs`: no task starts before all tasks of the jobs that it needs have succeeded.
 
-use std::collections::BTreeMap;
-
+use zlayer_collections::SortedMap;
 use zlayer_core::project::{project_of, sibling};
 use zlayer_core::state::State;
 use zlayer_scheduler::scheduling::MIN_RUN_MS;
@@ -34,13 +33,13 @@ pub(super) struct Tally {
 
 #[derive(Default)]
 pub(super) struct Truth {
-    tallies: BTreeMap<String, Tally>,
+    tallies: SortedMap<String, Tally>,
     pub(super) succeeded: u64,
     pub(super) preempted: u64,
     /// Preemptions that have not been checked yet: the time, and the job's priority and name.
     open: Vec<(Ms, i32, String)>,
     /// When a task of each priority last started.
-    starts: BTreeMap<i32, Ms>,
+    starts: SortedMap<i32, Ms>,
     disturbed: Ms,
 }
 
@@ -73,7 +72,7 @@ impl Truth {
         processes: impl Iterator<Item = &'a Process>,
         facts: &[TaskFact],
     ) -> Checked {
-        let mut held: BTreeMap<&str, u64> = BTreeMap::new();
+        let mut held: SortedMap<&str, u64> = SortedMap::new();
         for process in processes.filter(|process| process.ends_at.is_none_or(|at| at > now)) {
             *held.entry(project_of(&process.name)).or_default() +=
                 u64::from(process.cpu_millicores);

@@ -1,8 +1,7 @@
 //! Invariants of updates, restarts and drains. Each checking function has the name of its
 //! invariant.
 
-use std::collections::BTreeMap;
-
+use zlayer_collections::SortedMap;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::Demand;
 use zlayer_core::rollout::Phase;
@@ -24,7 +23,7 @@ pub(super) fn fresh_placement(
     for record in state.nodes() {
         fleet.set_node(&Node::from_record(record, Some(record.id) == without));
     }
-    let grants = fleet.place(1, &scenario.spec.place, scenario.replicas, &BTreeMap::new());
+    let grants = fleet.place(1, &scenario.spec.place, scenario.replicas, &SortedMap::new());
     grants.into_iter().map(|grant| grant.node).collect()
 }
 
@@ -47,8 +46,8 @@ pub(super) fn spread(
 
 /// Replicas by zone and by node, the fullest first.
 fn counts(state: &State, demand: &Demand, nodes: &[NodeId]) -> [Vec<u32>; 2] {
-    let mut in_zone = BTreeMap::new();
-    let mut on_node = BTreeMap::new();
+    let mut in_zone = SortedMap::new();
+    let mut on_node = SortedMap::new();
     for node in nodes {
         let zone = state.node(*node).and_then(|record| record.labels.get(&demand.over));
         *in_zone.entry(zone).or_insert(0) += 1;

@@ -1,7 +1,6 @@
 //! Model of the cluster: a leader, its log, and workers that are always connected.
 
-use std::collections::BTreeMap;
-
+use zlayer_collections::SortedMap;
 use zlayer_core::command::{Command, Outcome};
 use zlayer_core::record::{Inventory, Liveness, NodeId};
 use zlayer_core::service::{ServiceVerb, Spec};
@@ -28,7 +27,7 @@ pub(super) struct Cluster {
     pub(super) journal: Journal,
     pub(super) planner: Planner,
     /// Each worker, with the last report that the leader has received from it.
-    pub(super) workers: BTreeMap<NodeId, (Worker, Option<NodeReport>)>,
+    pub(super) workers: SortedMap<NodeId, (Worker, Option<NodeReport>)>,
     pub(super) fault: Fault,
     pub(super) rng: SimRng,
     pub(super) facts: Vec<(Ms, String)>,
@@ -46,7 +45,7 @@ impl Cluster {
             now: 0,
             journal,
             planner: Planner::default(),
-            workers: BTreeMap::new(),
+            workers: SortedMap::new(),
             fault: Fault::default(),
             rng,
             facts: Vec::new(),

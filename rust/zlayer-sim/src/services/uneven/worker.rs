@@ -1,8 +1,7 @@
 //! Model of a worker whose guard restarts programs with the default backoff, and reports them as a
 //! real worker does.
 
-use std::collections::BTreeMap;
-
+use zlayer_collections::SortedMap;
 use zlayer_core::assignment::Assignment;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::ServiceId;
@@ -50,7 +49,7 @@ struct Process {
 /// A worker with its replicas, by fence.
 #[derive(Debug, Default)]
 pub(super) struct Worker {
-    processes: BTreeMap<u64, Process>,
+    processes: SortedMap<u64, Process>,
     /// Fences of the replicas whose program actually works.
     pub(super) working: Vec<u64>,
 }

@@ -1,6 +1,6 @@
 //! A record of what each slot has actually written.
 
-use std::collections::BTreeMap;
+use zlayer_collections::SortedMap;
 
 /// A result whose error is the name of a violated invariant and a description.
 pub(super) type Checked<T = ()> = Result<T, (&'static str, String)>;
@@ -14,9 +14,9 @@ pub(super) const EMPTY: Content = 0;
 #[derive(Debug, Default)]
 pub(super) struct Truth {
     /// The content that each slot last wrote, unless a command has given it up.
-    last: BTreeMap<u32, Content>,
+    last: SortedMap<u32, Content>,
     /// The contents that commands have put in its place since.
-    offered: BTreeMap<u32, Vec<Content>>,
+    offered: SortedMap<u32, Vec<Content>>,
     contents: Content,
 }
 

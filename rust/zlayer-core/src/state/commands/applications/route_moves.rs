@@ -3,8 +3,9 @@
 //! Both services have the route for a while, like two versions of one service. The old owner keeps
 //! its version until the new owner has rolled out, as if it depended on the new owner.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
+
+use zlayer_collections::SortedSet;
 
 use crate::command::Refusal;
 use crate::level_range::FeatureLevel;
@@ -85,7 +86,7 @@ impl State {
     /// Whether a service of a release waits for the one with this name, directly or through others.
     fn waits_for(&self, service: &ServiceRecord, name: &str, released: &[ServiceRecord]) -> bool {
         let mut stack = vec![service];
-        let mut seen = BTreeSet::new();
+        let mut seen = SortedSet::new();
         while let Some(next) = stack.pop() {
             let bound = next.waiting.iter().flat_map(|waiting| waiting.needs.bound.keys());
             for need in next.needs_of(next.declared()).iter().chain(bound) {

@@ -4,8 +4,7 @@
 //! The instants are computed here, independently of the core's calendar. A restore rewinds a
 //! schedule to the time of the backup.
 
-use std::collections::BTreeMap;
-
+use zlayer_collections::SortedMap;
 use zlayer_core::job::JobRecord;
 use zlayer_core::resources::ServiceId;
 use zlayer_core::service::Intent;
@@ -32,7 +31,7 @@ struct Position {
 #[derive(Default)]
 pub(super) struct Instants {
     /// By [`Context::first_fence`] and job.
-    positions: BTreeMap<(u64, ServiceId), Position>,
+    positions: SortedMap<(u64, ServiceId), Position>,
 }
 
 impl Invariant for Instants {

@@ -4,8 +4,7 @@
 //! A restore forgets what was recorded since the backup, so lanes from before the restore are
 //! ignored.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use zlayer_collections::{SortedMap, SortedSet};
 use zlayer_core::job::RunRecord;
 use zlayer_core::record::NodeId;
 use zlayer_core::resources::ServiceId;
@@ -19,11 +18,11 @@ pub(super) struct RecordedSuccess {
     /// [`Context::first_fence`] of the history to which `recorded` belongs.
     history: u64,
     /// Tasks that the control state has shown as succeeded at any time.
-    recorded: BTreeSet<TaskId>,
+    recorded: SortedSet<TaskId>,
     /// Number of successes that each run had at the last check.
-    counted: BTreeMap<(ServiceId, u64), u32>,
+    counted: SortedMap<(ServiceId, u64), u32>,
     /// Tasks that have succeeded on a machine.
-    succeeded: BTreeSet<TaskId>,
+    succeeded: SortedSet<TaskId>,
 }
 
 impl RecordedSuccess {

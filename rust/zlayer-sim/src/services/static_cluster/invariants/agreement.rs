@@ -1,8 +1,7 @@
 //! Invariant: soon after all faults end, all nodes have the same desired state, and they differ
 //! only briefly afterwards.
 
-use std::collections::BTreeSet;
-
+use zlayer_collections::SortedSet;
 use zlayer_core::desired::{DesiredItem, DesiredState, ItemKey};
 use zlayer_core::service::ServiceRecord;
 
@@ -47,7 +46,7 @@ impl Agreement {
     ) -> CheckResult {
         let Some(since) = self.healed_at else { return Ok(()) };
         let digests = nodes.clone().map(|node| node.journal.state().desired_digest());
-        if digests.collect::<BTreeSet<_>>().len() == 1 {
+        if digests.collect::<SortedSet<_>>().len() == 1 {
             self.agreed = Some((self.agreed.map_or(now, |(first, _)| first), now));
             return check_same_content(nodes);
         }
@@ -67,7 +66,7 @@ impl Agreement {
 
 /// Whether the nodes have seen the same changes of all items except `keys`.
 fn agree_except_for<'a>(
-    keys: &BTreeSet<ItemKey>,
+    keys: &SortedSet<ItemKey>,
     mut nodes: impl Iterator<Item = &'a Node>,
 ) -> bool {
     let others = |node: &'a Node| {
